@@ -415,15 +415,14 @@ impl<A: Address> Rumors<A> {
     ) -> u64 {
         self.forgotten_before = forgotten_before.map(|age| Start::new(now, age.saturating_add(taken_ago)));
         for Remembered { id, remaining, age } in ids {
-            let was_forgotten = remaining.is_zero();
-            let age = age.saturating_add(taken_ago);
-            // Copies may live for longer than the former configuration said. No honest snapshot says more than the upper limit.
-            let needed = remembered(config).saturating_sub(age);
-            let remaining = remaining.saturating_sub(taken_ago).max(needed).min(remembered(config));
-            if was_forgotten || remaining.is_zero() {
+            if remaining.is_zero() {
                 self.floors.raise(&id, config.event_ids_max);
             } else if !self.remembers(&id) {
-                self.remember(id, Start::new(now, age), now + remaining, true);
+                // Copies may live for longer than the former configuration said. No honest snapshot says more than the upper limit.
+                let remaining = remaining.clamp(remembered(config).saturating_sub(age), remembered(config));
+                // `taken_ago` comes from a wall clock, so it does not shorten the memory. An identity that is forgotten too early would
+                // make this node refuse the earlier events of that origin that it missed.
+                self.remember(id, Start::new(now, age.saturating_add(taken_ago)), now + remaining, true);
             }
         }
         self.forget_excess(config)

@@ -50,8 +50,8 @@ impl<A: Address> Node<A> {
     /// Makes a node that continues from a snapshot. It calls some of its former members at once, and goes on until one answers.
     /// `Command::Join` is not necessary, but does no harm.
     ///
-    /// `taken_ago` is the age of the snapshot, or zero if it is unknown. Then identities of events are remembered for longer than
-    /// necessary. The snapshot may be old, and the node may have continued after it:
+    /// `taken_ago` is the age of the snapshot, or zero if it is unknown. If it is wrong, the node still delivers no event of the snapshot
+    /// again. The snapshot may be old, and the node may have continued after it:
     /// - The incarnation is above that of the snapshot, so that it overrules a death that was declared since. If the former life reached a higher
     ///   one, the node learns that from others and adopts it. If others consider the node suspect, dead or left, it raises its
     ///   incarnation above theirs, as after any restart.

@@ -171,14 +171,20 @@ fn an_event_is_not_delivered_again_but_kept_again_and_forgotten_in_time() {
     assert!(!again.rumors.has_news(), "others tell it on");
     assert!(!hear(&mut again, LATER, 1, 1_000));
     assert_eq!(again.rumors.len(), 1);
-    // It is remembered for one and a half lifetimes of a minute, less the time between the lives.
+    let unheard = restore(&bytes, &Setup::new(1));
+    assert_eq!(unheard.rumors.next_expiry(), Some(LATER + Duration::from_secs(90)), "one and a half lifetimes");
+}
+
+#[test]
+fn a_wrong_age_of_the_snapshot_neither_repeats_nor_loses_an_event() {
+    let mut node = node_with(2);
+    assert!(hear(&mut node, NOW, 2, 0));
+    let bytes = taken(&node);
     let snapshot = Snapshot::parse(&bytes).unwrap();
-    let setup = Setup::new(1);
-    let old = Node::restore(LATER, Config::lan(), &setup, &snapshot, Duration::from_secs(80)).unwrap();
-    let ten_seconds = LATER + Duration::from_secs(10);
-    assert!(old.rumors.next_expiry().is_some_and(|at| at.since(ten_seconds) <= Duration::from_millis(1)));
-    let too_old = Node::restore(LATER, Config::lan(), &setup, &snapshot, Duration::from_secs(91)).unwrap();
-    assert_eq!(too_old.rumors.next_expiry(), None);
+    for taken_ago in [Duration::ZERO, Duration::from_secs(3_600), Duration::MAX] {
+        let mut again = Node::restore(LATER, Config::lan(), &Setup::new(1), &snapshot, taken_ago).unwrap();
+        assert_eq!([1, 2, 3].map(|number| hear(&mut again, LATER, number, 1_000)), [true, false, true]);
+    }
 }
 
 #[test]
