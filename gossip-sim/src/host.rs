@@ -160,6 +160,11 @@ impl Clock {
         *self = Self { since: now, shown, drift_ppm };
     }
 
+    /// Sets what the clock shows at `now`.
+    pub(crate) fn set(&mut self, now: u64, shown: Duration) {
+        (self.since, self.shown) = (now, shown.as_nanos() as u64);
+    }
+
     /// Returns what the clock shows at a virtual time.
     #[inline]
     pub(crate) fn at(&self, now: u64) -> Instant {

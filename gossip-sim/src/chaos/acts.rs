@@ -11,6 +11,7 @@ use gossip_core::{
 use netem::Impairment;
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 
+use super::draw::Draw;
 use super::plan::{Act, ActKind, AfterCrash, Disturbed, Plan, span};
 use super::run::Run;
 use crate::addresses::{Addresses as _, NodeId};
@@ -23,6 +24,9 @@ pub(super) const TWINS_MAX: NodeId = 64;
 
 /// Number of the first address that is no node's.
 const STRANGERS: NodeId = 500;
+
+/// Readings of a wrong clock: from nothing to 56 years.
+const ANY_SECONDS: [u64; 5] = [0, 1, 60, 3_600, 56 * 365 * 86_400];
 
 /// A step of an act at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -322,7 +326,15 @@ impl Run<'_> {
                 Restart::From { bytes, taken_ago: self.now() - act.at.get() }
             }
         };
-        self.cluster.restart(node, &how).expect("a snapshot of its own");
+        let restarted = if self.plan.any_clock {
+            let mut draw = Draw::new(self.plan.seed, &format!("clock/{number}"));
+            let [uptime, taken_ago] = [(); 2].map(|()| Duration::from_secs(draw.pick(&ANY_SECONDS)));
+            *self.tally.acts.entry("restart with any clock").or_default() += 1;
+            self.cluster.reboot(node, &how, uptime, taken_ago)
+        } else {
+            self.cluster.restart(node, &how)
+        };
+        restarted.expect("a snapshot of its own");
         // Snapshots of its former lives are worthless.
         self.old_snapshots.retain(|_, (of, _)| *of != node);
         if !self.keys.is_empty() {

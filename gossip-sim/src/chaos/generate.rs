@@ -35,6 +35,7 @@ pub fn plan(seed: u64) -> Plan {
         drift_ppm: (0..draw.below(4)).map(|_| draw.between(0, 4_000) as i32 - 2_000).collect(),
         metadata: (0..draw.below(4)).map(|_| draw.below(60) as u8).collect(),
         rejoin: draw.chance(40),
+        any_clock: draw.chance(40),
         protocol,
         acts: Vec::new(),
     };
@@ -232,9 +233,7 @@ impl Acts<'_> {
             let side = self.group(half);
             self.push(at, self.plan.span.get(), ActKind::Partition { side });
         }
-        // In a sealed cluster the younger of two processes at one address excludes the older one for good
-        // (`Setup::life`).
-        if self.draw.chance(8) && self.plan.key == 0 {
+        if self.draw.chance(8) {
             let (at, lasts, node) = (self.time(), self.duration(), self.any_node());
             self.push(at, lasts, ActKind::Twin { node });
         }

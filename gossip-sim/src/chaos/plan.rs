@@ -39,6 +39,9 @@ pub struct Plan {
     /// True if each application joins again after the faults. Otherwise the nodes have to find each other.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub rejoin: bool,
+    /// True if a restarted process finds its clocks at any time, and so misjudges the age of its snapshot.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub any_clock: bool,
     /// The configuration.
     #[serde(default)]
     pub protocol: Protocol,
@@ -550,6 +553,7 @@ mod tests {
             drift_ppm: vec![100, -100, 0],
             metadata: Vec::new(),
             rejoin: false,
+            any_clock: false,
             protocol: Protocol::default(),
             acts,
         }

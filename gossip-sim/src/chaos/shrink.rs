@@ -132,6 +132,7 @@ fn simpler(plan: &Plan) -> Vec<Plan> {
         Plan { drift_ppm: Vec::new(), ..plan.clone() },
         Plan { metadata: Vec::new(), ..plan.clone() },
         Plan { rejoin: false, ..plan.clone() },
+        Plan { any_clock: false, ..plan.clone() },
         Plan { latency: [span(Duration::from_millis(1)); 2], ..plan.clone() },
     ];
     if !plan.acts.iter().any(|act| matches!(act.what, ActKind::Rotate { .. })) {

@@ -33,9 +33,12 @@ fn check(world: &World, observer: NodeId, gone: NodeId) -> Verdict {
     let (Some(observed), Some(host)) = (world.observed(observer, gone), world.node(gone)) else { return Ok(()) };
     // While another process has its address, that one answers for it.
     let Some(undisturbed) = world.undisturbed_since(gone) else { return Ok(()) };
+    if !observed.is_live() || host.life == 0 {
+        return Ok(());
+    }
     let bound = bounds.detection();
     let since = well.max(host.gone_since).max(observed.since).max(undisturbed);
-    if !observed.is_live() || host.life == 0 || world.now() <= since + bound {
+    if world.now() <= since + bound {
         return Ok(());
     }
     Err(format!(

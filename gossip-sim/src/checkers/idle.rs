@@ -38,7 +38,7 @@ impl<A: Addresses> Checker<A> for Idle {
         "idle"
     }
 
-    fn on_sent(&mut self, world: &World, _from: NodeId, _bytes: &[u8]) -> Verdict {
+    fn on_sent(&mut self, world: &World, _from: NodeId, _to: A, _bytes: &[u8]) -> Verdict {
         if world.idle_since() != self.since {
             (self.since, self.sent) = (world.idle_since(), 0);
         }

@@ -16,15 +16,27 @@ use crate::addresses::{Addresses, NodeId};
 /// The checker.
 #[derive(Debug, Default)]
 pub struct Incarnations {
-    /// Last known incarnations, by member and observer.
-    known: BTreeMap<(NodeId, NodeId), u32>,
+    /// Last known incarnations, by observer and member.
+    known: Vec<Vec<u32>>,
     /// Incarnations of nodes that were restored from a snapshot, which they must exceed.
     snapshots: BTreeMap<NodeId, u32>,
 }
 
+/// Returns the place of a node in a list, which grows as needed.
+fn place<T: Default>(list: &mut Vec<T>, node: NodeId) -> &mut T {
+    if list.len() <= node as usize {
+        list.resize_with(node as usize + 1, T::default);
+    }
+    &mut list[node as usize]
+}
+
 impl Incarnations {
+    fn known(&mut self, observer: NodeId, member: NodeId) -> &mut u32 {
+        place(place(&mut self.known, observer), member)
+    }
+
     fn see(&mut self, observer: NodeId, member: NodeId, incarnation: u32) -> Verdict {
-        let last = self.known.insert((observer, member), incarnation).unwrap_or(0);
+        let last = core::mem::replace(self.known(observer, member), incarnation);
         if incarnation < last {
             return Err(format!(
                 "node {observer} lowered the incarnation of node {member} from {last} to {incarnation}"
@@ -40,10 +52,10 @@ impl<A: Addresses> Checker<A> for Incarnations {
     }
 
     fn on_started(&mut self, _world: &World, node: NodeId, start: Start) -> Verdict {
-        let own = self.known.get(&(node, node)).copied();
-        self.known.retain(|&(observer, _), _| observer != node);
+        let own = *self.known(node, node);
+        place(&mut self.known, node).clear();
         self.snapshots.remove(&node);
-        if let (Start::FromSnapshot, Some(own)) = (start, own) {
+        if start == Start::FromSnapshot {
             self.snapshots.insert(node, own);
         }
         Ok(())
@@ -52,7 +64,9 @@ impl<A: Addresses> Checker<A> for Incarnations {
     fn on_event(&mut self, world: &World, node: NodeId, event: &Event<A>) -> Verdict {
         match event {
             Event::MemberForgotten { addr } => {
-                addr.id().map(|member| self.known.remove(&(node, member)));
+                if let Some(member) = addr.id() {
+                    *self.known(node, member) = 0;
+                }
                 Ok(())
             }
             Event::MemberChanged { addr, incarnation, .. } => match addr.id() {
@@ -84,7 +98,7 @@ impl<A: Addresses> Checker<A> for Incarnations {
                 self.see(observer, id, member.incarnation)?;
             }
             if let Some(former) = self.snapshots.remove(&observer) {
-                let own = self.known.get(&(observer, observer)).copied().unwrap_or(0);
+                let own = *self.known(observer, observer);
                 // A forged claim may have brought it to the highest one.
                 if own <= former && own < INCARNATION_MAX {
                     return Err(format!("node {observer} restored a snapshot of incarnation {former} and has {own}"));

@@ -18,6 +18,7 @@ use gossip_core::{Command, Config, InputError, Outcome, Strategy};
 use super::world::World;
 use super::{Checker, Nodes, Start, Verdict};
 use crate::addresses::{Addresses, NodeId};
+use crate::observe::Handled;
 
 /// The checker.
 #[derive(Debug, Default)]
@@ -55,7 +56,7 @@ impl<A: Addresses> Checker<A> for Limits {
         "limits"
     }
 
-    fn on_sent(&mut self, world: &World, from: NodeId, bytes: &[u8]) -> Verdict {
+    fn on_sent(&mut self, world: &World, from: NodeId, _to: A, bytes: &[u8]) -> Verdict {
         let account = self.accounts.entry(from).or_default();
         account.sent += 1;
         let Some(config) = world.node(from).and_then(|host| host.config.as_ref()) else { return Ok(()) };
@@ -70,7 +71,7 @@ impl<A: Addresses> Checker<A> for Limits {
         Ok(())
     }
 
-    fn on_delivered(&mut self, _world: &World, to: NodeId, _result: &Result<Outcome<A>, InputError>) -> Verdict {
+    fn on_delivered(&mut self, _world: &World, _from: A, to: NodeId, _bytes: &[u8], _: &Handled<A>) -> Verdict {
         self.accounts.entry(to).or_default().received += 1;
         Ok(())
     }

@@ -11,6 +11,7 @@ mod completeness;
 mod convergence;
 mod delivery;
 mod evidence;
+mod helpers;
 pub mod idle;
 mod incarnations;
 mod invariants;
@@ -31,6 +32,7 @@ pub use self::completeness::Completeness;
 pub use self::convergence::{Convergence, difference};
 pub use self::delivery::Delivery;
 pub use self::evidence::Evidence;
+pub use self::helpers::Helpers;
 pub use self::idle::Idle;
 pub use self::incarnations::Incarnations;
 pub use self::invariants::Invariants;
@@ -71,12 +73,12 @@ pub trait Checker<A: Addresses> {
     }
 
     /// A node sent a datagram.
-    fn on_sent(&mut self, _world: &World, _from: NodeId, _bytes: &[u8]) -> Verdict {
+    fn on_sent(&mut self, _world: &World, _from: NodeId, _to: A, _bytes: &[u8]) -> Verdict {
         Ok(())
     }
 
     /// A node accepted or refused a datagram.
-    fn on_delivered(&mut self, _world: &World, _to: NodeId, _result: &Result<Outcome<A>, InputError>) -> Verdict {
+    fn on_delivered(&mut self, _world: &World, _from: A, _to: NodeId, _bytes: &[u8], _result: &Handled<A>) -> Verdict {
         Ok(())
     }
 
@@ -155,6 +157,7 @@ impl<A: Addresses + 'static> Suite<A> {
         Self::of(vec![
             Box::new(Accuracy),
             Box::new(Evidence),
+            Box::new(Helpers::default()),
             Box::new(Completeness),
             Box::new(Convergence { lossy: loss > 0.0 }),
             Box::new(Delivery::default()),
@@ -257,14 +260,14 @@ impl<A: Addresses + 'static> Observer<A> for Suite<A> {
         }
     }
 
-    fn on_sent(&mut self, now: Duration, from: NodeId, _to: A, bytes: &[u8], _: Fate) {
+    fn on_sent(&mut self, now: Duration, from: NodeId, to: A, bytes: &[u8], _: Fate) {
         self.world.at(now);
-        self.ask(|checker, world| checker.on_sent(world, from, bytes));
+        self.ask(|checker, world| checker.on_sent(world, from, to, bytes));
     }
 
-    fn on_delivered(&mut self, now: Duration, _from: A, to: NodeId, _bytes: &[u8], result: &Handled<A>) {
+    fn on_delivered(&mut self, now: Duration, from: A, to: NodeId, bytes: &[u8], result: &Handled<A>) {
         self.world.at(now);
-        self.ask(|checker, world| checker.on_delivered(world, to, result));
+        self.ask(|checker, world| checker.on_delivered(world, from, to, bytes, result));
     }
 
     fn on_lifecycle(&mut self, now: Duration, node: NodeId, lifecycle: Lifecycle) {

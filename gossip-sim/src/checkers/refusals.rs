@@ -7,12 +7,13 @@
 
 use core::time::Duration;
 
+use gossip_core::InputError;
 use gossip_core::wire::DecodeError;
-use gossip_core::{InputError, Outcome};
 
 use super::world::World;
 use super::{Checker, Verdict};
 use crate::addresses::{Addresses, NodeId};
+use crate::observe::Handled;
 
 /// The checker.
 #[derive(Debug, Clone, Copy, Default)]
@@ -29,7 +30,7 @@ impl<A: Addresses> Checker<A> for Refusals {
         "refusals"
     }
 
-    fn on_delivered(&mut self, world: &World, to: NodeId, result: &Result<Outcome<A>, InputError>) -> Verdict {
+    fn on_delivered(&mut self, world: &World, _from: A, to: NodeId, _bytes: &[u8], result: &Handled<A>) -> Verdict {
         let Err(InputError::Datagram(error)) = result else { return Ok(()) };
         let calm = world.calm_since().is_some_and(|since| world.now() > since + UNDER_WAY);
         let allowed = match error {

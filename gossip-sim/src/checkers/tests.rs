@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use gossip_core::wire::DecodeError;
+use gossip_core::wire::{DecodeError, Encoder, Message, Sender};
 use gossip_core::{
     Bytes, Command, Config, Event, EventId, InputError, MemberState, MemberTable, Node, Outcome, Setup, Via,
 };
@@ -363,4 +363,28 @@ fn a_member_table_must_agree_with_the_reported_events() {
     bench.tell(0, 1, MemberState::Dead, 0);
     bench.tick(S(3));
     bench.violates("node 0 has 2 other live members and reported 1");
+}
+
+#[test]
+fn a_probe_may_fail_only_after_a_request_to_the_helper_that_reached_the_member() {
+    let datagram = |message: Message<'_, u16>| {
+        let (mut buffer, sender) = ([0; 64], Sender { incarnation: 0, digest: 0 });
+        let len = Encoder::new(&mut buffer, Config::lan().cluster, sender, &message).unwrap().finish();
+        buffer[..len].to_vec()
+    };
+    let ask = |bench: &mut Bench, seq, helper| {
+        bench.suite.on_sent(S(1), 0, helper, &datagram(Message::PingReq { seq, target: 3 }), Fate::Sent { delay: MS });
+    };
+    let second_probe_through = |helper| {
+        let mut bench = Bench::new(Helpers::default(), 4);
+        bench.suite.world_mut(S(1)).disturb(0);
+        ask(&mut bench, 7, 1);
+        bench.suite.on_delivered(S(1), 1, 0, &datagram(Message::Ack { seq: 7 }), &Ok(Outcome::Done));
+        ask(&mut bench, 8, helper);
+        bench.event(0, &Event::ProbeFailed { addr: 3, helpers: 1, nacks: 1 });
+        bench.tick(S(2));
+        bench
+    };
+    second_probe_through(1).passes();
+    second_probe_through(2).violates("node 0 asked [2] to probe 3, which [1] had reached");
 }

@@ -204,12 +204,10 @@ impl World {
         host.is_healthy_from(now);
     }
 
-    /// Reports that a process uses the address of another. It does not count as a member, and both have a fault from
-    /// now on.
+    /// Reports that a process uses the address of another. It never counts as a member or as healthy.
     pub fn set_twin(&mut self, id: NodeId, of: NodeId) {
         self.host_mut(id).address = of;
         self.disturb(id);
-        self.disturb(of);
     }
 
     pub(super) fn on_member(&mut self, id: NodeId) {

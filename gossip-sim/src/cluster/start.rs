@@ -118,8 +118,30 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// If no node was ever started there.
     pub fn restart(&mut self, id: NodeId, how: &Restart) -> Result<(), RestoreError> {
         self.crash(id);
+        let snapshot = self.snapshot_for(id, how);
+        let snapshot = snapshot.as_ref().map(|(bytes, taken_ago)| (&**bytes, *taken_ago));
+        self.start_again(id, &StartOptions { snapshot, ..StartOptions::default() })
+    }
+
+    /// Restarts a host with other clocks. The monotonic one shows `uptime`, and by the wall clock a snapshot was `taken_ago`.
+    pub(crate) fn reboot(
+        &mut self,
+        id: NodeId,
+        how: &Restart,
+        uptime: Duration,
+        taken_ago: Duration,
+    ) -> Result<(), RestoreError> {
+        self.crash(id);
+        let (now, snapshot) = (self.now, self.snapshot_for(id, how));
+        self.host_mut(id).clock.set(now, uptime);
+        let snapshot = snapshot.as_ref().map(|(bytes, _)| (&**bytes, taken_ago));
+        self.start_again(id, &StartOptions { snapshot, ..StartOptions::default() })
+    }
+
+    /// Returns the snapshot with which a host restarts, and its age.
+    fn snapshot_for(&self, id: NodeId, how: &Restart) -> Option<(Arc<[u8]>, Duration)> {
         let host = self.host(id);
-        let snapshot = match (how, &host.birth.snapshot) {
+        match (how, &host.birth.snapshot) {
             (Restart::Fresh, _) => None,
             (Restart::From { bytes, taken_ago }, _) => Some((bytes.clone(), *taken_ago)),
             (Restart::FromSnapshot, Some((bytes, at))) => Some((bytes.clone(), Duration::from_nanos(self.now - at))),
@@ -129,9 +151,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
                 self.node(id).snapshot(host.clock.at(died), &mut bytes);
                 Some((bytes.into(), Duration::from_nanos(self.now - died)))
             }
-        };
-        let snapshot = snapshot.as_ref().map(|(bytes, taken_ago)| (&**bytes, *taken_ago));
-        self.start_again(id, &StartOptions { snapshot, ..StartOptions::default() })
+        }
     }
 
     /// Restarts the process of a host with another configuration, metadata and keyring. Its address and its clock stay.
