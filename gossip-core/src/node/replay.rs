@@ -63,6 +63,8 @@ struct Sender<A> {
     present: Life,
     /// Its life before that, if one is known. It may go on: an address can move to another machine and back.
     former: Option<Box<Life>>,
+    /// Highest number of restarts that its incarnations showed.
+    restarts: u32,
 }
 
 /// A session and its received counters.
@@ -120,6 +122,12 @@ impl<A: Address> ReplayWindows<A> {
         }
     }
 
+    /// Notes the number of restarts that a sender's incarnation shows. Returns true if it is higher than any before.
+    pub(crate) fn raise_restarts(&mut self, addr: &A, restarts: u32) -> bool {
+        let lower = self.find(addr).filter(|&at| self.senders[at].restarts < restarts);
+        lower.inspect(|&at| self.senders[at].restarts = restarts).is_some()
+    }
+
     /// A sender has shown that this is its present life.
     pub(crate) fn begin_life(&mut self, addr: &A, session: u64, counter: u64) {
         if let Some(at) = self.find(addr) {
@@ -147,7 +155,7 @@ impl<A: Address> ReplayWindows<A> {
             return Noted::Yes;
         }
         let present = Life { session, window: Window::new(counter) };
-        let sender = Sender { addr: *addr, present, former: None };
+        let sender = Sender { addr: *addr, present, former: None, restarts: 0 };
         let (at, noted) = if self.senders.len() < max {
             self.senders.push(sender);
             (self.senders.len() - 1, Noted::Yes)

@@ -10,6 +10,7 @@ use crate::api::{CommandError, InputError};
 use crate::base::time::Instant;
 use crate::model::address::Address;
 use crate::model::keyring::{Keyring, Plain};
+use crate::model::member::life_of;
 use crate::wire::sealed::{COUNTER_MAX, SEALED_MAX, Seal, SenderKey};
 use crate::wire::{self, DecodeError, MAGIC, MAGIC_SEALED, SEALED_HEADER_LEN, TAG_LEN};
 
@@ -126,7 +127,8 @@ impl<A: Address> Node<A> {
         });
         let outcome = match decoded {
             Ok((datagram, other_life)) => {
-                let proves = self.on_decoded(now, from, datagram, other_life.is_some());
+                let is_expected = self.note_restart(&from, datagram.sender.incarnation, other_life.is_some());
+                let proves = self.on_decoded(now, from, datagram, other_life.is_some() && !is_expected) || is_expected;
                 if let (true, Some(seal), Some(state)) = (proves, other_life, &mut self.sealing.state) {
                     state.windows.begin_life(&from, seal.session, seal.counter);
                 }
@@ -138,6 +140,16 @@ impl<A: Address> Node<A> {
             state.opened = opened;
         }
         outcome
+    }
+
+    /// Returns true for a sender's first datagram after a restart that this node knows of. Its new session needs no handshake, which would
+    /// lose that datagram.
+    fn note_restart(&mut self, from: &A, incarnation: u32, is_other_life: bool) -> bool {
+        let restarts = life_of(incarnation);
+        let is_known = |slot| life_of(self.members.row(slot).incarnation) == restarts;
+        restarts > 0
+            && (!is_other_life || self.members.find(from).is_some_and(is_known))
+            && self.sealing.state.as_mut().is_some_and(|state| state.windows.raise_restarts(from, restarts))
     }
 
     /// Opens a datagram. Returns its seal, the length of what is in `opened`, and whether it is of another life of its sender than the

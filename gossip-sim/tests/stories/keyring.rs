@@ -365,3 +365,21 @@ fn a_sealed_member_returns_after_another_process_had_its_address() {
         assert!(cluster.is_complete(), "{size} nodes, {span} s, later: {:?}", cluster.sizes());
     }
 }
+
+#[test]
+fn the_first_message_of_a_restarted_member_arrives_and_those_of_its_former_lives_do_not() {
+    let mut cluster = sealed_cluster(1, 30, &keyring(&[1]));
+    cluster.run_for(S(60));
+    let mut recorded = Vec::new();
+    for lives in 1..=4 {
+        cluster.restart(2, &Restart::Fresh).unwrap();
+        cluster.join(2, &[1]);
+        cluster.run_for(S(2));
+        recorded.extend(cluster.capture(|cluster| {
+            (3..=30).for_each(|to| _ = cluster.command(2, Command::Send { to, payload: "hello".into() }).unwrap());
+        }));
+        cluster.run_for(S(1));
+        recorded.iter().for_each(|datagram| _ = cluster.inject(datagram.to.into(), 2, &datagram.bytes));
+        (3..=30).for_each(|id| assert_eq!(cluster.journal(id).messages.len(), lives, "at node {id}"));
+    }
+}
