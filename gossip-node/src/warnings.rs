@@ -82,7 +82,7 @@ impl Trouble {
             ),
             Self::LongLost => (
                 "long datagrams get lost on the way to members".to_owned(),
-                "set datagram_max = 576 under [protocol] on all hosts".to_owned(),
+                format!("set datagram_max = {} under [protocol] on all hosts", gossip_core::SHORT_LEN),
             ),
         }
     }
