@@ -141,7 +141,7 @@ counters! {
     responses_given_up,
     /// Started anti-entropy exchanges.
     syncs_opened,
-    /// Anti-entropy exchanges in short datagrams that brought something when longer ones had not. If there are many, long datagrams get lost:
+    /// Anti-entropy exchanges that brought news in several short datagrams after one that failed. If there are many, long datagrams get lost:
     /// set [`Config::datagram_max`](crate::Config::datagram_max) to [`SHORT_LEN`](crate::SHORT_LEN) at all nodes.
     syncs_shortened,
     /// Answered anti-entropy exchanges.

@@ -32,6 +32,8 @@ pub(crate) struct Detector<A> {
     /// Members that this node did not reach by itself, each with the helper that did. `None`: some helpers answered, and none of them had
     /// reached it.
     pub(crate) detours: BTreeMap<Slot, Option<Slot>>,
+    /// An accused member in the highest incarnation. It cannot refute, so it is probed out of turn.
+    pub(crate) accused: Option<Slot>,
     pub(crate) awareness: Awareness,
     pub(crate) round_trips: RoundTrips,
     pub(crate) stall: Stall,
@@ -47,6 +49,7 @@ impl<A: Copy + Eq> Detector<A> {
             indirect: Vec::new(),
             suspicions: BTreeMap::new(),
             detours: BTreeMap::new(),
+            accused: None,
             awareness: Awareness::default(),
             round_trips: RoundTrips::default(),
             stall: Stall::new(now),

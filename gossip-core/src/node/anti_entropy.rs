@@ -65,6 +65,8 @@ pub(super) struct AntiEntropy<A> {
     fruitless: u8,
     /// Exchanges in a row without an answer.
     unanswered: u8,
+    /// Short datagrams that brought something since the last exchange began.
+    short_news: u8,
     running: Option<Exchange<A>>,
     /// Datagrams granted to others since the last gossip round.
     granted: u8,
@@ -88,7 +90,16 @@ struct Exchange<A> {
 
 impl<A> AntiEntropy<A> {
     pub(super) const fn new() -> Self {
-        Self { opened: None, learnt: 0, answered: false, fruitless: 0, unanswered: 0, running: None, granted: 0 }
+        Self {
+            opened: None,
+            learnt: 0,
+            answered: false,
+            fruitless: 0,
+            unanswered: 0,
+            short_news: 0,
+            running: None,
+            granted: 0,
+        }
     }
 
     pub(super) fn on_gossip_round(&mut self) {
@@ -103,10 +114,9 @@ impl<A: Address> Node<A> {
     /// exchange without an answer is repeated sooner than one with an answer. Each exchange that brings nothing new doubles the time to the
     /// next, because it cannot repair the difference: this node may be at a bound.
     pub(super) fn maybe_open_exchange(&mut self, now: Instant, peer: A) {
-        let learnt = self.counters.updates_applied + self.counters.events_received;
+        let learnt = self.learnt();
         let quiet = !self.has_news();
         let state = &mut self.anti_entropy;
-        let was_short = is_short(state.fruitless, state.unanswered);
         let (fruitless, unanswered) = match (state.answered, learnt == state.learnt) {
             (true, false) => (0, 0),
             (true, true) => (state.fruitless.saturating_add(1), 0),
@@ -132,15 +142,13 @@ impl<A: Address> Node<A> {
             received: 0,
             expected: 1,
         };
-        if was_short && (fruitless, unanswered) == (0, 0) {
-            self.counters.syncs_shortened += 1;
-        }
         *state = AntiEntropy {
             opened: Some(now),
             learnt,
             answered: false,
             fruitless,
             unanswered,
+            short_news: 0,
             running: Some(exchange),
             granted: state.granted,
         };
@@ -150,6 +158,18 @@ impl<A: Address> Node<A> {
         } else {
             self.enqueue(peer, Content::Digests);
         }
+    }
+
+    /// Returns the number of updates and events that were new to this node.
+    pub(super) fn learnt(&self) -> u64 {
+        self.counters.updates_applied + self.counters.events_received
+    }
+
+    /// A short datagram of an exchange brought something. Only a second one suggests that the exchange before lost a long datagram.
+    pub(super) fn on_short_news(&mut self) {
+        let state = &mut self.anti_entropy;
+        state.short_news = state.short_news.saturating_add(u8::from(is_short(state.fruitless, state.unanswered)));
+        self.counters.syncs_shortened += u64::from(state.short_news == 2);
     }
 
     /// Returns the log2 of the number of buckets with which this node compares.

@@ -16,6 +16,9 @@ use crate::wire::Message;
 /// Most former members that are kept: 30 KiB.
 const FORMER_MAX: usize = 768;
 
+/// Most former members that a newcomer inherits.
+const INHERITED_MAX: usize = 256;
+
 /// Former members that a node without others asks in each protocol period. The first that answers lists all members, so more calls would
 /// cost more than they gain.
 const CALLS_ALONE: usize = 3;
@@ -92,6 +95,23 @@ impl<A: Copy + PartialEq> Former<A> {
         }
     }
 
+    /// Adds a former member that this node is told of. A dead one is called like one that answered, because it may be on the other
+    /// side of a partition. One that left is only remembered.
+    pub(super) fn inherit(&mut self, addr: A, Claim { incarnation, state }: Claim) {
+        let answers = self.get(&addr).map_or(u8::from(state == MemberState::Dead), |entry| entry.answers);
+        self.insert(Entry { addr, incarnation, state, answers, calls: CALLS_MAX });
+    }
+
+    /// Returns the former members that a newcomer inherits.
+    pub(super) fn inheritance(&self) -> impl Iterator<Item = (A, Claim)> + '_ {
+        let entries = self.entries.iter().filter(|entry| entry.answers > 0 && !entry.state.is_live());
+        entries.take(INHERITED_MAX).map(|&Entry { addr, incarnation, state, .. }| (addr, Claim { incarnation, state }))
+    }
+
+    pub(super) fn get(&self, addr: &A) -> Option<&Entry<A>> {
+        self.entries.iter().find(|entry| entry.addr == *addr)
+    }
+
     /// Removes a member that is back.
     pub(super) fn remove(&mut self, addr: &A) -> Option<Entry<A>> {
         let at = self.entries.iter().position(|entry| entry.addr == *addr)?;
@@ -100,7 +120,7 @@ impl<A: Copy + PartialEq> Former<A> {
 
     /// Returns the last state of a former member.
     pub(super) fn claim(&self, addr: &A) -> Option<Claim> {
-        let entry = self.entries.iter().find(|entry| entry.addr == *addr && !entry.state.is_live())?;
+        let entry = self.get(addr).filter(|entry| !entry.state.is_live())?;
         Some(Claim { incarnation: entry.incarnation, state: entry.state })
     }
 

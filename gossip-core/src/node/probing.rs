@@ -12,7 +12,7 @@ use crate::config::HELPERS_MAX;
 use crate::detection::probe::ProbeTimeouts;
 use crate::members::Slot;
 use crate::model::address::Address;
-use crate::model::member::{Claim, MemberState, next_incarnation};
+use crate::model::member::{Claim, INCARNATION_MAX, MemberState, next_incarnation};
 use crate::wire::Message;
 
 impl<A: Address> Node<A> {
@@ -20,13 +20,18 @@ impl<A: Address> Node<A> {
     pub(super) fn on_protocol_period(&mut self, now: Instant, deadline: Instant) {
         // First, because it changes the health score, which scales the period and the timeout within it.
         self.finish_probe(now);
-        let period = self.detector.awareness.scale(self.config.probe_interval);
+        // A node without others has no probes that could lower its score, and must go on calling.
+        let interval = self.config.probe_interval;
+        let period = if self.members.peers() == 0 { interval } else { self.detector.awareness.scale(interval) };
         self.timers.set(Timer::Probe, next_tick(now, deadline, period));
         if matches!(self.phase, Phase::Leaving(_)) {
             return;
         }
         self.contact_outsiders(now);
-        let Some(target) = self.members.next_probe(&mut self.rng) else { return };
+        // Forged accusations can take only every second probe.
+        let accused = self.detector.accused.take_if(|_| self.counters.probes.is_multiple_of(2));
+        let accused = accused.filter(|&slot| self.members.get(slot).is_some_and(|row| row.state.is_live()));
+        let Some(target) = accused.or_else(|| self.members.next_probe(&mut self.rng)) else { return };
         let addr = self.members.row(target).addr;
         let (seq, timeouts) = self.detector.start_probe(now, target, addr, &self.config);
         self.counters.probes += 1;
@@ -71,11 +76,12 @@ impl<A: Address> Node<A> {
     }
 
     /// Draws the helpers of an indirect probe. If the path to the target is cut, the helper that reached it last goes first. If none did,
-    /// as many as possible are asked.
+    /// as many as possible are asked. A helper that reaches another such member is likely to reach this one too.
     fn draw_helpers(&mut self, target: Slot) {
         let detour = self.detector.detours.get(&target).copied().filter(|_| self.config.indirect_probes > 0);
         let is_live = |helper: &Slot| self.members.get(*helper).is_some_and(|row| row.state.is_live());
         let known = detour.flatten().filter(is_live);
+        let likely = self.detector.detours.values().flatten().copied().find(|other| *other != target && is_live(other));
         let count = match (detour, known) {
             (_, Some(_)) => 1,
             (Some(_), None) => HELPERS_MAX,
@@ -85,6 +91,8 @@ impl<A: Address> Node<A> {
         if let Some(helper) = known {
             self.drawn.retain(|&other| other != helper);
             self.drawn.push(helper);
+        } else if let Some(helper) = likely.filter(|helper| self.drawn.len() > 1 && !self.drawn.contains(helper)) {
+            self.drawn[0] = helper;
         }
     }
 
@@ -114,6 +122,9 @@ impl<A: Address> Node<A> {
     /// This node itself suspects a member.
     fn suspect(&mut self, now: Instant, slot: Slot) {
         let claim = self.members.row(slot).claim();
+        if claim.incarnation == INCARNATION_MAX {
+            self.detector.accused = Some(slot);
+        }
         match claim.state {
             MemberState::Alive => {
                 self.counters.suspicions += 1;
@@ -245,6 +256,7 @@ impl<A: Address> Node<A> {
         };
         if !core::mem::replace(&mut probe.acked, true) {
             self.detector.awareness.on_probe_success();
+            self.members.set_answers(probe.target, self.members.row(probe.target).answers.saturating_add(1));
         }
         let target = probe.target;
         let rtt = if probe.addr == from { probe.measure(seq, now) } else { None };
@@ -262,7 +274,6 @@ impl<A: Address> Node<A> {
     fn on_round_trip(&mut self, slot: Slot, addr: A, rtt: Duration) {
         // Another member may have the slot since the ping was sent.
         if self.members.get(slot).is_some_and(|row| row.addr == addr) {
-            self.members.set_answers(slot, self.members.row(slot).answers.saturating_add(1));
             self.detector.sample(slot, rtt, &self.config);
         }
         if let Some(coordinates) = &mut self.coordinates {

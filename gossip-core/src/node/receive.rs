@@ -62,7 +62,7 @@ impl<A: Address> Node<A> {
             self.counters.datagrams_ignored += 1;
             return false;
         }
-        let Datagram { version, sender, wants_short, message, items } = datagram;
+        let Datagram { version, sender, wants_short, message, mut items } = datagram;
         self.is_short = wants_short;
         self.counters.datagrams_accepted += 1;
         self.counters.datagrams_newer_version += u64::from(version > wire::VERSION);
@@ -76,7 +76,7 @@ impl<A: Address> Node<A> {
         let is_heard = proof.is_some() || (!is_other_life && self.is_heard(&from));
         if !is_heard || matches!(message, Message::Join { .. }) {
             self.counters.datagrams_of_strangers += 1;
-            self.answer_stranger(now, from, &message);
+            self.answer_stranger(now, from, &message, items.next().is_some());
             return false;
         }
         self.on_silence_ended(now);
@@ -91,7 +91,11 @@ impl<A: Address> Node<A> {
         let meets_first = self.is_newborn && self.phase != Phase::Alone;
         self.is_newborn &= !meets_first;
         let begins = meets_first && matches!(message, Message::Prove { .. });
+        let learnt = self.learnt();
         let corrections = self.on_items(now, from, &message, items, sender_is_live, begins);
+        if wants_short && via(&message) == Via::Sync && self.learnt() > learnt {
+            self.on_short_news();
+        }
         if let Some(number) = proof {
             self.on_proof(from, number);
         }
@@ -178,6 +182,8 @@ impl<A: Address> Node<A> {
             } else {
                 if claim.state.is_live() && old {
                     self.doubt(now, from, addr);
+                } else if is_listed && !claim.state.is_live() && !old {
+                    self.former.inherit(addr, claim);
                 }
                 // An accusation creates no member.
                 self.counters.updates_stale += 1;
@@ -187,12 +193,16 @@ impl<A: Address> Node<A> {
         let known = self.members.row(slot).claim();
         if claim.incarnation == INCARNATION_MAX && claim.state != MemberState::Alive && known.state.is_live() {
             // The member could not refute this, so only a suspicion of this node itself counts.
+            self.detector.accused = Some(slot);
             self.counters.updates_stale += 1;
             self.confirm_suspicion(slot, source.accuser, Some(from));
             return;
         }
         if claim.state == MemberState::Dead && known.state.is_live() && claim.supersedes(known) {
-            self.on_reported_death(now, slot, claim.incarnation, from);
+            // A member that was cut off lists all others as dead.
+            if !is_listed {
+                self.on_reported_death(now, slot, claim.incarnation, from);
+            }
             return;
         }
         if claim.supersedes(known) {

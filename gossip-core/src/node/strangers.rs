@@ -70,6 +70,11 @@ impl<A: Address> Node<A> {
         self.members.find(from).is_some_and(|slot| self.members.row(slot).state.is_live())
     }
 
+    /// Returns true if an address is one of those to which this node sends of its own accord.
+    fn may_have_called(&self, addr: &A) -> bool {
+        self.members.find(addr).is_some() || self.seeds.contains(addr) || self.former.get(addr).is_some()
+    }
+
     /// Returns the number with which a sender shows that it received a datagram from this node.
     pub(super) fn proof(&self, now: Instant, from: &A, message: &Message<'_, A>) -> Option<u32> {
         let (Message::Ack { seq: number } | Message::Prove { echo: number, .. }) = *message else { return None };
@@ -87,10 +92,17 @@ impl<A: Address> Node<A> {
         self.enqueue(to, Content::Bare { message, about: to });
     }
 
-    /// Answers a sender that is no live member.
-    pub(super) fn answer_stranger(&mut self, now: Instant, from: A, message: &Message<'_, A>) {
+    /// Answers a sender that is no live member. `has_claim` says that it holds a claim about this node.
+    pub(super) fn answer_stranger(&mut self, now: Instant, from: A, message: &Message<'_, A>, has_claim: bool) {
         let (flags, echo) = match *message {
+            // The caller knows a former life, so this node is the one that joins. A new node holds no claims, so that cannot repeat.
+            Message::Join { .. } if has_claim && self.is_newborn && self.members.len() == 1 => {
+                self.ask_to_join(now, from);
+                return;
+            }
             Message::Join { seq } => (LIST, seq),
+            // Somebody forged the address of this node. An answer would make it a member of the sender's cluster.
+            Message::Prove { .. } if !self.may_have_called(&from) => return,
             Message::Prove { seq, .. } => {
                 // With this the sender can take this node for a member, and tell others.
                 self.has_greeted = true;

@@ -75,16 +75,17 @@ pub(super) struct MissingItems {
 /// Contents of a list.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum List {
-    /// All members, for a new one.
+    /// All members and some former ones, for a new member.
     Members,
     /// Everything in some buckets: see [`Message::SyncList`].
     Buckets { bits: u8, want: bool, buckets: u64 },
 }
 
-/// Progress of a list: the next slot of the members, and then of the events.
+/// Progress of a list: the next slot of the members, and then the next former member or slot of the events.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Cursor {
     member: Slot,
+    former: usize,
     event: u32,
 }
 
@@ -297,6 +298,14 @@ impl<A: Address> Node<A> {
             }
         }
         cursor.member = Slot::MAX;
+        if matches!(list, List::Members) {
+            for (addr, claim) in self.former.inheritance().skip(cursor.former) {
+                if !encoder.push(&Item::Update(Update { addr, claim, accuser: None, metadata: None })) {
+                    return true;
+                }
+                cursor.former += 1;
+            }
+        }
         for (slot, item) in self.rumors.items_from(cursor.event) {
             let fits = |rumor| encoder.push(&Item::Rumor(rumor));
             if is_in(identity(item), bits, events) && !self.rumors.get(now, slot).is_none_or(fits) {

@@ -233,3 +233,29 @@ fn a_datagram_of_another_member_does_not_stop_an_exchange() {
     _ = cluster.inject(2, 1, &sketch);
     assert_eq!(cluster.node(2).counters().syncs_refused, refused + 1, "this one was expected");
 }
+
+#[test]
+fn the_crash_of_a_member_at_the_highest_incarnation_is_detected_quickly_in_a_large_cluster() {
+    let mut cluster = converged(1, &Config::lan(), 100);
+    _ = cluster.inject(3, 1, &forge(&Message::Nack { seq: 1 }, &[claim(3, INCARNATION_MAX - 1, MemberState::Dead)]));
+    cluster.run_for(S(10));
+    assert_eq!(cluster.node(1).member(&3).unwrap().incarnation, INCARNATION_MAX);
+    cluster.disconnect(3, S(2));
+    cluster.run_for(S(40));
+    assert_eq!(cluster.deaths(), [].into());
+    cluster.crash(3);
+    cluster.run_for(S(17));
+    assert!(cluster.is_complete(), "{:?}", cluster.sizes());
+}
+
+#[test]
+fn a_datagram_with_the_address_of_a_member_of_another_cluster_does_not_merge_the_two() {
+    for message in [Message::Ping { seq: 1 }, Message::Join { seq: 1 }, Message::Prove { seq: 1, echo: 1, to: 2 }] {
+        let mut cluster = converged(1, &Config::lan(), 5);
+        cluster.start_and_join(&Config::lan(), 6..11);
+        cluster.run_for(S(10));
+        _ = cluster.inject(2, 7, &forge(&message, &[]));
+        cluster.run_for(S(60));
+        assert_eq!(cluster.sizes(), [5; 10], "{message:?}");
+    }
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use gossip_core::{Command, Config};
 use gossip_sim::{Journal, Network};
 
-use crate::Cluster;
+use crate::{Cluster, converged};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
@@ -26,5 +26,18 @@ fn long_datagrams_that_get_lost_delay_members_and_events_but_stop_neither() {
         assert!(cluster.deaths().is_empty(), "{mtu} bytes: {:?}", cluster.deaths());
         let shortened: u64 = cluster.up().map(|(_, host)| host.node.counters().syncs_shortened).sum();
         assert!(shortened > 0, "{mtu} bytes: an operator can see it");
+    }
+}
+
+#[test]
+fn steady_events_do_not_look_like_lost_long_datagrams() {
+    for loss in [0.0, 0.05] {
+        let mut cluster = converged(1, &Config::lan(), 5);
+        cluster.set_loss(loss);
+        for second in 0..600 {
+            cluster.start_event(1 + second % 5, b"event");
+            cluster.run_for(S(1));
+        }
+        assert!(cluster.up().all(|(_, host)| host.node.counters().syncs_shortened == 0), "loss {loss}");
     }
 }

@@ -72,13 +72,16 @@ fn a_death_is_reported_once_although_a_member_that_missed_it_returns() {
 
 #[test]
 fn two_groups_that_reach_each_other_through_a_third_soon_stop_suspecting() {
-    for (size, group) in [(6, 2), (9, 3), (20, 5), (20, 8)] {
+    for (size, group) in [(6, 2), (9, 3), (20, 5), (20, 8), (21, 10), (50, 24)] {
         let mut cluster = converged(3, &Config::lan(), size);
         cluster.run_for(S(60));
         let (ours, theirs): (Vec<NodeId>, Vec<NodeId>) = ((1..=group).collect(), (group + 1..=2 * group).collect());
         cluster.block(&ours, &theirs);
-        let suspicions =
-            |cluster: &Cluster| -> u64 { cluster.up().map(|(_, host)| host.node.counters().suspicions).sum() };
+        // A node's own suspicions, and those that it was told.
+        let suspicions = |cluster: &Cluster| {
+            let changes = cluster.ids().flat_map(|id| &cluster.journal(id).changes);
+            changes.filter(|change| change.2 == MemberState::Suspect).count() as u64
+        };
         cluster.run_for(S(300));
         let before = suspicions(&cluster);
         cluster.run_for(S(300));

@@ -186,3 +186,65 @@ fn members_that_join_at_once_do_not_seem_restarted() {
         assert_eq!(restarted.len(), 0, "seed {seed}, loss {loss}");
     }
 }
+
+#[test]
+fn newcomers_inherit_the_addresses_of_the_other_side_of_a_partition() {
+    for generations in [1, 10] {
+        let mut cluster = converged(1, &Config::lan(), 6);
+        cluster.run_for(S(60));
+        cluster.partition(&[1, 2, 3]);
+        cluster.run_for(S(100));
+        // The side with the seed is replaced as a whole.
+        let mut side = [1, 2, 3];
+        for new in 7..7 + 3 * generations {
+            cluster.block(&[new], &[4, 5, 6]);
+            newcomer(&mut cluster, new, &Config::lan(), &side[2..]);
+            cluster.run_for(S(10));
+            cluster.crash(side[0]);
+            side = [side[1], side[2], new];
+        }
+        cluster.run_for(S(120));
+        cluster.unblock_all();
+        let took = cluster.run_until(S(60), Cluster::is_complete);
+        assert!(took.is_some(), "{generations} generations: {:?}", cluster.sizes());
+    }
+}
+
+#[test]
+fn the_last_survivor_finds_a_restarted_member_within_ten_seconds() {
+    for seed in 1..=8 {
+        let mut cluster = converged(seed, &Config::lan(), 20);
+        cluster.run_for(S(60));
+        (2..=20).for_each(|id| cluster.crash(id));
+        cluster.run_for(S(600 + 7 * seed));
+        cluster.restart(2, &Restart::Fresh).unwrap();
+        assert!(cluster.run_until(S(10), Cluster::is_complete).is_some(), "seed {seed}");
+    }
+}
+
+#[test]
+fn the_restart_of_a_dead_member_without_seeds_is_reported() {
+    let mut cluster = converged(1, &Config::lan(), 5);
+    cluster.run_for(S(30));
+    cluster.crash(2);
+    cluster.run_for(S(20));
+    cluster.restart(2, &Restart::Fresh).unwrap();
+    cluster.run_for(S(10));
+    for id in [1, 3, 4, 5] {
+        assert!(cluster.journal(id).events.contains(&Event::MemberRestarted { addr: 2 }), "at node {id}");
+    }
+}
+
+#[test]
+fn a_suspended_machine_does_not_tell_a_newcomer_of_a_member_that_left() {
+    for seed in 1..=10 {
+        let mut cluster = converged(seed, &Config::lan(), 6);
+        cluster.run_for(S(60));
+        suspend(&mut cluster, 6, S(300));
+        cluster.leave(5);
+        cluster.run_for(S(150));
+        newcomer(&mut cluster, 7, &Config::lan(), &[1]);
+        cluster.run_for(S(300));
+        assert!(cluster.journal(7).changes.iter().all(|change| change.1 != 5), "seed {seed}");
+    }
+}
