@@ -63,11 +63,13 @@ pub(super) struct Former<A> {
     periods: usize,
     /// Doubts in this protocol period.
     doubts: u8,
+    /// End of the time in which this node expects a list of members. A list at any other time may be forged.
+    pub(super) inherits_until: Instant,
 }
 
 impl<A: Copy + PartialEq> Former<A> {
     pub(super) const fn new() -> Self {
-        Self { entries: Vec::new(), turn: 0, periods: 0, doubts: 0 }
+        Self { entries: Vec::new(), turn: 0, periods: 0, doubts: 0, inherits_until: Instant::ZERO }
     }
 
     /// Adds a former member. In a full list it takes the place of one with the fewest answers.
@@ -95,10 +97,11 @@ impl<A: Copy + PartialEq> Former<A> {
         }
     }
 
-    /// Adds a former member that this node is told of. A dead one is called like one that answered, because it may be on the other
-    /// side of a partition. One that left is only remembered.
+    /// Adds a former member from the list that a newcomer gets. A dead one is called like one that answered, because it may be on the other
+    /// side of a partition. One that left is only remembered, and as dead, so that a new process at its address can refute that.
     pub(super) fn inherit(&mut self, addr: A, Claim { incarnation, state }: Claim) {
-        let answers = self.get(&addr).map_or(u8::from(state == MemberState::Dead), |entry| entry.answers);
+        let unknown = (MemberState::Dead, u8::from(state == MemberState::Dead));
+        let (state, answers) = self.get(&addr).map_or(unknown, |entry| (state, entry.answers));
         self.insert(Entry { addr, incarnation, state, answers, calls: CALLS_MAX });
     }
 

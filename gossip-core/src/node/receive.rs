@@ -97,7 +97,7 @@ impl<A: Address> Node<A> {
             self.on_short_news();
         }
         if let Some(number) = proof {
-            self.on_proof(from, number);
+            self.on_proof(now, from, number, &message);
         }
         self.on_message(now, from, &message, &sender, sender_is_live, corrections);
         proof.is_some()
@@ -182,7 +182,7 @@ impl<A: Address> Node<A> {
             } else {
                 if claim.state.is_live() && old {
                     self.doubt(now, from, addr);
-                } else if is_listed && !claim.state.is_live() && !old {
+                } else if is_listed && !claim.state.is_live() && !old && now < self.former.inherits_until {
                     self.former.inherit(addr, claim);
                 }
                 // An accusation creates no member.
@@ -191,6 +191,11 @@ impl<A: Address> Node<A> {
             return;
         };
         let known = self.members.row(slot).claim();
+        if is_listed && !claim.state.is_live() && known.state.is_live() {
+            // A member that was cut off lists all others as dead, and its goodbyes may be old.
+            self.counters.updates_stale += 1;
+            return;
+        }
         if claim.incarnation == INCARNATION_MAX && claim.state != MemberState::Alive && known.state.is_live() {
             // The member could not refute this, so only a suspicion of this node itself counts.
             self.detector.accused = Some(slot);
@@ -199,10 +204,7 @@ impl<A: Address> Node<A> {
             return;
         }
         if claim.state == MemberState::Dead && known.state.is_live() && claim.supersedes(known) {
-            // A member that was cut off lists all others as dead.
-            if !is_listed {
-                self.on_reported_death(now, slot, claim.incarnation, from);
-            }
+            self.on_reported_death(now, slot, claim.incarnation, from);
             return;
         }
         if claim.supersedes(known) {

@@ -40,7 +40,6 @@ impl<A: Address> Node<A> {
         self.updates.insert(slot);
         self.counters.updates_applied += 1;
         let addr = self.members.row(slot).addr;
-        self.former.inherit(addr, Claim { incarnation, state });
         self.events.push_back(Event::MemberChanged {
             addr,
             state,

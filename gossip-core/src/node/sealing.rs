@@ -145,10 +145,10 @@ impl<A: Address> Node<A> {
     /// Returns true for a sender's first datagram after a restart that this node knows of. Its new session needs no handshake, which would
     /// lose that datagram.
     fn note_restart(&mut self, from: &A, incarnation: u32, is_other_life: bool) -> bool {
-        let restarts = life_of(incarnation);
-        let is_known = |slot| life_of(self.members.row(slot).incarnation) == restarts;
+        let known = self.members.find(from).map_or(0, |slot| life_of(self.members.row(slot).incarnation));
+        let restarts = known.max(life_of(incarnation));
         restarts > 0
-            && (!is_other_life || self.members.find(from).is_some_and(is_known))
+            && (!is_other_life || life_of(incarnation) == known)
             && self.sealing.state.as_mut().is_some_and(|state| state.windows.raise_restarts(from, restarts))
     }
 

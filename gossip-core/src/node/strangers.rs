@@ -70,9 +70,10 @@ impl<A: Address> Node<A> {
         self.members.find(from).is_some_and(|slot| self.members.row(slot).state.is_live())
     }
 
-    /// Returns true if an address is one of those to which this node sends of its own accord.
-    fn may_have_called(&self, addr: &A) -> bool {
-        self.members.find(addr).is_some() || self.seeds.contains(addr) || self.former.get(addr).is_some()
+    /// Returns true if an address is one of those to which this node sends of its own accord. A seed may answer from another address.
+    fn may_have_called(&self, now: Instant, addr: &A, echo: u32) -> bool {
+        let is_sender = |seed| seed == addr || self.proofs.is_valid(now, seed, echo);
+        self.members.find(addr).is_some() || self.seeds.iter().any(is_sender) || self.former.get(addr).is_some()
     }
 
     /// Returns the number with which a sender shows that it received a datagram from this node.
@@ -102,7 +103,7 @@ impl<A: Address> Node<A> {
             }
             Message::Join { seq } => (LIST, seq),
             // Somebody forged the address of this node. An answer would make it a member of the sender's cluster.
-            Message::Prove { .. } if !self.may_have_called(&from) => return,
+            Message::Prove { echo, .. } if !self.may_have_called(now, &from, echo) => return,
             Message::Prove { seq, .. } => {
                 // With this the sender can take this node for a member, and tell others.
                 self.has_greeted = true;
@@ -147,7 +148,10 @@ impl<A: Address> Node<A> {
     }
 
     /// A sender has shown that it is there. That answers a running probe as well.
-    pub(super) fn on_proof(&mut self, from: A, number: u32) {
+    pub(super) fn on_proof(&mut self, now: Instant, from: A, number: u32, message: &Message<'_, A>) {
+        if matches!(message, Message::Prove { seq, .. } if seq & LIST != 0) {
+            self.former.inherits_until = now + PERIOD;
+        }
         if let Some(probe) = self.detector.probe.as_mut().filter(|probe| probe.addr == from && !probe.acked) {
             probe.acked = true;
             self.detector.awareness.on_probe_success();

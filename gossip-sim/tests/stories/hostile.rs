@@ -259,3 +259,11 @@ fn a_datagram_with_the_address_of_a_member_of_another_cluster_does_not_merge_the
         assert_eq!(cluster.sizes(), [5; 10], "{message:?}");
     }
 }
+
+#[test]
+fn a_list_that_nobody_asked_for_adds_no_address_to_call() {
+    let mut cluster = converged(1, &Config::lan(), 3);
+    cluster.run_for(S(10));
+    _ = cluster.inject(2, 1, &forge(&Message::Members, &[claim(99, 0, MemberState::Dead)]));
+    assert!(cluster.capture(|cluster| cluster.run_for(S(60))).iter().all(|datagram| datagram.to != 99));
+}

@@ -383,3 +383,23 @@ fn the_first_message_of_a_restarted_member_arrives_and_those_of_its_former_lives
         (3..=30).for_each(|id| assert_eq!(cluster.journal(id).messages.len(), lives, "at node {id}"));
     }
 }
+
+#[test]
+fn a_replay_does_not_pass_for_a_restart_during_the_handshake_of_a_later_life() {
+    let mut cluster = sealed_cluster(1, 5, &keyring(&[1]));
+    let restart = |cluster: &mut Cluster, id, seed| {
+        cluster.restart(id, &Restart::Fresh).unwrap();
+        cluster.join(id, &[seed]);
+    };
+    restart(&mut cluster, 3, 2);
+    cluster.run_for(S(10));
+    let old = cluster.capture(|cluster| _ = cluster.command(3, Command::Send { to: 2, payload: "once".into() }));
+    cluster.run_for(S(10));
+    cluster.crash(3);
+    restart(&mut cluster, 2, 1);
+    cluster.run_for(MS(100));
+    let join = cluster.capture(|cluster| restart(cluster, 3, 2));
+    cluster.clear_journal(2);
+    join.iter().chain(&old).for_each(|datagram| _ = cluster.inject(2, 3, &datagram.bytes));
+    assert!(cluster.journal(2).messages.is_empty());
+}

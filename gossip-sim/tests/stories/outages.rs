@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_core::{Config, MemberState};
+use gossip_core::{Command, Config, MemberState};
 use gossip_sim::NodeId;
 
 use crate::{Cluster, converged};
@@ -91,4 +91,18 @@ fn two_groups_that_reach_each_other_through_a_third_soon_stop_suspecting() {
         assert!(wrong.is_empty(), "{group} and {group} of {size}: (by, of) {wrong:?}");
         println!("{group} and {group} of {size}: {per_node} suspicions per node, {} deaths", cluster.deaths().len());
     }
+}
+
+#[test]
+fn members_that_the_other_side_of_a_partition_removed_do_not_seem_to_leave() {
+    let mut cluster = converged(1, &Config::lan(), 6);
+    cluster.run_for(S(60));
+    cluster.partition(&[1, 2, 3]);
+    cluster.run_for(S(30));
+    (4..=6).for_each(|member| _ = cluster.command(1, Command::Remove { member }).unwrap());
+    cluster.run_for(S(120));
+    cluster.unblock_all();
+    cluster.run_for(S(60));
+    assert!(cluster.is_complete());
+    assert!((4..=6).flat_map(|id| &cluster.journal(id).changes).all(|change| change.2 != MemberState::Left));
 }

@@ -248,3 +248,32 @@ fn a_suspended_machine_does_not_tell_a_newcomer_of_a_member_that_left() {
         assert!(cluster.journal(7).changes.iter().all(|change| change.1 != 5), "seed {seed}");
     }
 }
+
+#[test]
+fn a_seed_may_answer_from_another_address() {
+    let mut cluster = converged(1, &Config::lan(), 3);
+    let joins = cluster.capture(|cluster| newcomer(cluster, 4, &Config::lan(), &[77]));
+    _ = cluster.inject(1, 4, &joins[0].bytes);
+    cluster.run_for(S(10));
+    assert_eq!(cluster.sizes(), [4; 4]);
+}
+
+#[test]
+fn an_inherited_goodbye_does_not_remove_a_new_process_at_that_address() {
+    for seed in 1..=10 {
+        let mut cluster = converged(seed, &Config::lan(), 3);
+        cluster.run_for(S(60));
+        cluster.leave(3);
+        cluster.run_for(S(100));
+        newcomer(&mut cluster, 4, &Config::lan(), &[1]);
+        cluster.run_for(S(10));
+        (1..=3).for_each(|id| cluster.crash(id));
+        cluster.run_for(S(200));
+        newcomer(&mut cluster, 5, &Config::lan(), &[4]);
+        cluster.run_for(S(20));
+        cluster.restart(3, &Restart::Fresh).unwrap();
+        cluster.join(3, &[5]);
+        cluster.run_for(S(30));
+        assert!(cluster.journal(5).changes.iter().all(|change| change.2.is_live()), "seed {seed}");
+    }
+}
