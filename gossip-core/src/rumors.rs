@@ -221,7 +221,8 @@ impl<A: Address> Rumors<A> {
         let is_too_long = rumor.payload.len() > event_payload_max::<A>(config);
         let kept = || {
             let payload = Bytes::copy_from_slice(rumor.payload);
-            Kept::new(now, payload, rumor.attributes, rumor.hops, age, config)
+            // The copy may not have waited at all. A higher age would end the event early at each node that learns it from this one.
+            Kept::new(now, payload, rumor.attributes, rumor.hops, stated_age, config)
         };
         if let Some(&slot) = self.index.get(&id) {
             let record = self.records[slot as usize].as_mut().expect("an indexed record");

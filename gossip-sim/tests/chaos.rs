@@ -47,6 +47,8 @@ fn plans_that_failed_once_break_no_promise() {
         include_str!("plans/received-after-a-pause.toml"),
         // A newcomer heard of itself after seconds, took that for a former life, and seemed restarted.
         include_str!("plans/newcomer-on-a-slow-path.toml"),
+        // A restored node whose clock was set forward refused events that it had missed.
+        include_str!("plans/clock-set-forward.toml"),
     ] {
         let outcome = run(&Plan::parse(plan).unwrap(), None);
         assert_eq!(outcome.violation.map(|violation| violation.to_string()), None);

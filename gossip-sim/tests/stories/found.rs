@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gossip_core::Config;
 
-use crate::converged;
+use crate::{converged, newcomer};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
@@ -32,4 +32,19 @@ fn old_datagrams_after_a_pause_do_not_deliver_events_again() {
             }
         }
     }
+}
+
+/// Seed 1870: an event that a process read after a pause counted as older by the whole pause, and ended too early.
+#[test]
+fn an_event_that_arrives_at_the_end_of_a_pause_keeps_its_lifetime() {
+    let mut cluster = converged(1, &Config { suspicion_min: S(50), ..Config::lan() }, 2);
+    cluster.pause(2, S(40));
+    cluster.run_for(S(39));
+    let id = cluster.start_event(1, b"event");
+    cluster.run_for(S(5));
+    cluster.crash(1);
+    cluster.run_for(S(30));
+    newcomer(&mut cluster, 3, &Config::lan(), &[2]);
+    cluster.run_for(S(5));
+    assert_eq!(cluster.observer().times_delivered(id, 3), 1);
 }
