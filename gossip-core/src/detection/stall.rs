@@ -44,8 +44,8 @@ impl Stall {
 
     /// A timer was served far too late. Datagrams that are read from now on may have waited since `deadline`.
     ///
-    /// An event in such a datagram is older than it says. Taken for young, it would be sent to all members, who have forgotten it. Taken
-    /// for too old, it is received again from a member that knows its age.
+    /// An event in such a datagram may be older than it says, so it is refused if it may have ended. If it has not,
+    /// it is received again from a member that knows its age.
     pub(crate) fn on_late_timer(&mut self, deadline: Instant, now: Instant) {
         self.input_delayed = Some((self.input_delayed.map_or(deadline, |(since, _)| since), now));
     }
