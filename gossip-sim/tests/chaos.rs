@@ -50,7 +50,16 @@ fn plans_that_failed_once_break_no_promise() {
         // A restored node whose clock was set forward refused events that it had missed.
         include_str!("plans/clock-set-forward.toml"),
     ] {
-        let outcome = run(&Plan::parse(plan).unwrap(), None);
-        assert_eq!(outcome.violation.map(|violation| violation.to_string()), None);
+        let plan = Plan::parse(plan).unwrap();
+        // After any change of the protocol, one run may pass by chance.
+        for seed in (100..110).chain([plan.seed]) {
+            let outcome = run(&Plan { seed, ..plan.clone() }, None);
+            assert_eq!(
+                outcome.violation.map(|violation| violation.to_string()),
+                None,
+                "plan {}, seed {seed}",
+                plan.seed
+            );
+        }
     }
 }

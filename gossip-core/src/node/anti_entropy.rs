@@ -63,6 +63,8 @@ pub(super) struct AntiEntropy<A> {
     answered: bool,
     /// Exchanges in a row that brought nothing.
     fruitless: u8,
+    /// The differences of digests that these exchanges tried to repair, as one bit each.
+    tried: u64,
     /// Exchanges in a row without an answer.
     unanswered: u8,
     /// Short datagrams that brought something since the last exchange began.
@@ -95,6 +97,7 @@ impl<A> AntiEntropy<A> {
             learnt: 0,
             answered: false,
             fruitless: 0,
+            tried: 0,
             unanswered: 0,
             short_news: 0,
             running: None,
@@ -112,8 +115,9 @@ impl<A: Address> Node<A> {
     ///
     /// While this node has news, digests differ everywhere, and the difference is likely to disappear by itself. So the exchange waits. An
     /// exchange without an answer is repeated sooner than one with an answer. Each exchange that brings nothing new doubles the time to the
-    /// next, because it cannot repair the difference: this node may be at a bound.
-    pub(super) fn maybe_open_exchange(&mut self, now: Instant, peer: A) {
+    /// next, because it cannot repair the difference: this node may be at a bound. But a `difference` of the digests that was not tried
+    /// yet waits for at most `sync_interval`, so that peers at a bound do not keep this node from the others.
+    pub(super) fn maybe_open_exchange(&mut self, now: Instant, peer: A, difference: u32) {
         let learnt = self.learnt();
         let quiet = !self.has_news();
         let state = &mut self.anti_entropy;
@@ -128,7 +132,11 @@ impl<A: Address> Node<A> {
             (false, true) => (self.config.sync_interval, fruitless),
             (false, false) => (self.config.gossip_interval, unanswered),
         };
-        let gap = least.saturating_mul(1 << doublings.min(DOUBLINGS_MAX));
+        let mut gap = least.saturating_mul(1 << doublings.min(DOUBLINGS_MAX));
+        let (tried, bit) = (if fruitless == 0 { 0 } else { state.tried }, 1 << (difference % u64::BITS));
+        if fruitless > 0 && tried & bit == 0 {
+            gap = gap.min(self.config.sync_interval);
+        }
         if self.phase != Phase::Member || state.opened.is_some_and(|opened| now.since(opened) < gap) {
             return;
         }
@@ -147,6 +155,7 @@ impl<A: Address> Node<A> {
             learnt,
             answered: false,
             fruitless,
+            tried: tried | bit,
             unanswered,
             short_news: 0,
             running: Some(exchange),

@@ -331,7 +331,7 @@ impl<A: Address> Node<A> {
             }
         }
         if differs && sender_is_live {
-            self.maybe_open_exchange(now, from);
+            self.maybe_open_exchange(now, from, sender.digest ^ digest);
         }
     }
 
