@@ -157,6 +157,10 @@ impl<A: Address> ReplayWindows<A> {
         let present = Life { session, window: Window::new(counter) };
         let sender = Sender { addr: *addr, present, former: None, restarts: 0 };
         let (at, noted) = if self.senders.len() < max {
+            if self.senders.len() == self.senders.capacity() {
+                // Doubling would waste up to half of the memory.
+                self.senders.reserve_exact(self.senders.len() / 4 + 4);
+            }
             self.senders.push(sender);
             (self.senders.len() - 1, Noted::Yes)
         } else if let Some(at) = self.forget_one(forgettable) {
