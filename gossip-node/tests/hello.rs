@@ -1,4 +1,4 @@
-//! The program of the README runs and prints what the README says.
+//! The Rust example of `docs/agent.md` runs and prints what that page says.
 
 use std::process::Command;
 
@@ -15,7 +15,7 @@ fn the_example_prints_the_member_and_its_event() {
 }
 
 #[test]
-fn the_readme_shows_the_example_as_it_is() {
+fn the_manual_shows_the_example_as_it_is() {
     let (_, program) = include_str!("../examples/hello.rs").split_once("\n\n").unwrap();
-    assert!(include_str!("../../README.md").contains(&format!("```rust\n{program}```")));
+    assert!(include_str!("../../docs/agent.md").contains(&format!("```rust\n{program}```")));
 }

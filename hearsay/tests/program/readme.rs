@@ -1,4 +1,4 @@
-//! The commands of the README, as they stand there except for the addresses and the folder.
+//! The commands of the README and of `docs/agent.md`, as they stand there except for the addresses and the folder.
 
 use std::path::Path;
 
@@ -6,29 +6,25 @@ use crate::support::{Place, clean};
 
 #[test]
 fn three_agents_on_one_machine() {
-    let section = section("Three agents on one machine");
-    let place = Place::new(80);
-    let here = |text: String| {
-        text.replace("127.0.0.", "127.0.80.").replace("/tmp/", &format!("{}/", place.path("").display()))
-    };
+    let section = section("README.md", "Library and agent");
+    let rest = run_agents(&section, 80);
+    assert!(rest.is_empty(), "the README does not show {rest:?}");
+}
+
+#[test]
+fn python_and_a_query_handler_use_the_agents() {
+    let section = section("docs/agent.md", "From the shell and from Python");
     let section = section.replace("```python\n", "```sh\npython3 - <<'END'\n").replace("break\n```", "break\nEND\n```");
-    let (out, error) = run(&here(blocks(&section, "sh")), &place);
-    // The table has other widths with other addresses, and each line of `watch` begins with its time.
-    let words = |text: &str| -> Vec<String> {
-        text.split_whitespace().filter(|word| word.matches(':').count() != 2).map(str::to_owned).collect()
-    };
-    let expected = words(&here(blocks(&section, "text")));
-    let printed = words(&out);
-    assert_eq!(printed[..expected.len()], expected, "{error}");
-    let [who, load] = &printed[expected.len()..] else { panic!("no answer to the query: {out}{error}") };
-    assert!(who == "n2" && load.parse::<f64>().is_ok(), "{out}");
+    let rest = run_agents(&section, 82);
+    let [who, load] = &rest[..] else { panic!("no response to the query: {rest:?}") };
+    assert!(who == "n2" && load.parse::<f64>().is_ok(), "{rest:?}");
 }
 
 #[test]
 fn a_command_on_the_hosts_of_the_demo() {
-    let section = section("Commands on many hosts");
+    let section = section("README.md", "Control plane");
     let place = Place::new(81);
-    let (out, error) = run(&format!("{}hearsay demo down", blocks(&section, "sh")), &place);
+    let (out, error) = run(&blocks(&section, "sh"), &place);
     // The hosts answer in any order.
     let sorted = |text: &str| {
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -41,10 +37,30 @@ fn a_command_on_the_hosts_of_the_demo() {
     assert_eq!(sorted(out), sorted(&expected), "{error}");
 }
 
-/// Returns a section of the README.
-fn section(title: &str) -> String {
-    let readme = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md")).unwrap();
-    let (_, section) = readme.split_once(&format!("## {title}\n")).unwrap();
+/// Runs the commands of a section on 127.0.`net`.x, and checks that the output begins as the section shows.
+/// Returns the remaining words of the output.
+fn run_agents(section: &str, net: u8) -> Vec<String> {
+    let place = Place::new(net);
+    let here = |text: String| {
+        text.replace("127.0.0.", &format!("127.0.{net}.")).replace("/tmp/", &format!("{}/", place.path("").display()))
+    };
+    let (out, error) = run(&here(blocks(section, "sh")), &place);
+    eprint!("{error}");
+    // The table has other widths with other addresses, and each line of `watch` begins with its time.
+    let words = |text: &str| -> Vec<String> {
+        text.split_whitespace().filter(|word| word.matches(':').count() != 2).map(str::to_owned).collect()
+    };
+    let expected = words(&here(blocks(section, "text")));
+    let mut printed = words(&out);
+    let rest = printed.split_off(expected.len().min(printed.len()));
+    assert_eq!(printed, expected);
+    rest
+}
+
+/// Returns a section of a page, whose path is relative to the repository.
+fn section(page: &str, title: &str) -> String {
+    let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page)).unwrap();
+    let (_, section) = text.split_once(&format!("## {title}\n")).unwrap();
     section.split_once("\n## ").unwrap().0.to_owned()
 }
 
