@@ -1,7 +1,7 @@
 //! Key and certificate of the server. Agents trust this certificate only, so it stays for ever.
 
 use std::fs;
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
@@ -11,6 +11,7 @@ use control::session::token::SERVER_NAME;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
 
 use crate::Error;
+use crate::api::listener::Tls;
 
 /// Key and certificate.
 pub(crate) struct Identity {
@@ -24,17 +25,16 @@ impl Identity {
     /// Reads the identity from its file, or makes it if there is no file.
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
         let wrong = |problem: String| Error(format!("{}: {problem}", path.display()));
-        if !path.exists() {
+        if is_missing(path) {
             let pem = new().map_err(|error| wrong(format!("cannot make a certificate: {error}")))?;
             write_secret(path, &pem)?;
         }
-        let pem = fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
-        let certificate = certificate(&pem).ok_or_else(|| {
-            wrong(
-                "there is no certificate in it: restore it from a backup, or delete it and enrol all hosts again"
-                    .to_owned(),
-            )
-        })?;
+        let unreadable = |problem: &str| {
+            wrong(format!("{problem}: restore it from a backup, or delete it and enrol all hosts again"))
+        };
+        let pem = fs::read_to_string(path).map_err(|error| unreadable(&error.to_string()))?;
+        let certificate = certificate(&pem).ok_or_else(|| unreadable("there is no certificate in it"))?;
+        Tls::new(pem.as_bytes(), pem.as_bytes(), "key and certificate").map_err(|error| unreadable(&error.0))?;
         Ok(Self { pem, certificate })
     }
 }
@@ -57,6 +57,11 @@ fn certificate(pem: &str) -> Option<Vec<u8>> {
     let (_, rest) = pem.split_once("-----BEGIN CERTIFICATE-----")?;
     let (text, _) = rest.split_once("-----END CERTIFICATE-----")?;
     STANDARD.decode(text.split_whitespace().collect::<String>()).ok()
+}
+
+/// Returns whether a path is certainly absent. A dangling link, or a path that cannot be examined, is not.
+pub(crate) fn is_missing(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
 
 /// Writes a file that only its owner may read. It is there as a whole, or not at all.

@@ -203,10 +203,13 @@ fn lock(data: &Path) -> Result<File, Error> {
 
 /// Opens the database for the driver, with what the engine needs, and for readers. It waits, so a task must not call it.
 fn open(data: &Path, place: &Place) -> Result<(Store, Saved, Store), Error> {
+    // All of these are written after the tables.
+    let was_used = [FIRST_PASSWORD, "keyring", "logs", "snapshot"].iter().any(|name| data.join(name).exists());
+    store::preflight::check(place, was_used)?;
     let mut store = Store::open(place)?;
-    add_first_account(data, &mut store)?;
     let unreadable = |error| Error(format!("cannot read the database {place}: {error}"));
-    let saved = store.load().map_err(unreadable)?;
+    let saved = store.load().map_err(|error| Error(format!("{}. Restore it from a backup", unreadable(error))))?;
+    add_first_account(data, &mut store)?;
     Ok((store, saved, Store::open_reader(place).map_err(unreadable)?))
 }
 

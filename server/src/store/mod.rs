@@ -4,6 +4,7 @@ pub(crate) mod accounts;
 mod database;
 #[cfg(feature = "postgres")]
 mod postgres;
+pub(crate) mod preflight;
 mod rows;
 mod sqlite;
 pub(crate) mod statistics;
@@ -21,6 +22,9 @@ use rows::{EVENT, HOST, JOB, STAGE, TASK, number, some_number, word};
 
 /// Changes of the tables since version 0, in order.
 const MIGRATIONS: [&str; 1] = [include_str!("0001.sql")];
+
+/// Finds the schema version. There is no such row before the first migration.
+const VERSION_QUERY: &str = "SELECT value FROM meta WHERE name = 'schema'";
 
 /// Most jobs that are deleted at once.
 pub(crate) const JOBS_MAX: usize = 100;
@@ -83,16 +87,25 @@ pub(crate) struct EventFilter {
     pub(crate) follow: bool,
 }
 
+/// Parses the row of [`VERSION_QUERY`].
+fn parse_version(row: &Row) -> Result<usize> {
+    let text: String = row.get(0)?;
+    text.parse().map_err(|_| Failure(format!("its schema version {text:?} is not a number")))
+}
+
+/// Returns the migrations that a database of this version needs. Fails if it is newer than this program.
+fn pending_migrations(place: &Place, version: usize) -> std::result::Result<&'static [&'static str], Error> {
+    let newer = || Error(format!("a newer version of this program has written {place}: install that version"));
+    MIGRATIONS.get(version..).ok_or_else(newer)
+}
+
 impl Store {
     /// Opens the database of the server, and brings its tables to the present version.
     pub(crate) fn open(place: &Place) -> std::result::Result<Self, Error> {
         let wrong = |error: Failure| Error(format!("cannot use the database {place}: {error}"));
         let store = Self(Database::open(place).map_err(wrong)?);
         let version = store.version().map_err(wrong)?;
-        let Some(new) = MIGRATIONS.get(version..) else {
-            return Err(Error(format!("a newer version of this program has written {place}: install that version")));
-        };
-        store.migrate(version, new).map_err(wrong)?;
+        store.migrate(version, pending_migrations(place, version)?).map_err(wrong)?;
         Ok(store)
     }
 
@@ -109,9 +122,10 @@ impl Store {
     /// Returns the version of the tables.
     fn version(&self) -> Result<usize> {
         self.0.batch("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
-        let version: Option<String> =
-            self.one("SELECT value FROM meta WHERE name = 'schema'", &[], |row| row.get(0))?;
-        Ok(version.and_then(|version| version.parse().ok()).unwrap_or(0))
+        let version = self.one(VERSION_QUERY, &[], |row| {
+            parse_version(row).map_err(|error| Failure(format!("{error}. Restore it from a backup")))
+        })?;
+        Ok(version.unwrap_or(0))
     }
 
     fn migrate(&self, version: usize, new: &[&str]) -> Result<()> {

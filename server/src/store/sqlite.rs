@@ -10,7 +10,7 @@ use rusqlite::{Connection, OpenFlags, params_from_iter};
 use super::database::{self, Failure, Result, Row, Value, params};
 
 /// Time for which a statement waits for other connections.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Opens a file, and makes it if it is missing.
 pub(super) fn open(path: &Path) -> Result<Connection> {
@@ -61,10 +61,11 @@ impl database::Connection for Connection {
 
     fn copy(&self, version: usize) -> Result<()> {
         let copy = format!("{}.{version}", self.path().unwrap_or_default());
+        let new = format!("{copy}.new");
         // That of an earlier start, which has failed.
-        let _ = fs::remove_file(&copy);
-        self.query("VACUUM INTO ?1", params![copy])?;
-        let saved = File::open(&copy).and_then(|file| file.sync_all());
+        let _ = fs::remove_file(&new);
+        self.query("VACUUM INTO ?1", params![new])?;
+        let saved = File::open(&new).and_then(|file| file.sync_all()).and_then(|()| fs::rename(&new, &copy));
         saved.map_err(|error| Failure(format!("cannot save its copy {copy}: {error}")))
     }
 }

@@ -1,0 +1,102 @@
+//! Checks an SQLite database before the server writes to it.
+//!
+//! On its own, SQLite initialises a truncated file, discards a write-ahead log that it cannot use, and notices a
+//! damaged page only when a statement reads it.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read as _};
+use std::path::Path;
+
+use rusqlite::Connection;
+use rusqlite::config::DbConfig;
+
+use super::database::Connection as _;
+use super::{Failure, Place, Result, VERSION_QUERY, parse_version, pending_migrations, sqlite};
+use crate::Error;
+
+/// Length of the database header, in bytes.
+const HEADER: u64 = 100;
+
+/// Length of the header of a write-ahead log, in bytes.
+const WAL_HEADER: u64 = 32;
+
+/// The two magic numbers of a write-ahead log.
+const WAL_MAGIC: [u32; 2] = [0x377f_0682, 0x377f_0683];
+
+/// Fails if the database file is damaged, foreign or newer than this program.
+///
+/// `was_used` tells whether the data folder has had a complete database. If not, an empty file is the remainder of
+/// an interrupted first start.
+pub(crate) fn check(place: &Place, was_used: bool) -> std::result::Result<(), Error> {
+    let version = match place {
+        Place::File(path) => inspect(path, was_used),
+        #[cfg(feature = "postgres")]
+        Place::Url(_) => return Ok(()),
+    };
+    let version = version.map_err(|error| {
+        Error(format!(
+            "cannot read the database {place}: {error}. Restore the data folder from a backup, \
+             or move the folder away to start without hosts, jobs and accounts"
+        ))
+    })?;
+    pending_migrations(place, version).map(drop)
+}
+
+/// Returns the schema version of a sound database, or 0 if its tables have yet to be created.
+fn inspect(path: &Path, was_used: bool) -> Result<usize> {
+    // SQLite keeps the log beside the target of a symbolic link.
+    let mut wal = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned()).into_os_string();
+    wal.push("-wal");
+    let has_frames = has_frames(wal.as_ref()).map_err(|error| Failure(format!("{}: {error}", wal.display())))?;
+    match length(path).map_err(|error| Failure(error.to_string()))? {
+        None if has_frames => Err(Failure(format!("it is missing, but {} holds changes to it", wal.display()))),
+        None => Ok(0),
+        Some(0) if !was_used && !has_frames => Ok(0),
+        Some(..HEADER) => Err(Failure("it is empty or truncated".to_owned())),
+        Some(_) => inspect_tables(path),
+    }
+}
+
+fn inspect_tables(path: &Path) -> Result<usize> {
+    // Not read-only: SQLite may have to roll back a transaction that a crash interrupted.
+    let connection = Connection::open(path)?;
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+    connection.busy_timeout(sqlite::PATIENCE)?;
+    let verdict: String = connection.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
+    if verdict != "ok" {
+        return Err(Failure(format!("it is damaged ({})", verdict.replace('\n', " "))));
+    }
+    let has_rows = |sql| connection.query(sql, &[]).map(|rows| !rows.is_empty());
+    let has_meta = has_rows("SELECT 1 FROM sqlite_schema WHERE name = 'meta'")?;
+    if has_meta && let Some(row) = connection.query(VERSION_QUERY, &[])?.first() {
+        return parse_version(row);
+    }
+    let has_other_tables = has_rows("SELECT 1 FROM sqlite_schema WHERE tbl_name <> 'meta'")?;
+    if has_other_tables || (has_meta && has_rows("SELECT 1 FROM meta LIMIT 1")?) {
+        return Err(Failure("it has tables but no schema version, so it may belong to another program".to_owned()));
+    }
+    Ok(0)
+}
+
+/// Returns whether a write-ahead log has frames. Its header is synced before them, so no crash damages it then.
+fn has_frames(wal: &Path) -> io::Result<bool> {
+    if length(wal)?.is_none_or(|length| length <= WAL_HEADER) {
+        return Ok(false);
+    }
+    let mut magic = [0; 4];
+    File::open(wal)?.read_exact(&mut magic)?;
+    if WAL_MAGIC.contains(&u32::from_be_bytes(magic)) {
+        Ok(true)
+    } else {
+        Err(io::Error::new(ErrorKind::InvalidData, "not a write-ahead log"))
+    }
+}
+
+/// Returns the length of a file, or `None` if it is missing.
+fn length(path: &Path) -> io::Result<Option<u64>> {
+    match fs::metadata(path) {
+        Ok(file) => Ok(Some(file.len())),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
