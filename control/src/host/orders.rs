@@ -41,6 +41,8 @@ pub struct Folder<'a, S> {
 
 impl<S: System> Orders<S> {
     /// Opens the folder below `data`. Returns the numbers of the orders that are not forgotten, too.
+    ///
+    /// Fails without deleting anything if an order or its result is unreadable.
     pub fn open(system: S, data: &Path) -> io::Result<(Self, Vec<u64>)> {
         let path = data.join("orders");
         if !system.exists(&path) {
@@ -55,6 +57,7 @@ impl<S: System> Orders<S> {
         let orders = Self { system, path, last: numbers.last().copied().unwrap_or(0) };
         let (open, forgotten): (Vec<u64>, _) =
             numbers.into_iter().partition(|&number| orders.folder(number).has_order());
+        open.iter().try_for_each(|&number| orders.folder(number).check_readable())?;
         forgotten.into_iter().try_for_each(|number| orders.sweep(number))?;
         Ok((orders, open))
     }
@@ -107,6 +110,7 @@ impl<S: System> Orders<S> {
 
     /// Deletes an order whose result and log are safe at the server.
     pub(super) fn forget(&self, number: u64) -> io::Result<()> {
+        self.folder(number).check_readable()?;
         // An order without this file does not exist, whatever else is left of it.
         self.system.remove(&self.folder(number).order())?;
         self.sweep(number)
@@ -138,7 +142,18 @@ impl<'a, S: System> Folder<'a, S> {
     }
 
     fn has_order(&self) -> bool {
-        self.system.exists(&self.order())
+        !self.system.is_missing(&self.order())
+    }
+
+    /// Fails if the order or its result is unreadable. No crash causes that: both are synced before they are renamed.
+    fn check_readable(&self) -> io::Result<()> {
+        let explain = |name: &str, error: io::Error| {
+            let (file, folder) = (self.path.join(name), self.path.display());
+            let remedy = format!("Repair it, or give up the order: move all files out of {folder} and keep the folder");
+            io::Error::new(error.kind(), format!("{}: {error}. {remedy}", file.display()))
+        };
+        self.read_order().map_err(|error| explain("order", error))?;
+        self.read_result().map(drop).map_err(|error| explain("result", error))
     }
 
     /// Returns the order.
@@ -165,9 +180,13 @@ impl<'a, S: System> Folder<'a, S> {
 
     /// Returns the result, if there is one.
     pub(super) fn read_result(&self) -> io::Result<Option<TaskResult>> {
-        match self.system.read(&self.path.join("result")) {
-            Ok(text) => Ok(Some(serde_json::from_slice(&text)?)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        let file = self.path.join("result");
+        // Checked before the read, because a runner may write the result in between.
+        let was_missing = self.system.is_missing(&file);
+        let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+        match self.system.read(&file) {
+            Ok(text) => serde_json::from_slice(&text).map(Some).map_err(invalid),
+            Err(error) if was_missing && error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
     }

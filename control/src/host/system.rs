@@ -17,6 +17,11 @@ pub trait System {
     /// Returns whether there is such a file or folder.
     fn exists(&self, path: &Path) -> bool;
 
+    /// Returns whether a path is certainly absent. A path that cannot be examined neither exists nor is missing.
+    fn is_missing(&self, path: &Path) -> bool {
+        !self.exists(path)
+    }
+
     /// Returns the content of a file.
     fn read(&self, file: &Path) -> io::Result<Vec<u8>>;
 
