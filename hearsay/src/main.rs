@@ -10,6 +10,7 @@ mod error;
 mod event;
 mod output;
 mod socket;
+mod stored;
 #[cfg(feature = "tasks")]
 mod tasks;
 mod tls;

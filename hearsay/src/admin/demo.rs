@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::login;
 use crate::client::{Client, parse};
 use crate::error::Error;
-use crate::output;
+use crate::{output, stored};
 
 /// Longest time until everything runs, or has ended.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -67,7 +67,7 @@ struct Demo {
 
 impl Demo {
     async fn up(&self, hosts: u32) -> Result<(), Error> {
-        if self.login.exists() && !self.folder.exists() {
+        if login::exists(&self.login)? && !self.folder.exists() {
             let login = self.login.display();
             return Err(Error::Failed(format!(
                 "{login} is a login to another server, which the demo would replace: set HEARSAY_LOGIN to a new file first"
@@ -150,14 +150,22 @@ impl Demo {
             }
             sleep(LOOK * 10).await;
         }
-        let removed = fs::remove_dir_all(&self.folder).and_then(|()| fs::remove_file(&self.login));
+        // Only delete what is recognisably a demo and a login.
+        self.saved_ports().map_err(Error::failed)?;
+        let has_login = login::exists(&self.login)?;
+        let remove_login = |()| if has_login { fs::remove_file(&self.login) } else { Ok(()) };
+        let removed = fs::remove_dir_all(&self.folder).and_then(remove_login);
         removed.map_err(|error| self.cannot_write(&error))
     }
 
     /// Returns the join token of a host. One that has died keeps its token: with a new one its commands would end.
     async fn token(&self, client: &Client, host: &str) -> Result<String, Error> {
-        let saved = fs::read(self.folder.join(host).join("server")).unwrap_or_default();
-        if let Ok(Token { token }) = serde_json::from_slice(&saved) {
+        let file = self.folder.join(host).join("server");
+        let unreadable = |error: io::Error| {
+            Error::Failed(format!("cannot read {}: {error}. Move it away to enrol {host} again", file.display()))
+        };
+        if let Some(saved) = stored::read(&file).map_err(unreadable)? {
+            let Token { token } = serde_json::from_str(&saved).map_err(|error| unreadable(error.into()))?;
             return Ok(token);
         }
         let body = json!({ "host": host, "cluster": "demo" }).to_string();
@@ -199,7 +207,7 @@ impl Demo {
                 Err(_) => sleep(LOOK).await,
             }
         }
-        if !self.login.exists() {
+        if !login::exists(&self.login)? {
             let password = fs::read_to_string(&password).map_err(|error| self.cannot_write(&error))?;
             login::log_in_here(&self.login, &address, "admin", password.trim()).await?;
         }
@@ -208,17 +216,33 @@ impl Demo {
 
     /// Returns the server's ports, which are drawn once.
     fn ports(&self) -> io::Result<[u16; 2]> {
-        let file = self.folder.join("ports");
-        let text = fs::read_to_string(&file).unwrap_or_default();
-        if let Some((http, listen)) = text.split_once(' ')
-            && let (Ok(http), Ok(listen)) = (http.parse(), listen.parse())
-        {
-            return Ok([http, listen]);
+        if let Some(ports) = self.saved_ports()? {
+            return Ok(ports);
         }
         let sockets = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
         let [http, listen] = [sockets[0].local_addr()?.port(), sockets[1].local_addr()?.port()];
-        fs::write(file, format!("{http} {listen}"))?;
+        fs::write(self.folder.join("ports"), format!("{http} {listen}"))?;
         Ok([http, listen])
+    }
+
+    /// Reads the ports. They are the first file of a demo, so a folder that has only other files is not one.
+    fn saved_ports(&self) -> io::Result<Option<[u16; 2]>> {
+        let file = self.folder.join("ports");
+        let unreadable = |problem: &str| {
+            let (file, folder) = (file.display(), self.folder.display());
+            io::Error::other(format!(
+                "cannot read {file}: {problem}. Move {folder} away, or set HEARSAY_LOGIN to a file in another folder"
+            ))
+        };
+        if stored::is_missing(&file) && fs::read_dir(&self.folder)?.next().is_some() {
+            return Err(unreadable("it is missing, so this folder is not a demo"));
+        }
+        let parse = |text: String| {
+            let (http, listen) = text.trim().split_once(' ')?;
+            Some([http.parse().ok()?, listen.parse().ok()?])
+        };
+        let text = stored::read_unless_blank(&file).map_err(|error| unreadable(&error.to_string()))?;
+        text.map(|text| parse(text).ok_or_else(|| unreadable("expected two port numbers"))).transpose()
     }
 
     /// The argument by which the process of this name is found.

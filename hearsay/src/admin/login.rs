@@ -1,6 +1,6 @@
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::fs::DirBuilder;
+use std::io::{self, IsTerminal as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::client::{Client, parse};
 use crate::error::Error;
-use crate::{output, tls};
+use crate::{output, stored, tls};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -51,18 +51,19 @@ impl Arguments {
             return Err(Error::Usage(format!("{server} is no address of a server: write http://HOST:PORT")));
         }
         let path = file()?;
-        let certificate = if is_encrypted { Some(certificate(&path, &address).await?) } else { None };
+        let old = find(&path)?;
+        let certificate = if is_encrypted { Some(certificate(&path, old, &address).await?) } else { None };
         let password = read_password(&format!("password of {name}: "))?;
         log_in(&path, Login { server: address, certificate, account: name, token: String::new() }, &password).await
     }
 }
 
 /// Asks a server for its certificate, and shows it to people.
-async fn certificate(path: &Path, address: &str) -> Result<String, Error> {
+async fn certificate(path: &Path, old: Option<Login>, address: &str) -> Result<String, Error> {
     let found = tls::certificate(address).await;
     let found = found.map_err(|error| Error::Failed(format!("{address} does not speak HTTPS: {error}")))?;
     let (certificate, fingerprint) = (STANDARD.encode(&found), tls::fingerprint(&found));
-    if let Ok(old) = read(path)
+    if let Some(old) = old
         && old.server == address
         && old.certificate.is_some_and(|old| old != certificate)
     {
@@ -108,8 +109,8 @@ impl Login {
 
     fn client(&self) -> Result<Client, Error> {
         let certificate = self.certificate.as_ref().map(|text| STANDARD.decode(text)).transpose();
-        let certificate = certificate
-            .map_err(|error| Error::Failed(format!("the certificate of the login: {error}. Log in again")))?;
+        let certificate =
+            certificate.map_err(|error| Error::Failed(format!("the certificate of the login: {error}")))?;
         Ok(Client::Server { address: self.server.clone(), certificate, token: self.token.clone() })
     }
 }
@@ -117,14 +118,9 @@ impl Login {
 /// Writes the file of a login, which only its owner can read.
 fn save(path: &Path, text: &str) -> Result<(), Error> {
     let folder = path.parent().unwrap_or(Path::new("."));
-    // A new file, since an old one may have other rights.
-    let new = path.with_extension("new");
     let write = || {
         DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-        let _ = fs::remove_file(&new);
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
-        file.write_all(text.as_bytes())?;
-        fs::rename(&new, path)
+        stored::write(path, text.as_bytes())
     };
     write().map_err(|error: io::Error| Error::Failed(format!("cannot write {}: {error}", path.display())))
 }
@@ -146,12 +142,26 @@ pub(crate) fn client() -> Result<Client, Error> {
 }
 
 fn read(path: &Path) -> Result<Login, Error> {
-    let text = fs::read_to_string(path).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => Error::Failed("no login yet: hearsay login http://HOST:PORT".to_owned()),
-        _ => Error::Failed(format!("cannot read {}: {error}", path.display())),
-    })?;
-    toml::from_str(&text)
-        .map_err(|error| Error::Failed(format!("{}: {}. Log in again", path.display(), error.message())))
+    find(path)?.ok_or_else(|| Error::Failed("no login yet: hearsay login http://HOST:PORT".to_owned()))
+}
+
+/// Returns whether a file holds a login. Fails if it holds anything else.
+pub(crate) fn exists(path: &Path) -> Result<bool, Error> {
+    Ok(find(path)?.is_some())
+}
+
+/// Reads a login, or returns `None` if its file is missing or blank.
+fn find(path: &Path) -> Result<Option<Login>, Error> {
+    let unreadable = |problem: &dyn std::fmt::Display| {
+        Error::Failed(format!(
+            "cannot read {}: {problem}. Move it away and log in again, or name another file with HEARSAY_LOGIN",
+            path.display()
+        ))
+    };
+    let Some(text) = stored::read_unless_blank(path).map_err(|error| unreadable(&error))? else { return Ok(None) };
+    let login: Login = toml::from_str(&text).map_err(|error| unreadable(&error.message()))?;
+    login.client().map_err(|error| unreadable(&error))?;
+    Ok(Some(login))
 }
 
 /// Reads a new password: twice from a terminal, where nobody sees it.

@@ -72,8 +72,8 @@ pub(super) fn run(file: &File, order: &Order, folder: &Folder<'_>) -> Result<Tas
 
 /// Ends what a runner left that has died: the old file comes back, unless the check had succeeded.
 pub(super) fn recover(folder: &Folder<'_>) -> Result<(), String> {
-    let action = folder.read_order().ok().and_then(|order| serde_json::from_str(&order.action).ok());
-    let Some(Action::File(file)) = action else { return Ok(()) };
+    let order = folder.read_order().map_err(|error| format!("cannot read the order to undo it: {error}"))?;
+    let Ok(Action::File(file)) = serde_json::from_str(&order.action) else { return Ok(()) };
     Places::find(&file.to, folder)?.undo()
 }
 
@@ -106,7 +106,9 @@ impl Places {
     /// Returns what is known about the old file, if there is one.
     fn read_old(&self) -> Result<Option<Metadata>, String> {
         match fs::metadata(&self.file) {
-            Ok(old) if old.is_file() => Ok(Some(old)),
+            Ok(old) if old.is_file() => fs::File::open(&self.file).map(|_| Some(old)).map_err(|error| {
+                format!("cannot read {}: {error}. Let the agent read it, or move it away", self.file.display())
+            }),
             Ok(_) => Err(format!("{} is no regular file: name another path", self.file.display())),
             Err(error) if error.kind() == ErrorKind::NotFound => match self.file.parent() {
                 Some(parent) if !parent.exists() => {

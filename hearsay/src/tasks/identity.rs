@@ -10,14 +10,13 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, Read as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use control::host::Orders;
 use control::session::grpc::proto::{EnrolReply, EnrolRequest};
 use control::session::token::JoinToken;
-use gossip_node::Config;
+use gossip_node::{Config, keyring_file};
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use serde::{Deserialize, Serialize};
@@ -27,12 +26,16 @@ use tracing::{info, warn};
 use super::machine::Machine;
 use super::session;
 use crate::error::Error;
+use crate::stored::{self, write};
 
 /// Time between two attempts to enrol.
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Longest line with a join token, bytes.
 const LINE_MAX: u64 = 64 << 10;
+
+/// Remedy for an unreadable file that an enrolment can do without.
+const REMEDY: &str = "Restore it, or move it away to enrol without it";
 
 /// An agent that a server knows.
 #[derive(Debug)]
@@ -53,11 +56,24 @@ struct Saved {
 
 impl Saved {
     fn read(file: &Path) -> io::Result<Option<Self>> {
-        match fs::read(file) {
-            Ok(text) => Ok(Some(serde_json::from_slice(&text)?)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
+        stored::read(file)?.as_deref().map(Self::parse).transpose()
+    }
+
+    /// Reads `server.new`. Older versions wrote it in place, so a crash before the request may have truncated it.
+    fn read_pending(file: &Path) -> Result<Option<Self>, Error> {
+        let parse = |text: String| Self::parse(text.trim_end_matches('\0'));
+        match stored::read(file).and_then(|text| text.map(parse).transpose()) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+            read => read.map_err(|error| unreadable(file, &error)),
         }
+    }
+
+    fn parse(text: &str) -> io::Result<Self> {
+        let saved: Self = serde_json::from_str(text)?;
+        if saved.token.parse::<JoinToken>().is_err() {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "its join token is damaged"));
+        }
+        Ok(saved)
     }
 }
 
@@ -86,8 +102,7 @@ impl Identity {
         let is_enrolled = known.is_some();
         let saved = match known {
             Some(saved) => saved,
-            // If it is damaged, the request was never sent.
-            None => match Saved::read(&new).unwrap_or_default().filter(has_token) {
+            None => match Saved::read_pending(&new)?.filter(has_token) {
                 Some(saved) => saved,
                 // The server remembers the keys of removed hosts, so each token needs a new one.
                 None => Saved { token: token.to_string(), key: draw()? },
@@ -95,6 +110,7 @@ impl Identity {
         };
         let identity = Self { data: data.clone(), token, key: saved.key.clone(), _lock: lock };
         if !is_enrolled {
+            check_keyring(&data.join("keyring"))?;
             // The request may have to be repeated with the same key. Until it is granted, the former server stays.
             write(&new, &serde_json::to_vec(&saved).map_err(Error::failed)?).map_err(failed)?;
             let (orders, _) = Orders::open(Machine, &data).map_err(failed)?;
@@ -161,9 +177,22 @@ pub(crate) fn join_network(config: &mut Config) {
     }
     if config.keyring.is_none() {
         // It is empty if the network has no keys.
-        let has_keys = |file: &PathBuf| fs::metadata(file).is_ok_and(|file| file.len() > 0);
+        let has_keys =
+            |file: &PathBuf| !stored::is_missing(file) && !fs::metadata(file).is_ok_and(|file| file.len() == 0);
         config.keyring = Some(data.join("keyring")).filter(has_keys);
     }
+}
+
+/// Fails if the key file that an enrolment would replace is unreadable.
+fn check_keyring(file: &Path) -> Result<(), Error> {
+    if stored::read_unless_blank(file).map_err(|error| unreadable(file, &error))?.is_some() {
+        keyring_file::read(file).map_err(|error| Error::Failed(format!("{error}. {REMEDY}")))?;
+    }
+    Ok(())
+}
+
+fn unreadable(file: &Path, error: &io::Error) -> Error {
+    Error::Failed(format!("cannot read {}: {error}. {REMEDY}", file.display()))
 }
 
 /// Locks the folder, or names the agent that has it.
@@ -187,11 +216,10 @@ fn lock(data: &Path) -> Result<File, Error> {
 /// Returns the identity of the machine. An image may have an empty /etc/machine-id, so one is drawn for it.
 fn machine(data: &Path) -> Result<String, Error> {
     let own = data.join("machine");
-    for file in [&own, Path::new("/etc/machine-id")] {
-        let text = fs::read_to_string(file).unwrap_or_default();
-        if !text.trim().is_empty() {
-            return Ok(text.trim().to_owned());
-        }
+    let saved = stored::read_unless_blank(&own).map_err(|error| unreadable(&own, &error))?;
+    let text = saved.unwrap_or_else(|| fs::read_to_string("/etc/machine-id").unwrap_or_default());
+    if !text.trim().is_empty() {
+        return Ok(text.trim().to_owned());
     }
     let machine = draw()?;
     write(&own, machine.as_bytes()).map_err(Error::failed)?;
@@ -203,13 +231,6 @@ fn draw() -> Result<String, Error> {
     let mut bytes = [0; 32];
     SysRng.try_fill_bytes(&mut bytes).map_err(Error::failed)?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
-}
-
-/// Writes a file that only its owner may read.
-fn write(path: &Path, text: &[u8]) -> io::Result<()> {
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-    file.write_all(text)?;
-    file.sync_all()
 }
 
 /// Reads a line of standard input, and lets signals end the agent meanwhile.

@@ -11,6 +11,7 @@ use control::host::System;
 use rustix::process::Signal;
 
 use super::{facts, file, log, processes, reboot};
+use crate::stored;
 
 /// This machine.
 #[derive(Debug, Clone, Copy)]
@@ -34,6 +35,10 @@ impl System for Machine {
 
     fn exists(&self, path: &Path) -> bool {
         path.exists()
+    }
+
+    fn is_missing(&self, path: &Path) -> bool {
+        stored::is_missing(path)
     }
 
     fn read(&self, file: &Path) -> io::Result<Vec<u8>> {

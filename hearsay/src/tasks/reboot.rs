@@ -11,6 +11,7 @@ use control::session::{Order, Outcome, TaskResult};
 
 use super::machine::{Folder, sync};
 use super::{processes, runner};
+use crate::stored;
 
 pub(super) fn run(order: &Order, folder: &Folder<'_>) -> Result<TaskResult, String> {
     let begin = Instant::now();
@@ -35,8 +36,9 @@ pub(super) fn run(order: &Order, folder: &Folder<'_>) -> Result<TaskResult, Stri
 fn check_machine(folder: &Folder<'_>) -> Result<(), String> {
     let Some(data) = folder.path().parent().and_then(Path::parent) else { return Ok(()) };
     let own = data.join("machine");
-    let read = |path: &Path| fs::read_to_string(path).unwrap_or_default().trim().to_owned();
-    let (agent, machine) = (read(&own), read(Path::new("/etc/machine-id")));
+    let agent = stored::read(&own).map_err(|error| format!("cannot read {}: {error}. Restore it", own.display()))?;
+    let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let (agent, machine) = (agent.as_deref().unwrap_or_default().trim(), machine.trim());
     if agent.is_empty() || machine.is_empty() || agent == machine {
         return Ok(());
     }
