@@ -1,7 +1,9 @@
 //! The real server on loopback, with agents that the tests play.
 
 mod access;
+mod released;
 mod support;
+mod unreadable;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;

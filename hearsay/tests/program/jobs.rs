@@ -11,21 +11,21 @@ use crate::support::{Ended, Place, hearsay, until};
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/jobs");
 
 /// A demo that ends with its test.
-struct Demo(Place);
+pub(crate) struct Demo(pub(crate) Place);
 
 impl Demo {
-    fn up(hosts: &str) -> Self {
+    pub(crate) fn up(hosts: &str) -> Self {
         let demo = Self(Place::new(0));
         assert_eq!(demo.run(&["demo", "up", hosts]).code, Some(0));
         demo
     }
 
-    fn run(&self, arguments: &[&str]) -> Ended {
+    pub(crate) fn run(&self, arguments: &[&str]) -> Ended {
         hearsay(arguments).env("HEARSAY_LOGIN", self.0.path("login.toml")).output().unwrap().into()
     }
 
     /// Runs a command that must succeed, and returns what it prints.
-    fn print(&self, arguments: &[&str]) -> String {
+    pub(crate) fn print(&self, arguments: &[&str]) -> String {
         let ended = self.run(arguments);
         assert_eq!((ended.code, ended.error.as_str()), (Some(0), ""), "{arguments:?}: {ended:?}");
         ended.out

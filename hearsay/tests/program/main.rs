@@ -12,7 +12,11 @@ mod on;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod page;
 mod readme;
+#[cfg(all(feature = "server", feature = "tasks"))]
+mod released;
 mod settings;
 mod support;
 #[cfg(feature = "tasks")]
 mod tasks;
+#[cfg(all(feature = "server", feature = "tasks"))]
+mod unreadable;

@@ -12,6 +12,10 @@ use tempfile::TempDir;
 /// Longest time for anything that these tests wait for.
 const PATIENCE: Duration = Duration::from_secs(20);
 
+/// Files that a host and the command line of release 5318529 stored.
+#[cfg(feature = "tasks")]
+pub(crate) const RELEASED_HOST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/host");
+
 /// A folder for the sockets and files of a test, and the network of its agents: 127.0.NETWORK.x.
 pub(crate) struct Place {
     folder: TempDir,

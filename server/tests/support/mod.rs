@@ -27,10 +27,15 @@ pub(crate) const SOON: Duration = Duration::from_secs(20);
 
 /// Returns the settings of a server.
 pub(crate) fn config(data: &Path) -> Config {
+    Config { database: database::url(data), ..sqlite_config(data) }
+}
+
+/// Returns the settings of a server that uses SQLite even beside `.ci/postgres`.
+pub(crate) fn sqlite_config(data: &Path) -> Config {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     Config {
         data: data.to_owned(),
-        database: database::url(data),
+        database: None,
         http: any,
         listen: any,
         certificate: None,

@@ -1,7 +1,9 @@
 //! Agents that run commands for a server.
 
 mod actions;
+mod released;
 mod server;
+mod unreadable;
 
 use std::fs::{self, File};
 use std::io::Write as _;

@@ -1,0 +1,47 @@
+//! An agent continues from the data folder of a host of release 5318529.
+
+use std::fs;
+use std::process::Command;
+
+use control::session::Outcome;
+use control::session::token::JoinToken;
+
+use super::Pair;
+use crate::support::RELEASED_HOST;
+
+/// Copies the sample, and points it at the server of this test.
+fn restore(pair: &Pair) {
+    let (sample, data) = (format!("{RELEASED_HOST}/data"), pair.data());
+    assert!(Command::new("cp").args(["-RT", &sample, &data]).status().unwrap().success());
+    assert!(Command::new("chmod").args(["-R", "u+w,go=", &data]).status().unwrap().success());
+    let text = fs::read_to_string(pair.place.path("data/server")).unwrap();
+    let saved: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let stored = saved["token"].as_str().unwrap();
+    let token: JoinToken = stored.parse().unwrap();
+    assert_eq!(token.server, pair.place.address(250));
+    assert_eq!(token.to_string(), stored, "a host enrols again if the text of its token changes");
+    pair.place.write("data/server", &text.replace(stored, &pair.server.token));
+}
+
+#[test]
+fn the_data_folder_of_5318529_opens_whole() {
+    let pair = Pair::new(120);
+    restore(&pair);
+    let agent = pair.agent();
+    let mut session = pair.server.session();
+    assert!(pair.server.enrolled.try_recv().is_err(), "the host enrolled again");
+    assert_eq!((session.hello.last_order, session.hello.open_orders.as_slice()), (4, &[1, 2, 3, 4][..]));
+    for (order, expected) in (1..).zip([
+        (Outcome::Successful, 0, "", "größe\n"),
+        (Outcome::Failed, 7, "", "no\n"),
+        (Outcome::Canceled, 0, "cancelled", "waiting\n"),
+        (Outcome::Failed, 0, "interrupted", "begun\n"),
+    ]) {
+        let report = session.report(order);
+        let result = &report.result;
+        assert_eq!((result.outcome, result.exit_code, result.reason.as_str(), report.text()), expected);
+    }
+    session.order(5, "echo new");
+    assert_eq!(session.report(5).text(), "new\n");
+    agent.wait_for_log("restored");
+}

@@ -1,0 +1,68 @@
+//! `login` and `demo` neither overwrite nor delete a file that they cannot read.
+
+use std::fs::{self, File};
+
+use crate::jobs::Demo;
+use crate::support::{Ended, Place, hearsay};
+
+/// Asserts that a command fails because of the content of a file, and keeps it. Restores the former content.
+fn assert_refused(demo: &Demo, name: &str, content: &[u8], command: impl Fn() -> Ended) {
+    let file = demo.0.path(name);
+    let former = fs::read(&file).unwrap();
+    fs::write(&file, content).unwrap();
+    let (ended, kept) = (command(), fs::read(&file));
+    fs::write(&file, former).unwrap();
+    let expected = format!("hearsay: cannot read {}: ", file.display());
+    assert!(ended.code == Some(1) && ended.error.starts_with(&expected), "{ended:?}");
+    assert_eq!(kept.unwrap(), content);
+}
+
+#[test]
+fn login_replaces_only_a_login_or_a_blank_file() {
+    let demo = Demo::up("1");
+    let file = demo.0.path("login.toml");
+    let sound = fs::read_to_string(&file).unwrap();
+    let fields: toml::Table = sound.parse().unwrap();
+    let log_in = || {
+        let password = File::open(demo.0.path("demo/server/first-password")).unwrap();
+        let mut command = hearsay(&["login", fields["server"].as_str().unwrap()]);
+        Ended::from(command.env("HEARSAY_LOGIN", &file).stdin(password).output().unwrap())
+    };
+    let (newer, bad_certificate) = (format!("{sound}future = 1\n"), format!("{sound}certificate = '?'\n"));
+    for content in [b"\xff\xfe", newer.as_bytes(), bad_certificate.as_bytes()] {
+        assert_refused(&demo, "login.toml", content, log_in);
+    }
+    let neighbour = demo.0.write("login.new", "another file");
+    for content in [sound.as_str(), ""] {
+        fs::write(&file, content).unwrap();
+        assert_eq!(log_in().code, Some(0));
+        demo.print(&["host", "ls"]);
+    }
+    assert_eq!(fs::read_to_string(neighbour).unwrap(), "another file");
+}
+
+#[test]
+fn a_demo_keeps_its_unreadable_files() {
+    let demo = Demo::up("1");
+    for name in ["login.toml", "demo/ports"] {
+        for command in ["down", "up"] {
+            assert_refused(&demo, name, b"garbage", || demo.run(&["demo", command]));
+        }
+    }
+    assert_refused(&demo, "demo/h1/server", b"garbage", || demo.run(&["demo", "up", "1"]));
+    demo.print(&["demo", "up", "1"]);
+    demo.print(&["demo", "down"]);
+    assert!(!demo.0.path("demo").exists() && !demo.0.path("login.toml").exists());
+}
+
+#[test]
+fn a_foreign_folder_named_demo_stays() {
+    let demo = Demo(Place::new(0));
+    fs::create_dir(demo.0.path("demo")).unwrap();
+    let file = demo.0.write("demo/slides", "text");
+    for command in ["up", "down"] {
+        let ended = demo.run(&["demo", command]);
+        assert!(ended.code == Some(1) && ended.error.contains("not a demo"), "{ended:?}");
+    }
+    assert_eq!(fs::read_to_string(file).unwrap(), "text");
+}

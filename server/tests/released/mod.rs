@@ -1,0 +1,109 @@
+//! The server opens the database and task logs that release 5318529 stored.
+
+use std::fs;
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use control::model::time::Time;
+use serde_json::{Value, json};
+use server::Server;
+
+use crate::support::{Client, sqlite_config};
+
+const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/server");
+
+/// Time of the sample's last event, in milliseconds since the epoch.
+const LAST_EVENT: i64 = 1_798_180_040_826;
+
+/// Job, host and content of each task log.
+const LOGS: [(u64, &str, &str); 5] =
+    [(1, "h1", "größe 0\n"), (1, "h2", "größe 1\n"), (1, "h3", "größe 2\n"), (2, "h2", "no\n"), (3, "h1", "")];
+
+/// Restores the sample and moves its times to the present, since old jobs are deleted. Returns its events.
+fn restore(data: &Path) -> Value {
+    let database = rusqlite::Connection::open(data.join("hearsay.db")).unwrap();
+    database.execute_batch(&fs::read_to_string(format!("{SAMPLE}/database.sql")).unwrap()).unwrap();
+    let shift = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap() - LAST_EVENT;
+    for (table, columns) in [
+        ("account", "created_at"),
+        ("event", "at"),
+        ("host", "enrolled_at seen_at"),
+        ("job", "created_at started_at cancelled_at ended_at"),
+        ("task", "start_by started_at deadline ended_at reported_at"),
+    ] {
+        for column in columns.split(' ') {
+            database.execute(&format!("UPDATE {table} SET {column} = {column} + ?1"), [shift]).unwrap();
+        }
+    }
+    for (job, host, _) in LOGS.iter().filter(|(.., text)| !text.is_empty()) {
+        let log = format!("logs/{job}/1/{host}.0");
+        fs::create_dir_all(data.join(&log).parent().unwrap()).unwrap();
+        fs::copy(format!("{SAMPLE}/{log}"), data.join(&log)).unwrap();
+    }
+    let mut events = database.prepare("SELECT id, at, who, what, job_id, host, detail FROM event ORDER BY id").unwrap();
+    let events = events.query_map([], |row| {
+        let number = |column| row.get_unwrap::<usize, Option<i64>>(column);
+        let text = |column| row.get_unwrap::<usize, Option<String>>(column);
+        let at = Time(number(1).unwrap().cast_unsigned());
+        Ok(json!([number(0), at, text(2), text(3), number(4), text(5), text(6)]))
+    });
+    events.unwrap().map(Result::unwrap).collect()
+}
+
+/// Returns the named fields of each object in a list, as rows.
+fn select(list: &Value, fields: &[&str]) -> Value {
+    let row = |item: &Value| fields.iter().map(|&field| item[field].clone()).collect::<Value>();
+    list.as_array().unwrap().iter().map(row).collect()
+}
+
+#[tokio::test]
+async fn the_data_of_5318529_opens_whole() {
+    let data = tempfile::tempdir().unwrap();
+    let stored_events = restore(data.path());
+    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let client = Client { http: server.http(), token: String::new() }.log_in("sample", "sample-password-1").await;
+    assert!(!data.path().join("first-password").exists());
+
+    assert_eq!(
+        select(&client.get("/api/accounts").await, &["name", "roles", "has_password"]),
+        json!([["admin", { "*": "admin" }, true], ["sample", { "*": "admin" }, true]])
+    );
+    let hosts = client.get("/api/hosts").await;
+    assert_eq!(
+        select(&hosts, &["name", "cluster", "labels"]),
+        json!([["h1", "demo", {}], ["h2", "demo", { "role": "front" }], ["h3", "demo", {}]])
+    );
+    assert_eq!(hosts[0]["facts"]["kernel"], "6.1.0");
+    let events = client.get("/api/events?after=0&limit=30").await;
+    assert_eq!(events.as_array().unwrap().len(), 30);
+    assert_eq!(select(&events, &["id", "at", "who", "what", "job", "host", "detail"]), stored_events);
+    check_jobs(&client).await;
+    for (job, host, text) in LOGS {
+        let log = client.text("GET", &format!("/api/jobs/{job}/log?host={host}"), &[], &Value::Null).await;
+        assert_eq!(log, (200, text.to_owned()), "job {job} on {host}");
+    }
+    assert_eq!(client.exec(&["true"]).await, 4, "job numbers continue");
+    server.end().await;
+}
+
+async fn check_jobs(client: &Client) {
+    assert_eq!(
+        select(&client.get("/api/jobs").await, &["id", "name", "state", "reason", "author", "exclusive"]),
+        json!([
+            [3, "put /tmp/hearsay-sample.conf", "SUCCESSFUL", null, "admin", true],
+            [2, "sh -c echo no >&2; exit 7", "FAILED", "stage 1 failed on 1 of 1 hosts", "admin", false],
+            [1, "sh -c echo \"größe $HEARSAY_INDEX\"", "SUCCESSFUL", null, "admin", false],
+        ])
+    );
+    let exec = |script: &str| json!({ "exec": { "command": ["sh", "-c", script] } });
+    let success = |host: &str, log_bytes: u64| json!([host, "SUCCESSFUL", null, 0, log_bytes]);
+    for (job, action, tasks) in [
+        (1, exec("echo \"größe $HEARSAY_INDEX\""), json!([success("h1", 10), success("h2", 10), success("h3", 10)])),
+        (2, exec("echo no >&2; exit 7"), json!([["h2", "FAILED", "exit code 7", 7, 3]])),
+        (3, json!({ "file": { "to": "/tmp/hearsay-sample.conf" } }), json!([success("h1", 0)])),
+    ] {
+        let job = client.get(&format!("/api/jobs/{job}")).await;
+        assert_eq!(select(&job["stages"], &["state", "action"]), json!([[job["state"], action]]), "{job}");
+        assert_eq!(select(&job["stages"][0]["tasks"], &["host", "state", "reason", "exit_code", "log_bytes"]), tasks);
+    }
+}
