@@ -105,7 +105,9 @@ impl Comparison {
         }
         let all = || sides.into_iter().flatten();
         let mut notes = Vec::new();
-        if all().any(|result| result.manifest.plan.protocol != firsts[0].plan.protocol) {
+        let protocol =
+            |plan: &event_log::plan::Plan| (plan.protocol.clone(), event_log::compat::manifest::removed(plan));
+        if all().any(|result| protocol(&result.manifest.plan) != protocol(&firsts[0].plan)) {
             notes.push("The plans configure the protocol differently, which may explain a difference.".to_owned());
         }
         let mut commits: Vec<&str> = all().map(|result| result.manifest.commit.as_str()).collect();

@@ -104,6 +104,9 @@ fn main() -> ExitCode {
 fn say(study: &Study, page: &Path) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     write!(out, "{}", terminal::render(study))?;
+    for setting in event_log::compat::manifest::split_question(&study.experiment.manifest.plan).1 {
+        writeln!(out, "This result was made with {setting}, which is retired: see docs/compatibility.md.")?;
+    }
     if study.experiment.truncated {
         writeln!(out, "The log's last line is cut off; the report has everything before it.")?;
     }

@@ -36,6 +36,9 @@ pub fn create(out: &Path, name: &str, plan_text: &str) -> Result<PathBuf, StoreE
 
 /// Points the link `latest` to `name`. A new link is renamed over the old one, so that a reader always finds one.
 fn point_latest(out: &Path, name: &str) -> io::Result<()> {
+    if out.join("latest").symlink_metadata().is_ok_and(|entry| !entry.is_symlink()) {
+        return Err(io::Error::other("`latest` exists and is not a link: move it, or choose another folder"));
+    }
     let fresh = out.join(format!(".latest-{}", std::process::id()));
     match fs::remove_file(&fresh) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

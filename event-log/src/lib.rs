@@ -9,6 +9,8 @@
 
 pub mod circumstances;
 pub mod clock;
+#[doc(hidden)]
+pub mod compat;
 pub mod control;
 pub mod file;
 pub mod folder;
@@ -23,6 +25,9 @@ pub mod trace;
 pub mod write;
 
 pub use gossip_core::protocol;
+#[cfg(feature = "keyring")]
+#[allow(deprecated)]
+pub use gossip_node::keyring;
 
 /// Version of everything in this crate that is stored or sent: `major.minor`. A reader refuses an unknown major
 /// version and ignores unknown fields.

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use crate::manifest::Manifest;
 use crate::record::Line;
-use crate::{SCHEMA, Version, file};
+use crate::{SCHEMA, Version, compat, file};
 
 /// Longest line that is read, bytes. It is far longer than any record or manifest. A file with a longer line is not
 /// a log, and the limit avoids reading it into memory.
@@ -210,7 +210,7 @@ fn manifest(file: &str, line: &[u8]) -> Result<Manifest, ReadError> {
     if found.major != SCHEMA.major {
         return Err(ReadError::Version { file: file.to_owned(), found });
     }
-    serde_json::from_slice(line).map_err(fail)
+    serde_json::from_slice(line).or_else(|error| compat::manifest::parse(line).unwrap_or(Err(error))).map_err(fail)
 }
 
 fn is_some_record(line: &[u8]) -> bool {

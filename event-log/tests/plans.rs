@@ -221,7 +221,8 @@ fn wrong_sections_are_refused_at_their_line() {
             ),
             (
                 "[protocol]\nstrategy = \"sqrt-tree\"",
-                "plan.toml:6: strategy = \"sqrt-tree\": unknown value `sqrt-tree`, expected one of `push`, `pull`, `push-pull`, `eager` (commit ac33f68 is the last one that has it)",
+                "plan.toml:6: strategy = \"sqrt-tree\" was removed after release ac33f68: see the upgrade steps in \
+                 docs/compatibility.md",
             ),
             (
                 "[[setting]]\nname = \"a\"\n\n[[setting]]\nname = \"a\"",

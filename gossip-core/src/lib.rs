@@ -65,7 +65,7 @@ mod model;
 pub mod wire;
 
 mod api;
-mod config;
+pub mod config;
 mod reconcile;
 
 mod members;
@@ -85,6 +85,8 @@ pub mod recording;
 #[cfg(feature = "typed")]
 pub mod typed;
 
+mod compat;
+
 #[cfg(all(test, feature = "keyring", feature = "typed"))]
 #[allow(unreachable_pub, reason = "it is a crate of its own as well")]
 #[path = "../tests/fuzz/lib.rs"]
@@ -93,6 +95,8 @@ mod fuzz;
 pub use api::{Command, CommandError, Event, Input, InputError, Outcome, Transmit};
 pub use base::time::Instant;
 pub use bytes::Bytes;
+#[allow(deprecated)]
+pub use compat::{SharedView, address, coordinate, io, member, name, time};
 pub use config::{ClusterTag, Config, ConfigError, Fanout, Strategy, event_payload_max};
 pub use counters::Counters;
 pub use members::{MemberTable, names};

@@ -384,7 +384,8 @@ impl fmt::Display for ReplayError {
         match self {
             Self::Foreign => f.write_str("this is no recording of a node"),
             Self::Version(version) => {
-                write!(f, "the recording has version {version}, and this program reads version {RECORDING_VERSION}")
+                write!(f, "the recording has version {version}, and this program reads version {RECORDING_VERSION}")?;
+                f.write_str(" (see docs/compatibility.md)")
             }
             Self::Damaged { at } => write!(f, "the recording is damaged at byte {at}, or of another program version"),
             Self::Keys => f.write_str("the node had keys, which no recording holds, and not all of them were given"),

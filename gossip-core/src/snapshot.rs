@@ -21,6 +21,8 @@
 //! Members are restored as addresses to call, not as facts: their states may have changed, and the first one that answers knows them. The
 //! bytes may come from a damaged file or an attacker. Reading them allocates nothing and refuses invalid ones with the reason.
 
+mod compat;
+
 use alloc::vec::Vec;
 use core::fmt;
 use core::marker::PhantomData;
@@ -177,7 +179,8 @@ impl<'a, A: Address> Snapshot<'a, A> {
         if crc(bytes) != checksum {
             return Err(SnapshotError::Damaged);
         }
-        read_body(cluster, header).ok_or(SnapshotError::Malformed)
+        let current = read_body(cluster, header.clone());
+        current.or_else(|| compat::read_first_layout(cluster, header)).ok_or(SnapshotError::Malformed)
     }
 
     /// Returns the seeds of the node.
@@ -218,8 +221,21 @@ fn crc(bytes: &[u8]) -> u32 {
 }
 
 fn read_body<A: Address>(cluster: ClusterTag, mut reader: Reader<'_>) -> Option<Snapshot<'_, A>> {
-    let local = reader.address()?;
-    let incarnation = reader.varint32().filter(|&incarnation| incarnation <= INCARNATION_MAX)?;
+    let identity = read_identity(&mut reader)?;
+    read_state(cluster, identity, reader)
+}
+
+/// Reads the address and the incarnation of the node.
+fn read_identity<A: Address>(reader: &mut Reader<'_>) -> Option<(A, u32)> {
+    Some((reader.address()?, reader.varint32().filter(|&incarnation| incarnation <= INCARNATION_MAX)?))
+}
+
+/// Reads everything from the metadata to the end.
+fn read_state<A: Address>(
+    cluster: ClusterTag,
+    (local, incarnation): (A, u32),
+    mut reader: Reader<'_>,
+) -> Option<Snapshot<'_, A>> {
     let metadata = Metadata { version: reader.varint32()?, bytes: reader.string(METADATA_MAX)? };
     let seeds = read_list(&mut reader, read_address::<A>)?;
     let members = read_list(&mut reader, read_address::<A>)?;

@@ -1,8 +1,8 @@
 //! Later versions must still read the datagrams of version 1.
 //!
 //! `tests/data/wire-1.txt` has every datagram that one node of a small cluster received, with the time and the sender, and the knowledge of
-//! the node at the end. Once version 1 is released, the file may never change. Until then
-//! `cargo test -p gossip-core --test wire_versions -- --ignored` makes a new one.
+//! the node at the end. The file never changes. For a new wire version, point `FILE` to a new name and run
+//! `cargo test -p gossip-core --test wire_versions -- --ignored`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
@@ -256,7 +256,9 @@ fn a_node_that_receives_the_recorded_stream_has_the_recorded_knowledge() {
 }
 
 #[test]
-#[ignore = "makes the recorded stream anew: only while version 1 is not released"]
+#[ignore = "records the stream of a new wire version"]
 fn record_the_stream() {
-    std::fs::write(Path::new(env!("CARGO_MANIFEST_DIR")).join(FILE), record()).expect("a writable folder");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(FILE);
+    assert!(!path.exists(), "a released stream never changes");
+    std::fs::write(path, record()).expect("a writable folder");
 }

@@ -8,6 +8,7 @@ use gossip_core::Command;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::compat::Overrides;
 use crate::driver::{Counters, Phase};
 use crate::frame::Metadata;
 use crate::handle::Handle;
@@ -44,7 +45,7 @@ impl Agent {
     /// # Errors
     /// If the configuration or the address cannot be used.
     pub async fn start(config: Config) -> Result<(Self, Events), Error> {
-        start::start(config, Box::new(())).await
+        start::start(config, Box::new(()), Overrides::default()).await
     }
 
     /// Starts an agent whose inputs and outputs pass `hook`.
@@ -52,7 +53,7 @@ impl Agent {
     /// # Errors
     /// As [`start`](Self::start).
     pub async fn start_with(config: Config, hook: impl Hook + 'static) -> Result<(Self, Events), Error> {
-        start::start(config, Box::new(hook)).await
+        start::start(config, Box::new(hook), Overrides::default()).await
     }
 
     /// Returns the address under which the others know this agent.

@@ -9,6 +9,8 @@
 #![forbid(unsafe_code)]
 
 mod agent;
+#[doc(hidden)]
+pub mod compat;
 mod config;
 mod driver;
 mod error;
@@ -34,9 +36,13 @@ mod timer;
 mod warnings;
 
 pub use agent::Agent;
+#[allow(deprecated)]
+pub use compat::keyring;
 pub use config::{Config, Key, PORT};
 pub use driver::{Counters, Driver};
 pub use error::Error;
+#[doc(hidden)]
+pub use file::set_aside;
 pub use frame::Tags;
 pub use gossip_core::protocol::Protocol;
 pub use gossip_core::{Bytes, CommandError};

@@ -28,6 +28,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub(crate) struct SnapshotFile {
     path: PathBuf,
+    /// Longest time between two snapshots.
+    interval: Duration,
     /// Locked while a write runs. A later one waits for it.
     writing: Arc<Mutex<()>>,
 }
@@ -35,7 +37,28 @@ pub(crate) struct SnapshotFile {
 impl SnapshotFile {
     /// Makes a handle for the file in `folder`. Neither need exist.
     pub(crate) fn new(folder: &Path) -> Self {
-        Self { path: folder.join(NAME), writing: Arc::default() }
+        Self::at(folder.join(NAME), PAUSE_MAX)
+    }
+
+    /// Makes a handle for a file of any name.
+    pub(crate) fn at(path: PathBuf, interval: Duration) -> Self {
+        Self { path, interval, writing: Arc::default() }
+    }
+
+    /// Renames a file that cannot be used, with a warning. Returns `None` if it stays in place: then no snapshot may
+    /// be saved.
+    pub(crate) async fn set_aside(self, reason: &str) -> Option<Self> {
+        let path = self.path.clone();
+        let renamed = tokio::task::spawn_blocking(move || file::set_aside(&path)).await.ok()?;
+        let file = self.path.display();
+        match &renamed {
+            Ok(kept) => warn!("{file}: {reason}: set aside as {}; starting without it", kept.display()),
+            Err(error) => warn!(
+                "{file}: {reason}, and it cannot be set aside ({error}): no snapshot is saved until you move it and \
+                 restart the agent"
+            ),
+        }
+        renamed.is_ok().then_some(self)
     }
 
     /// Returns the file's contents and the time since it was written, by the system's clock. `None` if there is no
@@ -75,7 +98,7 @@ impl SnapshotFile {
         let mut pause = PAUSE_MIN;
         loop {
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            pause = (pause * 2).min(self.interval);
             let Ok(bytes) = agent.with(Driver::snapshot).await else { return };
             self.save(bytes).await;
         }
@@ -84,14 +107,14 @@ impl SnapshotFile {
 
 /// Writes a file beside the old one and renames it.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let beside = path.with_extension("new");
+    let beside = path.with_added_extension("new");
     // Only the agent's user may read it. A file that an earlier attempt left may have other rights.
     let _ = fs::remove_file(&beside);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&beside, path)?;
-    let folder = path.parent().unwrap_or(Path::new("."));
+    let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(folder)?.sync_all()
 }
 

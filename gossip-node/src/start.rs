@@ -4,14 +4,15 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
-use gossip_core::{Instant, Keyring, Node, Setup, Snapshot};
+use gossip_core::{Instant, Keyring, Node, RestoreError, Setup, Snapshot};
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
-use tracing::{info, warn};
+use tracing::info;
 
+use crate::compat::Overrides;
 use crate::config::{PORT, parse_address};
 use crate::driver::{Driver, Phase};
 use crate::frame::Metadata;
@@ -32,7 +33,11 @@ const SAVE_MAX: Duration = Duration::from_secs(5);
 /// An address outside of this network. Nothing is sent to it: the kernel only tells from which address it would.
 const ELSEWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), PORT);
 
-pub(crate) async fn start(config: Config, mut hook: Box<dyn Hook>) -> Result<(Agent, Events), Error> {
+pub(crate) async fn start(
+    config: Config,
+    mut hook: Box<dyn Hook>,
+    overrides: Overrides,
+) -> Result<(Agent, Events), Error> {
     let core = config.core()?;
     let metadata = Metadata { name: config.name.clone(), tags: config.tags.clone() }.write(core.metadata_max)?;
     let keyring = read_keyring(&config).await?;
@@ -43,17 +48,16 @@ pub(crate) async fn start(config: Config, mut hook: Box<dyn Hook>) -> Result<(Ag
     let setup = Setup {
         seed: config.seed.map_or_else(random, Ok)?,
         life: random()?,
-        metadata: &metadata,
+        metadata: overrides.metadata.as_ref().unwrap_or(&metadata),
         keyring: keyring.as_ref(),
         ..Setup::new(local)
     };
-    let file = config.data.as_deref().map(SnapshotFile::new);
-    let saved = match (&file, &config.data) {
-        (Some(file), Some(folder)) => read_snapshot(file.clone(), folder).await?,
-        _ => None,
+    let mut file = match (overrides.snapshot, &config.data) {
+        (Some((path, interval)), _) => Some(SnapshotFile::at(path, interval)),
+        (None, Some(folder)) => Some(snapshot_in(folder).await?),
+        (None, None) => None,
     };
-    let saved = saved.as_ref().map(|(bytes, ago)| (&bytes[..], *ago));
-    let node = make_node(&mut *hook, core, &setup, saved, socket.receive_buffer())?;
+    let node = make_node(&mut *hook, core, &setup, &mut file, socket.receive_buffer()).await?;
 
     let (handle, calls) = Handle::new();
     let (warnings, write_warnings) = Warnings::new();
@@ -102,20 +106,40 @@ fn run(driver: Driver, timer: Timer, calls: mpsc::Receiver<Call>, file: Option<S
     ended
 }
 
-/// Makes the node, from a snapshot if there is a good one.
-fn make_node(
+/// Makes the node, from a snapshot if there is a good one. An unusable one is set aside; if that fails, `file` becomes
+/// `None`, so that it is not overwritten.
+async fn make_node(
     hook: &mut dyn Hook,
     config: gossip_core::Config,
     setup: &Setup<'_, SocketAddr>,
-    saved: Option<(&[u8], Duration)>,
+    file: &mut Option<SnapshotFile>,
     receive_buffer: u64,
 ) -> Result<Node<SocketAddr>, Error> {
+    let saved = match file.clone() {
+        Some(file) => spawn_blocking(move || file.read()).await.map_err(|_| Error::Ended)?,
+        None => Ok(None),
+    };
     let now = hook.clock(clock());
-    let restored = saved.and_then(|(bytes, ago)| restore(now, &config, setup, bytes, ago));
-    let snapshot = saved.filter(|_| restored.is_some());
-    hook.observe(now, Step::Start { config: &config, setup, snapshot, receive_buffer });
-    let new = || Node::new(now, config, setup).map_err(|error| Error::config("protocol", error.to_string()));
-    restored.map_or_else(new, Ok)
+    let problem = match &saved {
+        Ok(None) => None,
+        Ok(Some((bytes, ago))) => match restore(now, &config, setup, bytes, *ago) {
+            Ok(node) => {
+                let snapshot = Some((&bytes[..], *ago));
+                hook.observe(now, Step::Start { config: &config, setup, snapshot, receive_buffer });
+                return Ok(node);
+            }
+            Err(RestoreError::Config(error)) => return Err(Error::config("protocol", error.to_string())),
+            Err(RestoreError::Snapshot(error)) => Some(error.to_string()),
+        },
+        Err(error) => Some(error.to_string()),
+    };
+    if let Some(problem) = problem
+        && let Some(unusable) = file.take()
+    {
+        *file = unusable.set_aside(&problem).await;
+    }
+    hook.observe(now, Step::Start { config: &config, setup, snapshot: None, receive_buffer });
+    Node::new(now, config, setup).map_err(|error| Error::config("protocol", error.to_string()))
 }
 
 /// Reads the file of keys, without blocking the runtime.
@@ -168,30 +192,24 @@ async fn source(seed: Option<&String>) -> IpAddr {
     seed.and_then(towards).or_else(|| towards(ELSEWHERE)).unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 
-/// Makes the agent's folder, and reads the snapshot in it.
-async fn read_snapshot(file: SnapshotFile, folder: &Path) -> Result<Option<(Vec<u8>, Duration)>, Error> {
+/// Makes the agent's folder, and returns the handle for the snapshot in it.
+async fn snapshot_in(folder: &Path) -> Result<SnapshotFile, Error> {
     let place = folder.to_owned();
-    let read = spawn_blocking(move || std::fs::create_dir_all(&place).map(|()| file.read()));
-    let read = read.await.map_err(|_| Error::Ended)?;
-    let read = read.map_err(|error| Error::config("data", format!("{}: {error}", folder.display())))?;
-    Ok(read.unwrap_or_else(|error| {
-        warn!(%error, "the snapshot cannot be read: starting without it");
-        None
-    }))
+    let created = spawn_blocking(move || std::fs::create_dir_all(&place)).await.map_err(|_| Error::Ended)?;
+    created.map_err(|error| Error::config("data", format!("{}: {error}", folder.display())))?;
+    Ok(SnapshotFile::new(folder))
 }
 
-/// Makes the node from a snapshot. An unusable one is reported, and the agent starts without it.
+/// Makes the node from a snapshot.
 fn restore(
     now: Instant,
     config: &gossip_core::Config,
     setup: &Setup<'_, SocketAddr>,
     bytes: &[u8],
     ago: Duration,
-) -> Option<Node<SocketAddr>> {
-    let snapshot = Snapshot::parse(bytes).inspect_err(|error| warn!(%error, "the snapshot is ignored")).ok()?;
-    let node = Node::restore(now, config.clone(), setup, &snapshot, ago)
-        .inspect_err(|error| warn!(%error, "the snapshot is ignored"))
-        .ok()?;
+) -> Result<Node<SocketAddr>, RestoreError> {
+    let snapshot = Snapshot::parse(bytes)?;
+    let node = Node::restore(now, config.clone(), setup, &snapshot, ago)?;
     info!(members = snapshot.members().count(), ?ago, "restored from a snapshot");
-    Some(node)
+    Ok(node)
 }

@@ -60,7 +60,9 @@ impl Trouble {
         match self {
             Self::NoAnswer(seed) => (
                 format!("no answer from {seed}"),
-                "is an agent there, with the same network and keyring, and is the UDP port open?".to_owned(),
+                "is an agent there, with the same network and keyring, and is the UDP port open? \
+                 (A node of release ac33f68 must be upgraded: see docs/compatibility.md.)"
+                    .to_owned(),
             ),
             Self::Unresolved { host, pause } => {
                 (format!("cannot resolve {host}"), format!("trying again in {} s", pause.as_secs()))

@@ -7,6 +7,8 @@
 pub mod chaos;
 pub mod checkers;
 pub mod cluster;
+#[doc(hidden)]
+pub mod compat;
 #[cfg(feature = "control")]
 pub mod control;
 pub mod gate;

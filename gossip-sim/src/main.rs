@@ -27,6 +27,12 @@ enum Task {
     Gate(commands::gate::Gate),
     Run(commands::run::Run),
     Rerun(commands::rerun::Again),
+    Verify(commands::verify::Args),
+    #[command(hide = true, disable_help_flag = true)]
+    Scale {
+        #[arg(allow_hyphen_values = true)]
+        ignored: Vec<String>,
+    },
     Seeds(commands::seeds::Args),
     Replay(commands::replay::Args),
     Shrink(commands::shrink::Args),
@@ -44,6 +50,8 @@ fn main() -> ExitCode {
         Task::Gate(arguments) => Ok(commands::gate::run(&arguments)),
         Task::Run(arguments) => commands::run::run(&arguments),
         Task::Rerun(arguments) => commands::rerun::run(&arguments),
+        Task::Verify(args) => commands::verify::run(&args),
+        Task::Scale { .. } => Err("`scale` was removed after release ac33f68: see docs/compatibility.md".to_owned()),
         Task::Seeds(args) => commands::seeds::run(&args),
         Task::Replay(args) => commands::replay::run(&args),
         Task::Shrink(args) => commands::shrink::run(&args),

@@ -109,6 +109,7 @@ pub async fn run(request: &Request) -> Result<(), LaunchError> {
     if request.inside {
         return run_inside(request, &plan, &mut signals).await;
     }
+    event_log::compat::plan::warn(&request.plan);
     let kind = choose(request, &plan).await;
     plan.check_backend(&request.plan, kind)?;
     let state = StateFolder::open(&request.instance)?;

@@ -151,6 +151,7 @@ async fn clean_up(instance: &Instance) -> Result<(), LaunchError> {
 
 fn check(path: &std::path::Path) -> Result<(), LaunchError> {
     let plan = Plan::load(path)?;
+    event_log::compat::plan::warn(path);
     println!("{} is a valid plan: {} runs of {} events", path.display(), plan.runs().len(), plan.events.count);
     for key in plan.runs() {
         let faults = plan.setting(&key.setting).map(|setting| &setting.faults).into_iter().flatten();

@@ -205,6 +205,9 @@ fn uninformed(curves: &[Curve]) -> Vec<(f64, f64)> {
 
 /// Returns the name of the strategy and its fan-out.
 fn strategy(experiment: &Experiment) -> String {
+    if let Some(removed) = event_log::compat::manifest::removed(&experiment.manifest.plan) {
+        return removed;
+    }
     let Ok(config) = experiment.manifest.plan.protocol.config() else { return "unknown".to_owned() };
     let name = match config.strategy {
         Strategy::Push => "push",

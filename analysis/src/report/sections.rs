@@ -604,7 +604,10 @@ fn plan(plan: &Plan, row: &mut impl FnMut(&str, String)) {
         format!("{} per run, {} bytes each, waited for {}", events.count, events.payload_bytes, events.limit),
     );
     if let Ok(config) = plan.protocol.config() {
-        row("strategy", format!("{:?}, idle calls {}", config.strategy, if config.idle_calls { "on" } else { "off" }));
+        let (_, retired) = event_log::compat::manifest::split_question(plan);
+        let removed = retired.into_iter().find(|setting| setting.key == "strategy");
+        let strategy = removed.map_or_else(|| format!("{:?}", config.strategy), |it| format!("{} (removed)", it.value));
+        row("strategy", format!("{strategy}, idle calls {}", if config.idle_calls { "on" } else { "off" }));
         row("gossip interval", format!("{} ms", config.gossip_interval.as_millis()));
         row(
             "probing",

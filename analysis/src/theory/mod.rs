@@ -25,6 +25,9 @@ use phases::{How, Model, Probes};
 /// # Errors
 /// The reason why there is none, as a sentence for the report.
 pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
+    if let Some(removed) = event_log::compat::manifest::removed(plan) {
+        return Err(format!("No prediction is drawn: {removed} was removed (see docs/compatibility.md)."));
+    }
     let config: Config = plan.protocol.config()?;
     let how = match config.strategy {
         Strategy::Push => How::Push,

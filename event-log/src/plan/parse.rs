@@ -10,6 +10,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::check::{Fail, Step, check, check_backend};
 use super::{Backend, Network, Plan};
+use crate::compat;
 
 /// Reason why a plan cannot be used. The text names the place.
 #[derive(Debug, Error)]
@@ -57,7 +58,10 @@ impl Plan {
     /// [`PlanError::Invalid`].
     pub fn parse(file: &str, text: &str) -> Result<Self, PlanError> {
         let invalid = |line, message| PlanError::Invalid { file: file.to_owned(), line, message };
-        let mut plan: Self = toml::from_str(text).map_err(|error| {
+        if let Some((line, setting)) = compat::plan::first_removed(text) {
+            return Err(invalid(line, setting.message()));
+        }
+        let mut plan: Self = compat::plan::from_str(text).map_err(|error| {
             let line = error.span().map_or(1, |span| line_of(text.as_bytes(), span.start));
             let written = error.span().map_or("", |_| without_comment(text.lines().nth(line - 1).unwrap_or("")));
             invalid(line, worded(written, error.message()))
@@ -164,22 +168,8 @@ fn worded(written: &str, message: &str) -> String {
         }
         None => PLAIN.iter().fold(message.to_owned(), |text, (theirs, ours)| text.replace(theirs, ours)),
     };
-    let removed = REMOVED.iter().any(|name| written.contains(name));
-    let hint = if removed { " (commit ac33f68 is the last one that has it)" } else { "" };
-    if written.is_empty() { message } else { format!("{written}: {message}{hint}") }
+    if written.is_empty() { message } else { format!("{written}: {message}") }
 }
-
-/// Values and keys that plans of earlier commits have.
-const REMOVED: [&str; 8] = [
-    "\"median-counter\"",
-    "\"sqrt-tree\"",
-    "\"aging\"",
-    "split_max",
-    "ordered_",
-    "self_doubt",
-    "buddy_system",
-    "helpers_confirm",
-];
 
 /// Phrases of the parser, and their replacements for authors of plans.
 const PLAIN: [(&str, &str); 12] = [

@@ -197,3 +197,33 @@ proptest! {
         assert!(parse(&bytes).is_err());
     }
 }
+
+#[test]
+fn the_first_layout_is_read_with_any_sequence_number() {
+    let address = |last| SocketAddr::from(([10, 0, 0, last], 7400));
+    let second = Duration::from_secs(1);
+    let event =
+        |last| Remembered { id: EventId { origin: address(last), sequence: 9 }, remaining: second, age: second };
+    for sequence in [&[0][..], &[1], &[0xac, 2], &[0x80, 0x80, 0xc0, 0xe8, 0xed, 0xfd, 0xaa, 0xd1, 1]] {
+        for case in 0..6_u32.pow(5) {
+            let [version, len, seeds, members, events] = [0, 1, 2, 3, 4].map(|n| (case / 6_u32.pow(n) % 6) as u8);
+            let contents = Contents {
+                local: address(99),
+                incarnation: 7,
+                metadata: (version.into(), (0..len).collect()),
+                seeds: (0..seeds).map(address).collect(),
+                members: (0..members).map(address).collect(),
+                forgotten_before: Some(second),
+                events: (0..events).map(event).collect(),
+            };
+            let current = contents.compose();
+            let (identity, state) = current[BODY_AT..].split_at(8);
+            let old = sealed_snapshot(CLUSTER, &[identity, sequence, state].concat());
+            let mut read = Contents::of(&Snapshot::parse(&old).unwrap());
+            if version == len + 1 {
+                read.metadata = contents.metadata.clone();
+            }
+            assert_eq!(read, contents, "{sequence:?}");
+        }
+    }
+}

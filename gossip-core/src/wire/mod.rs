@@ -43,6 +43,7 @@
 //! reads the bytes in place and allocates nothing.
 
 mod codec;
+mod compat;
 pub(crate) mod coordinate;
 mod delta;
 mod error;
@@ -55,6 +56,8 @@ mod update;
 
 pub use codec::{Reader, Writer};
 pub(crate) use codec::{unzigzag, zigzag};
+#[allow(deprecated)]
+pub use compat::Terms;
 pub use coordinate::Coordinate;
 pub(crate) use delta::Previous;
 pub use error::DecodeError;

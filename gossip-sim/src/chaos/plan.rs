@@ -6,11 +6,14 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use event_log::compat;
 use event_log::protocol::Protocol;
 use netem::spec::Span;
 use serde::{Deserialize, Serialize};
 
 use crate::addresses::NodeId;
+#[allow(deprecated)]
+pub use crate::compat::aliases::{Back, What};
 
 /// A plan.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -274,7 +277,10 @@ impl Plan {
     /// # Errors
     /// The first problem and its place.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let plan: Self = toml::from_str(text).map_err(|error| error.to_string())?;
+        if let Some((line, setting)) = compat::plan::first_removed(text) {
+            return Err(format!("line {line}: {}", setting.message()));
+        }
+        let plan: Self = compat::plan::from_str(text).map_err(|error| error.to_string())?;
         plan.check()?;
         Ok(plan)
     }

@@ -42,6 +42,8 @@ pub use self::refusals::Refusals;
 pub use self::spread::Spread;
 pub use self::world::World;
 use crate::addresses::{Addresses, NodeId};
+#[allow(deprecated)]
+pub use crate::compat::aliases::{Deaths, Detection};
 use crate::network::Fate;
 use crate::observe::{Handled, Lifecycle, Observer};
 

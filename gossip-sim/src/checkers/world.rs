@@ -11,6 +11,8 @@ use gossip_core::{Config, Event, MemberState};
 use super::Nodes;
 use super::bounds::Bounds;
 use crate::addresses::{Addresses, NodeId};
+#[allow(deprecated)]
+pub use crate::compat::aliases::{Belief, Truth};
 
 /// State of a member as a node reported it to its application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -39,6 +39,7 @@ pub(crate) fn run(arguments: &Gate) -> ExitCode {
 
 fn check(arguments: &Gate) -> Result<Vec<String>, String> {
     let plan = Plan::load(&arguments.plan).map_err(|error| error.to_string())?;
+    event_log::compat::plan::warn(&arguments.plan);
     plan.check_backend(&arguments.plan, Backend::Sim).map_err(|error| error.to_string())?;
     let path = table_of(&arguments.plan);
     let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
@@ -53,6 +54,11 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
     let table = to_csv(&measured);
     let _ = write!(std::io::stdout(), "{table}");
     if arguments.store {
+        if path.exists() && !event_log::file::read_to_string(&path).is_ok_and(|text| from_csv(&text).is_ok()) {
+            let kept = gossip_node::set_aside(&path).map_err(|error| named(&error))?;
+            let _ =
+                writeln!(std::io::stderr(), "warning: the old table is unreadable: set aside as {}", kept.display());
+        }
         std::fs::write(&path, table).map_err(|error| named(&error))?;
         return Ok(Vec::new());
     }

@@ -1,5 +1,7 @@
 //! `gossip-sim inputs`: replays recordings of real nodes.
 
+mod members;
+
 use std::io::{self, BufWriter, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -9,13 +11,14 @@ use std::time::Duration;
 use clap::Args;
 use gossip_core::Key;
 use gossip_core::recording::Reader;
+use gossip_sim::compat::listing;
 use gossip_sim::inputs::recordings;
 use gossip_sim::inputs::replay::{End, play};
 use gossip_sim::inputs::show::Trace;
 use netem::spec::Span;
 
 /// Gives the recorded inputs of a node (`hearsay-node --record`) to a new one, and compares the outputs. Ends with 0 if all are equal,
-/// else with 1.
+/// else with 1. Recordings of format version 1 are only listed and counted.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// A recording, a folder of recordings, or a result folder.
@@ -29,6 +32,9 @@ pub(crate) struct Arguments {
     /// Print up to this time after the node's birth.
     #[arg(long, value_name = "TIME")]
     to: Option<Span>,
+    /// Print the node's member list at this time after its birth.
+    #[arg(long, value_name = "TIME")]
+    members: Option<Span>,
     /// File with all keys that the node ever had, in the agent's form.
     #[arg(long, value_name = "FILE")]
     keyring: Option<PathBuf>,
@@ -41,7 +47,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let mut all_equal = true;
     for path in &paths {
         let replayed = replay(arguments, path, &keys, &mut out);
-        all_equal &= matches!(replayed, Ok(end) if end != End::Different);
+        all_equal &= matches!(replayed, Ok(end) if end != Some(End::Different));
         if let Err(error) = replayed {
             // A damaged file does not hide the others.
             let _ = writeln!(out, "{}: {error}", path.display());
@@ -51,12 +57,22 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     Ok(if all_equal { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write) -> Result<End, String> {
+/// Returns `None` for a recording that can only be listed.
+fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write) -> Result<Option<End>, String> {
     let bytes = event_log::file::read(path).map_err(|error| error.to_string())?;
+    let between = (arguments.from.get(), arguments.to.map_or(Duration::MAX, Span::get));
+    let members_at = arguments.members.map(Span::get);
+    if listing::is_version_1(&bytes) {
+        let (name, trace) = (path.display().to_string(), arguments.trace.then_some(between));
+        listing::list(&name, &bytes, trace, members_at, out).map_err(|error| error.to_string())?;
+        return Ok(None);
+    }
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| error.to_string())?;
     let labels: Vec<String> = birth.labels.iter().map(|(name, value)| format!("{name} {value}")).collect();
     let _ = writeln!(out, "{}: {}, seed {:#018x}", path.display(), labels.join(", "), birth.seed);
-    let between = (arguments.from.get(), arguments.to.map_or(Duration::MAX, Span::get));
+    if let Some(time) = members_at {
+        members::show(&birth, recording.clone(), keys, time, out).map_err(|error| error.to_string())?;
+    }
     let played = if arguments.trace {
         play(&birth, recording, keys, &mut Trace { out: &mut *out, born: birth.at, between, keys })
     } else {
@@ -73,7 +89,7 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
         played.events,
         played.end
     );
-    Ok(played.end)
+    Ok(Some(played.end))
 }
 
 pub(super) fn read_keys(path: &Path) -> Result<Vec<Key>, String> {

@@ -63,7 +63,7 @@ const SHOWN: [(f64, &str); 8] = [
 
 fn summary(measured: &Measured, recordings: usize) -> String {
     let mut text = format!(
-        "{recordings} recordings, all replayed equally; {} datagrams between them, {} of them not received, {} of unknown senders\n",
+        "{recordings} recordings; {} datagrams between them, {} of them not received, {} of unknown senders\n",
         measured.sent, measured.unmatched, measured.unknown
     );
     for (name, sorted) in [("one-way time", &measured.one_way), ("lateness of timers", &measured.timers)] {

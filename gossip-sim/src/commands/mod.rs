@@ -11,3 +11,4 @@ pub(crate) mod rerun;
 pub(crate) mod run;
 pub(crate) mod seeds;
 pub(crate) mod shrink;
+pub(crate) mod verify;

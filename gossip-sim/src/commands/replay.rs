@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use event_log::compat;
 use gossip_sim::chaos::{Outcome, Plan, Trace, plan_of, run as run_plan};
 
 use super::seeds::say;
@@ -32,11 +33,11 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
-    let plan = read(&args.plan)?;
     if args.print {
-        say(&plan.to_text());
+        say(&text_of(&args.plan)?);
         return Ok(ExitCode::SUCCESS);
     }
+    let plan = read(&args.plan)?;
     let seconds = |value: f64| Duration::try_from_secs_f64(value).map_err(|error| error.to_string());
     let (from, to) = (seconds(args.from)?, seconds(args.to)?);
     let trace = (!args.quiet).then(|| {
@@ -68,5 +69,20 @@ pub(super) fn read(what: &str) -> Result<Plan, String> {
         return Ok(plan_of(seed));
     }
     let text = event_log::file::read_to_string(Path::new(what)).map_err(|error| format!("{what}: {error}"))?;
-    Plan::parse(&text).map_err(|error| format!("{what}: {error}"))
+    let plan = Plan::parse(&text).map_err(|error| format!("{what}: {error}"))?;
+    compat::plan::warn(Path::new(what));
+    Ok(plan)
+}
+
+/// Returns the text of a checked plan. One with retired settings is returned as written, since `Plan` would drop them.
+fn text_of(what: &str) -> Result<String, String> {
+    match event_log::file::read_to_string(Path::new(what)) {
+        Ok(text) if what.parse::<u64>().is_err() && !compat::plan::retired(&text).is_empty() => {
+            let plan: Plan = compat::plan::from_str(&text).map_err(|error| format!("{what}: {error}"))?;
+            plan.check().map_err(|error| format!("{what}: {error}"))?;
+            compat::plan::warn(Path::new(what));
+            Ok(text)
+        }
+        _ => Ok(read(what)?.to_text()),
+    }
 }

@@ -27,6 +27,7 @@ pub(crate) struct Run {
 
 pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
     let mut plan = Plan::load(&arguments.plan).map_err(|error| error.to_string())?;
+    event_log::compat::plan::warn(&arguments.plan);
     plan.check_backend(&arguments.plan, Backend::Sim).map_err(|error| error.to_string())?;
     plan.seed = arguments.seed.unwrap_or(plan.seed);
     let text = event_log::file::read_to_string(&arguments.plan).map_err(|error| error.to_string())?;

@@ -31,7 +31,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
     let plan = read(&args.plan)?;
-    let candidate = args.out.with_extension("candidate.toml");
+    let candidate = tempfile::NamedTempFile::new().map_err(|error| error.to_string())?.into_temp_path();
     let failure = fails(&plan, &candidate)?.ok_or("the plan does not fail")?;
     say(&format!("fails: {failure}"));
     let mut runs = 0;
@@ -39,7 +39,6 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
         runs += 1;
         fails(smaller, &candidate).is_ok_and(|found| found.as_ref() == Some(&failure))
     });
-    let _ = std::fs::remove_file(&candidate);
     std::fs::write(&args.out, small.to_text()).map_err(|error| format!("{}: {error}", args.out.display()))?;
     say(&format!(
         "{} of {} acts and {} of {} nodes remain after {runs} runs\n    gossip-sim replay {}",

@@ -8,6 +8,8 @@
 //! A received datagram belongs to the latest equal one that was sent before on the same link. Equal datagrams are
 //! rounds apart, so this is wrong only for times as long as a round.
 
+mod compat;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -58,11 +60,11 @@ impl Collected {
     pub fn add(&mut self, path: &Path, keys: &[Key]) -> Result<(), String> {
         let wrong = |reason: String| format!("{}: {reason}", path.display());
         let bytes = event_log::file::read(path).map_err(|error| wrong(error.to_string()))?;
-        let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| wrong(error.to_string()))?;
-        let boot_id = birth.labels.iter().find(|(name, _)| name == "boot_id").map(|(_, value)| value.clone());
-        if boot_id.is_none() || self.boot_id.get_or_insert_with(|| boot_id.clone()) != &boot_id {
-            return Err(wrong("it was made on another machine than the others, or before a restart of it".to_owned()));
+        if crate::compat::recording::is_version_1(&bytes) {
+            return self.add_version_1(&bytes).map_err(wrong);
         }
+        let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| wrong(error.to_string()))?;
+        self.check_clock(&birth.labels).map_err(wrong)?;
         let played = play(&birth, recording, keys, &mut Collector { local: birth.local, into: self })
             .map_err(|error| wrong(error.to_string()))?;
         if played.end == End::Different {
@@ -70,6 +72,15 @@ impl Collected {
         }
         self.nodes.push(birth.local);
         self.recordings += 1;
+        Ok(())
+    }
+
+    /// Checks that a recording was made on the same clock as the others.
+    fn check_clock(&mut self, labels: &[(String, String)]) -> Result<(), String> {
+        let boot_id = labels.iter().find(|(name, _)| name == "boot_id").map(|(_, value)| value.clone());
+        if boot_id.is_none() || self.boot_id.get_or_insert_with(|| boot_id.clone()) != &boot_id {
+            return Err("it was made on another machine than the others, or before a restart of it".to_owned());
+        }
         Ok(())
     }
 

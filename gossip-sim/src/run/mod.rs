@@ -12,6 +12,7 @@ mod network;
 mod progress;
 mod recorder;
 pub mod rerun;
+pub mod verify;
 
 use std::fs::File;
 use std::io::{self, Seek as _};
@@ -32,6 +33,8 @@ pub use network::network;
 pub use progress::{Gauge, Show};
 pub use recorder::FORMATION_RECORDED_MAX;
 
+#[allow(deprecated)]
+pub use crate::compat::aliases::FORMATION_TOLD_MAX;
 use conductor::Conductor;
 use progress::Display;
 

@@ -38,7 +38,7 @@ pub enum RerunError {
 }
 
 /// Returns the log of a result folder, or the path itself.
-fn log_of(result: &Path) -> PathBuf {
+pub(super) fn log_of(result: &Path) -> PathBuf {
     if result.is_dir() { result.join(RECORDS) } else { result.to_path_buf() }
 }
 
@@ -74,6 +74,10 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
         return Err(RerunError::Real(manifest.name, manifest.backend));
     }
     let Some(expected) = manifest.trace_hash.clone() else { return Err(RerunError::Unfinished(manifest.name)) };
+    let (_, retired) = event_log::compat::manifest::split_question(&manifest.plan);
+    if let Some(setting) = retired.iter().find(|setting| setting.is_removed) {
+        return Err(ReadError::Line { file: path.display().to_string(), line: 1, message: setting.message() }.into());
+    }
     let warnings = warnings(&manifest, &build);
     let io = |source| RerunError::Io { path: path.clone(), source };
     let text = event_log::file::read_to_string(&path.with_file_name(PLAN)).unwrap_or_default();

@@ -44,7 +44,10 @@ pub enum ExperimentError {
         source: std::io::Error,
     },
     /// Nodes were started but did not connect.
-    #[error("after {limit:?} these nodes have not connected to the master: {names} (their logs are in nodes/)")]
+    #[error(
+        "after {limit:?} these nodes have not connected to the master: {names} (their logs are in nodes/; for a \
+         --node-binary of release ac33f68 see docs/compatibility.md)"
+    )]
     Silent {
         /// Time limit.
         limit: Duration,

@@ -56,7 +56,10 @@ impl Flags {
         Self::read(program, std::env::args_os()).unwrap_or_else(|error| error.exit())
     }
 
-    fn read(program: &'static str, arguments: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
+    pub(crate) fn read(
+        program: &'static str,
+        arguments: impl IntoIterator<Item = OsString>,
+    ) -> Result<Self, clap::Error> {
         let mut command =
             Command::new(program).version(env!("CARGO_PKG_VERSION")).about("Runs a node of an experiment");
         for key in Config::KEYS {

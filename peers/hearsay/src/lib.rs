@@ -13,11 +13,15 @@
 mod api;
 mod application;
 mod clock;
+#[doc(hidden)]
+pub mod compat;
 pub mod faults;
 pub mod flags;
 pub mod laboratory;
 pub mod link;
 mod log_limit;
 pub mod node;
+#[doc(hidden)]
+pub mod program;
 pub mod recording;
 pub mod records;

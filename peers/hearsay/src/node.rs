@@ -8,6 +8,7 @@ use std::time::Duration;
 use event_log::clock::{boot_id, now_ns};
 use event_log::control::{Order, Report};
 use gossip_core::{Command, CommandError, Instant};
+use gossip_node::compat::{self, Overrides};
 use gossip_node::{Agent, Driver, Error};
 use thiserror::Error;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -84,6 +85,10 @@ struct Node {
 /// # Errors
 /// [`NodeError`].
 pub async fn run(flags: Flags) -> Result<(), NodeError> {
+    run_with(flags, Overrides::default()).await
+}
+
+pub(crate) async fn run_with(flags: Flags, overrides: Overrides) -> Result<(), NodeError> {
     let Flags { name, bind, mut config, laboratory: options } = flags;
     let seeds = config.seed.map(|seed| ["core", "netem"].map(|label| netem::seed::child(seed, label)));
     config.seed = seeds.map(|[core, _]| core);
@@ -93,7 +98,7 @@ pub async fn run(flags: Flags) -> Result<(), NodeError> {
     });
     let faults = Faults::new(seeds.map_or_else(now_ns, |[_, netem]| netem), bind);
     let laboratory = Laboratory::new(faults, recording.transpose()?);
-    let (agent, _) = Agent::start_with(config.clone(), laboratory.clone()).await?;
+    let (agent, _) = compat::start(config.clone(), laboratory.clone(), overrides).await?;
     let mut application = Application::start(&agent, &laboratory, &options.application).await?;
 
     let (pid, boot_id, life) = (std::process::id(), boot_id(), laboratory.lock().life);

@@ -4,7 +4,7 @@
 //! rest.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
+use std::io::{self, Read as _, Write};
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use event_log::clock::boot_id;
 use gossip_core::Instant;
-use gossip_core::recording::{Birth, Recording};
+use gossip_core::recording::{Birth, MAGIC, RECORDING_VERSION, Recording};
 use gossip_core::typed::TypedError;
 use gossip_node::Step;
 use tracing::{info, warn};
@@ -160,7 +160,16 @@ fn options() -> OpenOptions {
     options
 }
 
+/// Replaces an earlier recording of the current format. A file with other contents is set aside.
 fn create(path: &Path) -> io::Result<(File, PathBuf)> {
+    if path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) {
+        let mut header = [0; MAGIC.len() + 2];
+        let read = File::open(path).and_then(|mut file| file.read_exact(&mut header));
+        if read.is_err() || header.strip_prefix(&MAGIC) != Some(&RECORDING_VERSION.to_le_bytes()) {
+            let kept = gossip_node::set_aside(&path.canonicalize()?)?;
+            warn!("{} is not a recording of this version: set aside as {}", path.display(), kept.display());
+        }
+    }
     Ok((options().create(true).truncate(true).open(path)?, path.to_owned()))
 }
 

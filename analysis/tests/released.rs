@@ -1,0 +1,45 @@
+//! Released results open, and give the values that their own release computed.
+
+#[path = "../../released/support.rs"]
+mod released;
+
+use std::fs::read_to_string;
+
+use released::{LABS, assert_contains, entries, run, unpack};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-analysis");
+
+#[test]
+fn commands_and_flags_are_still_offered() {
+    released::assert_surface(PROGRAM, &[]);
+}
+
+#[test]
+fn results_give_the_same_tables_and_name_their_retired_settings() {
+    for copy in LABS.map(unpack) {
+        for result in entries(&copy.path().join("results")) {
+            let screen = run(PROGRAM, &result, ". --out new", 0);
+            let read = |name: &str| read_to_string(result.join(name)).unwrap();
+            for table in ["curves.csv", "times.csv"] {
+                assert_eq!(read(&format!("new/{table}")), read(table), "{}: {table}", result.display());
+            }
+            let report = read("new/report.md");
+            assert_eq!(screen.contains("buddy_system = true"), result.ends_with("retired-key"), "{screen}");
+            if result.ends_with("sqrt-tree") {
+                assert_contains(&report, "\"sqrt-tree\" (removed)");
+                let plan = analysis::load::load(&result).unwrap().manifest.plan;
+                assert_contains(&analysis::theory::model(&plan, &plan.settings[0]).unwrap_err(), "sqrt-tree");
+            } else {
+                assert_contains(&report, "PushPull");
+            }
+        }
+    }
+}
+
+#[test]
+fn kernel_sweeps_give_the_same_verdicts() {
+    for copy in LABS.map(unpack) {
+        let verdicts = read_to_string(copy.path().join("kernel/verdicts.txt")).unwrap();
+        assert_contains(&run(PROGRAM, &copy, "laws kernel/runs.jsonl --out new", 0), &verdicts);
+    }
+}

@@ -1,0 +1,58 @@
+//! Plans, results and names of release `ac33f68`. See `docs/compatibility.md`.
+
+pub mod manifest;
+pub mod plan;
+
+use std::fmt;
+
+/// The former name of [`RecordBody`](crate::record::RecordBody).
+#[deprecated(note = "renamed to `RecordBody`")]
+pub type What = crate::record::RecordBody;
+
+/// A setting that release `ac33f68` was the last to have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Retired {
+    /// Its key.
+    pub key: String,
+    /// Its value, as JSON.
+    pub value: String,
+    /// True if it asks for behaviour that was removed. Otherwise, ignoring it changes nothing.
+    pub is_removed: bool,
+}
+
+impl Retired {
+    /// Classifies an entry of a `protocol` table. `value` is JSON.
+    fn of_protocol(key: &str, value: &str) -> Option<Self> {
+        let is_removed = match (key, value) {
+            ("strategy", "\"median-counter\"" | "\"sqrt-tree\"") | ("fanout", "\"aging\"") => true,
+            // These mechanisms can no longer be switched off.
+            ("buddy_system" | "self_doubt" | "helpers_confirm", _) => value != "true",
+            // Only ordered events and `sqrt-tree` used these limits.
+            ("ordered_max" | "ordered_wait" | "split_max", _) => false,
+            _ => return None,
+        };
+        Some(Self { key: key.to_owned(), value: value.to_owned(), is_removed })
+    }
+
+    /// Classifies an entry of an act in a chaos plan. `value` is JSON.
+    fn of_act(key: &str, value: &str) -> Option<Self> {
+        (key == "ordered").then(|| Self { key: key.to_owned(), value: value.to_owned(), is_removed: value != "false" })
+    }
+
+    /// Returns the error or the warning for a plan with this setting.
+    #[must_use]
+    pub fn message(&self) -> String {
+        if self.is_removed {
+            format!("{self} was removed after release ac33f68: see the upgrade steps in docs/compatibility.md")
+        } else {
+            format!("{self} is retired and has no effect: delete it (see docs/compatibility.md)")
+        }
+    }
+}
+
+impl fmt::Display for Retired {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} = {}", self.key, self.value)
+    }
+}

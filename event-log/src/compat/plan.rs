@@ -1,0 +1,76 @@
+//! Retired settings in the TOML of experiment plans and chaos plans.
+
+use std::io::Write as _;
+use std::path::Path;
+
+use serde::de::{Deserialize as _, DeserializeOwned};
+use toml::de::{DeTable, DeValue, Deserializer, Error, ValueDeserializer};
+
+use super::Retired;
+
+/// Deserializes a plan without its retired settings. A caller that runs the plan must check [`first_removed`].
+///
+/// # Errors
+/// Those of `toml::from_str`.
+pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
+    let mut document = DeTable::parse(text)?;
+    strip(document.get_mut());
+    T::deserialize(Deserializer::from(document)).map_err(|mut error| {
+        error.set_input(Some(text));
+        error
+    })
+}
+
+/// Returns the retired settings of a plan with their line numbers, in order. Invalid TOML has none.
+#[must_use]
+pub fn retired(text: &str) -> Vec<(usize, Retired)> {
+    let mut found = DeTable::parse(text).map(|mut document| strip(document.get_mut())).unwrap_or_default();
+    found.sort_by_key(|(offset, _)| *offset);
+    let newlines: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
+    found.into_iter().map(|(offset, setting)| (newlines.partition_point(|end| *end < offset) + 1, setting)).collect()
+}
+
+/// Returns the first setting that keeps a plan from running, with its line number.
+#[must_use]
+pub fn first_removed(text: &str) -> Option<(usize, Retired)> {
+    retired(text).into_iter().find(|(_, setting)| setting.is_removed)
+}
+
+/// Writes a warning to standard error for each retired setting in a plan that was loaded from `path`.
+pub fn warn(path: &Path) {
+    for (line, setting) in retired(&crate::file::read_to_string(path).unwrap_or_default()) {
+        let _ = writeln!(std::io::stderr(), "warning: {}:{line}: {}", path.display(), setting.message());
+    }
+}
+
+/// Removes the retired settings, and returns them with their byte offsets.
+fn strip(table: &mut DeTable<'_>) -> Vec<(usize, Retired)> {
+    let mut found = Vec::new();
+    for (key, value) in table.iter_mut() {
+        match (key.get_ref().as_ref(), value.get_mut()) {
+            ("protocol", DeValue::Table(protocol)) => found.extend(take(protocol, Retired::of_protocol)),
+            ("acts", DeValue::Array(acts)) => {
+                for act in acts.iter_mut() {
+                    if let DeValue::Table(act) = act.get_mut() {
+                        found.extend(take(act, Retired::of_act));
+                        found.extend(strip(act));
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+fn take(table: &mut DeTable<'_>, classify: fn(&str, &str) -> Option<Retired>) -> Vec<(usize, Retired)> {
+    let entries = table.iter().filter_map(|(key, value)| {
+        let json = serde_json::Value::deserialize(ValueDeserializer::from(value.clone())).ok()?;
+        Some((key.span().start, classify(key.get_ref(), &json.to_string())?))
+    });
+    let found: Vec<(usize, Retired)> = entries.collect();
+    for (_, setting) in &found {
+        table.remove(setting.key.as_str());
+    }
+    found
+}

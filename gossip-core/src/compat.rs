@@ -1,0 +1,59 @@
+//! Deprecated names and paths of release `ac33f68`. `docs/compatibility.md` lists what has no alias.
+
+#![allow(deprecated, missing_docs, reason = "each deprecation note names the documented item")]
+
+use alloc::sync::Arc;
+
+use crate::{Address, Config, ConfigError, Instant, Member, MemberTable, Node, Setup};
+
+#[deprecated(note = "import from the crate root")]
+pub mod address {
+    pub use crate::Address;
+}
+
+#[deprecated(note = "import from the crate root")]
+pub mod coordinate {
+    pub use crate::Coordinate;
+    pub const DIMENSIONS: usize = crate::wire::coordinate::DIMENSIONS;
+}
+
+#[deprecated(note = "import from the crate root")]
+pub mod io {
+    pub use crate::{Command, CommandError, Event, Input, InputError, Outcome, Transmit, Via};
+}
+
+#[deprecated(note = "import from the crate root")]
+pub mod member {
+    pub use crate::{Claim, INCARNATION_MAX, METADATA_MAX, MemberState, Metadata};
+}
+
+#[deprecated(note = "renamed to `names`")]
+pub mod name {
+    pub use crate::names::{NAME_LEN_MAX, split_name, with_name};
+}
+
+#[deprecated(note = "import from the crate root")]
+pub mod time {
+    pub use crate::Instant;
+}
+
+#[deprecated(note = "renamed to `MemberTable`, whose `new` takes tuples: see docs/compatibility.md")]
+pub type SharedView<A> = MemberTable<A>;
+
+impl<A: Address> Node<A> {
+    #[deprecated(note = "renamed to `with_members`")]
+    pub fn with_view(
+        now: Instant,
+        config: impl Into<Arc<Config>>,
+        setup: &Setup<'_, A>,
+        view: &MemberTable<A>,
+    ) -> Result<Self, ConfigError> {
+        Self::with_members(now, config, setup, view)
+    }
+
+    #[deprecated(note = "use `random_members(random).next()`")]
+    #[must_use]
+    pub fn random_member(&self, random: u64) -> Option<Member<'_, A>> {
+        self.random_members(random).next()
+    }
+}

@@ -1,0 +1,50 @@
+//! `gossip-sim inputs --members`: the member list of a recorded node at one time.
+
+use std::io::Write;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use gossip_core::Key;
+use gossip_core::recording::{Birth, Entry, Reader, ReplayError};
+
+/// Replays the recording up to `time` after the node's start, or to its end, and writes the node's members.
+pub(super) fn show(
+    birth: &Birth<SocketAddr>,
+    mut recording: Reader<'_>,
+    keys: &[Key],
+    time: Duration,
+    out: &mut impl Write,
+) -> Result<(), ReplayError> {
+    let mut node = birth.node_with_keys(keys)?;
+    let mut buffer = vec![0; birth.config.datagram_max];
+    let mut reached = Duration::ZERO;
+    while let Some(entry @ (Entry::Input(at, _) | Entry::Output(at, _))) = recording.next_entry()? {
+        reached = at.since(birth.at);
+        if reached > time {
+            break;
+        }
+        if let Entry::Input(_, input) = entry {
+            let _ = node.handle(at, input.with_secrets(keys).ok_or(ReplayError::Keys)?);
+        } else {
+            while node.poll_event().is_some() {}
+            while node.poll_transmit(at, &mut buffer).is_some() {}
+        }
+    }
+    let _ = writeln!(
+        out,
+        "{:>13.6}  = members: {} live, {} remembered; health score {}",
+        reached.min(time).as_secs_f64(),
+        node.live_members(),
+        node.members().count(),
+        node.health_score()
+    );
+    for member in node.members() {
+        let mut line = format!("{:?} {} i{}", member.state, member.addr, member.incarnation).to_lowercase();
+        if !member.metadata.is_empty() {
+            line += &format!(", metadata v{} \"{}\"", member.metadata_version, member.metadata.escape_ascii());
+        }
+        let own = if member.addr == node.local() { " (this node)" } else { "" };
+        let _ = writeln!(out, "{:17}{line}{own}", "");
+    }
+    Ok(())
+}

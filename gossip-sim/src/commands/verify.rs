@@ -1,0 +1,23 @@
+//! `gossip-sim verify`: checks a result against its manifest.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use gossip_sim::run::verify::verify;
+
+use super::seeds::say;
+
+/// Checks that a result is complete and unmodified, without running it. Exits with 1 if it is not.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// A result folder or its log.
+    result: PathBuf,
+}
+
+pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
+    let findings = verify(&args.result).map_err(|error| error.to_string())?;
+    for finding in &findings {
+        say(&finding.to_string());
+    }
+    Ok(if findings.iter().all(|finding| finding.good) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}

@@ -1,0 +1,94 @@
+//! Lists and counts a recording of format version 1. A replay would need the protocol code that made it.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::time::Duration;
+
+use gossip_core::recording::ReplayError;
+
+pub use super::recording::is_version_1;
+use super::recording::{Entry, Input, Recording};
+
+/// Writes the labels and counts of a recording. With `trace` it also lists the entries between two times, and with
+/// `members_at` the members at that time. Times count from the node's start.
+///
+/// # Errors
+/// If the recording is damaged. Write errors are ignored, since the reader of a pipe may have exited.
+pub fn list(
+    name: &str,
+    bytes: &[u8],
+    trace: Option<(Duration, Duration)>,
+    members_at: Option<Duration>,
+    out: &mut impl Write,
+) -> Result<(), ReplayError> {
+    let Recording { labels, birth, mut entries } = Recording::open(bytes)?;
+    let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name} {value}")).collect();
+    let _ = writeln!(out, "{name}: {}, seed {:#018x}", labels.join(", "), birth.seed);
+    let [mut inputs, mut datagrams, mut sent, mut events] = [0_u64; 4];
+    let (mut now, mut end, mut members) = (Duration::ZERO, None, BTreeMap::new());
+    while let Some(entry) = entries.next_entry()? {
+        if let Entry::Input { at_ns, .. } | Entry::Drained { at_ns } = entry {
+            now = Duration::from_nanos(at_ns.saturating_sub(birth.at_ns));
+        }
+        inputs += u64::from(matches!(entry, Entry::Input { .. }));
+        events += u64::from(matches!(entry, Entry::Event(_)));
+        match &entry {
+            Entry::Input { input: Input::Datagram { .. }, .. } => datagrams += 1,
+            Entry::Transmit { .. } => sent += 1,
+            Entry::Event(event) if members_at.is_some_and(|at| now <= at) => apply(event, &mut members),
+            Entry::End { is_full } => end = Some(*is_full),
+            _ => {}
+        }
+        if trace.is_some_and(|(from, to)| (from..=to).contains(&now))
+            && let Some(line) = describe(&entry, inputs)
+        {
+            let _ = writeln!(out, "{:>13.6}  {line}", now.as_secs_f64());
+        }
+    }
+    if let Some(at) = members_at {
+        let _ = writeln!(out, "{:>13.6}  = members, from the recorded events:", at.min(now).as_secs_f64());
+        for line in members.values() {
+            let _ = writeln!(out, "{:17}{line}", "");
+        }
+    }
+    let end = match end {
+        Some(false) => "the agent exited normally".to_owned(),
+        Some(true) => "the recording reached its size limit (--record-max)".to_owned(),
+        None => format!("the agent was killed, and {} bytes follow the last whole chunk", entries.rest.len()),
+    };
+    let _ = writeln!(
+        out,
+        "  {:.3} s: {inputs} inputs, {datagrams} of them datagrams; {sent} datagrams sent, {events} events\n  \
+         not replayed: format version 1 (see docs/compatibility.md); {end}",
+        now.as_secs_f64()
+    );
+    Ok(())
+}
+
+fn describe(entry: &Entry, number: u64) -> Option<String> {
+    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    Some(match entry {
+        Entry::Input { input: Input::Datagram { from, bytes }, .. } => {
+            format!("> #{number} from {from:?}: {}", hex(bytes))
+        }
+        Entry::Input { input, .. } => format!("> #{number} {input:?}"),
+        Entry::Result(result) => format!("= {result}"),
+        Entry::Transmit { to, bytes } => format!("< to {to:?}: {}", hex(bytes)),
+        Entry::Event(event) => format!("! {event}"),
+        Entry::Labels(_) | Entry::Birth(_) | Entry::Snapshot(_) | Entry::Drained { .. } | Entry::End { .. } => {
+            return None;
+        }
+    })
+}
+
+/// Applies an event, which version 1 stores in its `Debug` form, to the members' lines by address.
+fn apply(event: &str, members: &mut BTreeMap<String, String>) {
+    let words: Vec<&str> = event.split([' ', ',']).filter(|word| !word.is_empty()).collect();
+    match words[..] {
+        ["MemberChanged", "{", "addr:", address, "state:", state, "incarnation:", incarnation, ..] => {
+            members.insert(address.to_owned(), format!("{} {address} i{incarnation}", state.to_lowercase()));
+        }
+        ["MemberForgotten", "{", "addr:", address, ..] => drop(members.remove(address)),
+        _ => {}
+    }
+}

@@ -1,0 +1,28 @@
+//! One-way times from recordings of format version 1. The lateness of timers would need a replay.
+
+use super::{Collected, hash};
+use crate::compat::recording::{Entry, Input, Recording};
+
+impl Collected {
+    pub(super) fn add_version_1(&mut self, bytes: &[u8]) -> Result<(), String> {
+        let Recording { labels, birth, mut entries } = Recording::open(bytes).map_err(|error| error.to_string())?;
+        self.check_clock(&labels)?;
+        let (local, mut drained) = (birth.local.0, birth.at_ns);
+        while let Some(entry) = entries.next_entry().map_err(|error| error.to_string())? {
+            match entry {
+                Entry::Input { at_ns, input: Input::Datagram { from, bytes } } => {
+                    self.received.entry((from.0, local, hash(&bytes))).or_default().push(at_ns);
+                }
+                Entry::Input { at_ns, input: Input::StartEvent { .. } } => self.starts.push(at_ns),
+                Entry::Drained { at_ns } => drained = at_ns,
+                Entry::Transmit { to, bytes } => {
+                    self.sent.entry((local, to.0, hash(&bytes))).or_default().push(drained);
+                }
+                _ => {}
+            }
+        }
+        self.nodes.push(local);
+        self.recordings += 1;
+        Ok(())
+    }
+}

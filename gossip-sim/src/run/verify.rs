@@ -1,0 +1,97 @@
+//! Checks that a result is complete and unmodified, without running it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::Path;
+
+use event_log::compat::manifest::{split_question, stored_plan_sha256};
+use event_log::folder::PLAN;
+use event_log::manifest::Manifest;
+use event_log::plan::{Backend, Plan};
+use event_log::read::{Summary, Visit, visit};
+use event_log::record::{Line, MASTER, RecordBody};
+use event_log::trace::hash_of;
+
+pub use super::rerun::{Rerun, rerun};
+use super::rerun::{RerunError, log_of};
+#[allow(deprecated)]
+pub use crate::compat::aliases::VerifyError;
+
+/// The outcome of one check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// False if the check failed.
+    pub good: bool,
+    /// What was found.
+    pub text: String,
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", if self.good { "good " } else { "WRONG" }, self.text)
+    }
+}
+
+/// Checks a result folder or a log against its manifest.
+///
+/// # Errors
+/// If the log cannot be read.
+pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
+    let path = log_of(result);
+    let io = |source| RerunError::Io { path: path.clone(), source };
+    let mut tally = Tally::default();
+    let Summary { manifest, truncated, unknown } = visit(&path, &mut tally)?;
+    let records = tally.records + unknown;
+    let runs = manifest.plan.runs().len();
+    let complete = tally.complete.range(..runs as u32).count();
+    let mut findings = vec![
+        Finding { good: true, text: format!("schema {}, {records} records, {unknown} unknown", manifest.schema) },
+        Finding { good: !truncated, text: format!("the last line is {}", if truncated { "cut off" } else { "whole" }) },
+        compare("the plan's hash", &stored_plan_sha256(&path).map_err(io)?, Some(&manifest.plan_sha256)),
+        compare("the plan's seed", &manifest.plan.seed, Some(&manifest.seed)),
+        Finding { good: complete == runs, text: format!("{complete} of {runs} runs are complete") },
+    ];
+    findings.extend(compare_plan_file(&path, &manifest));
+    if manifest.backend == Backend::Sim {
+        findings.push(compare("the records' hash", &hash_of(&path).map_err(io)?.0, manifest.trace_hash.as_ref()));
+        findings.push(compare("the record count", &records, manifest.simulation.as_ref().map(|it| &it.records)));
+    } else {
+        let text = format!("backend {} stores no hash, so edited records cannot be detected", manifest.backend);
+        findings.push(Finding { good: true, text });
+    }
+    Ok(findings)
+}
+
+fn compare<T: PartialEq + fmt::Display>(what: &str, found: &T, stated: Option<&T>) -> Finding {
+    let text = match stated {
+        Some(stated) if stated == found => format!("{what} is {found}"),
+        Some(stated) => format!("{what} is {found}, but the manifest states {stated}"),
+        None => format!("{what} is not in the manifest: the simulation did not finish"),
+    };
+    Finding { good: stated == Some(found), text }
+}
+
+/// Compares the plan beside the log, if it can be loaded: it may refer to files that are not part of the result.
+fn compare_plan_file(log: &Path, manifest: &Manifest) -> Option<Finding> {
+    let mut plan = Plan::load(&log.with_file_name(PLAN)).ok()?;
+    // Flags override these two.
+    plan.seed = manifest.seed;
+    plan.record.inputs |= manifest.plan.record.inputs;
+    let good = plan == Plan { question: split_question(&manifest.plan).0.to_owned(), ..manifest.plan.clone() };
+    Some(Finding { good, text: format!("{PLAN} {} the plan of the manifest", if good { "is" } else { "is not" }) })
+}
+
+#[derive(Default)]
+struct Tally {
+    records: u64,
+    complete: BTreeSet<u32>,
+}
+
+impl Visit for Tally {
+    fn line(&mut self, line: Line) {
+        self.records += 1;
+        if line.node == MASTER && matches!(line.record.what, RecordBody::RunEnded { complete: true }) {
+            self.complete.insert(line.run);
+        }
+    }
+}

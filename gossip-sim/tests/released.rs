@@ -1,0 +1,159 @@
+//! The released commands, names, results, recordings, chaos plans and gate tables of the simulator still work.
+
+#[path = "../../released/support.rs"]
+mod released;
+
+use std::fs;
+use std::time::Duration;
+
+use gossip_sim::compat::listing::list;
+use rand_core::{Rng as _, SeedableRng as _};
+use released::{LABS, assert_contains, entries, run, unpack};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-sim");
+
+#[test]
+fn commands_and_flags_are_still_offered() {
+    released::assert_surface(PROGRAM, &["scale"]);
+    assert_contains(&run(PROGRAM, ".", "scale --nodes 1000", 1), "docs/compatibility.md");
+}
+
+#[test]
+fn results_are_verified() {
+    for copy in LABS.map(unpack) {
+        for result in entries(&copy.path().join("results")) {
+            assert_contains(&run(PROGRAM, result, "verify .", 0), "runs are complete");
+        }
+    }
+}
+
+#[test]
+fn verify_finds_each_edit() {
+    let copy = unpack("ac33f68");
+    for (file, old, new, finding) in [
+        ("records.jsonl", "\"hops\":1", "\"hops\":2", "WRONG the records' hash"),
+        ("records.jsonl", "\"count\":3", "\"count\":4", "WRONG the plan's hash"),
+        ("records.jsonl", "\"complete\":true", "\"complete\":false", "WRONG 0 of 1 runs"),
+        ("plan.toml", "count = 3", "count = 4", "WRONG plan.toml"),
+    ] {
+        let path = copy.path().join("results/retired-key").join(file);
+        let text = fs::read_to_string(&path).unwrap();
+        fs::write(&path, text.replace(old, new)).unwrap();
+        assert_contains(&run(PROGRAM, &copy, "verify results/retired-key", 1), finding);
+        fs::write(&path, text).unwrap();
+    }
+}
+
+#[test]
+fn a_result_of_a_removed_strategy_is_not_rerun_with_another_one() {
+    assert_contains(&run(PROGRAM, unpack("ac33f68"), "rerun results/sqrt-tree", 1), "\"sqrt-tree\" was removed");
+}
+
+#[test]
+fn recordings_are_listed_and_counted() {
+    for (lab, verdict) in LABS.into_iter().zip(["not replayed", "equal outputs"]) {
+        let copy = unpack(lab);
+        let facts: serde_json::Value =
+            serde_json::from_slice(&fs::read(copy.path().join("lab.json")).unwrap()).unwrap();
+        for (name, count) in facts["inputs"].as_object().unwrap() {
+            let text = run(PROGRAM, &copy, &format!("inputs node/{name} --keyring node/keys --trace"), 0);
+            assert_contains(&text, &format!(" {count} inputs"));
+            assert_contains(&text, verdict);
+            assert_eq!(text.matches("  > #").count(), *count);
+        }
+        let members = |time| run(PROGRAM, &copy, &format!("inputs node/plain.rec --members {time}"), 0);
+        for member in 2..=4 {
+            let line = format!("alive 127.128.0.{member}:7400 i0");
+            assert_contains(&members("2s"), &line);
+            assert!(!members("0s").contains(&line));
+        }
+    }
+}
+
+#[test]
+fn recordings_of_version_1_give_the_latencies_that_their_release_measured() {
+    let copy = unpack("ac33f68");
+    run(PROGRAM, &copy, "latency latency --quantiles 11 --out new.toml", 0);
+    let read = |name| fs::read_to_string(copy.path().join(name)).unwrap().parse::<toml::Table>().unwrap();
+    assert_eq!(read("new.toml"), read("latency/table.toml"));
+}
+
+#[test]
+fn mutated_recordings_of_version_1_never_panic_and_damage_is_reported() {
+    let stored = fs::read(released::root().join("ac33f68/node/sealed.rec")).unwrap();
+    let read = |bytes: &[u8]| list("", bytes, Some((Duration::ZERO, Duration::MAX)), Some(Duration::MAX), &mut vec![]);
+    let mut rng = rand_xoshiro::Xoshiro256PlusPlus::seed_from_u64(1);
+    let (mut start, mut refused) = (10, 0);
+    while start < stored.len() {
+        let len = u32::from_le_bytes(stored[start..start + 4].try_into().unwrap()) as usize;
+        let chunk = start + 8..start + 8 + len;
+        for _ in 0..len {
+            let mut bytes = stored.clone();
+            let place = chunk.start + rng.next_u32() as usize % len;
+            assert_eq!(read(&bytes[..place]).is_ok(), start > 10, "a cut loses only the last chunk");
+            bytes[place] ^= (rng.next_u32() as u8).max(1);
+            assert!(read(&bytes).is_err(), "the checksum covers byte {place}");
+            let checksum = crc32fast::hash(&bytes[chunk.clone()]);
+            bytes[start + 4..start + 8].copy_from_slice(&checksum.to_le_bytes());
+            refused += usize::from(read(&bytes).is_err());
+        }
+        start = chunk.end;
+    }
+    assert!(refused > 100, "the mutations reach the decoder: {refused}");
+}
+
+#[test]
+fn chaos_plans_are_printed_whole() {
+    for copy in LABS.map(unpack) {
+        let text = fs::read_to_string(copy.path().join("chaos.toml")).unwrap();
+        assert_contains(&run(PROGRAM, &copy, "replay chaos.toml --print", 0), text.trim());
+    }
+}
+
+#[test]
+fn a_chaos_plan_runs_after_the_upgrade_steps() {
+    let copy = unpack("ac33f68");
+    assert_contains(&run(PROGRAM, &copy, "replay chaos.toml", 1), "line 30: ordered = true was removed");
+    let path = copy.path().join("chaos.toml");
+    let text = fs::read_to_string(&path).unwrap();
+    fs::write(&path, text.replace("ordered = true", "").replace("sqrt-tree", "eager")).unwrap();
+    let text = run(PROGRAM, &copy, "replay chaos.toml --quiet", 0);
+    assert_contains(&text, "no violation");
+    assert_contains(&text, "split_max = 5 is retired");
+}
+
+#[test]
+fn a_gate_table_is_read_and_an_unreadable_one_is_never_overwritten() {
+    let copy = unpack("5318529/lab");
+    let folder = copy.path().join("gate");
+    run(PROGRAM, &folder, "gate gate.toml", 0);
+    assert!(!run(PROGRAM, &folder, "gate gate.toml --store", 0).contains("set aside"));
+    fs::write(folder.join("gate.csv"), "my baseline").unwrap();
+    assert_contains(&run(PROGRAM, &folder, "gate gate.toml --store", 0), "gate.csv.unreadable-1");
+    assert_eq!(fs::read_to_string(folder.join("gate.csv.unreadable-1")).unwrap(), "my baseline");
+}
+
+#[test]
+fn a_file_named_latest_is_not_replaced_by_the_link() {
+    let copy = unpack("5318529/lab");
+    fs::write(copy.path().join("latest"), "mine").unwrap();
+    assert_contains(&run(PROGRAM, &copy, "run gate/gate.toml --out .", 1), "not a link");
+    assert_eq!(fs::read_to_string(copy.path().join("latest")).unwrap(), "mine");
+}
+
+#[test]
+#[allow(deprecated, unused_imports)]
+fn renamed_items_work_under_their_old_names() {
+    use event_log::record::What as _;
+    use gossip_core::{SharedView, name::with_name, time::Instant, wire::Terms};
+    use gossip_core::{address::Address, config::Config, coordinate::DIMENSIONS, io::Input, member::Claim};
+    use gossip_node::keyring::read;
+    use gossip_sim::chaos::plan::{Back, What};
+    use gossip_sim::checkers::{Deaths, Detection, world::Belief, world::Truth};
+    use gossip_sim::run::{FORMATION_TOLD_MAX, verify::VerifyError, verify::rerun};
+
+    assert_eq!(What::Crash { node: 1, back: Back::Never }.name(), "crash");
+    let view = SharedView::new([1_u16, 2].map(|address| (address, 0, &[][..])));
+    let node = gossip_core::Node::with_view(Instant::ZERO, Config::lan(), &gossip_core::Setup::new(1), &view).unwrap();
+    assert_eq!(node.random_member(7).unwrap().addr, 2);
+}

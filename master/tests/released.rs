@@ -1,0 +1,54 @@
+//! The released flags and plans of `gossip-master` still work.
+
+#[path = "../../released/support.rs"]
+mod released;
+
+use event_log::plan::Plan;
+use released::{LABS, assert_contains, entries, run, unpack};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-master");
+const PLAN: &str = "name = \"p\"\n[cluster]\nsizes = [2]\n[protocol]\n";
+
+#[test]
+fn commands_and_flags_are_still_offered() {
+    released::assert_surface(PROGRAM, &[]);
+}
+
+#[test]
+fn shipped_plans_are_valid_unless_their_strategy_was_removed() {
+    let counts = LABS.map(|lab| {
+        let copy = unpack(lab);
+        let (mut valid, mut refused) = (0, 0);
+        for plan in ["plans", "plans/answer"].iter().flat_map(|folder| entries(&copy.path().join(folder))) {
+            let command = format!("check {}", plan.strip_prefix(&copy).unwrap().display());
+            if command.contains("sqrt-tree") || command.contains("median-counter") {
+                assert_contains(&run(PROGRAM, &copy, &command, 1), "upgrade steps in docs/compatibility.md");
+                refused += 1;
+            } else if command.ends_with(".toml") {
+                assert_contains(&run(PROGRAM, &copy, &command, 0), "is a valid plan");
+                valid += 1;
+            }
+        }
+        (valid, refused)
+    });
+    assert_eq!(counts, [(34, 5), (35, 0)]);
+}
+
+#[test]
+fn retired_keys_warn_where_they_change_nothing_and_are_refused_otherwise() {
+    let folder = tempfile::tempdir().unwrap();
+    let check = |line: &str, code| {
+        std::fs::write(folder.path().join("p.toml"), format!("\u{feff}{PLAN}{line}\n").replace('\n', "\r\n")).unwrap();
+        run(PROGRAM, &folder, "check p.toml", code)
+    };
+    let switches = |value| ["buddy_system", "self_doubt", "helpers_confirm"].map(|key| format!("{key} = {value}"));
+    let limits = ["ordered_max = 9", "ordered_wait = \"5s\"", "split_max = 4"].map(String::from);
+    for line in [switches(true), limits].concat() {
+        assert_contains(&check(&line, 0), &format!("warning: p.toml:5: {line} is retired"));
+        assert_eq!(Plan::load(&folder.path().join("p.toml")).unwrap(), Plan::parse("p", PLAN).unwrap());
+    }
+    for line in switches(false).into_iter().chain(["fanout = \"aging\"".to_owned()]) {
+        assert_contains(&check(&line, 1), &format!("p.toml:5: {line} was removed"));
+    }
+    assert_contains(&check("self_doubt = true\nfanuot = 1", 1), "p.toml:6: fanuot = 1: unknown key");
+}

@@ -1,0 +1,48 @@
+//! The process around a node: its log, its runtime and its exit code.
+
+use std::fmt::Display;
+use std::io::Write as _;
+use std::process::ExitCode;
+
+use gossip_node::compat::Overrides;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+
+use crate::flags::Flags;
+use crate::node;
+
+/// Runs a node as the program with this name.
+#[must_use]
+pub fn run(program: &str, flags: Flags, overrides: Overrides) -> ExitCode {
+    let filter = match flags.laboratory.log.parse::<Targets>() {
+        Ok(filter) => filter,
+        Err(error) => {
+            complain(program, format_args!("--log: {error}"));
+            return ExitCode::from(2);
+        }
+    };
+    // A log that cannot be written must not end the node.
+    let lines = tracing_subscriber::fmt().log_internal_errors(false).with_max_level(LevelFilter::TRACE);
+    let lines = lines.with_writer(std::io::stderr).finish();
+    lines.with(filter).init();
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            complain(program, format_args!("cannot start: {error}"));
+            return ExitCode::FAILURE;
+        }
+    };
+    match runtime.block_on(node::run_with(flags, overrides)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            complain(program, error);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Writes why the program ends, if anybody can read it.
+pub(crate) fn complain(program: &str, error: impl Display) {
+    let _ = writeln!(std::io::stderr(), "{program}: {error}");
+}

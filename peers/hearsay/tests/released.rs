@@ -1,0 +1,139 @@
+//! Released snapshots, key files and flags still work, and no unreadable file is lost.
+
+mod played;
+#[path = "../../../released/support.rs"]
+mod released;
+
+use std::fs::{self, File};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use gossip_core::{Setup, Snapshot};
+use played::{Agent, Member};
+use released::{LABS, assert_contains, run, unpack};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_hearsay-node");
+const DEPRECATED: &str = env!("CARGO_BIN_EXE_gossip-node");
+
+fn address(last: u8) -> SocketAddr {
+    ([127, 83, 41, last], 17431).into()
+}
+
+/// Returns a command that runs in `folder` and writes to the file `log` there.
+fn command(program: &str, folder: &Path, arguments: &str) -> Command {
+    let mut command = Command::new(program);
+    command.args(arguments.split(' ')).current_dir(folder).env_remove("HEARSAY_LOG");
+    command.stderr(File::create(folder.join("log")).unwrap());
+    command
+}
+
+/// Runs a node until a new member at `peer` knows it, and stops it. Returns its metadata and its log.
+fn join(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: SocketAddr) -> (Vec<u8>, String) {
+    let mut member = Member::new(peer);
+    let mut agent = Agent(command.spawn().unwrap());
+    member.run_until("the node joins", |peer| peer.member(&node).is_some());
+    let joined = std::time::Instant::now();
+    member.run_until("its metadata arrive", |_| joined.elapsed().as_millis() > 500);
+    agent.signal("-TERM");
+    assert!(agent.0.wait().unwrap().success());
+    let log = fs::read_to_string(command.get_current_dir().unwrap().join("log")).unwrap();
+    (member.node.member(&node).unwrap().metadata.to_vec(), log)
+}
+
+#[test]
+fn flags_are_still_offered() {
+    released::assert_surface(PROGRAM, &[]);
+    released::assert_surface(DEPRECATED, &[]);
+}
+
+#[test]
+fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
+    for lab in LABS {
+        for (program, flag) in [(PROGRAM, "--data ."), (DEPRECATED, "--snapshot snapshot")] {
+            let copy = unpack(lab);
+            let folder = copy.path().join("node");
+            let bytes = fs::read(folder.join("snapshot")).unwrap();
+            let snapshot = Snapshot::<SocketAddr>::parse(&bytes).unwrap();
+            let mut members: Vec<_> = snapshot.members().collect();
+            members.sort();
+            assert_eq!((snapshot.local, members), (address(2), vec![address(1), address(3)]));
+            assert!(snapshot.seeds().eq([address(1)]));
+
+            let keyring = gossip_node::keyring_file::read(&folder.join("keys")).unwrap();
+            let peer = Setup { keyring: Some(&keyring), life: 1, ..Setup::new(address(3)) };
+            let arguments = format!("--bind {} --keyring keys {flag}", address(2));
+            let (_, log) = join(&mut command(program, &folder, &arguments), &peer, address(2));
+            assert_contains(&log, "restored from a snapshot members=2");
+            assert!(!log.contains("no snapshot"), "{log}");
+            assert_ne!(fs::read(folder.join("snapshot")).unwrap(), bytes, "the node saves a new one");
+        }
+    }
+}
+
+#[test]
+fn each_unusable_snapshot_or_recording_is_set_aside() {
+    let folder = tempfile::tempdir().unwrap();
+    let other_address = fs::read(released::root().join("5318529/lab/node/snapshot")).unwrap();
+    let contents = [&b"garbage"[..], b"hsnp\x09 of a later release", &other_address[..30], &other_address];
+    let arguments = format!("--bind {} --join {} --data . --record inputs", address(11), address(12));
+    for bytes in contents {
+        for name in ["snapshot", "inputs"] {
+            fs::write(folder.path().join(name), bytes).unwrap();
+        }
+        let (_, log) = join(&mut command(PROGRAM, folder.path(), &arguments), &Setup::new(address(12)), address(11));
+        assert_contains(&log, "set aside as ./snapshot.unreadable-");
+    }
+    let (_, log) = join(&mut command(PROGRAM, folder.path(), &arguments), &Setup::new(address(12)), address(11));
+    assert!(log.contains("restored") && !log.contains("set aside"), "{log}");
+    for (number, bytes) in (1..).zip(contents) {
+        for name in ["snapshot", "inputs"] {
+            assert_eq!(fs::read(folder.path().join(format!("{name}.unreadable-{number}"))).unwrap(), bytes);
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_that_cannot_be_set_aside_stays() {
+    let folder = tempfile::tempdir().unwrap();
+    // With the suffix, the name is too long for the file system.
+    let name = "s".repeat(250);
+    fs::write(folder.path().join(&name), "garbage").unwrap();
+    let arguments = format!("--bind {} --join {} --snapshot {name}", address(21), address(22));
+    let (_, log) = join(&mut command(DEPRECATED, folder.path(), &arguments), &Setup::new(address(22)), address(21));
+    assert_contains(&log, "cannot be set aside");
+    assert_eq!(fs::read(folder.path().join(name)).unwrap(), b"garbage");
+}
+
+#[test]
+fn an_unreadable_key_file_stays_and_stops_the_node() {
+    let copy = unpack("ac33f68");
+    fs::write(copy.path().join("node/keys"), "garbage").unwrap();
+    for (program, code) in [(PROGRAM, 1), (DEPRECATED, 2)] {
+        let text = run(program, &copy, &format!("--bind {} --keyring node/keys", address(31)), code);
+        assert_contains(&text, "node/keys");
+        assert_eq!(fs::read(copy.path().join("node/keys")).unwrap(), b"garbage");
+    }
+}
+
+#[test]
+fn gossip_node_prefers_flags_to_the_environment_and_that_to_its_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = format!(
+        "bind = '{}'\njoin = ['{}']\nmetadata = 'file'\nsnapshot = 'state.bin'\nsnapshot_interval = '1s'\n\
+         orphan_timeout = '90s'\n[protocol]\npreset = 'local'\nseen_max = 4096\nself_doubt = true\n",
+        address(41),
+        address(42)
+    );
+    fs::write(folder.path().join("node.toml"), file).unwrap();
+    for (flag, variable, expected) in [("", None, "file"), ("", Some("-x"), "-x"), (" --metadata=y", Some("x"), "y")] {
+        let mut command = command(DEPRECATED, folder.path(), &format!("--config node.toml{flag}"));
+        command.envs(variable.map(|value| ("HEARSAY_METADATA", value)));
+        let (metadata, log) = join(&mut command, &Setup::new(address(42)), address(41));
+        assert_eq!(metadata, expected.as_bytes());
+        assert_contains(&log, "node.toml:10: self_doubt = true is retired");
+        assert!(folder.path().join("state.bin").is_file());
+    }
+    let removed = r#"--config node.toml --protocol {"strategy":"sqrt-tree"}"#;
+    assert_contains(&run(DEPRECATED, &folder, removed, 2), "\"sqrt-tree\" was removed");
+}

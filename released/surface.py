@@ -1,0 +1,38 @@
+#!/usr/bin/env python3
+"""Prints a release's surface.txt: the commands and flags of some programs, and the routes of the OpenAPI files.
+
+Run it in the root of the release's checkout: released/surface.py PROGRAM...
+"""
+
+import json
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+
+def commands(program: Path, words: list[str]) -> Iterator[str]:
+    text = subprocess.check_output([program, *words, "-h"], text=True)
+    name = " ".join([program.name, *words])
+    yield name
+    for flag in re.findall(r"(?m)^ {2,6}(?:-\w, )?(--[\w-]+)", text):
+        yield f"{name} {flag}"
+    for title, body in re.findall(r"(?m)^(\S.*):\n((?:  .*\n)+)", text):
+        if not title.startswith(("Example", "Usage")):
+            for word in re.findall(r"(?m)^  (?!help )([a-z][\w-]*)  ", body):
+                yield from commands(program, [*words, word])
+
+
+def routes() -> Iterator[str]:
+    for file in Path().glob("*/src/**/openapi.json"):
+        for path, methods in json.loads(file.read_text())["paths"].items():
+            for method in methods.keys() - {"parameters"}:
+                yield f"route {file.parts[0]} {method.upper()} {path}"
+
+
+if __name__ == "__main__":
+    if len(sys.argv) < 2:
+        sys.exit(__doc__)
+    lines = {line for program in sys.argv[1:] for line in commands(Path(program).absolute(), [])}
+    print("\n".join(sorted(lines | set(routes()))))
