@@ -1,20 +1,43 @@
-# Runs the script that developers run.
+# Runs the scripts that developers run: .ci/run for each change, .ci/long every night.
 name: CI
-on: [push, pull_request]
+on:
+  push:
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
 jobs:
   ci:
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    env:
+      TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'long' || 'run' }}
+      # The rust-version of Cargo.toml. It takes precedence over rust-toolchain.toml.
+      RUSTUP_TOOLCHAIN: "1.95"
+      # A check that cannot run fails the job.
+      HEARSAY_CI_STRICT: "1"
+      CARGO_INCREMENTAL: "0"
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/cache@v4
+      - uses: actions/checkout@v5
+        with:
+          # .ci/long builds released commits.
+          fetch-depth: 0
+      - uses: actions/cache@v5
         with:
           path: |
             ~/.cargo/registry
             target
-          key: cargo-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}
-      - run: rustup toolchain install stable --profile minimal --component clippy,rustfmt
-      - run: bash .ci/run
+          key: cargo-${{ env.TIER }}-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock') }}
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - name: Run the checks as root, for macvlan, network namespaces and hosts with systemd
+        run: |
+          git config --global --add safe.directory '*'
+          sudo --preserve-env env -u XDG_RUNTIME_DIR "PATH=$PATH" "HOME=$HOME" ".ci/$TIER"
+      - name: Return the files to the user who saves the cache
+        if: always()
+        run: sudo chown -R "$(id -u):$(id -g)" . ~/.cargo
   # Miri checks the core and its dependencies. The core has no unsafe code itself, but its dependencies have. Also runs the fuzz
   # targets for some minutes with the instrumentation that only nightly has.
   miri:
@@ -24,7 +47,7 @@ jobs:
       # Precedes rust-toolchain.toml.
       RUSTUP_TOOLCHAIN: nightly
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - run: rustup toolchain install nightly --profile minimal --component miri,rust-src
       - run: cargo miri test -p gossip-core --lib
         env:
