@@ -110,6 +110,9 @@ impl Comparison {
         if all().any(|result| protocol(&result.manifest.plan) != protocol(&firsts[0].plan)) {
             notes.push("The plans configure the protocol differently, which may explain a difference.".to_owned());
         }
+        notes.extend(all().filter_map(|Experiment { manifest, .. }| {
+            Some(format!("{} was made with {}, which was removed.", manifest.name, protocol(&manifest.plan).1?))
+        }));
         let mut commits: Vec<&str> = all().map(|result| result.manifest.commit.as_str()).collect();
         commits.sort_unstable();
         commits.dedup();

@@ -157,7 +157,13 @@ fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
     let mut text = String::new();
     for setting in judged.settings() {
         let wrong = goodness::report::wrong_order(&judged.under(setting));
-        let order = if wrong.is_empty() { "as the model says".to_owned() } else { wrong.join("; ") };
+        let order = if judged.under(setting).iter().all(|cell| cell.tests.is_err()) {
+            "not tested".to_owned()
+        } else if wrong.is_empty() {
+            "as the model says".to_owned()
+        } else {
+            wrong.join("; ")
+        };
         text.push_str(&format!("order under {setting}: {order}\n"));
     }
     text.push_str(&goodness::report::verdict(&judged));

@@ -43,3 +43,11 @@ fn kernel_sweeps_give_the_same_verdicts() {
         assert_contains(&run(PROGRAM, &copy, "laws kernel/runs.jsonl --out new", 0), &verdicts);
     }
 }
+
+#[test]
+fn comparisons_do_not_mistake_a_removed_strategy_for_a_current_one() {
+    let copy = unpack("ac33f68");
+    assert_contains(&run(PROGRAM, &copy, "goodness results/sqrt-tree --out new", 0), "no faults: not tested");
+    let screen = run(PROGRAM, &copy, "compare results/retired-key results/sqrt-tree", 0);
+    assert_contains(&screen, "\"sqrt-tree\", which was removed");
+}

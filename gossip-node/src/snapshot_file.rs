@@ -66,7 +66,7 @@ impl SnapshotFile {
     pub(crate) fn read(&self) -> io::Result<Option<(Vec<u8>, Duration)>> {
         let file = match file::open(&self.path) {
             Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !self.path.is_symlink() => return Ok(None),
             Err(error) => return Err(error),
         };
         let about = file.metadata()?;
@@ -107,7 +107,7 @@ impl SnapshotFile {
 
 /// Writes a file beside the old one and renames it.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let beside = path.with_added_extension("new");
+    let beside = path.with_added_extension("hearsay-new");
     // Only the agent's user may read it. A file that an earlier attempt left may have other rights.
     let _ = fs::remove_file(&beside);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside)?;
@@ -123,6 +123,13 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
+
+    #[test]
+    fn a_dangling_link_is_unreadable_and_not_missing() {
+        let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink("unmounted", dir.path().join(NAME)).unwrap();
+        assert!(SnapshotFile::new(dir.path()).read().is_err());
+    }
 
     #[tokio::test]
     async fn a_file_is_replaced_as_a_whole_and_nothing_is_left_beside_it() {

@@ -35,13 +35,25 @@ fn verify_finds_each_edit() {
         ("records.jsonl", "\"count\":3", "\"count\":4", "WRONG the plan's hash"),
         ("records.jsonl", "\"complete\":true", "\"complete\":false", "WRONG 0 of 1 runs"),
         ("plan.toml", "count = 3", "count = 4", "WRONG plan.toml"),
+        ("plan.toml", "sqrt-tree", "median-counter", "WRONG plan.toml"),
+        ("plan.toml", "count = 3", "garbage", "WRONG plan.toml is unreadable"),
     ] {
-        let path = copy.path().join("results/retired-key").join(file);
+        let path = copy.path().join("results/sqrt-tree").join(file);
         let text = fs::read_to_string(&path).unwrap();
         fs::write(&path, text.replace(old, new)).unwrap();
-        assert_contains(&run(PROGRAM, &copy, "verify results/retired-key", 1), finding);
+        assert_contains(&run(PROGRAM, &copy, "verify results/sqrt-tree", 1), finding);
         fs::write(&path, text).unwrap();
     }
+}
+
+#[test]
+fn verify_does_not_need_the_latency_file_of_a_plan() {
+    let folder = tempfile::tempdir().unwrap();
+    let plan = "name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nnetwork.latency = { file = 'times' }\n";
+    fs::write(folder.path().join("p.toml"), plan).unwrap();
+    fs::write(folder.path().join("times"), "1000\n2000\n").unwrap();
+    run(PROGRAM, &folder, "run p.toml --seed 9 --out .", 0);
+    assert_contains(&run(PROGRAM, &folder, "verify latest", 0), "is the plan of the manifest");
 }
 
 #[test]

@@ -205,9 +205,6 @@ fn uninformed(curves: &[Curve]) -> Vec<(f64, f64)> {
 
 /// Returns the name of the strategy and its fan-out.
 fn strategy(experiment: &Experiment) -> String {
-    if let Some(removed) = event_log::compat::manifest::removed(&experiment.manifest.plan) {
-        return removed;
-    }
     let Ok(config) = experiment.manifest.plan.protocol.config() else { return "unknown".to_owned() };
     let name = match config.strategy {
         Strategy::Push => "push",
@@ -215,6 +212,9 @@ fn strategy(experiment: &Experiment) -> String {
         Strategy::PushPull => "push-pull",
         Strategy::Eager => "eager",
     };
+    if let Some(removed) = event_log::compat::manifest::removed(&experiment.manifest.plan) {
+        return if removed.contains("strategy =") { removed } else { format!("{name}, {removed}") };
+    }
     match config.fanout {
         Fanout::Fixed(fanout) => format!("{name} {fanout}"),
         Fanout::Growing => format!("{name}, growing"),

@@ -128,6 +128,9 @@ pub fn wrong_order(cells: &[&Cell]) -> Vec<String> {
 
 /// Returns the same as a sentence.
 fn order(cells: &[&Cell]) -> String {
+    if cells.iter().all(|cell| cell.tests.is_err()) {
+        return "The order of the strategies was not tested: there is no model for these results.".to_owned();
+    }
     let wrong = wrong_order(cells);
     if wrong.is_empty() {
         return "The strategies come in the order that the model says, at every size, as far as the intervals tell them apart.".to_owned();

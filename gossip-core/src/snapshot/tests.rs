@@ -188,7 +188,16 @@ proptest! {
         }
         reseal(&mut bytes);
         if let Ok(snapshot) = parse(&bytes) {
-            assert_eq!(Contents::of(&snapshot).compose(), bytes);
+            let composed = Contents::of(&snapshot).compose();
+            let mut reader = Reader::new(&bytes[BODY_AT..]);
+            if read_body::<SocketAddr>(CLUSTER, reader.clone()).is_none() {
+                // The first layout, whose sequence number is not kept.
+                read_identity::<SocketAddr>(&mut reader).unwrap();
+                let identity = &bytes[BODY_AT..bytes.len() - reader.rest().len()];
+                reader.varint().unwrap();
+                bytes = sealed_snapshot(CLUSTER, &[identity, reader.rest()].concat());
+            }
+            assert_eq!(composed, bytes);
         }
     }
 

@@ -5,8 +5,10 @@ use std::fmt;
 use std::path::Path;
 
 use event_log::compat::manifest::{split_question, stored_plan_sha256};
+use event_log::compat::{self, Retired};
 use event_log::folder::PLAN;
 use event_log::manifest::Manifest;
+use event_log::plan::network::Latency;
 use event_log::plan::{Backend, Plan};
 use event_log::read::{Summary, Visit, visit};
 use event_log::record::{Line, MASTER, RecordBody};
@@ -51,7 +53,7 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
         compare("the plan's seed", &manifest.plan.seed, Some(&manifest.seed)),
         Finding { good: complete == runs, text: format!("{complete} of {runs} runs are complete") },
     ];
-    findings.extend(compare_plan_file(&path, &manifest));
+    findings.push(compare_plan_file(&path.with_file_name(PLAN), &manifest));
     if manifest.backend == Backend::Sim {
         findings.push(compare("the records' hash", &hash_of(&path).map_err(io)?.0, manifest.trace_hash.as_ref()));
         findings.push(compare("the record count", &records, manifest.simulation.as_ref().map(|it| &it.records)));
@@ -71,14 +73,46 @@ fn compare<T: PartialEq + fmt::Display>(what: &str, found: &T, stated: Option<&T
     Finding { good: stated == Some(found), text }
 }
 
-/// Compares the plan beside the log, if it can be loaded: it may refer to files that are not part of the result.
-fn compare_plan_file(log: &Path, manifest: &Manifest) -> Option<Finding> {
-    let mut plan = Plan::load(&log.with_file_name(PLAN)).ok()?;
+fn compare_plan_file(path: &Path, manifest: &Manifest) -> Finding {
+    let (good, verdict) = if path.metadata().is_ok_and(|file| file.len() > 0) {
+        match is_same_plan(path, manifest) {
+            Ok(true) => (true, "is the plan of the manifest".to_owned()),
+            Ok(false) => (false, "is not the plan of the manifest".to_owned()),
+            Err(error) => (false, format!("is unreadable: {error}")),
+        }
+    } else {
+        (true, "is missing or empty, and was not compared".to_owned())
+    };
+    Finding { good, text: format!("{PLAN} {verdict}") }
+}
+
+fn is_same_plan(path: &Path, manifest: &Manifest) -> Result<bool, String> {
+    let text = event_log::file::read_to_string(path).map_err(|error| error.to_string())?;
+    let mut plan: Plan = compat::plan::from_str(&text).map_err(|error| error.message().to_owned())?;
+    let (question, retired) = split_question(&manifest.plan);
+    let stated = Plan { question: question.to_owned(), ..manifest.plan.clone() };
     // Flags override these two.
-    plan.seed = manifest.seed;
-    plan.record.inputs |= manifest.plan.record.inputs;
-    let good = plan == Plan { question: split_question(&manifest.plan).0.to_owned(), ..manifest.plan.clone() };
-    Some(Finding { good, text: format!("{PLAN} {} the plan of the manifest", if good { "is" } else { "is not" }) })
+    plan.seed = stated.seed;
+    plan.record.inputs |= stated.record.inputs;
+    // The manifest has the contents of a latency file, and the file is not part of the result.
+    let settings = plan.settings.iter_mut().zip(&stated.settings).map(|(own, it)| (&mut own.network, &it.network));
+    for pair in settings.chain([(&mut plan.network, &stated.network)]) {
+        if let (Some(own), Some(stated)) = pair
+            && names_a_file(&own.latency)
+        {
+            own.latency.clone_from(&stated.latency);
+        }
+    }
+    let removed = |setting: Retired| setting.is_removed.then(|| setting.to_string());
+    let own: BTreeSet<String> = compat::plan::retired(&text).into_iter().filter_map(|(_, it)| removed(it)).collect();
+    Ok(plan == stated && own == retired.into_iter().filter_map(removed).collect())
+}
+
+fn names_a_file(latency: &Latency) -> bool {
+    match latency {
+        Latency::Regions(regions) => regions.between.iter().flatten().any(names_a_file),
+        other => matches!(other, Latency::File(_)),
+    }
 }
 
 #[derive(Default)]

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use event_log::clock::boot_id;
 use gossip_core::Instant;
-use gossip_core::recording::{Birth, MAGIC, RECORDING_VERSION, Recording};
+use gossip_core::recording::{Birth, MAGIC, Reader, Recording};
 use gossip_core::typed::TypedError;
 use gossip_node::Step;
 use tracing::{info, warn};
@@ -160,15 +160,22 @@ fn options() -> OpenOptions {
     options
 }
 
-/// Replaces an earlier recording of the current format. A file with other contents is set aside.
+/// Reads a recording to its end. Returns `None` if it is damaged, of another version, or something else.
+fn check_readable(path: &Path) -> Option<()> {
+    // A large file of another kind is not loaded.
+    let (mut file, mut bytes) = (File::open(path).ok()?, vec![0; MAGIC.len()]);
+    file.read_exact(&mut bytes).ok().filter(|()| bytes == MAGIC)?;
+    file.read_to_end(&mut bytes).ok()?;
+    let (_, mut reader) = Reader::new::<SocketAddr>(&bytes).ok()?;
+    while reader.next_entry::<SocketAddr>().ok()?.is_some() {}
+    Some(())
+}
+
+/// Replaces an earlier recording. An unreadable file is set aside.
 fn create(path: &Path) -> io::Result<(File, PathBuf)> {
-    if path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) {
-        let mut header = [0; MAGIC.len() + 2];
-        let read = File::open(path).and_then(|mut file| file.read_exact(&mut header));
-        if read.is_err() || header.strip_prefix(&MAGIC) != Some(&RECORDING_VERSION.to_le_bytes()) {
-            let kept = gossip_node::set_aside(&path.canonicalize()?)?;
-            warn!("{} is not a recording of this version: set aside as {}", path.display(), kept.display());
-        }
+    if path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) && check_readable(path).is_none() {
+        let kept = gossip_node::set_aside(&path.canonicalize()?)?;
+        warn!("{} is not a valid recording of this version: set aside as {}", path.display(), kept.display());
     }
     Ok((options().create(true).truncate(true).open(path)?, path.to_owned()))
 }

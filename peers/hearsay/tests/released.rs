@@ -75,7 +75,8 @@ fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
 fn each_unusable_snapshot_or_recording_is_set_aside() {
     let folder = tempfile::tempdir().unwrap();
     let other_address = fs::read(released::root().join("5318529/lab/node/snapshot")).unwrap();
-    let contents = [&b"garbage"[..], b"hsnp\x09 of a later release", &other_address[..30], &other_address];
+    let contents =
+        [&b"hsinputs\x02\0 garbage"[..], b"hsnp\x09 of a later release", &other_address[..30], &other_address];
     let arguments = format!("--bind {} --join {} --data . --record inputs", address(11), address(12));
     for bytes in contents {
         for name in ["snapshot", "inputs"] {
@@ -97,7 +98,7 @@ fn each_unusable_snapshot_or_recording_is_set_aside() {
 fn a_snapshot_that_cannot_be_set_aside_stays() {
     let folder = tempfile::tempdir().unwrap();
     // With the suffix, the name is too long for the file system.
-    let name = "s".repeat(250);
+    let name = "s".repeat(243);
     fs::write(folder.path().join(&name), "garbage").unwrap();
     let arguments = format!("--bind {} --join {} --snapshot {name}", address(21), address(22));
     let (_, log) = join(&mut command(DEPRECATED, folder.path(), &arguments), &Setup::new(address(22)), address(21));
@@ -121,7 +122,7 @@ fn gossip_node_prefers_flags_to_the_environment_and_that_to_its_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = format!(
         "bind = '{}'\njoin = ['{}']\nmetadata = 'file'\nsnapshot = 'state.bin'\nsnapshot_interval = '1s'\n\
-         orphan_timeout = '90s'\n[protocol]\npreset = 'local'\nseen_max = 4096\nself_doubt = true\n",
+         log = 'gossip_node=info'\n[protocol]\npreset = 'local'\nseen_max = 4096\nself_doubt = true\n",
         address(41),
         address(42)
     );
@@ -132,6 +133,7 @@ fn gossip_node_prefers_flags_to_the_environment_and_that_to_its_file() {
         let (metadata, log) = join(&mut command, &Setup::new(address(42)), address(41));
         assert_eq!(metadata, expected.as_bytes());
         assert_contains(&log, "node.toml:10: self_doubt = true is retired");
+        assert_contains(&log, "hearsay_node::node: left");
         assert!(folder.path().join("state.bin").is_file());
     }
     let removed = r#"--config node.toml --protocol {"strategy":"sqrt-tree"}"#;

@@ -53,7 +53,10 @@ fn inspect(path: &Path, was_used: bool) -> Result<usize> {
         None => Ok(0),
         Some(0) if !was_used && !has_frames => Ok(0),
         Some(..HEADER) => Err(Failure("it is empty or truncated".to_owned())),
-        Some(_) => inspect_tables(path),
+        Some(_) => match inspect_tables(path)? {
+            0 if was_used => Err(Failure(format!("its tables are gone; {} may have been lost", wal.display()))),
+            version => Ok(version),
+        },
     }
 }
 

@@ -84,6 +84,8 @@ async fn a_write_ahead_log_is_never_discarded() {
     copy("hearsay.db");
     fs::write(data.path().join("hearsay.db-wal"), GARBAGE).unwrap();
     assert_refused(data.path(), "hearsay.db-wal", "not a write-ahead log").await;
+    fs::write(data.path().join("hearsay.db-wal"), "").unwrap();
+    assert_refused(data.path(), "hearsay.db-wal", "its tables are gone").await;
 
     // The files of a running server are what a crash leaves. The account exists only in the log.
     copy("hearsay.db-wal");

@@ -104,7 +104,7 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
         ("--record=", given.record.or(file.record).map(OsString::from)),
         ("--record-max=", given.record_max.or(file.record_max).map(text)),
         ("--protocol=", given.protocol.or(file.protocol).map(without_retired).transpose()?.map(text)),
-        ("--log=", given.log.or(file.log).map(text)),
+        ("--log=", given.log.or(file.log).map(|filter| text(with_both_crates(&filter)))),
     ];
     let arguments = values.into_iter().filter_map(|(flag, value)| Some(OsString::from_iter([text(flag), value?])));
     let flags = Flags::read(PROGRAM, std::iter::once(text(PROGRAM)).chain(arguments));
@@ -151,4 +151,9 @@ fn without_retired(mut protocol: Value) -> Result<Value, String> {
         complain(PROGRAM, format_args!("warning: --protocol: {}", setting.message()));
     }
     Ok(protocol)
+}
+
+/// Extends a log filter for `gossip_node` to this crate, which took over a part of that one.
+fn with_both_crates(filter: &str) -> String {
+    format!("{filter},{}", filter.replace("gossip_node", "hearsay_node"))
 }
