@@ -46,8 +46,8 @@ apt_install() {
 
 # Installs a crate's program without optimisation, which would take longer than it saves: cargo_install NAME VERSION
 cargo_install() {
-    CARGO_PROFILE_DEV_DEBUG=false quietly cargo install --locked --debug --root "$tools" \
-        --target-dir "$work/install" "$1@$2"
+    quietly cargo install --locked --debug --root "$tools" --target-dir "$work/install" "$1@$2" \
+        --config profile.dev.debug=false --config 'profile.dev.package."*".opt-level=0'
 }
 
 has_docker() { [ "$(id -u)" = 0 ] && docker info >/dev/null 2>&1; }
