@@ -24,7 +24,7 @@ pub use crate::compat::aliases::VerifyError;
 pub struct Finding {
     /// False if the check failed.
     pub good: bool,
-    /// What was found.
+    /// Description of the outcome.
     pub text: String,
 }
 
