@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use gossip_core::Command;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use crate::compat::Overrides;
 use crate::driver::{Counters, Phase};
@@ -14,13 +14,10 @@ use crate::frame::Metadata;
 use crate::handle::Handle;
 use crate::history::{Change, EventKind, Events, Reader};
 use crate::socket::receive_buffer_overflows;
-use crate::{Answers, Config, Driver, Error, Hook, Member, Query, Tags, members, seeds, start};
+use crate::{Answers, Config, Driver, Error, Hook, Member, Query, Tags, members, start};
 
-/// Time limit for a goodbye, and for the answer of a seed.
+/// Time limit for a goodbye.
 const PATIENCE: Duration = Duration::from_secs(5);
-
-/// Time between two looks at whether a seed has answered.
-const LOOK: Duration = Duration::from_millis(50);
 
 /// A running member of a cluster. Clones are handles of the same agent.
 ///
@@ -147,27 +144,6 @@ impl Agent {
         self.with(|driver| driver.set_metadata(driver.metadata(None, Some(tags))?)).await?
     }
 
-    /// Joins through other members as well, HOST or HOST:PORT. The agent goes on trying after an error.
-    ///
-    /// # Errors
-    /// [`Error::NoAnswer`] if none of them has answered after 5 s.
-    pub async fn join(&self, seeds: &[String]) -> Result<(), Error> {
-        let added = seeds.to_vec();
-        self.with(|driver| driver.add_seeds(added)).await?;
-        let until = Instant::now() + PATIENCE;
-        let (addresses, _) = seeds::resolve_all(seeds, self.address).await;
-        let called = addresses.clone();
-        self.with(|driver| driver.join(called)).await??;
-        while !addresses.is_empty() && Instant::now() < until {
-            let seeds = addresses.clone();
-            if self.with(move |driver| driver.knows_any(&seeds)).await? {
-                return Ok(());
-            }
-            sleep(LOOK).await;
-        }
-        Err(Error::NoAnswer)
-    }
-
     /// Removes a dead member, by name or address. All members list it as one that has left.
     ///
     /// # Errors
@@ -223,19 +199,6 @@ impl Agent {
 }
 
 impl Driver {
-    /// Adds seeds to those that are asked while the agent is alone. If there are too many, the oldest go.
-    fn add_seeds(&mut self, seeds: Vec<String>) {
-        self.seeds.retain(|seed| !seeds.contains(seed));
-        self.seeds.extend(seeds);
-        let surplus = self.seeds.len().saturating_sub(gossip_core::SEEDS_MAX);
-        self.seeds.drain(..surplus);
-    }
-
-    fn knows_any(&self, seeds: &[SocketAddr]) -> bool {
-        let is_live = |seed| self.node.member(seed).is_some_and(|member| member.state.is_live());
-        seeds.iter().any(is_live)
-    }
-
     /// Sets tags of this agent, and deletes those without a value. Others stay.
     #[cfg(any(feature = "http", feature = "serf"))]
     pub(crate) fn change_tags(

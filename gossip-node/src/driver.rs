@@ -62,6 +62,32 @@ pub(crate) enum Phase {
 }
 
 impl Driver {
+    pub(crate) fn new(
+        node: Node<SocketAddr>,
+        socket: Socket,
+        hook: Box<dyn Hook>,
+        config: Config,
+        keyring: Option<Keyring>,
+        warnings: Warnings,
+        tasks: JoinSet<()>,
+    ) -> Self {
+        Self {
+            node,
+            socket,
+            hook,
+            buffer: vec![0; DATAGRAM_MAX],
+            phase: Phase::Running,
+            seeds: config.join.clone(),
+            config,
+            keyring,
+            history: History::new(),
+            shown: Shown::default(),
+            queries: Queries::default(),
+            warnings,
+            _tasks: tasks,
+        }
+    }
+
     /// Runs the agent until it has left or is stopped. Returns its last snapshot.
     pub(crate) async fn run(mut self, mut timer: Timer, mut calls: mpsc::Receiver<Call>) -> Vec<u8> {
         let mut datagram = vec![0; DATAGRAM_MAX];

@@ -22,6 +22,7 @@ mod hook;
 #[cfg(feature = "http")]
 pub mod http;
 pub mod keyring_file;
+mod keys;
 mod members;
 mod news;
 mod queries;

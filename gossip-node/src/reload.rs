@@ -2,7 +2,7 @@
 
 use gossip_core::{Command, Keyring};
 
-use crate::start::read_keyring;
+use crate::keys::read_keyring;
 use crate::{Agent, Config, Driver, Error, seeds};
 
 /// Keys that a running agent cannot change.

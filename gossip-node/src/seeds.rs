@@ -8,10 +8,10 @@ use gossip_core::{Command, CommandError, SEEDS_MAX};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::Driver;
 use crate::config::{PORT, parse_address};
 use crate::handle::WeakHandle;
 use crate::warnings::{Trouble, Warnings};
+use crate::{Agent, Driver, Error};
 
 /// Time between two looks at whether the agent is alone.
 const TICK: Duration = Duration::from_secs(1);
@@ -21,6 +21,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Time after which a seed without an answer is worth a warning.
 const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Time between two looks at whether a seed has answered.
+const LOOK: Duration = Duration::from_millis(50);
 
 /// Longest time to wait for a name server.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
@@ -53,7 +56,43 @@ pub(crate) async fn resolve_all(seeds: &[String], local: SocketAddr) -> (Vec<Soc
     (addresses, unknown)
 }
 
+impl Agent {
+    /// Joins through other members as well, HOST or HOST:PORT. The agent goes on trying after an error.
+    ///
+    /// # Errors
+    /// [`Error::NoAnswer`] if none of them has answered after 5 s.
+    pub async fn join(&self, seeds: &[String]) -> Result<(), Error> {
+        let added = seeds.to_vec();
+        self.with(|driver| driver.add_seeds(added)).await?;
+        let until = Instant::now() + PATIENCE;
+        let (addresses, _) = resolve_all(seeds, self.address()).await;
+        let called = addresses.clone();
+        self.with(|driver| driver.join(called)).await??;
+        while !addresses.is_empty() && Instant::now() < until {
+            let seeds = addresses.clone();
+            if self.with(move |driver| driver.knows_any(&seeds)).await? {
+                return Ok(());
+            }
+            sleep(LOOK).await;
+        }
+        Err(Error::NoAnswer)
+    }
+}
+
 impl Driver {
+    /// Adds seeds to those that are asked while the agent is alone. If there are too many, the oldest go.
+    fn add_seeds(&mut self, seeds: Vec<String>) {
+        self.seeds.retain(|seed| !seeds.contains(seed));
+        self.seeds.extend(seeds);
+        let surplus = self.seeds.len().saturating_sub(gossip_core::SEEDS_MAX);
+        self.seeds.drain(..surplus);
+    }
+
+    fn knows_any(&self, seeds: &[SocketAddr]) -> bool {
+        let is_live = |seed| self.node.member(seed).is_some_and(|member| member.state.is_live());
+        seeds.iter().any(is_live)
+    }
+
     /// Asks members to let this agent join. For the core a node that leaves comes back with that, so this refuses it.
     pub(crate) fn join(&mut self, seeds: Vec<SocketAddr>) -> Result<(), CommandError> {
         if !self.node.member(&self.node.local()).is_some_and(|me| me.state.is_live()) {

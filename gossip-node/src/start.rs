@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
-use gossip_core::{Instant, Keyring, Node, RestoreError, Setup, Snapshot};
+use gossip_core::{Instant, Node, RestoreError, Setup, Snapshot};
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use tokio::sync::{mpsc, watch};
@@ -14,18 +14,17 @@ use tracing::info;
 
 use crate::compat::Overrides;
 use crate::config::{PORT, parse_address};
-use crate::driver::{Driver, Phase};
+use crate::driver::Driver;
 use crate::frame::Metadata;
 use crate::handle::{Call, Handle};
-use crate::history::{Events, History};
+use crate::history::Events;
 use crate::hook::{Hook, Step};
-use crate::news::Shown;
-use crate::queries::Queries;
+use crate::keys::read_keyring;
 use crate::snapshot_file::SnapshotFile;
-use crate::socket::{DATAGRAM_MAX, Socket};
+use crate::socket::Socket;
 use crate::timer::{Timer, clock};
 use crate::warnings::{Warnings, watch_losses};
-use crate::{Agent, Config, Error, keyring_file, seeds};
+use crate::{Agent, Config, Error, seeds};
 
 /// Longest time to wait for a slow disk at the end.
 const SAVE_MAX: Duration = Duration::from_secs(5);
@@ -72,23 +71,8 @@ pub(crate) async fn start(
         tasks.spawn(file.clone().keep_saving(handle.downgrade()));
     }
     info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer(), "started");
-    let history = History::new();
-    let reader = history.reader();
-    let driver = Driver {
-        node,
-        socket,
-        hook,
-        buffer: vec![0; DATAGRAM_MAX],
-        phase: Phase::Running,
-        seeds: config.join.clone(),
-        config,
-        keyring,
-        history,
-        shown: Shown::default(),
-        queries: Queries::default(),
-        warnings,
-        _tasks: tasks,
-    };
+    let driver = Driver::new(node, socket, hook, config, keyring, warnings, tasks);
+    let reader = driver.history.reader();
     let events = Events::new(reader.clone(), None, handle.clone());
     Ok((Agent::new(handle, reader, local, run(driver, timer, calls, file)), events))
 }
@@ -140,13 +124,6 @@ async fn make_node(
     }
     hook.observe(now, Step::Start { config: &config, setup, snapshot: None, receive_buffer });
     Node::new(now, config, setup).map_err(|error| Error::config("protocol", error.to_string()))
-}
-
-/// Reads the file of keys, without blocking the runtime.
-pub(crate) async fn read_keyring(config: &Config) -> Result<Option<Keyring>, Error> {
-    let Some(path) = config.keyring.clone() else { return Ok(None) };
-    let read = spawn_blocking(move || keyring_file::read(&path)).await.map_err(|_| Error::Ended)?;
-    read.map(Some).map_err(|error| Error::config("keyring", error.to_string()))
 }
 
 /// Binds the socket. Returns the address at which others reach it as well.
