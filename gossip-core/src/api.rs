@@ -44,7 +44,8 @@ pub enum Command<A> {
     },
     /// Leaves the cluster. [`Event::Left`] reports the end, and the node is silent from then on.
     Leave,
-    /// Starts an event. The application of every member receives it once.
+    /// Starts an event. The application of every member receives it once, or [`Event::EventsMissed`]. Under load the
+    /// node refuses it with [`CommandError::NoRoom`].
     StartEvent {
         /// Bytes for the applications, at most [`event_payload_max`](crate::event_payload_max).
         payload: Bytes,
@@ -130,6 +131,36 @@ impl<A> Command<A> {
     }
 }
 
+/// Further commands, for [`Node::request`](crate::Node::request). Unlike [`Command`], this list can grow.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Request<A> {
+    /// Asks all members to confirm the events that this node has started, and resends what they lack. Use it before
+    /// [`Command::Leave`], and wait until [`events_unconfirmed`](crate::Node::events_unconfirmed) is 0.
+    Flush,
+    /// Attaches a number, such as a Lamport time, to the event or query that the next command starts. Receivers get it
+    /// as [`Event::Stamp`], unless a member of wire version 1 relayed their copy.
+    Stamp {
+        /// The number. 0 is no stamp.
+        stamp: u64,
+    },
+    /// Frees the slot of a query before its deadline. A query of this node ends with [`Event::QueryClosed`]. One of
+    /// another member gets no response and no further receipt.
+    CloseQuery {
+        /// The query.
+        id: EventId<A>,
+    },
+    /// Like [`Command::Send`], but for drivers: it arrives as [`Event::ServiceMessage`]. A member of wire version 1
+    /// drops it, which [`lacks_extensions`](crate::Node::lacks_extensions) shows a round trip later.
+    SendService {
+        /// The member.
+        to: A,
+        /// At most [`event_payload_max`](crate::event_payload_max) bytes.
+        payload: Bytes,
+    },
+}
+
 /// Result of an accepted input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome<A> {
@@ -178,7 +209,7 @@ pub enum CommandError {
     },
     /// The query is unknown, its deadline is over, or it was answered already.
     NoSuchQuery,
-    /// Events of higher priority take all the room that the configuration allows.
+    /// Events that have not spread yet, or events of higher priority, fill the store. Try again after later inputs.
     NoRoom,
     /// Too many seeds.
     TooManySeeds {
@@ -219,7 +250,7 @@ impl fmt::Display for CommandError {
             Self::Lifetime { max } => write!(f, "a lifetime or deadline must be 1 ms to {max:?}"),
             Self::TooManyQueries { max } => write!(f, "{max} queries are open, and no more are allowed"),
             Self::NoSuchQuery => f.write_str("the query is unknown, closed or answered"),
-            Self::NoRoom => f.write_str("events of higher priority take all the room"),
+            Self::NoRoom => f.write_str("unspread events or events of higher priority take all the room"),
             Self::TooManySeeds { count, max } => write!(f, "there are {count} seeds, at most {max} are allowed"),
             Self::NotAMember => f.write_str("the receiver is not a live member"),
             Self::NotDead => f.write_str("only a dead member can be removed"),
@@ -416,4 +447,36 @@ pub enum Event<A> {
     },
     /// This node has left the cluster.
     Left,
+    /// Events that were started during this node's life will not be delivered here.
+    #[non_exhaustive]
+    EventsMissed {
+        /// Node that started them.
+        origin: A,
+        /// Their number.
+        count: u64,
+    },
+    /// The stamp ([`Request::Stamp`]) of the event or query that is reported next.
+    #[non_exhaustive]
+    Stamp {
+        /// The event or query.
+        id: EventId<A>,
+        /// Its stamp.
+        stamp: u64,
+    },
+    /// A member received a query of this node that asked for receipts. An answer may come instead.
+    #[non_exhaustive]
+    QueryReceipt {
+        /// The query.
+        id: EventId<A>,
+        /// The member.
+        from: A,
+    },
+    /// The driver of another member sent a message ([`Request::SendService`]).
+    #[non_exhaustive]
+    ServiceMessage {
+        /// The sender.
+        from: A,
+        /// Its bytes.
+        payload: Bytes,
+    },
 }

@@ -150,4 +150,14 @@ counters! {
     syncs_by_list,
     /// Anti-entropy messages that this node had not asked for, that came from no member, or that came too often.
     syncs_refused,
+    /// Events of others that this node will never deliver. Each was reported to the application.
+    events_missed,
+    /// Attempts to start an event that were refused because too many are unconfirmed.
+    events_refused,
+    /// Requests to a member to confirm the events of this node.
+    event_polls,
+    /// Copies of this node's events that it sent directly to a member that had not confirmed them.
+    events_resent,
+    /// Times that there was no room to track another origin. Losses of its events are not reported.
+    event_origins_refused,
 }

@@ -71,6 +71,7 @@ mod reconcile;
 mod members;
 
 mod coordinates;
+mod delivery;
 mod detection;
 mod queries;
 mod rumors;
@@ -92,7 +93,7 @@ mod compat;
 #[path = "../tests/fuzz/lib.rs"]
 mod fuzz;
 
-pub use api::{Command, CommandError, Event, Input, InputError, Outcome, Transmit};
+pub use api::{Command, CommandError, Event, Input, InputError, Outcome, Request, Transmit};
 pub use base::time::Instant;
 pub use bytes::Bytes;
 #[allow(deprecated)]

@@ -97,22 +97,35 @@ impl<A: Address> Queries<A> {
         self.wakes.insert((deadline, id));
     }
 
-    /// Adds a query of another member. Returns the number of queries that were dropped for it.
+    /// Adds a query of another member. [`shrink`](Self::shrink) restores the bound.
     pub(crate) fn receive(
         &mut self,
         now: Instant,
         id: EventId<A>,
         deadline: Instant,
         receipt: bool,
-        config: &Config,
         draw: &mut Draw<'_>,
-    ) -> u64 {
-        let dropped = self.shrink(config.queries_max - 1);
+    ) {
         let next = receipt.then(|| now + draw.first(deadline.since(now)));
         let query = ReceivedQuery { deadline, answer: None, next, attempts: 0 };
         self.wakes.insert((query.wake(), id));
         self.received.insert(id, query);
-        dropped
+    }
+
+    /// Ends a query of this node now.
+    pub(crate) fn close(&mut self, now: Instant, id: EventId<A>) {
+        if let Some(own) = self.own.get_mut(&id.sequence) {
+            self.wakes.remove(&(own.deadline, id));
+            own.deadline = now;
+            self.wakes.insert((now, id));
+        }
+    }
+
+    /// Forgets a query of another member.
+    pub(crate) fn forget(&mut self, id: EventId<A>) {
+        if let Some(query) = self.received.remove(&id) {
+            self.wakes.remove(&(query.wake(), id));
+        }
     }
 
     /// Drops the queries of others that end first beyond `max`, and returns their number.
@@ -166,7 +179,9 @@ impl<A: Address> Queries<A> {
     pub(crate) fn on_acknowledged(&mut self, id: EventId<A>, answer: bool) -> bool {
         // A receipt may be acknowledged after the answer was given.
         let ends = self.received.get(&id).is_some_and(|query| query.attempts > 0 && query.answer.is_some() == answer);
-        if ends {
+        if ends && answer {
+            self.forget(id);
+        } else if ends {
             self.update(id, |query| query.next = None);
         }
         ends
@@ -274,7 +289,7 @@ mod tests {
 
     fn received(receipt: bool) -> Queries<u16> {
         let mut queries = Queries::default();
-        with(|draw| queries.receive(at(0), ID, at(10_000), receipt, &Config::lan(), draw));
+        with(|draw| queries.receive(at(0), ID, at(10_000), receipt, draw));
         queries
     }
 
@@ -344,7 +359,10 @@ mod tests {
         let mut queries = Queries::default();
         let id = |sequence| EventId { origin: 9, sequence };
         let evicted: Vec<u64> = [(1, 3_000), (2, 2_000), (3, 4_000)]
-            .map(|(sequence, end)| with(|draw| queries.receive(at(0), id(sequence), at(end), false, &config, draw)))
+            .map(|(sequence, end)| {
+                with(|draw| queries.receive(at(0), id(sequence), at(end), false, draw));
+                queries.shrink(config.queries_max)
+            })
             .into();
         assert_eq!(evicted, [0, 0, 1]);
         let answered = [1, 2, 3].map(|sequence| with(|draw| queries.respond(at(1), id(sequence), Bytes::new(), draw)));

@@ -3,7 +3,7 @@
 //! ```text
 //!  "hsinputs" | version u16 | frame | frame | …            a frame: length u32 | CRC-32 u32 | a value in bincode
 //! ```
-//! Numbers are little-endian. The first value is a [`Birth`], the others are [`Entry`]s. A frame is written when its entry happens, so the
+//! Numbers are little-endian. The first value is a [`Birth`], the others are [`Frame`]s. A frame is written when its entry happens, so the
 //! recording of a killed process is valid up to its last whole frame. Outputs are recorded as checksums: a replay shows the outputs
 //! themselves. No secret is recorded.
 
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 #[cfg(feature = "keyring")]
 use crate::api::Command;
-use crate::api::{Event, Input, InputError, Outcome};
+use crate::api::{Event, Input, InputError, Outcome, Request};
 use crate::base::time::Instant;
 use crate::config::{Config, ConfigError};
 use crate::model::address::Address;
@@ -29,8 +29,12 @@ use crate::typed::{LIMIT, TypedError, decode, encode};
 /// First bytes of a recording.
 pub const MAGIC: [u8; 8] = *b"hsinputs";
 
-/// Version of the recordings that this code writes and reads. Without the feature `keyring` they have fewer fields, and another version.
-pub const RECORDING_VERSION: u16 = if cfg!(feature = "keyring") { 2 } else { 0x8002 };
+/// Version of the recordings that this code writes. It also reads the one before, which has no requests.
+/// Without the feature `keyring` they have fewer fields, and another version.
+pub const RECORDING_VERSION: u16 = if cfg!(feature = "keyring") { 3 } else { 0x8003 };
+
+/// First byte of a frame with a request. It follows the variants of [`Entry`].
+const REQUEST_TAG: u8 = 3;
 
 const HEAD_LEN: usize = MAGIC.len() + 2;
 const FRAME_HEAD_LEN: usize = 8;
@@ -67,6 +71,16 @@ pub enum Entry<'a, A> {
         /// True if the node went on.
         is_full: bool,
     },
+}
+
+/// A frame of a recording after the birth.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Frame<'a, A> {
+    /// An input, outputs, or the end.
+    Entry(Entry<'a, A>),
+    /// The node received a request.
+    Request(Instant, Request<A>),
 }
 
 impl<A: Address> Birth<A> {
@@ -169,6 +183,14 @@ impl Recording {
     /// [`TypedError::Encode`]. Then the recording is useless from here on.
     pub fn input<A: Address + Serialize>(&mut self, now: Instant, input: &Input<'_, A>) -> Result<(), TypedError> {
         self.push(&Entry::Input(now, input.clone()))
+    }
+
+    /// Records a request, before the node gets it. Its result is not an output.
+    ///
+    /// # Errors
+    /// As [`input`](Self::input).
+    pub fn request<A: Address + Serialize>(&mut self, now: Instant, request: &Request<A>) -> Result<(), TypedError> {
+        self.push(&(REQUEST_TAG, now, request))
     }
 
     /// Returns the checksum to which outputs are added.
@@ -290,6 +312,7 @@ pub struct Reader<'a> {
     bytes: &'a [u8],
     /// Number of bytes before these.
     at: u64,
+    version: u16,
 }
 
 impl<'a> Reader<'a> {
@@ -303,20 +326,43 @@ impl<'a> Reader<'a> {
             return Err(ReplayError::Foreign);
         }
         let version = u16::from_le_bytes([head[8], head[9]]);
-        if version != RECORDING_VERSION {
+        if !(RECORDING_VERSION - 1..=RECORDING_VERSION).contains(&version) {
             return Err(ReplayError::Version(version));
         }
-        let mut reader = Self { bytes: rest, at: HEAD_LEN as u64 };
+        let mut reader = Self { bytes: rest, at: HEAD_LEN as u64, version };
         let birth = reader.next_value()?.ok_or(ReplayError::Damaged { at: HEAD_LEN as u64 })?;
         Ok((birth, reader))
     }
 
-    /// Returns the next entry. Returns `None` at the end of the bytes, or before a frame that is not whole.
+    /// Returns true if an earlier release wrote the recording. Its node spoke another protocol, so a replay may differ.
+    #[must_use]
+    pub const fn is_older(&self) -> bool {
+        self.version < RECORDING_VERSION
+    }
+
+    /// Returns the next entry, and skips requests. To replay a driver that makes some, use
+    /// [`next_frame`](Self::next_frame).
     ///
     /// # Errors
     /// [`ReplayError::Damaged`].
     pub fn next_entry<A: Address + Deserialize<'a>>(&mut self) -> Result<Option<Entry<'a, A>>, ReplayError> {
-        self.next_value()
+        while let Some(frame) = self.next_frame()? {
+            if let Frame::Entry(entry) = frame {
+                return Ok(Some(entry));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the next frame. Returns `None` at the end of the bytes, or before a frame that is not whole.
+    ///
+    /// # Errors
+    /// [`ReplayError::Damaged`].
+    pub fn next_frame<A: Address + Deserialize<'a>>(&mut self) -> Result<Option<Frame<'a, A>>, ReplayError> {
+        if self.bytes.get(FRAME_HEAD_LEN) == Some(&REQUEST_TAG) {
+            return Ok(self.next_value()?.map(|(_, at, request): (u8, _, _)| Frame::Request(at, request)));
+        }
+        Ok(self.next_value()?.map(Frame::Entry))
     }
 
     /// Returns the number of bytes that were not read.

@@ -11,6 +11,8 @@
 //! Ages are only as good as the clocks. The clock of a suspended machine stands still, and it takes old events for young ones. So the
 //! highest number that was forgotten is kept for each life of an origin. An event with a lower number is older than that one.
 
+mod floors;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -27,7 +29,8 @@ use crate::model::event::{EventId, Priority};
 use crate::reconcile::digest::{Digests, event_item};
 use crate::reconcile::sketch::Item;
 use crate::snapshot::Remembered;
-use crate::wire::{Rumor, RumorAttributes};
+use crate::wire::{Rumor, RumorAttributes, Stamped};
+use floors::Floors;
 
 /// Events that a node keeps, and identities of those that it had.
 #[derive(Debug)]
@@ -46,38 +49,6 @@ pub(crate) struct Rumors<A> {
     /// Start of the youngest event whose identity was forgotten early.
     forgotten_before: Option<Start>,
     floors: Floors<A>,
-}
-
-/// The highest event number that was forgotten, for each life of an origin. When half of the bound is reached, the older half is dropped.
-#[derive(Debug)]
-struct Floors<A> {
-    newer: BTreeMap<(A, u32), u32>,
-    older: BTreeMap<(A, u32), u32>,
-}
-
-impl<A: Address> Floors<A> {
-    fn key(id: &EventId<A>) -> ((A, u32), u32) {
-        ((id.origin, (id.sequence >> 32) as u32), id.sequence as u32)
-    }
-
-    fn get(&self, life: &(A, u32)) -> Option<u32> {
-        self.newer.get(life).max(self.older.get(life)).copied()
-    }
-
-    fn raise(&mut self, id: &EventId<A>, max: usize) {
-        let (life, number) = Self::key(id);
-        let number = self.get(&life).map_or(number, |floor| floor.max(number));
-        self.newer.insert(life, number);
-        if self.newer.len() > max / 2 {
-            self.older = core::mem::take(&mut self.newer);
-        }
-    }
-
-    /// Returns true if the event is older than one that was forgotten, or was forgotten itself.
-    fn is_old(&self, id: &EventId<A>) -> bool {
-        let (life, number) = Self::key(id);
-        self.get(&life).is_some_and(|floor| number <= floor)
-    }
 }
 
 /// Kept events of one priority.
@@ -107,6 +78,7 @@ struct Record<A> {
 struct Kept {
     payload: Bytes,
     attributes: RumorAttributes,
+    stamp: u64,
     /// Hops from the origin.
     hops: u8,
     received: Instant,
@@ -178,6 +150,26 @@ impl<A: Address> Rumors<A> {
     /// Returns true if an event with this identity would be a duplicate.
     pub(crate) fn remembers(&self, id: &EventId<A>) -> bool {
         self.index.contains_key(id)
+    }
+
+    /// Returns the number of events that are still to be sent.
+    pub(crate) fn backlog(&self) -> usize {
+        self.classes.iter().map(|class| class.backlog.len()).sum()
+    }
+
+    /// Returns true if the event is kept.
+    pub(crate) fn holds(&self, id: &EventId<A>) -> bool {
+        self.index.get(id).is_some_and(|&slot| self.event(slot).is_some())
+    }
+
+    /// Attaches a stamp (0: none) to a kept event.
+    pub(crate) fn stamp(&mut self, id: &EventId<A>, stamp: u64) {
+        if stamp != 0
+            && let Some(&slot) = self.index.get(id)
+            && let Some(Record { event: Some(event), .. }) = &mut self.records[slot as usize]
+        {
+            event.stamp = stamp;
+        }
     }
 
     /// Returns true if an event with this identity would be refused, because a later one of its origin was forgotten.
@@ -447,7 +439,7 @@ impl<A: Address> Rumors<A> {
 
     /// Offers the events that are still to be sent: first those of the highest priority, and among them those sent least often. `send` gets
     /// the event, the number of transmissions, and the time since its receipt.
-    pub(crate) fn offer(&mut self, now: Instant, mut send: impl FnMut(Rumor<'_, A>, u8, Duration) -> Offer) {
+    pub(crate) fn offer(&mut self, now: Instant, mut send: impl FnMut(Stamped<'_, A>, u8, Duration) -> Offer) {
         let records = &self.records;
         let mut is_full = false;
         for class in self.classes.iter_mut().rev() {
@@ -465,7 +457,7 @@ impl<A: Address> Rumors<A> {
 
     /// Returns events that were received at `since` or later and were not in the last [`offer`](Self::offer): those of the highest priority
     /// first, and among them the newest first.
-    pub(crate) fn recent(&self, now: Instant, since: Instant) -> impl Iterator<Item = Rumor<'_, A>> {
+    pub(crate) fn recent(&self, now: Instant, since: Instant) -> impl Iterator<Item = Stamped<'_, A>> {
         self.classes.iter().rev().flat_map(move |class| {
             let events = class.slots.values().rev().filter_map(|&slot| Some((slot, self.event(slot)?)));
             events
@@ -486,7 +478,7 @@ impl<A: Address> Rumors<A> {
     }
 
     /// Returns the event in a slot, as this node sends it.
-    pub(crate) fn get(&self, now: Instant, slot: u32) -> Option<Rumor<'_, A>> {
+    pub(crate) fn get(&self, now: Instant, slot: u32) -> Option<Stamped<'_, A>> {
         self.event(slot).map(|(id, event)| event.rumor(id, now))
     }
 
@@ -542,20 +534,21 @@ impl Kept {
         config: &Config,
     ) -> Self {
         let expires = now + lifetime(&attributes, config).saturating_sub(age);
-        Self { payload, attributes, hops, received: now, age, expires }
+        Self { payload, attributes, stamp: 0, hops, received: now, age, expires }
     }
 
     /// Returns the event as this node sends it.
-    fn rumor<A>(&self, id: EventId<A>, now: Instant) -> Rumor<'_, A> {
+    fn rumor<A>(&self, id: EventId<A>, now: Instant) -> Stamped<'_, A> {
         let age = self.age + now.since(self.received);
-        Rumor {
+        let rumor = Rumor {
             origin: id.origin,
             sequence: id.sequence,
             age_ms: u32::try_from(age.as_millis()).unwrap_or(u32::MAX),
             hops: self.hops.saturating_add(1),
             attributes: self.attributes,
             payload: &self.payload,
-        }
+        };
+        (rumor, self.stamp)
     }
 }
 

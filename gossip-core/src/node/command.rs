@@ -1,12 +1,38 @@
 //! Commands of the application.
 
+use super::transmit::Content;
 use super::{Node, Phase, SEEDS_MAX};
-use crate::api::{Command, CommandError, Outcome};
+use crate::api::{Command, CommandError, Outcome, Request};
 use crate::base::time::Instant;
 use crate::model::address::Address;
 use crate::model::member::Metadata;
 
 impl<A: Address> Node<A> {
+    /// Processes a request at `now`. Pull the outputs afterwards, as after [`handle`](Self::handle).
+    ///
+    /// # Errors
+    /// The reason why the request was refused.
+    pub fn request(&mut self, now: Instant, request: Request<A>) -> Result<(), CommandError> {
+        if matches!(self.phase, Phase::Leaving(_) | Phase::Left) {
+            return Err(CommandError::Left);
+        }
+        self.is_short = false;
+        match request {
+            Request::Flush => {
+                self.polls.target = self.log.end();
+                self.poll_members(now);
+            }
+            Request::Stamp { stamp } => self.stamp = stamp,
+            Request::CloseQuery { id } if id.origin == self.local() => {
+                self.queries.close(now, id);
+                self.serve_queries(now);
+            }
+            Request::CloseQuery { id } => self.queries.forget(id),
+            Request::SendService { to, payload } => self.send_payload(to, payload, Content::Service)?,
+        }
+        Ok(())
+    }
+
     pub(super) fn on_command(&mut self, now: Instant, command: Command<A>) -> Result<Outcome<A>, CommandError> {
         let leaving = matches!(self.phase, Phase::Leaving(_) | Phase::Left);
         match command {
@@ -26,7 +52,7 @@ impl<A: Address> Node<A> {
                 return self.start_query(now, payload, deadline, &options).map(Outcome::Started);
             }
             Command::Respond { id, payload } => self.respond(now, id, payload)?,
-            Command::Send { to, payload } => self.send_payload(to, payload)?,
+            Command::Send { to, payload } => self.send_payload(to, payload, Content::App)?,
             Command::SetMetadata { metadata } => self.set_metadata(&metadata)?,
             Command::Remove { member } => self.remove(&member)?,
         }

@@ -68,6 +68,8 @@ impl<A: Address> Node<A> {
                 self.on_leave_round(rounds);
                 return;
             }
+            self.sweep_ledgers(now);
+            self.on_repair_round(now);
         }
         if self.has_news() || self.config.calls_without_news() {
             self.members.random_peers(calls.div_ceil(parts) as usize, None, &mut self.rng, &mut self.drawn);

@@ -104,6 +104,7 @@ impl<A: Address> Node<A> {
             self.timers.set(Timer::Tombstone(slot), now + self.config.tombstone_lifetime);
             self.former.insert(Entry { addr, incarnation, state, answers, calls: 0 });
             self.detector.detours.remove(&slot);
+            self.polls.peers.remove(&slot);
             if self.detector.probe.as_ref().is_some_and(|probe| probe.target == slot) {
                 self.detector.probe = None;
                 self.clear_probe_timers();
@@ -135,6 +136,7 @@ impl<A: Address> Node<A> {
         self.timers.clear(Timer::Tombstone(slot));
         self.updates.remove(slot);
         self.detector.round_trips.forget(slot);
+        self.old_members.remove(&slot);
         self.members.remove(slot);
         self.events.push_back(Event::MemberForgotten { addr });
     }

@@ -9,6 +9,8 @@
 
 mod anti_entropy;
 mod command;
+mod deliver;
+mod extensions;
 mod former;
 mod gossip;
 mod indirect;
@@ -23,6 +25,7 @@ mod read;
 mod receive;
 mod reconfigure;
 mod removal;
+mod repair;
 #[cfg(feature = "keyring")]
 mod replay;
 mod restore;
@@ -33,7 +36,7 @@ mod strangers;
 mod timers;
 mod transmit;
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -45,6 +48,9 @@ use crate::base::time::Instant;
 use crate::config::Config;
 use crate::coordinates::Coordinates;
 use crate::counters::Counters;
+use crate::delivery::ledger::Ledgers;
+use crate::delivery::log::Log;
+use crate::delivery::polls::Polls;
 use crate::detection::Detector;
 use crate::members::{Members, Slot};
 use crate::model::address::Address;
@@ -109,6 +115,15 @@ pub struct Node<A: Address> {
     updates: Backlog,
     /// Events and queries on their way.
     rumors: Rumors<A>,
+    /// Wire version that this node speaks.
+    version: u8,
+    log: Log,
+    polls: Polls,
+    ledgers: Ledgers<A>,
+    /// Stamp for the next command, or 0.
+    stamp: u64,
+    /// Members whose last datagram had wire version 1.
+    old_members: BTreeSet<Slot>,
     /// Queries of this node, and those that it may answer.
     queries: Queries<A>,
     round: GossipRound<A>,
@@ -123,6 +138,7 @@ pub struct Node<A: Address> {
     /// Against members that declare this node dead again and again.
     return_backoff: Backoff<5>,
     next_sequence: u64,
+    next_query: u64,
     #[cfg(feature = "keyring")]
     life: u64,
     #[cfg(feature = "keyring")]
@@ -145,13 +161,19 @@ impl<A: Address> Node<A> {
     pub fn handle(&mut self, now: Instant, input: Input<'_, A>) -> Result<Outcome<A>, InputError> {
         self.check_for_stall(now, matches!(input, Input::Timeout));
         self.is_short = false;
+        // Not on receipt: the application has first declined the queries that are not for it.
+        self.counters.queries_dropped += self.queries.shrink(self.config.queries_max);
         match input {
             Input::Datagram { from, bytes } => self.on_datagram(now, from, bytes).map(|()| Outcome::Done),
             Input::Timeout => {
                 self.on_timeout(now);
                 Ok(Outcome::Done)
             }
-            Input::Command(command) => self.on_command(now, command).map_err(InputError::from),
+            Input::Command(command) => {
+                let result = self.on_command(now, command);
+                self.stamp = 0;
+                result.map_err(InputError::from)
+            }
         }
     }
 

@@ -9,6 +9,7 @@ use super::transmit::Content;
 use crate::api::CommandError;
 use crate::base::time::Instant;
 use crate::config::event_payload_max;
+use crate::delivery::log::Entry;
 use crate::model::address::Address;
 use crate::model::event::{EventId, EventOptions, Priority};
 use crate::rumors::Evicted;
@@ -23,11 +24,17 @@ impl<A: Address> Node<A> {
     ) -> Result<EventId<A>, CommandError> {
         options.lifetime.map_or(Ok(()), |lifetime| self.check_lifetime(lifetime))?;
         self.check_room(&payload, options.priority)?;
+        if !self.has_window(payload.len(), options.priority) {
+            self.counters.events_refused += 1;
+            self.polls.target = self.log.end();
+            return Err(CommandError::NoRoom);
+        }
         let lifetime = options.lifetime.filter(|&lifetime| lifetime < self.config.event_lifetime);
         let lifetime_ms = lifetime.map(|lifetime| u32::try_from(lifetime.as_millis()).unwrap_or(u32::MAX));
-        let id = self.next_event_id();
+        let id = self.next_id(RumorKind::Event);
         self.counters.events_started += 1;
         let attributes = RumorAttributes { priority: options.priority, lifetime_ms, kind: RumorKind::Event };
+        self.log_event(id.sequence, Entry { started: now, attributes, stamp: self.stamp, payload: payload.clone() });
         self.start_rumor(now, id, attributes, payload);
         Ok(id)
     }
@@ -51,21 +58,24 @@ impl<A: Address> Node<A> {
 
     pub(super) fn start_rumor(&mut self, now: Instant, id: EventId<A>, attributes: RumorAttributes, payload: Bytes) {
         let evicted = self.rumors.start(now, id, attributes, payload, &self.config);
+        self.rumors.stamp(&id, self.stamp);
         self.count_evicted(evicted);
         self.forward(None);
     }
 
-    /// Returns the identity of the next event.
-    pub(super) fn next_event_id(&mut self) -> EventId<A> {
+    /// Returns the identity of the next event or query.
+    pub(super) fn next_id(&mut self, kind: RumorKind) -> EventId<A> {
         let origin = self.local();
+        let is_apart = kind != RumorKind::Event && self.has_extensions();
+        let next = if is_apart { &mut self.next_query } else { &mut self.next_sequence };
         loop {
-            let id = EventId { origin, sequence: self.next_sequence };
+            let id = EventId { origin, sequence: *next };
             if self.rumors.is_old(&id) {
                 // Others would refuse it. This takes another number of the life.
-                self.next_sequence = (self.next_sequence | u64::from(u32::MAX)).wrapping_add(1);
+                *next = (*next | u64::from(u32::MAX)).wrapping_add(1);
                 continue;
             }
-            self.next_sequence = self.next_sequence.wrapping_add(1);
+            *next = next.wrapping_add(1);
             if !self.rumors.remembers(&id) {
                 return id;
             }
@@ -75,14 +85,23 @@ impl<A: Address> Node<A> {
     /// Skips numbers that were received under this node's name, from a former life or forged: others would take a new event with such a
     /// number, or a lower one, for an old one.
     pub(super) fn skip_event_numbers(&mut self, received: &EventId<A>) {
-        let is_same_life = received.sequence >> 32 == self.next_sequence >> 32;
-        if received.origin == self.local() && is_same_life && received.sequence >= self.next_sequence {
-            self.next_sequence = received.sequence.wrapping_add(1);
+        if received.origin != self.local() {
+            return;
+        }
+        for next in [&mut self.next_sequence, &mut self.next_query] {
+            if received.sequence >> 32 == *next >> 32 && received.sequence >= *next {
+                *next = received.sequence.wrapping_add(1);
+            }
         }
     }
 
-    /// Sends a message to the application of a member.
-    pub(super) fn send_payload(&mut self, to: A, payload: Bytes) -> Result<(), CommandError> {
+    /// Sends a message to the application or the driver of a member.
+    pub(super) fn send_payload(
+        &mut self,
+        to: A,
+        payload: Bytes,
+        content: fn(Bytes) -> Content<A>,
+    ) -> Result<(), CommandError> {
         self.check_payload(&payload)?;
         let to = to.canonical();
         let is_live = |slot| self.members.row(slot).state.is_live();
@@ -92,7 +111,7 @@ impl<A: Address> Node<A> {
         if self.outbox.len() >= self.config.outbox_max {
             return Err(CommandError::Busy);
         }
-        self.enqueue(to, Content::App(payload));
+        self.enqueue(to, content(payload));
         Ok(())
     }
 

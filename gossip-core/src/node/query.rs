@@ -26,13 +26,14 @@ impl<A: Address> Node<A> {
             return Err(CommandError::TooManyQueries { max: self.config.queries_max });
         }
         self.check_room(&payload, options.priority)?;
-        let id = self.next_event_id();
+        let kind = RumorKind::Query { receipts: options.receipts };
+        let id = self.next_id(kind);
         self.counters.queries_started += 1;
         self.queries.start(id, now + deadline, self.members.peers());
         let attributes = RumorAttributes {
             priority: options.priority,
             lifetime_ms: Some(u32::try_from(deadline.as_millis()).unwrap_or(u32::MAX)),
-            kind: RumorKind::Query { receipts: options.receipts },
+            kind,
         };
         self.start_rumor(now, id, attributes, payload);
         Ok(id)
@@ -46,7 +47,7 @@ impl<A: Address> Node<A> {
         }
         let mut draw = Draw::new(&mut self.rng, self.members.live(), &self.config);
         let deadline = now + respond_within;
-        self.counters.queries_dropped += self.queries.receive(now, id, deadline, receipts, &self.config, &mut draw);
+        self.queries.receive(now, id, deadline, receipts, &mut draw);
         true
     }
 
@@ -79,6 +80,8 @@ impl<A: Address> Node<A> {
                     self.counters.answers_received += 1;
                     let (id, payload) = (EventId { origin: self.local(), sequence }, Bytes::copy_from_slice(payload));
                     self.events.push_back(Event::QueryAnswer { id, from, payload });
+                } else if self.has_extensions() {
+                    self.events.push_back(Event::QueryReceipt { id: EventId { origin: self.local(), sequence }, from });
                 }
             }
             Noted::Duplicate => self.counters.answers_duplicate += 1,

@@ -1,20 +1,21 @@
 //! Received datagrams: first the header about the sender, then the items, then the message.
 
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use bytes::Bytes;
 
+use super::deliver::Arrival;
+use super::extensions::Extras;
 use super::membership::Source;
 use super::{Node, Phase};
 use crate::api::{Event, InputError};
 use crate::base::time::Instant;
 use crate::members::Slot;
 use crate::model::address::Address;
-use crate::model::event::{EventId, Via};
+use crate::model::event::Via;
 use crate::model::member::{Claim, INCARNATION_MAX, MemberState, Metadata};
-use crate::rumors::{Received, lifetime};
-use crate::wire::{self, Datagram, DecodeError, Item, Items, Message, Rumor, RumorKind, Sender, Update};
+use crate::wire::extension::KIND_REPAIR;
+use crate::wire::{self, Datagram, DecodeError, Item, Items, Message, Sender, Update};
 
 impl<A: Address> Node<A> {
     pub(super) fn on_datagram(&mut self, now: Instant, from: A, bytes: &[u8]) -> Result<(), InputError> {
@@ -92,34 +93,39 @@ impl<A: Address> Node<A> {
         self.is_newborn &= !meets_first;
         let begins = meets_first && matches!(message, Message::Prove { .. });
         let learnt = self.learnt();
-        let corrections = self.on_items(now, from, &message, items, sender_is_live, begins);
+        self.note_version(from, version);
+        let (corrections, extras) = self.on_items(now, from, &message, items, sender_is_live, begins);
         if wants_short && via(&message) == Via::Sync && self.learnt() > learnt {
             self.on_short_news();
         }
         if let Some(number) = proof {
             self.on_proof(now, from, number, &message);
         }
-        self.on_message(now, from, &message, &sender, sender_is_live, corrections);
+        if !(sender_is_live && self.has_extensions() && self.on_extensions(now, from, &message, &extras)) {
+            self.on_message(now, from, &message, &sender, sender_is_live, corrections);
+        }
         proof.is_some()
     }
 
     /// Reads the items of a datagram. `begins` says that a claim about this node is about a former life. Returns the members about which the
-    /// sender is to be corrected.
-    fn on_items(
+    /// sender is to be corrected, and the extensions.
+    fn on_items<'a>(
         &mut self,
         now: Instant,
         from: A,
         message: &Message<'_, A>,
-        items: Items<'_, A>,
+        mut items: Items<'a, A>,
         sender_is_live: bool,
         begins: bool,
-    ) -> Vec<Slot> {
-        let via = via(message);
+    ) -> (Vec<Slot>, Extras<'a>) {
+        let is_repair = matches!(message, Message::Extension { kind: KIND_REPAIR, .. });
+        let arrival = Arrival { from, via: if is_repair { Via::Sync } else { via(message) }, is_repair };
+        let mut extras = Extras::default();
         // Members that are dead or left are in no digest. So an exchange corrects a sender that considers them alive.
         let corrects = matches!(message, Message::SyncWant { .. });
         let mut corrections = Vec::new();
         let mut has_new_events = false;
-        for item in items {
+        while let (stamp, Some(item)) = (extras.collect(&mut items), items.next()) {
             match item {
                 Item::Update(update) if begins && update.addr == self.local() => {
                     self.begin_life(update.claim.incarnation);
@@ -132,7 +138,7 @@ impl<A: Address> Node<A> {
                     }
                 }
                 Item::Removal { addr, incarnation } => self.on_removal(now, from, addr, incarnation),
-                Item::Rumor(rumor) => has_new_events |= self.on_rumor(now, from, via, &rumor),
+                Item::Rumor(rumor) => has_new_events |= self.on_rumor(now, arrival, (rumor, stamp)),
                 Item::Coordinate(coordinate) => {
                     if let Some(coordinates) = self.coordinates.as_mut().filter(|_| sender_is_live) {
                         self.counters.coordinates_evicted += u64::from(coordinates.on_received(from, coordinate));
@@ -140,10 +146,10 @@ impl<A: Address> Node<A> {
                 }
             }
         }
-        if has_new_events {
+        if has_new_events && !is_repair {
             self.forward(Some(from));
         }
-        corrections
+        (corrections, extras)
     }
 
     /// A datagram shows that its sender is alive. Returns false if the sender does not count as a member: it was declared dead or left in
@@ -257,36 +263,6 @@ impl<A: Address> Node<A> {
         self.updates.insert(me);
     }
 
-    /// Returns true if the event is new and is kept.
-    fn on_rumor(&mut self, now: Instant, from: A, via: Via, rumor: &Rumor<'_, A>) -> bool {
-        let (received, evicted) =
-            self.rumors.receive(now, rumor, self.detector.stall.input_delayed_since(), &self.config);
-        self.count_evicted(evicted);
-        match received {
-            Received::New { payload, kept } => {
-                self.counters.events_received += 1;
-                let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
-                self.skip_event_numbers(&id);
-                let hops = rumor.hops;
-                match rumor.attributes.kind {
-                    RumorKind::Event => self.events.push_back(Event::UserEvent { id, payload, hops, from, via }),
-                    RumorKind::Query { receipts } => {
-                        let age = Duration::from_millis(u64::from(rumor.age_ms));
-                        let respond_within = lifetime(&rumor.attributes, &self.config).saturating_sub(age);
-                        if self.on_query(now, id, receipts, respond_within) {
-                            self.events.push_back(Event::Query { id, payload, hops, from, via, respond_within });
-                        }
-                    }
-                }
-                return kept;
-            }
-            Received::Duplicate => self.counters.events_duplicate += 1,
-            Received::Expired => self.counters.events_expired += 1,
-            Received::TooLong => self.counters.events_too_long += 1,
-        }
-        false
-    }
-
     fn on_message(
         &mut self,
         now: Instant,
@@ -298,6 +274,9 @@ impl<A: Address> Node<A> {
     ) {
         let digest = self.digest();
         let differs = sender.digest != digest;
+        if sender_is_live && !differs {
+            self.on_equal_digest(now);
+        }
         if sender_is_live && !self.updates.is_empty() {
             self.on_feedback(from, digest, differs, message);
         }

@@ -1,6 +1,6 @@
 //! Start of a node.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -16,6 +16,10 @@ use crate::base::time::Instant;
 use crate::config::{Config, ConfigError};
 use crate::coordinates::Coordinates;
 use crate::counters::Counters;
+use crate::delivery::QUERY_BIT;
+use crate::delivery::ledger::Ledgers;
+use crate::delivery::log::Log;
+use crate::delivery::polls::Polls;
 use crate::detection::Detector;
 use crate::members::{MemberTable, Members};
 use crate::model::address::Address;
@@ -131,6 +135,12 @@ impl<A: Address> Node<A> {
             detector: Detector::new(now, rng.next_u64() as u32),
             updates: Backlog::default(),
             rumors: Rumors::new(hash_seed),
+            version: crate::wire::VERSION,
+            log: Log::default(),
+            polls: Polls::default(),
+            ledgers: Ledgers::new(now),
+            stamp: 0,
+            old_members: BTreeSet::new(),
             queries: Queries::default(),
             round: GossipRound::new(),
             anti_entropy: AntiEntropy::new(),
@@ -140,8 +150,8 @@ impl<A: Address> Node<A> {
             coordinates: (config.coordinates_max > 0).then(|| Coordinates::new(config.coordinates_max)),
             metadata_backoff: Backoff::default(),
             return_backoff: Backoff::default(),
-            // The upper bit stays free, so that numbers do not wrap.
             next_sequence: (setup.life & 0x7fff_ffff) << 32,
+            next_query: QUERY_BIT | setup.life << 32,
             #[cfg(feature = "keyring")]
             life: setup.life,
             #[cfg(feature = "keyring")]

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::repair::Repair;
 use super::{Node, SHORT_LEN};
 use crate::api::Transmit;
 use crate::base::backlog::{Offer, SKIPS_MAX};
@@ -15,6 +16,7 @@ use crate::members::{Members, Row, Slot};
 use crate::model::address::{Address, hash_of};
 use crate::model::member::{Claim, MemberState, Metadata};
 use crate::reconcile::digest::{identity, is_in};
+use crate::wire::extension::Extension;
 use crate::wire::{BUCKET_BITS_MAX, Encoder, Item, Message, Part, Response, SYMBOL_LEN, Update};
 #[cfg(feature = "keyring")]
 use crate::wire::{SEALED_HEADER_LEN, TAG_LEN};
@@ -47,6 +49,14 @@ pub(super) enum Content<A: 'static> {
     Sketch(Box<SketchBatch>),
     /// Items that the receiver lacks, and the identities of those that this node lacks, in as many datagrams as necessary.
     Missing(Box<MissingItems>),
+    /// The pending poll of the receiver.
+    Poll,
+    /// Events of this node that the receiver lacks.
+    Repair(Box<Repair>),
+    /// An extension message, without items.
+    Extension { kind: u8, body: Vec<u8> },
+    /// A message between drivers. It travels on a `Ping`, whose `Ack` shows the receiver's wire version.
+    Service(Bytes),
 }
 
 #[derive(Debug)]
@@ -152,6 +162,16 @@ impl<A: Address> Node<A> {
             Content::List { list, cursor } => self.encode_list(now, buffer, to, list, cursor),
             Content::Sketch(batch) => self.encode_sketch(now, buffer, to, batch),
             Content::Missing(missing) => self.encode_missing(now, buffer, to, missing),
+            Content::Poll => self.encode_poll(now, buffer, to),
+            Content::Repair(repair) => self.encode_repair(now, buffer, to, repair),
+            Content::Extension { kind, body } => {
+                self.encoder(buffer, &Message::Extension { kind, body: &body }).map(Encoder::finish)
+            }
+            Content::Service(payload) => {
+                let seq = self.ping_token();
+                let mut encoder = self.encoder(buffer, &Message::Ping { seq })?;
+                encoder.push_extension(&Extension::Service(&payload)).then(|| encoder.finish())
+            }
         }
     }
 
@@ -164,7 +184,7 @@ impl<A: Address> Node<A> {
         0
     }
 
-    fn encoder<'b>(&self, buffer: &'b mut [u8], message: &Message<'_, A>) -> Option<Encoder<'b>> {
+    pub(super) fn encoder<'b>(&self, buffer: &'b mut [u8], message: &Message<'_, A>) -> Option<Encoder<'b>> {
         #[cfg(feature = "keyring")]
         let is_sealed = self.sealing.seals();
         #[cfg(not(feature = "keyring"))]
@@ -174,6 +194,7 @@ impl<A: Address> Node<A> {
         } else {
             Encoder::new(buffer, self.config.cluster, self.sender(), message)
         }?;
+        encoder.set_version(self.version);
         if self.is_short {
             encoder.want_short();
         }
@@ -190,6 +211,9 @@ impl<A: Address> Node<A> {
             // The measured round trip belongs to this coordinate.
             encoder.push(&Item::<A>::Coordinate(coordinates.own()));
         }
+        if matches!(message, Message::Ping { .. } | Message::Ack { .. }) && self.log.floor() > 0 {
+            encoder.push_extension(&self.progress());
+        }
         let is_call = matches!(message, Message::Gossip { .. });
         self.push_news(now, &mut encoder, !is_call || self.config.strategy.rules().calls_carry_events);
         if matches!(message, Message::Answer) {
@@ -199,14 +223,14 @@ impl<A: Address> Node<A> {
                 if encoder.room() < ITEM_MIN || skips > SKIPS_MAX {
                     break;
                 }
-                skips += usize::from(!encoder.push(&Item::Rumor(rumor)));
+                skips += usize::from(!encoder.push_rumor(rumor));
             }
         }
         Some(encoder.finish())
     }
 
     /// Adds an update about the receiver, if others consider it suspect, dead or left. So it can refute first (Lifeguard's Buddy System).
-    fn push_about_receiver(&self, encoder: &mut Encoder<'_>, to: A) {
+    pub(super) fn push_about_receiver(&self, encoder: &mut Encoder<'_>, to: A) {
         let slot = self.members.find(&to).filter(|&slot| self.members.row(slot).state != MemberState::Alive);
         if let Some(slot) = slot {
             encoder.push(&Item::Update(update_about(&self.members, &self.detector, slot)));
@@ -229,7 +253,7 @@ impl<A: Address> Node<A> {
                     return Offer::Full;
                 }
                 let last = !config.keeps_sending(transmissions, held, limit);
-                if encoder.push(&Item::Rumor(rumor)) { Offer::Sent { last } } else { Offer::Skip }
+                if encoder.push_rumor(rumor) { Offer::Sent { last } } else { Offer::Skip }
             });
         }
         updates.offer(|slot, transmissions| {
@@ -307,7 +331,7 @@ impl<A: Address> Node<A> {
             }
         }
         for (slot, item) in self.rumors.items_from(cursor.event) {
-            let fits = |rumor| encoder.push(&Item::Rumor(rumor));
+            let fits = |rumor| encoder.push_rumor(rumor);
             if is_in(identity(item), bits, events) && !self.rumors.get(now, slot).is_none_or(fits) {
                 cursor.event = slot;
                 return true;
@@ -358,8 +382,9 @@ impl<A: Address> Node<A> {
         let sent = missing.members.iter().take_while(|&&slot| push(update(slot))).count();
         missing.members.drain(..sent);
         if missing.members.is_empty() {
+            let mut push = |rumor| encoder.push_rumor(rumor) || encoder.room() >= empty;
             let sent =
-                missing.events.iter().take_while(|&&slot| push(self.rumors.get(now, slot).map(Item::Rumor))).count();
+                missing.events.iter().take_while(|&&slot| self.rumors.get(now, slot).is_none_or(&mut push)).count();
             missing.events.drain(..sent);
         }
         let rest = !(missing.wanted.is_empty() && missing.members.is_empty() && missing.events.is_empty());

@@ -29,7 +29,7 @@ fn copies_carry_age_and_hops() {
     let config = Config::lan();
     let mut rumors = Rumors::new(1);
     let _ = rumors.receive(at(10), &rumor(1, 1_500, b"x"), None, &config);
-    rumors.offer(at(12), |rumor, transmissions, held| {
+    rumors.offer(at(12), |(rumor, _), transmissions, held| {
         assert_eq!((rumor.age_ms, rumor.hops, transmissions, held), (3_500, 4, 1, Duration::from_secs(2)));
         Offer::Sent { last: false }
     });
@@ -45,7 +45,7 @@ fn the_oldest_event_is_forgotten_at_the_bounds() {
     }
     let (_, evicted) = rumors.receive(at(5), &rumor(9, 0, b"123456789"), None, &config);
     assert_eq!(evicted, Evicted { events: 2, ids: 1 }, "1 + 9 bytes fit, 2 + 9 do not");
-    let newest: Vec<u64> = (0..9).filter_map(|slot| rumors.get(at(5), slot)).map(|rumor| rumor.sequence).collect();
+    let newest: Vec<u64> = (0..9).filter_map(|slot| rumors.get(at(5), slot)).map(|(rumor, _)| rumor.sequence).collect();
     assert!(newest.len() == 2 && newest.contains(&9) && newest.contains(&3), "{newest:?}");
     rumors.check(&config);
 }
@@ -77,7 +77,7 @@ fn events_without_further_transmissions_are_there_for_a_caller_that_asks() {
     assert!(!rumors.has_news());
     assert_eq!(rumors.recent(at(1), at(0)).count(), 0, "all are in the datagram already");
     rumors.offer(at(1), |_, _, _| Offer::Sent { last: true });
-    let order: Vec<u64> = rumors.recent(at(1), at(0)).map(|rumor| rumor.sequence).collect();
+    let order: Vec<u64> = rumors.recent(at(1), at(0)).map(|(rumor, _)| rumor.sequence).collect();
     assert_eq!(order, [2, 1, 0]);
     assert_eq!(rumors.recent(at(1), at(1)).count(), 0, "older ones are for anti-entropy");
 }

@@ -5,8 +5,9 @@ use core::marker::PhantomData;
 use super::coordinate::Coordinate;
 use super::delta::Previous;
 use super::error::DecodeError;
+use super::extension::{self, Extension};
 use super::response::Response;
-use super::rumor::{Rumor, TAG_RUMOR};
+use super::rumor::{Rumor, Stamped, TAG_RUMOR};
 use super::update::{Update, is_update, read_incarnation, read_update, write_update};
 use super::{
     BUCKET_BITS_MAX, ClusterTag, HEADER_LEN, MAGIC, MAGIC_SEALED, Reader, SYMBOL_LEN, SYMBOLS_MAX, VERSION, Writer,
@@ -122,7 +123,7 @@ pub enum Message<'a, A> {
         /// Their bytes.
         payload: &'a [u8],
     },
-    /// Message of the next version of the format. It has no meaning here, but its sender is alive and its items count.
+    /// Message that was added after version 1. Even if its kind is unknown, its sender is alive and its items count.
     Extension {
         /// Its kind, at least [`KIND_EXTENSION`].
         kind: u8,
@@ -169,8 +170,8 @@ pub struct Datagram<'a, A> {
 pub struct Items<'a, A> {
     reader: Reader<'a>,
     previous: Previous,
-    /// True for a newer version, whose extensions are skipped.
-    newer: bool,
+    /// True for a version that may have extensions.
+    extensible: bool,
     address: PhantomData<A>,
 }
 
@@ -193,6 +194,17 @@ impl<'a, A: Address> Iterator for Items<'a, A> {
 }
 
 impl<'a, A: Address> Items<'a, A> {
+    /// Returns the next known extension, if one precedes the next item.
+    #[inline]
+    pub(crate) fn next_extension(&mut self) -> Option<Extension<'a>> {
+        while self.reader.rest().first()? & TAG_KINDS == TAG_EXTENSION {
+            if let Some(extension) = Extension::read(self.reader.u8()?, self.reader.string(STRING_MAX)?) {
+                return Some(extension);
+            }
+        }
+        None
+    }
+
     /// Returns true if all bytes are items. It does nothing else, to be quick.
     fn are_valid(mut self) -> bool {
         while let Some(tag) = self.reader.u8() {
@@ -219,7 +231,7 @@ impl<'a, A: Address> Items<'a, A> {
                 let (addr, incarnation) = (reader.address()?, read_incarnation(reader)?);
                 Some(Some(Item::Removal { addr, incarnation }))
             }
-            tag if tag & TAG_KINDS == TAG_EXTENSION && self.newer => reader.string(STRING_MAX).map(|_| None),
+            tag if tag & TAG_KINDS == TAG_EXTENSION && self.extensible => reader.string(STRING_MAX).map(|_| None),
             _ => None,
         }
     }
@@ -302,15 +314,15 @@ fn crc(datagram: &[u8]) -> u32 {
 }
 
 fn read_body<A: Address>(version: u8, mut reader: Reader<'_>) -> Option<Datagram<'_, A>> {
-    let newer = version > VERSION;
+    let extensible = version >= extension::VERSION_MIN;
     let (kind, wants_short) = reader.u8().map(|kind| (kind & !WANTS_SHORT, kind & WANTS_SHORT != 0))?;
     let sender = Sender { incarnation: read_incarnation(&mut reader)?, digest: reader.u32()? };
-    let message = if kind >= KIND_EXTENSION && newer {
+    let message = if kind >= KIND_EXTENSION && extensible {
         Message::Extension { kind, body: reader.string(STRING_MAX)? }
     } else {
         read_message(kind, &mut reader)?
     };
-    let items = Items { reader, previous: Previous::NONE, newer, address: PhantomData };
+    let items = Items { reader, previous: Previous::NONE, extensible, address: PhantomData };
     if !items.clone().are_valid() {
         return None;
     }
@@ -420,6 +432,13 @@ impl<'b> Encoder<'b> {
         Some(Self { writer, previous: Previous::NONE, header })
     }
 
+    /// Replaces the version in the header, if there is one.
+    pub(crate) fn set_version(&mut self, version: u8) {
+        if self.header {
+            self.writer.written()[1] = version;
+        }
+    }
+
     /// Asks the receiver for short answers.
     pub fn want_short(&mut self) {
         let kind = if self.header { HEADER_LEN } else { 0 };
@@ -453,6 +472,30 @@ impl<'b> Encoder<'b> {
             self.writer.truncate(len);
         }
         written.is_some()
+    }
+
+    /// Adds an extension. Returns false if it does not fit.
+    pub(crate) fn push_extension(&mut self, extension: &Extension<'_>) -> bool {
+        self.push_whole(|writer| extension.write(writer))
+    }
+
+    /// Adds a rumor with its stamp (0: none). Returns false if they do not both fit.
+    pub(crate) fn push_rumor<A: Address>(&mut self, (rumor, stamp): Stamped<'_, A>) -> bool {
+        self.push_whole(|writer| {
+            if stamp != 0 {
+                Extension::Stamp(stamp).write(writer)?;
+            }
+            rumor.write(writer)
+        })
+    }
+
+    fn push_whole(&mut self, write: impl FnOnce(&mut Writer<'b>) -> Option<()>) -> bool {
+        let len = self.writer.len();
+        let fits = write(&mut self.writer).is_some();
+        if !fits {
+            self.writer.truncate(len);
+        }
+        fits
     }
 
     /// Writes the checksum, if there is a header. Returns the length of the written bytes.

@@ -1,10 +1,10 @@
-//! The wire format, version 1. `docs/protocol.md` explains the messages.
+//! The wire format, version 2. `docs/protocol.md` explains the messages.
 //!
 //! ```text
 //!  byte 0        1         2..4            4..8                      8
 //!  +---------+---------+---------------+-------------------------+--------+-------------------------------+
 //!  | magic   | version | cluster tag   | CRC-32 of all the other | kind   | sender: incarnation v, digest |
-//!  | 'h' 68h | 01h     | u16           | bytes of the datagram   |        | u32 of its knowledge          |
+//!  | 'h' 68h | 02h     | u16           | bytes of the datagram   |        | u32 of its knowledge          |
 //!  +---------+---------+---------------+-------------------------+--------+-------------------------------+
 //!  then the fields of the kind:
 //!    1 Ping      seq v                        7 Join      seq v
@@ -31,11 +31,13 @@
 //!    place   11 00 00 00    error u8 (in 1/64, 1 to 96), height v, adjustment and four dimensions as zigzag v (in 2^14 ns,
 //!                           at most 2^19): the sender's network coordinate
 //! ```
+//! Kinds from 128 and tags `00 xx xx xx` are extensions, which version 1 skips; see `extension.rs`.
+//!
 //! A sealed datagram (feature `keyring`) has another header, and a tag at its end; see `sealed`:
 //! ```text
 //!  +---------+---------+---------------+--------+-------------+--------------+-----------------+-----------------+
 //!  | magic   | version | cluster tag   | key id | session     | counter      | kind .. items,  | tag of Poly1305 |
-//!  | 'H' 48h | 01h     | u16           | u8     | u64         | u48          | encrypted       | 16 bytes        |
+//!  | 'H' 48h | 02h     | u16           | u8     | u64         | u48          | encrypted       | 16 bytes        |
 //!  +---------+---------+---------------+--------+-------------+--------------+-----------------+-----------------+
 //! ```
 //! Integers are in network order. `v` is an unsigned LEB128 varint in its shortest form. The type of an address decides its form
@@ -47,6 +49,7 @@ mod compat;
 pub(crate) mod coordinate;
 mod delta;
 mod error;
+pub(crate) mod extension;
 mod message;
 mod response;
 mod rumor;
@@ -68,6 +71,7 @@ use message::check_version;
 pub use message::reseal;
 pub use message::{Datagram, Encoder, Item, Items, KIND_EXTENSION, Message, Sender, decode, decode_body};
 pub use response::{Part, Response};
+pub(crate) use rumor::Stamped;
 pub use rumor::{Rumor, RumorAttributes, RumorKind};
 pub use update::Update;
 
@@ -95,7 +99,7 @@ pub const MAGIC: u8 = b'h';
 pub const MAGIC_SEALED: u8 = b'H';
 
 /// Version of the format that this code speaks.
-pub const VERSION: u8 = 1;
+pub const VERSION: u8 = 2;
 
 /// Length of the header of a plain datagram.
 pub const HEADER_LEN: usize = 8;

@@ -21,6 +21,9 @@ pub struct Rumor<'a, A> {
     pub payload: &'a [u8],
 }
 
+/// A rumor and its stamp, which is 0 if it has none.
+pub(crate) type Stamped<'a, A> = (Rumor<'a, A>, u64);
+
 /// Choices of the application that started an event. The default has the shortest form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RumorAttributes {

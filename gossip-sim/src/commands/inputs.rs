@@ -18,7 +18,7 @@ use gossip_sim::inputs::show::Trace;
 use netem::spec::Span;
 
 /// Gives the recorded inputs of a node (`hearsay-node --record`) to a new one, and compares the outputs. Ends with 0 if all are equal,
-/// else with 1. Recordings of format version 1 are only listed and counted.
+/// else with 1. Recordings of format version 1 are only listed and counted. Those of version 2 may differ without failing.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// A recording, a folder of recordings, or a result folder.
@@ -53,11 +53,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
             let _ = writeln!(out, "{}: {error}", path.display());
         }
     }
-    let _ = out.flush();
+    if let Err(error) = out.flush()
+        && error.kind() != io::ErrorKind::BrokenPipe
+    {
+        return Err(format!("cannot write the output: {error}"));
+    }
     Ok(if all_equal { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Returns `None` for a recording that can only be listed.
+/// Returns `None` for a recording of an earlier release whose outputs cannot be reproduced.
 fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write) -> Result<Option<End>, String> {
     let bytes = event_log::file::read(path).map_err(|error| error.to_string())?;
     let between = (arguments.from.get(), arguments.to.map_or(Duration::MAX, Span::get));
@@ -73,12 +77,15 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
     if let Some(time) = members_at {
         members::show(&birth, recording.clone(), keys, time, out).map_err(|error| error.to_string())?;
     }
+    let is_older = recording.is_older();
     let played = if arguments.trace {
         play(&birth, recording, keys, &mut Trace { out: &mut *out, born: birth.at, between, keys })
     } else {
         play(&birth, recording, keys, &mut ())
     };
     let played = played.map_err(|error| error.to_string())?;
+    let end = Some(played.end).filter(|&end| !(is_older && end == End::Different));
+    let older = "read whole, but the replay differs: an earlier release recorded it, with another protocol";
     let _ = writeln!(
         out,
         "  {:.3} s: {} inputs, {} of them datagrams; {} datagrams sent, {} events\n  {}",
@@ -87,9 +94,9 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
         played.datagrams,
         played.sent,
         played.events,
-        played.end
+        end.map_or_else(|| older.to_owned(), |end| end.to_string())
     );
-    Ok(Some(played.end))
+    Ok(end)
 }
 
 pub(super) fn read_keys(path: &Path) -> Result<Vec<Key>, String> {

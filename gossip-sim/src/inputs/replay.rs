@@ -3,8 +3,8 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use gossip_core::recording::{Birth, Entry, Outputs, Reader, ReplayError};
-use gossip_core::{Event, Input, Instant, Key, Node};
+use gossip_core::recording::{Birth, Entry, Frame, Outputs, Reader, ReplayError};
+use gossip_core::{Event, Input, Instant, Key, Node, Request};
 
 use crate::observe::Handled;
 
@@ -13,6 +13,10 @@ pub trait Watch {
     /// The node is about to get an input. Numbers begin with 1.
     fn on_input(&mut self, node: &Node<SocketAddr>, number: u64, at: Instant, input: &Input<'_, SocketAddr>) {
         let _ = (node, number, at, input);
+    }
+    /// The node is about to get a request. Requests are numbered with the inputs.
+    fn on_request(&mut self, number: u64, at: Instant, request: &Request<SocketAddr>) {
+        let _ = (number, at, request);
     }
     /// The node handled the last input.
     fn on_result(&mut self, at: Instant, result: &Handled<SocketAddr>) {
@@ -77,7 +81,8 @@ pub struct Played {
     pub end: End,
 }
 
-/// Replays a recording to its end or to the first difference. `keys` are all keys that were ever in the node's keyring.
+/// Replays a recording to its end or to the first difference. One of an earlier release is always played to its end.
+/// `keys` are all keys that were ever in the node's keyring.
 ///
 /// # Errors
 /// [`ReplayError`] for a damaged recording, or if a key is missing.
@@ -88,12 +93,23 @@ pub fn play(
     watch: &mut impl Watch,
 ) -> Result<Played, ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
+    if recording.is_older() {
+        node.emulate_version_1();
+    }
+    let mut differs = false;
     let mut buffer = vec![0; birth.config.datagram_max];
     let mut outputs = Outputs::default();
     let mut played = Played { to: birth.at, inputs: 0, datagrams: 0, sent: 0, events: 0, end: End::Regular };
-    while let Some(entry) = recording.next_entry()? {
-        match entry {
-            Entry::Input(at, input) => {
+    let end = loop {
+        let Some(frame) = recording.next_frame()? else { break End::CutOff { rest: recording.rest() } };
+        match frame {
+            Frame::Request(at, request) => {
+                played.to = at;
+                played.inputs += 1;
+                watch.on_request(played.inputs, at, &request);
+                let _ = node.request(at, request);
+            }
+            Frame::Entry(Entry::Input(at, input)) => {
                 let input = input.with_secrets(keys).ok_or(ReplayError::Keys)?;
                 played.to = at;
                 played.inputs += 1;
@@ -103,7 +119,7 @@ pub fn play(
                 watch.on_result(at, &result);
                 outputs.result(&result);
             }
-            Entry::Output(at, checksum) => {
+            Frame::Entry(Entry::Output(at, checksum)) => {
                 played.to = at;
                 while let Some(event) = node.poll_event() {
                     played.events += 1;
@@ -115,14 +131,14 @@ pub fn play(
                     watch.on_transmit(&node, at, transmit.to, &buffer[..transmit.len]);
                     outputs.transmit(&transmit.to, &buffer[..transmit.len]);
                 }
-                if outputs.take() != checksum {
-                    return Ok(Played { end: End::Different, ..played });
+                differs |= outputs.take() != checksum;
+                if differs && !recording.is_older() {
+                    break End::Different;
                 }
             }
-            Entry::End { is_full } => {
-                return Ok(Played { end: if is_full { End::Full } else { End::Regular }, ..played });
-            }
+            Frame::Entry(Entry::End { is_full }) => break if is_full { End::Full } else { End::Regular },
+            _ => {}
         }
-    }
-    Ok(Played { end: End::CutOff { rest: recording.rest() }, ..played })
+    };
+    Ok(Played { end: if differs { End::Different } else { end }, ..played })
 }

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use gossip_core::{Event, Input, Instant, Key, Node};
+use gossip_core::{Event, Input, Instant, Key, Node, Request};
 
 use super::replay::Watch;
 use crate::datagram::describe;
@@ -42,6 +42,10 @@ impl<O: Write> Watch for Trace<'_, O> {
             }
             other => format!("> #{number} {other:?}"),
         });
+    }
+
+    fn on_request(&mut self, number: u64, at: Instant, request: &Request<SocketAddr>) {
+        self.line(at, || format!("> #{number} {request:?}"));
     }
 
     fn on_result(&mut self, at: Instant, result: &Handled<SocketAddr>) {

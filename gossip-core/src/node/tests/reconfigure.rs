@@ -44,7 +44,7 @@ fn rumor(sequence: u64, age: Duration, payload: &[u8]) -> Vec<u8> {
 
 /// Returns the events that a node keeps.
 fn kept(node: &Node<u16>, now: Instant) -> impl Iterator<Item = Rumor<'_, u16>> {
-    node.rumors.items().filter_map(move |(slot, _)| node.rumors.get(now, slot))
+    node.rumors.items().filter_map(move |(slot, _)| Some(node.rumors.get(now, slot)?.0))
 }
 
 /// Gives the node a datagram. Returns the numbers of the events that it delivers.

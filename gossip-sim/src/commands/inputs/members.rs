@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossip_core::Key;
-use gossip_core::recording::{Birth, Entry, Reader, ReplayError};
+use gossip_core::recording::{Birth, Entry, Frame, Reader, ReplayError};
 
 /// Replays the recording up to `time` after the node's start, or to its end, and writes the node's members.
 pub(super) fn show(
@@ -16,14 +16,21 @@ pub(super) fn show(
     out: &mut impl Write,
 ) -> Result<(), ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
+    if recording.is_older() {
+        node.emulate_version_1();
+    }
     let mut buffer = vec![0; birth.config.datagram_max];
     let mut reached = Duration::ZERO;
-    while let Some(entry @ (Entry::Input(at, _) | Entry::Output(at, _))) = recording.next_entry()? {
+    while let Some(frame @ (Frame::Entry(Entry::Input(at, _) | Entry::Output(at, _)) | Frame::Request(at, _))) =
+        recording.next_frame()?
+    {
         reached = at.since(birth.at);
         if reached > time {
             break;
         }
-        if let Entry::Input(_, input) = entry {
+        if let Frame::Request(_, request) = frame {
+            let _ = node.request(at, request);
+        } else if let Frame::Entry(Entry::Input(_, input)) = frame {
             let _ = node.handle(at, input.with_secrets(keys).ok_or(ReplayError::Keys)?);
         } else {
             while node.poll_event().is_some() {}

@@ -1,0 +1,67 @@
+//! When this node started its events, for its whole life, in logarithmic space.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::base::time::Instant;
+
+/// Events are merged into a run that lasts at most this fraction of their age, or a millisecond. That leaves fewer than
+/// 2 · 64 · ln(age in ms) runs.
+const RESOLUTION: u32 = 64;
+
+/// Runs that are never worth merging.
+const RUNS_MIN: usize = 64;
+
+#[derive(Debug, Default)]
+pub(super) struct Timeline {
+    runs: Vec<Run>,
+    /// Number of runs after the last merge.
+    merged: usize,
+}
+
+/// Consecutive events.
+#[derive(Debug)]
+struct Run {
+    first: u64,
+    from: Instant,
+    to: Instant,
+}
+
+impl Timeline {
+    pub(super) fn push(&mut self, now: Instant, number: u64) {
+        if self.runs.len() >= RUNS_MIN.max(2 * self.merged) {
+            self.runs.dedup_by(|later, run| {
+                let merges =
+                    later.to.since(run.from) <= (now.since(later.to) / RESOLUTION).max(Duration::from_millis(1));
+                if merges {
+                    run.to = later.to;
+                }
+                merges
+            });
+            self.merged = self.runs.len();
+        }
+        self.runs.push(Run { first: number, from: now, to: now });
+    }
+
+    /// Returns the first event that is known to have started at `time` or later.
+    pub(super) fn first_since(&self, time: Instant) -> Option<u64> {
+        self.runs.get(self.runs.partition_point(|run| run.from < time)).map(|run| run.first)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_is_a_small_part_of_the_age_and_never_includes_an_earlier_event() {
+        const EVENTS: u64 = 200_000;
+        let mut timeline = Timeline::default();
+        (0..EVENTS).for_each(|number| timeline.push(Instant::from_millis(number * 10), number));
+        assert!(timeline.runs.len() < 2_000, "{}", timeline.runs.len());
+        for number in (0..EVENTS).step_by(997) {
+            let first = timeline.first_since(Instant::from_millis(number * 10)).unwrap();
+            assert!((number..=number + (EVENTS - number) / 64).contains(&first), "{first} for {number}");
+        }
+    }
+}

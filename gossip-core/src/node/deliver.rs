@@ -1,0 +1,162 @@
+//! The receiver's part of the delivery guarantee: each event is delivered once, or reported missing.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::Node;
+use super::transmit::Content;
+use crate::api::Event;
+use crate::base::time::Instant;
+use crate::delivery::ledger::{Ledger, Stream};
+use crate::delivery::{QUERY_BIT, split};
+use crate::model::address::Address;
+use crate::model::event::{EventId, Via};
+use crate::rumors::{Received, lifetime};
+use crate::wire::extension::{HOLES_MAX, KIND_RECEIPT, Owed, Receipt};
+use crate::wire::{Rumor, RumorKind, Stamped};
+
+/// How a rumor arrived.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Arrival<A> {
+    pub(super) from: A,
+    pub(super) via: Via,
+    /// True in a `Repair`, which this node asked for.
+    pub(super) is_repair: bool,
+}
+
+impl<A: Address> Node<A> {
+    /// Returns true if the event is new and is kept.
+    pub(super) fn on_rumor(&mut self, now: Instant, arrival: Arrival<A>, (rumor, stamp): Stamped<'_, A>) -> bool {
+        let (received, evicted) =
+            self.rumors.receive(now, &rumor, self.detector.stall.input_delayed_since(), &self.config);
+        self.count_evicted(evicted);
+        let stamp = if self.has_extensions() { stamp } else { 0 };
+        let is_repair = arrival.is_repair && arrival.from == rumor.origin;
+        match received {
+            Received::New { payload, kept } => {
+                let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
+                self.skip_event_numbers(&id);
+                self.rumors.stamp(&id, stamp);
+                if self.enter(now, &rumor) {
+                    self.deliver(now, arrival, (rumor, stamp), payload);
+                }
+                return kept;
+            }
+            Received::Duplicate => {
+                self.counters.events_duplicate += 1;
+                // A former life delivered it.
+                if is_repair {
+                    self.enter(now, &rumor);
+                }
+            }
+            Received::Expired | Received::TooLong if is_repair && self.rescue(now, &rumor) => {
+                self.deliver(now, arrival, (rumor, stamp), Bytes::copy_from_slice(rumor.payload));
+            }
+            Received::Expired => self.counters.events_expired += 1,
+            Received::TooLong => self.counters.events_too_long += 1,
+        }
+        false
+    }
+
+    /// Enters an event into its ledger. Returns false if it was delivered or reported missing before.
+    fn enter(&mut self, now: Instant, rumor: &Rumor<'_, A>) -> bool {
+        if rumor.sequence & QUERY_BIT != 0 || rumor.origin == self.local() || !self.has_extensions() {
+            return true;
+        }
+        let (life, number) = split(rumor.sequence);
+        // Ages do not count the time on the wire, hence the margin.
+        let is_young = self.age_at_most(now, rumor) + self.config.probe_interval < self.ledgers.uptime(now);
+        self.with_ledger(now, (rumor.origin, life), |ledger| ledger.receive(number, is_young)).unwrap_or(true)
+    }
+
+    /// Returns true if a resent event is delivered although the store refused it. The store refuses all events that it
+    /// may have forgotten, but the ledger knows exactly.
+    fn rescue(&mut self, now: Instant, rumor: &Rumor<'_, A>) -> bool {
+        let (life, number) = split(rumor.sequence);
+        let is_expired = self.age_at_most(now, rumor) >= lifetime(&rumor.attributes, &self.config);
+        let decide = |ledger: &mut Ledger| match ledger.owed() {
+            Some(first) if number >= first && !is_expired => ledger.receive(number, false),
+            Some(_) => {
+                ledger.give_up(number..number + 1);
+                false
+            }
+            None => false,
+        };
+        rumor.attributes.kind == RumorKind::Event && self.with_ledger(now, (rumor.origin, life), decide) == Some(true)
+    }
+
+    /// Returns the age of a copy, with the time for which it may have waited unread.
+    fn age_at_most(&self, now: Instant, rumor: &Rumor<'_, A>) -> Duration {
+        Duration::from_millis(rumor.age_ms.into()) + now.since(self.detector.stall.input_delayed_since().unwrap_or(now))
+    }
+
+    fn deliver(&mut self, now: Instant, arrival: Arrival<A>, (rumor, stamp): Stamped<'_, A>, payload: Bytes) {
+        self.counters.events_received += 1;
+        let (id, hops) = (EventId { origin: rumor.origin, sequence: rumor.sequence }, rumor.hops);
+        let Arrival { from, via, .. } = arrival;
+        let event = match rumor.attributes.kind {
+            RumorKind::Event => Event::UserEvent { id, payload, hops, from, via },
+            RumorKind::Query { receipts } => {
+                let age = Duration::from_millis(u64::from(rumor.age_ms));
+                let respond_within = lifetime(&rumor.attributes, &self.config).saturating_sub(age);
+                if !self.on_query(now, id, receipts, respond_within) {
+                    return;
+                }
+                Event::Query { id, payload, hops, from, via, respond_within }
+            }
+        };
+        if stamp != 0 {
+            self.events.push_back(Event::Stamp { id, stamp });
+        }
+        self.events.push_back(event);
+    }
+
+    /// An origin states its floor. `poll` has the token and the numbers that it asks about.
+    pub(super) fn on_progress(&mut self, now: Instant, stream: Stream<A>, floor: u64, poll: Option<(u32, Range<u64>)>) {
+        let (token, asked) = poll.unwrap_or_default();
+        let read = |ledger: &mut Ledger| {
+            ledger.set_floor(floor);
+            let wants_owed = ledger.owed().is_none() && ledger.holes(0..floor.max(asked.end)).next().is_some();
+            (wants_owed, ledger.holes(asked).take(HOLES_MAX).collect::<Vec<_>>())
+        };
+        let Some((wants_owed, holes)) = self.with_ledger(now, stream, read) else { return };
+        if token != 0 || wants_owed {
+            let uptime_ms = self.ledgers.uptime(now).as_millis() as u64;
+            let body = Receipt { token, uptime_ms, wants_owed, holes }.to_bytes();
+            self.enqueue(stream.0, Content::Extension { kind: KIND_RECEIPT, body });
+        }
+    }
+
+    pub(super) fn on_owed(&mut self, now: Instant, origin: A, owed: Owed) {
+        // Otherwise a former life asked.
+        if Duration::from_millis(owed.uptime_ms) <= self.ledgers.uptime(now) {
+            self.with_ledger(now, (origin, owed.life), |ledger| ledger.set_owed(owed.first));
+        }
+    }
+
+    pub(super) fn sweep_ledgers(&mut self, now: Instant) {
+        let known = |origin: &A| self.members.find(origin).is_some() || self.former.get(origin).is_some();
+        for (origin, count) in self.ledgers.sweep(now, &self.config, known) {
+            self.report_missed(origin, count);
+        }
+    }
+
+    fn with_ledger<R>(&mut self, now: Instant, stream: Stream<A>, change: impl FnOnce(&mut Ledger) -> R) -> Option<R> {
+        let Some((result, missed)) = self.ledgers.update(now, stream, &self.config, change) else {
+            self.counters.event_origins_refused += 1;
+            return None;
+        };
+        self.report_missed(stream.0, missed);
+        Some(result)
+    }
+
+    fn report_missed(&mut self, origin: A, count: u64) {
+        if count > 0 {
+            self.counters.events_missed = self.counters.events_missed.saturating_add(count);
+            self.events.push_back(Event::EventsMissed { origin, count });
+        }
+    }
+}

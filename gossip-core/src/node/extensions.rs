@@ -1,0 +1,95 @@
+//! Dispatch of the additions of wire version 2, and the members that do not know them.
+
+use bytes::Bytes;
+
+use super::Node;
+use crate::api::Event;
+use crate::base::time::Instant;
+use crate::model::address::Address;
+use crate::wire::extension::{Extension, KIND_OWED, KIND_RECEIPT, Owed, Receipt, VERSION_MIN};
+use crate::wire::{Items, Message};
+
+/// Extension items of one datagram.
+#[derive(Debug, Default)]
+pub(super) struct Extras<'a> {
+    progress: Option<(u32, u64)>,
+    poll: Option<(u64, u64)>,
+    service: Option<&'a [u8]>,
+}
+
+impl<'a> Extras<'a> {
+    /// Collects the extensions before the next item. Returns the stamp of that item, or 0.
+    #[inline]
+    pub(super) fn collect<A: Address>(&mut self, items: &mut Items<'a, A>) -> u64 {
+        let mut stamp = 0;
+        while let Some(extension) = items.next_extension() {
+            match extension {
+                Extension::Stamp(value) => stamp = value,
+                Extension::Progress { life, floor } => self.progress = Some((life, floor)),
+                Extension::Poll { first, end } => self.poll = Some((first, end)),
+                Extension::Service(payload) => self.service = Some(payload),
+            }
+        }
+        stamp
+    }
+}
+
+impl<A: Address> Node<A> {
+    /// Returns true if the last datagram of this member had wire version 1. Such a member drops stamps and service
+    /// messages. Returns false for a member from which nothing was received.
+    #[must_use]
+    pub fn lacks_extensions(&self, member: &A) -> bool {
+        self.members.find(&member.canonical()).is_some_and(|slot| self.old_members.contains(&slot))
+    }
+
+    /// Makes a new node behave like one of wire version 1, to replay its recordings and to simulate mixed clusters.
+    #[doc(hidden)]
+    pub const fn emulate_version_1(&mut self) {
+        self.version = 1;
+    }
+
+    pub(super) const fn has_extensions(&self) -> bool {
+        self.version >= VERSION_MIN
+    }
+
+    pub(super) fn note_version(&mut self, from: A, version: u8) {
+        if version < VERSION_MIN {
+            self.old_members.extend(self.members.find(&from));
+        } else if !self.old_members.is_empty()
+            && let Some(slot) = self.members.find(&from)
+        {
+            self.old_members.remove(&slot);
+        }
+    }
+
+    /// Handles the extensions in a datagram of a live member. Returns true if nothing else is to be done for the message.
+    pub(super) fn on_extensions(
+        &mut self,
+        now: Instant,
+        from: A,
+        message: &Message<'_, A>,
+        extras: &Extras<'_>,
+    ) -> bool {
+        if let Some(payload) = extras.service {
+            self.events.push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(payload) });
+        }
+        if let Some((life, floor)) = extras.progress {
+            if let (Message::Ping { seq }, Some((first, end))) = (*message, extras.poll) {
+                self.on_progress(now, (from, life), floor, Some((seq, first..end)));
+                return true;
+            }
+            self.on_progress(now, (from, life), floor, None);
+        }
+        match *message {
+            Message::Extension { kind: KIND_RECEIPT, body } if let Some(receipt) = Receipt::read(body) => {
+                self.on_receipt(now, from, receipt);
+            }
+            Message::Extension { kind: KIND_OWED, body } if let Some(owed) = Owed::read(body) => {
+                self.on_owed(now, from, owed);
+            }
+            Message::Ack { seq } => self.on_poll_ack(now, from, seq),
+            _ => {}
+        }
+        matches!(*message, Message::Extension { kind, .. } if kind <= KIND_OWED)
+    }
+}

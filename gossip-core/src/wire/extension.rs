@@ -1,0 +1,174 @@
+//! Additions of wire version 2. Nodes of version 1 skip them.
+//!
+//! ```text
+//!  items: tag, length v, then
+//!      1 stamp      value v: belongs to the next item, a rumor
+//!      2 progress   life v, floor v
+//!      3 poll       first v, end v: after `progress`, on a Ping
+//!      4 service    bytes
+//!  kinds: length v, then
+//!    128 Repair     nothing: the items are events of the sender
+//!    129 Receipt    token v, uptime v (ms), flags u8 (1 = asks for Owed), holes as (distance v, length v)
+//!    130 Owed       life v, first v, the uptime v of the receipt
+//! ```
+//! An extension that cannot be read is skipped, like an unknown one.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use super::{Reader, Writer};
+
+/// First version that has extensions.
+pub(crate) const VERSION_MIN: u8 = 2;
+
+pub(crate) const KIND_REPAIR: u8 = 128;
+pub(crate) const KIND_RECEIPT: u8 = 129;
+pub(crate) const KIND_OWED: u8 = 130;
+
+/// Most holes in a receipt. They fit into the shortest datagram.
+pub(crate) const HOLES_MAX: usize = 32;
+
+const TAG_STAMP: u8 = 1;
+const TAG_PROGRESS: u8 = 2;
+const TAG_POLL: u8 = 3;
+const TAG_SERVICE: u8 = 4;
+
+/// End of the event numbers of one life.
+const NUMBERS_END: u64 = 1 << 32;
+
+/// An extension item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Extension<'a> {
+    /// The application's stamp on the rumor that follows.
+    Stamp(u64),
+    /// The sender no longer holds its events below the number `floor`.
+    Progress { life: u32, floor: u64 },
+    /// The sender asks which of its events `first..end` the receiver lacks.
+    Poll { first: u64, end: u64 },
+    /// A message between drivers.
+    Service(&'a [u8]),
+}
+
+impl<'a> Extension<'a> {
+    pub(super) fn read(tag: u8, body: &'a [u8]) -> Option<Self> {
+        let reader = &mut Reader::new(body);
+        Some(match tag {
+            TAG_STAMP => Self::Stamp(reader.varint()?),
+            TAG_PROGRESS => Self::Progress { life: reader.varint32()?, floor: read_number(reader)? },
+            TAG_POLL => Self::Poll { first: read_number(reader)?, end: read_number(reader)? },
+            TAG_SERVICE => Self::Service(body),
+            _ => return None,
+        })
+    }
+
+    pub(super) fn write(&self, writer: &mut Writer<'_>) -> Option<()> {
+        let (tag, values): (u8, &[u64]) = match *self {
+            Self::Stamp(stamp) => (TAG_STAMP, &[stamp]),
+            Self::Progress { life, floor } => (TAG_PROGRESS, &[life.into(), floor]),
+            Self::Poll { first, end } => (TAG_POLL, &[first, end]),
+            Self::Service(bytes) => return writer.u8(TAG_SERVICE).and_then(|()| writer.string(bytes)),
+        };
+        let mut buffer = [0; 2 * super::VARINT64_MAX];
+        let mut body = Writer::new(&mut buffer);
+        values.iter().try_for_each(|&value| body.varint(value))?;
+        writer.u8(tag)?;
+        writer.string(body.written())
+    }
+}
+
+/// Tells an origin which of its events the sender lacks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Receipt {
+    /// Number of the poll's `Ping`, or 0 without a poll.
+    pub(crate) token: u32,
+    pub(crate) uptime_ms: u64,
+    pub(crate) wants_owed: bool,
+    /// The first holes in the polled range, ascending.
+    pub(crate) holes: Vec<Range<u64>>,
+}
+
+impl Receipt {
+    pub(crate) fn read(body: &[u8]) -> Option<Self> {
+        let reader = &mut Reader::new(body);
+        let (token, uptime_ms, wants_owed) = (reader.varint32()?, reader.varint()?, reader.u8()? & 1 == 1);
+        let mut holes: Vec<Range<u64>> = Vec::new();
+        while !reader.rest().is_empty() && holes.len() < HOLES_MAX {
+            let start = holes.last().map_or(0, |hole| hole.end) + read_number(reader)?;
+            holes.push(start..start + read_number(reader)?);
+        }
+        Some(Self { token, uptime_ms, wants_owed, holes })
+    }
+
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        let mut values = alloc::vec![self.token.into(), self.uptime_ms, self.wants_owed.into()];
+        let mut previous = 0;
+        for hole in &self.holes {
+            values.extend([hole.start - previous, hole.end - hole.start]);
+            previous = hole.end;
+        }
+        varints(&values)
+    }
+}
+
+/// Tells a member the first event that the sender started during that member's life.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Owed {
+    pub(crate) life: u32,
+    pub(crate) first: u64,
+    pub(crate) uptime_ms: u64,
+}
+
+impl Owed {
+    pub(crate) fn read(body: &[u8]) -> Option<Self> {
+        let reader = &mut Reader::new(body);
+        Some(Self { life: reader.varint32()?, first: read_number(reader)?, uptime_ms: reader.varint()? })
+    }
+
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
+        varints(&[self.life.into(), self.first, self.uptime_ms])
+    }
+}
+
+fn read_number(reader: &mut Reader<'_>) -> Option<u64> {
+    reader.varint().filter(|&number| number <= NUMBERS_END)
+}
+
+fn varints(values: &[u64]) -> Vec<u8> {
+    let mut bytes = alloc::vec![0; values.len() * super::VARINT64_MAX];
+    let mut writer = Writer::new(&mut bytes);
+    values.iter().try_for_each(|&value| writer.varint(value)).expect("there is room for the longest form");
+    let len = writer.len();
+    bytes.truncate(len);
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn items_have_their_documented_bytes() {
+        for (item, bytes) in [
+            (Extension::Stamp(300), &[1, 2, 0xac, 2][..]),
+            (Extension::Progress { life: 7, floor: 9 }, &[2, 2, 7, 9]),
+            (Extension::Poll { first: 9, end: 128 }, &[3, 3, 9, 0x80, 1]),
+            (Extension::Service(b"hi"), &[4, 2, b'h', b'i']),
+        ] {
+            let mut buffer = [0; 16];
+            let mut writer = Writer::new(&mut buffer);
+            item.write(&mut writer).unwrap();
+            assert_eq!(writer.written(), bytes);
+            assert_eq!(Extension::read(bytes[0], &bytes[2..]), Some(item));
+        }
+    }
+
+    #[test]
+    fn messages_have_their_documented_bytes() {
+        let receipt = Receipt { token: 5, uptime_ms: 6, wants_owed: true, holes: alloc::vec![3..4, 10..12] };
+        assert_eq!(receipt.to_bytes(), [5, 6, 1, 3, 1, 6, 2]);
+        assert_eq!(Receipt::read(&receipt.to_bytes()), Some(receipt));
+        assert_eq!(Receipt::read(&varints(&[5, 6, 1, u64::MAX, 1])), None);
+        let owed = Owed { life: 1, first: 2, uptime_ms: 3 };
+        assert_eq!((owed.to_bytes(), Owed::read(&[1, 2, 3])), (alloc::vec![1, 2, 3], Some(owed)));
+    }
+}
