@@ -1,20 +1,20 @@
 //! The handle of an agent.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use gossip_core::Command;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
 use crate::compat::Overrides;
 use crate::driver::{Counters, Phase};
-use crate::frame::Metadata;
 use crate::handle::Handle;
-use crate::history::{Change, EventKind, Events, Reader};
+use crate::history::{EventKind, Events, Reader};
 use crate::socket::receive_buffer_overflows;
-use crate::{Answers, Config, Driver, Error, Hook, Member, Query, Tags, members, start};
+use crate::{Config, Driver, Error, Hook, Member, members, start};
 
 /// Time limit for a goodbye.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -25,7 +25,9 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// program that can calls [`leave`](Self::leave). A call whose future is dropped may take effect all the same.
 #[derive(Debug, Clone)]
 pub struct Agent {
-    handle: Handle,
+    pub(crate) handle: Handle,
+    /// Held by the caller whose event is next.
+    pub(crate) publishing: Arc<Mutex<()>>,
     reader: Reader,
     address: SocketAddr,
     ended: watch::Receiver<()>,
@@ -33,7 +35,7 @@ pub struct Agent {
 
 impl Agent {
     pub(crate) fn new(handle: Handle, reader: Reader, address: SocketAddr, ended: watch::Receiver<()>) -> Self {
-        Self { handle, reader, address, ended }
+        Self { handle, publishing: Arc::default(), reader, address, ended }
     }
 
     /// Starts an agent as a task of this runtime. Returns at once, whether or not a seed answers: the log says if none
@@ -90,25 +92,6 @@ impl Agent {
         Ok(counters)
     }
 
-    /// Starts an event, which all members receive. Returns the number of its line in the history.
-    ///
-    /// # Errors
-    /// If the name is empty, the payload too long, or events of higher priority take all the room.
-    pub async fn event(&self, name: &str, payload: impl AsRef<[u8]>) -> Result<u64, Error> {
-        check_name(name)?;
-        let (name, payload) = (name.to_owned(), Bytes::copy_from_slice(payload.as_ref()));
-        self.with(move |driver| driver.event(name, payload)).await?
-    }
-
-    /// Asks members, and returns their answers as they arrive.
-    ///
-    /// # Errors
-    /// If a member is unknown or not alive, the payload too long, or too many queries are open.
-    pub async fn query(&self, query: Query) -> Result<Answers, Error> {
-        check_name(&query.name)?;
-        self.with(|driver| driver.query(query)).await?
-    }
-
     /// Answers a query by the number of its line.
     ///
     /// # Errors
@@ -136,14 +119,6 @@ impl Agent {
         self.with(send).await?
     }
 
-    /// Replaces the tags of this agent.
-    ///
-    /// # Errors
-    /// If they are too long.
-    pub async fn set_tags(&self, tags: Tags) -> Result<(), Error> {
-        self.with(|driver| driver.set_metadata(driver.metadata(None, Some(tags))?)).await?
-    }
-
     /// Removes a dead member, by name or address. All members list it as one that has left.
     ///
     /// # Errors
@@ -158,18 +133,8 @@ impl Agent {
         self.with(remove).await?
     }
 
-    /// Says goodbye and ends the agent, with all its handles.
-    ///
-    /// # Errors
-    /// [`Error::Ended`] if it has ended before.
-    pub async fn leave(self) -> Result<(), Error> {
-        // A refusal means that it is leaving already.
-        let _ = self.with(|driver| driver.command(Command::Leave)).await?;
-        self.end().await;
-        Ok(())
-    }
-
-    /// Ends the agent without a goodbye. If it is back within three seconds, the other members do not take it for dead.
+    /// Ends the agent without a goodbye or a handover of events. If it is back within three seconds,
+    /// the other members do not take it for dead.
     ///
     /// # Errors
     /// [`Error::Ended`] if it has ended before.
@@ -181,7 +146,7 @@ impl Agent {
 
     /// Waits for the end, with the last snapshot. The first round of the goodbye is out by now, so nothing much is lost
     /// if it takes too long.
-    async fn end(mut self) {
+    pub(crate) async fn end(mut self) {
         let _ = timeout(PATIENCE, self.ended.changed()).await;
     }
 
@@ -198,39 +163,7 @@ impl Agent {
     }
 }
 
-impl Driver {
-    /// Sets tags of this agent, and deletes those without a value. Others stay.
-    #[cfg(any(feature = "http", feature = "serf"))]
-    pub(crate) fn change_tags(
-        &mut self,
-        changes: impl IntoIterator<Item = (String, Option<String>)>,
-    ) -> Result<(), Error> {
-        let own = self.node.member(&self.node.local()).map(|me| Metadata::read(me.metadata)).unwrap_or_default();
-        let mut tags = own.tags.clone();
-        for (key, value) in changes {
-            match value {
-                Some(value) => drop(tags.insert(key, value)),
-                None => drop(tags.remove(&key)),
-            }
-        }
-        if tags == own.tags { Ok(()) } else { self.set_metadata(self.metadata(None, Some(tags))?) }
-    }
-
-    /// Returns the metadata of this agent with another name or other tags. `None` keeps them.
-    pub(crate) fn metadata(&self, name: Option<Option<String>>, tags: Option<Tags>) -> Result<Bytes, Error> {
-        let own = self.node.member(&self.node.local()).map(|me| Metadata::read(me.metadata)).unwrap_or_default();
-        let new = Metadata { name: name.unwrap_or(own.name), tags: tags.unwrap_or(own.tags) };
-        new.write(self.node.config().metadata_max)
-    }
-
-    pub(crate) fn set_metadata(&mut self, metadata: Bytes) -> Result<(), Error> {
-        self.command(Command::SetMetadata { metadata })?;
-        self.tell_member(self.node.local(), Change::Tags);
-        Ok(())
-    }
-}
-
 /// Events and queries of applications have names, by which listeners choose.
-fn check_name(name: &str) -> Result<(), Error> {
+pub(crate) fn check_name(name: &str) -> Result<(), Error> {
     if name.is_empty() { Err(Error::config("name", "an event or query needs one")) } else { Ok(()) }
 }

@@ -5,23 +5,29 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
-use gossip_core::{Command, CommandError, EventOptions, Input, InputError, Instant, Keyring, Node, Outcome, Transmit};
+use gossip_core::{Command, CommandError, Input, InputError, Instant, Keyring, Node, Outcome, Request, Transmit};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use crate::Config;
+use crate::calls::Calls;
 use crate::handle::Call;
-use crate::history::{EventKind, History};
+use crate::history::History;
 use crate::hook::{Hook, Step, Way};
 use crate::news::Shown;
-use crate::queries::{Queries, without_frame};
+use crate::publish::Handover;
+use crate::queries::Queries;
 use crate::socket::{DATAGRAM_MAX, Socket, receive_buffer_overflows};
+use crate::stamp::Clock;
+use crate::tags::LongTags;
 use crate::timer::{Timer, clock};
 use crate::warnings::Warnings;
-use crate::{Config, Error, frame};
 
 /// Most datagrams that are read before everything else gets its turn.
 const READS_MAX: usize = 64;
+
+/// Lines of the history after which readers on the same thread get their turn.
+const LINES_PER_TURN: usize = 64;
 
 /// Longest sleep. The protocol has a deadline long before.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
@@ -44,6 +50,10 @@ pub struct Driver {
     pub(crate) history: History,
     pub(crate) shown: Shown,
     pub(crate) queries: Queries,
+    pub(crate) calls: Calls,
+    pub(crate) long_tags: LongTags,
+    pub(crate) clock: Clock,
+    pub(crate) handover: Option<Handover>,
     pub(crate) warnings: Warnings,
     /// Members to join through while the agent is alone, HOST or HOST:PORT.
     pub(crate) seeds: Vec<String>,
@@ -71,6 +81,10 @@ impl Driver {
         warnings: Warnings,
         tasks: JoinSet<()>,
     ) -> Self {
+        let mut long_tags = LongTags::default();
+        if let Some(me) = node.member(&node.local()) {
+            long_tags.set(me.addr, me.metadata, config.tags.clone());
+        }
         Self {
             node,
             socket,
@@ -83,6 +97,10 @@ impl Driver {
             history: History::new(),
             shown: Shown::default(),
             queries: Queries::default(),
+            calls: Calls::default(),
+            long_tags,
+            clock: Clock::default(),
+            handover: None,
             warnings,
             _tasks: tasks,
         }
@@ -109,12 +127,15 @@ impl Driver {
                     Some(call) => call(&mut self),
                     None => {
                         has_callers = false;
-                        // It fails if the agent is leaving already.
-                        let _ = self.command(Command::Leave);
+                        self.begin_handover();
                     }
                 }
             }
             timer.set(self.on_time());
+            if self.shown.lines_since_yield >= LINES_PER_TURN {
+                self.shown.lines_since_yield = 0;
+                tokio::task::yield_now().await;
+            }
         }
         self.snapshot()
     }
@@ -127,6 +148,9 @@ impl Driver {
             if !self.hook.intercept(at, Way::In, from, bytes) {
                 self.on_datagram(at, from, bytes);
             }
+            if self.shown.lines_since_yield >= 4 * LINES_PER_TURN {
+                return;
+            }
         }
     }
 
@@ -134,6 +158,7 @@ impl Driver {
         if let Err(InputError::Datagram(error)) = self.handle(at, Input::Datagram { from, bytes }) {
             self.warnings.on_refused(from, error);
         }
+        self.close_queries();
     }
 
     /// Does what is due, and returns the time until something else is.
@@ -141,15 +166,22 @@ impl Driver {
         let now = self.now();
         while let Some((way, peer, bytes)) = self.hook.release(now) {
             match way {
-                Way::In => self.on_datagram(now, peer, &bytes),
+                Way::In => {
+                    let at = self.now();
+                    self.on_datagram(at, peer, &bytes);
+                }
                 Way::Out => self.socket.send(peer, &bytes),
             }
         }
         if self.node.poll_timeout().is_some_and(|due| due <= now) {
             // The time is never refused.
-            let _ = self.handle(now, Input::Timeout);
+            let at = self.now();
+            let _ = self.handle(at, Input::Timeout);
         }
         self.answer_pings();
+        self.close_queries();
+        self.continue_handover(now);
+        self.warn_of_missed(now);
         self.introduce_late(now);
         let due = [self.node.poll_timeout(), self.hook.poll_timeout(), self.introduction_due()];
         let due = due.into_iter().flatten().min();
@@ -161,6 +193,11 @@ impl Driver {
         self.hook.observe(at, Step::Input(&input));
         let result = self.node.handle(at, input);
         self.hook.observe(at, Step::Result(&result));
+        self.drain(at);
+        result
+    }
+
+    fn drain(&mut self, at: Instant) {
         while let Some(Transmit { to, len }) = self.node.poll_transmit(at, &mut self.buffer) {
             let bytes = &self.buffer[..len];
             if !self.hook.intercept(at, Way::Out, to, bytes) {
@@ -172,7 +209,6 @@ impl Driver {
             self.on_event(at, event);
         }
         self.hook.observe(at, Step::Drained);
-        result
     }
 
     /// Gives the protocol a command.
@@ -187,16 +223,13 @@ impl Driver {
         })
     }
 
-    /// Starts an event. See [`Agent::event`](crate::Agent::event).
-    ///
-    /// # Errors
-    /// Those of [`Agent::event`](crate::Agent::event).
-    pub fn event(&mut self, name: String, payload: Bytes) -> Result<u64, Error> {
-        let framed = frame::write_event(&name, &payload)?;
-        let overhead = framed.len() - payload.len();
-        let command = Command::StartEvent { payload: framed, options: EventOptions::default() };
-        self.command(command).map_err(|error| without_frame(error, overhead))?;
-        Ok(self.tell(self.node.local(), EventKind::Event { name, payload }))
+    /// Gives the protocol a request.
+    pub(crate) fn request(&mut self, request: Request<SocketAddr>) -> Result<(), CommandError> {
+        let at = self.now();
+        self.hook.observe(at, Step::Request(&request));
+        let result = self.node.request(at, request);
+        self.drain(at);
+        result
     }
 
     /// Returns the protocol's node, for questions.
@@ -216,6 +249,7 @@ impl Driver {
             ("send_errors", traffic.send_errors),
             ("frames_refused", self.shown.refused),
             ("answers_lost", self.queries.lost),
+            ("calls_dropped", self.calls.dropped),
         ];
         self.node.counters().iter().chain(socket).collect()
     }
@@ -228,7 +262,7 @@ impl Driver {
         bytes
     }
 
-    fn now(&mut self) -> Instant {
+    pub(crate) fn now(&mut self) -> Instant {
         self.hook.clock(clock())
     }
 }

@@ -48,6 +48,18 @@ pub enum Error {
     /// The agent has left or was stopped.
     #[error("the agent has ended: start another one")]
     Ended,
+    /// There was no room for the event in time. It was not sent.
+    #[error("earlier events have not reached all members yet, so this one was not sent: try again later")]
+    Overloaded,
+    /// The agent has left, and no member has confirmed so many of its events.
+    #[error("the agent has left, but no member confirmed {0} of its events: send them again from another member")]
+    NotHandedOver(u64),
+    /// The member with this name does not know the feature.
+    #[error("{0} runs an older release that does not support this: upgrade it first")]
+    OldMember(String),
+    /// The member with this name did not respond to a call.
+    #[error("{0} did not respond: try again when it is reachable or has been declared dead")]
+    NoResponse(String),
 }
 
 impl Error {

@@ -5,17 +5,27 @@
 //!   event      len name | payload
 //!   query      len name | count | len addressee | … | payload               a count of 0: to all
 //! ```
-//! An addressee is a name, or the address of a member without one.
+//! An addressee is a name, or the address of a member without one. Metadata that leave tags out end with `len marker`,
+//! a key without a value, which older agents ignore. The marker identifies the whole set of tags.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use gossip_core::METADATA_MAX;
 use gossip_core::names::NAME_LEN_MAX;
+use gossip_core::wire::{Reader, Writer};
 
 use crate::Error;
 
 /// Tags of a member by key.
 pub type Tags = BTreeMap<String, String>;
+
+/// Most bytes of all keys and values, with two more for each tag.
+const TAGS_MAX: usize = 512;
+
+/// First character of a marker.
+const MARKER_START: char = '\0';
 
 /// Name and tags of a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,7 +35,7 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    /// Writes at most `max` bytes.
+    /// Writes at most `max` bytes. Longer tags are left out and marked, unless the configuration has lowered `max`.
     pub(crate) fn write(&self, max: usize) -> Result<Bytes, Error> {
         let name = self.name.as_deref().unwrap_or_default();
         if self.name.is_some() && (name.is_empty() || name.len() > NAME_LEN_MAX || name.contains(char::is_control)) {
@@ -36,10 +46,13 @@ impl Metadata {
             return Ok(bytes.freeze());
         }
         put(&mut bytes, "name", name)?;
+        if self.tags.contains_key("") {
+            return Err(Error::config("tags", "a tag needs a key, as in rack=7"));
+        }
+        if max == METADATA_MAX && bytes.len() + tags_len(&self.tags) > max {
+            return self.write_marked(bytes);
+        }
         for (key, value) in &self.tags {
-            if key.is_empty() {
-                return Err(Error::config("tags", "a tag needs a key, as in rack=7"));
-            }
             put(&mut bytes, "tags", key)?;
             put(&mut bytes, "tags", value)?;
         }
@@ -50,15 +63,39 @@ impl Metadata {
         Ok(bytes.freeze())
     }
 
+    /// Appends the shortest tags that fit, and the marker.
+    fn write_marked(&self, mut bytes: BytesMut) -> Result<Bytes, Error> {
+        let len = tags_len(&self.tags);
+        if len > TAGS_MAX {
+            return Err(Error::config(
+                "tags",
+                format!("they take {len} bytes, and all members store them: at most {TAGS_MAX}"),
+            ));
+        }
+        let mut hasher = DefaultHasher::new();
+        self.tags.hash(&mut hasher);
+        let marker = format!("{MARKER_START}{:016x}", hasher.finish());
+        let mut tags: Vec<_> = self.tags.iter().collect();
+        tags.sort_by_key(|&tag| tag_len(tag));
+        for (key, value) in tags {
+            if bytes.len() + tag_len((key, value)) + marker.len() < METADATA_MAX {
+                put(&mut bytes, "tags", key)?;
+                put(&mut bytes, "tags", value)?;
+            }
+        }
+        put(&mut bytes, "tags", &marker)?;
+        Ok(bytes.freeze())
+    }
+
+    /// Adds tags that the metadata left out.
+    pub(crate) fn with(mut self, mut further: Tags) -> Self {
+        further.append(&mut self.tags);
+        Self { tags: further, ..self }
+    }
+
     /// Reads name and tags. Bytes of another form have neither.
     pub(crate) fn read(bytes: &[u8]) -> Self {
-        let mut rest = bytes;
-        let mut texts = Vec::new();
-        while !rest.is_empty() {
-            let Some(text) = take(&mut rest) else { return Self::default() };
-            texts.push(text);
-        }
-        let mut texts = texts.into_iter();
+        let mut texts = texts(bytes).unwrap_or_default().into_iter();
         let name = texts.next().filter(|name| !name.is_empty());
         let mut tags = Tags::new();
         while let (Some(key), Some(value)) = (texts.next(), texts.next()) {
@@ -66,6 +103,42 @@ impl Metadata {
         }
         Self { name, tags }
     }
+}
+
+fn texts(mut metadata: &[u8]) -> Option<Vec<String>> {
+    std::iter::from_fn(|| (!metadata.is_empty()).then(|| take(&mut metadata))).collect()
+}
+
+fn tag_len((key, value): (&String, &String)) -> usize {
+    2 + key.len() + value.len()
+}
+
+fn tags_len(tags: &Tags) -> usize {
+    tags.iter().map(tag_len).sum()
+}
+
+/// Returns the marker of metadata that leave tags out.
+pub(crate) fn marker(metadata: &[u8]) -> Option<String> {
+    texts(metadata).filter(|texts| texts.len().is_multiple_of(2))?.pop().filter(|last| last.starts_with(MARKER_START))
+}
+
+/// Writes a whole set of tags: keys and values in turn, each after its length as a varint.
+pub(crate) fn write_tags(tags: &Tags) -> Vec<u8> {
+    let mut buffer = vec![0; 2 * tags_len(tags)];
+    let mut writer = Writer::new(&mut buffer);
+    for text in tags.iter().flat_map(|(key, value)| [key, value]) {
+        writer.string(text.as_bytes()).expect("a length is shorter than its text");
+    }
+    writer.written().to_vec()
+}
+
+pub(crate) fn read_tags(bytes: &[u8]) -> Option<Tags> {
+    let (mut reader, mut tags) = (Reader::new(bytes), Tags::new());
+    while !reader.rest().is_empty() {
+        let mut text = || String::from_utf8(reader.string(TAGS_MAX)?.to_vec()).ok();
+        tags.insert(text()?, text()?);
+    }
+    Some(tags)
 }
 
 pub(crate) fn write_event(name: &str, payload: &[u8]) -> Result<Bytes, Error> {
@@ -139,6 +212,20 @@ mod tests {
             let (core, _) = gossip_core::names::split_name(bytes).unzip();
             assert_eq!(core, name, "the core finds the same name");
         }
+    }
+
+    #[test]
+    fn long_tags_leave_metadata_that_old_agents_read() {
+        for len in 0..=497 {
+            let all = tags(&[("big", &"v".repeat(len)), ("role", "web1")]);
+            let bytes = Metadata { name: Some("n1".to_owned()), tags: all.clone() }.write(256).unwrap();
+            assert!(bytes.len() <= 256);
+            assert_eq!(marker(&bytes).is_some(), len > 238, "{len}");
+            assert_eq!(Metadata::read(&bytes).tags, if len > 238 { tags(&[("role", "web1")]) } else { all.clone() });
+            assert_eq!(read_tags(&write_tags(&all)), Some(all));
+        }
+        let error = Metadata { name: None, tags: tags(&[("k", &"v".repeat(510))]) }.write(256).unwrap_err();
+        assert!(error.to_string().contains("513 bytes"), "{error}");
     }
 
     #[test]

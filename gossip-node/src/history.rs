@@ -12,8 +12,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use crate::Tags;
 use crate::handle::Handle;
+use crate::{Stamp, Tags};
 
 /// Most lines that are kept, and most bytes that they take.
 const LINES_MAX: usize = 4096;
@@ -69,7 +69,8 @@ pub enum EventKind {
         /// Bytes for the application.
         payload: Bytes,
     },
-    /// Lines are missing here, because the reader was too slow or came too late.
+    /// Lines are missing here, because the reader was too slow or came too late. If [`Event::who`] is not empty,
+    /// the agent itself missed events of that member.
     Gap {
         /// Their number. `None` if the agent was restarted meanwhile.
         missed: Option<u64>,
@@ -146,6 +147,9 @@ impl fmt::Display for Event {
                 f.write_str("  ")?;
                 escape(f, &String::from_utf8_lossy(payload))
             }
+            EventKind::Gap { missed: Some(missed) } if !self.who.is_empty() => {
+                write!(f, "  {missed} of its events were missed")
+            }
             EventKind::Gap { missed: Some(missed) } => write!(f, "  {missed} lines are missing"),
             EventKind::Gap { missed: None } => f.write_str("  the agent was restarted"),
         }
@@ -165,7 +169,7 @@ pub(crate) struct History {
 
 #[derive(Debug)]
 struct Lines {
-    kept: VecDeque<Arc<Event>>,
+    kept: VecDeque<(Arc<Event>, Stamp)>,
     bytes: usize,
     /// Number of the first line of this life.
     first: u64,
@@ -181,15 +185,15 @@ impl History {
     }
 
     /// Appends a line and returns its number. The oldest lines go if there is no room.
-    pub(crate) fn push(&self, who: String, what: EventKind) -> u64 {
+    pub(crate) fn push(&self, who: String, what: EventKind, stamp: Stamp) -> u64 {
         let mut lines = lock(&self.lines);
         let id = lines.next;
         let event = Event { id, at: now_ms(), who, what };
         lines.next += 1;
         lines.bytes += size(&event);
-        lines.kept.push_back(Arc::new(event));
+        lines.kept.push_back((Arc::new(event), stamp));
         while lines.kept.len() > LINES_MAX || lines.bytes > BYTES_MAX {
-            let Some(oldest) = lines.kept.pop_front() else { break };
+            let Some((oldest, _)) = lines.kept.pop_front() else { break };
             lines.bytes -= size(&oldest);
         }
         drop(lines);
@@ -223,19 +227,20 @@ impl Reader {
 
     /// Returns the line `next`, or the gap that stands in its place, and moves on. Returns `None` if there is no such
     /// line yet.
-    fn read(&self, next: &mut u64) -> Option<Event> {
+    fn read(&self, next: &mut u64) -> Option<(Event, Stamp)> {
         let lines = lock(&self.lines);
         let oldest = lines.oldest();
         // A number of the future is one of an earlier life, whose clock was ahead.
         if (oldest..=lines.next).contains(next) {
-            let event = Arc::clone(lines.kept.get(usize::try_from(*next - oldest).ok()?)?);
+            let (event, stamp) = lines.kept.get(usize::try_from(*next - oldest).ok()?)?.clone();
             drop(lines);
             *next += 1;
-            return Some(Arc::unwrap_or_clone(event));
+            return Some((Arc::unwrap_or_clone(event), stamp));
         }
         let missed = (lines.first..oldest).contains(next).then(|| oldest - *next);
         *next = oldest;
-        Some(Event { id: oldest - 1, at: now_ms(), who: String::new(), what: EventKind::Gap { missed } })
+        let gap = Event { id: oldest - 1, at: now_ms(), who: String::new(), what: EventKind::Gap { missed } };
+        Some((gap, Stamp::default()))
     }
 }
 
@@ -251,29 +256,37 @@ impl Lines {
 pub struct Events {
     reader: Reader,
     next: u64,
+    stamp: Stamp,
     _handle: Handle,
 }
 
 impl Events {
     pub(crate) fn new(reader: Reader, after: Option<u64>, handle: Handle) -> Self {
-        Self { next: reader.start(after), reader, _handle: handle }
+        Self { next: reader.start(after), reader, stamp: Stamp::default(), _handle: handle }
     }
 
     /// Returns the next line if there is one already.
-    #[cfg(feature = "http")]
     pub(crate) fn try_next(&mut self) -> Option<Event> {
-        self.reader.read(&mut self.next)
+        let (event, stamp) = self.reader.read(&mut self.next)?;
+        self.stamp = stamp;
+        Some(event)
+    }
+
+    /// Returns the stamp of the event or query that was returned last. Other lines have the default.
+    #[must_use]
+    pub fn stamp(&self) -> Stamp {
+        self.stamp
     }
 
     /// Waits for the next line. Returns `None` after the last line of an agent that has ended. Nothing is lost if the
     /// wait is cancelled.
     pub async fn next(&mut self) -> Option<Event> {
         loop {
-            if let Some(event) = self.reader.read(&mut self.next) {
+            if let Some(event) = self.try_next() {
                 return Some(event);
             }
             if self.reader.news.changed().await.is_err() {
-                return self.reader.read(&mut self.next);
+                return self.try_next();
             }
         }
     }
@@ -297,14 +310,14 @@ mod tests {
     use super::*;
 
     fn push(history: &History, payload: impl Into<Bytes>) -> u64 {
-        history.push("n1".to_owned(), EventKind::Message { payload: payload.into() })
+        history.push("n1".to_owned(), EventKind::Message { payload: payload.into() }, Stamp::default())
     }
 
     /// Reads all that there is, as numbers from the first line of this life on.
     fn read(reader: &Reader, after: Option<u64>) -> Vec<Result<u64, Option<u64>>> {
         let mut next = reader.start(after);
         let first = lock(&reader.lines).first;
-        std::iter::from_fn(|| reader.read(&mut next))
+        std::iter::from_fn(|| Some(reader.read(&mut next)?.0))
             .map(|event| match event.what {
                 EventKind::Gap { missed } => Err(missed),
                 _ => Ok(event.id - first),

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gossip_core::{Input, InputError, Instant, Outcome, Setup};
+use gossip_core::{Input, InputError, Instant, Outcome, Request, Setup};
 
 use crate::Counters;
 
@@ -79,4 +79,6 @@ pub enum Step<'a> {
         /// The last counts.
         counters: &'a Counters,
     },
+    /// The node is about to get a request. No result follows.
+    Request(&'a Request<SocketAddr>),
 }

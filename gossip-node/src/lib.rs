@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod agent;
+mod calls;
 #[doc(hidden)]
 pub mod compat;
 mod config;
@@ -25,6 +26,7 @@ pub mod keyring_file;
 mod keys;
 mod members;
 mod news;
+mod publish;
 mod queries;
 mod reload;
 mod seeds;
@@ -32,7 +34,9 @@ mod seeds;
 pub mod serf;
 mod snapshot_file;
 mod socket;
+mod stamp;
 mod start;
+mod tags;
 mod timer;
 mod warnings;
 
@@ -52,3 +56,4 @@ pub use hook::{Hook, Step, Way};
 pub use members::{Member, State};
 pub use queries::{Answer, Answers, Query};
 pub use reload::Reloaded;
+pub use stamp::Stamp;

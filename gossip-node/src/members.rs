@@ -41,6 +41,7 @@ pub(crate) struct Row {
     address: SocketAddr,
     state: State,
     metadata: Box<[u8]>,
+    long_tags: Tags,
     rtt: Option<Duration>,
 }
 
@@ -54,6 +55,7 @@ impl Driver {
                 MemberState::Left => State::Left,
             },
             metadata: member.metadata.into(),
+            long_tags: self.long_tags.of(member.addr),
             rtt: self.node().round_trip(&member.addr),
         };
         self.node().members().map(row).collect()
@@ -78,8 +80,8 @@ impl Driver {
 
 /// Returns the members by name, then address.
 pub(crate) fn list(rows: Vec<Row>) -> Vec<Member> {
-    let read = |Row { address, state, metadata, rtt }: Row| {
-        let Metadata { name, tags } = Metadata::read(&metadata);
+    let read = |Row { address, state, metadata, long_tags, rtt }: Row| {
+        let Metadata { name, tags } = Metadata::read(&metadata).with(long_tags);
         Member { name: name.unwrap_or_else(|| address.to_string()), address, state, tags, rtt }
     };
     let mut members: Vec<Member> = rows.into_iter().map(read).collect();

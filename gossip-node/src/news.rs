@@ -5,17 +5,20 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossip_core::{Event, EventId, Instant, MemberState};
+use tracing::warn;
 
 use crate::driver::Phase;
 use crate::frame::{self, Metadata};
 use crate::history::{Change, EventKind, now_ms};
 use crate::members::label;
-use crate::queries::{Asked, PING};
 use crate::warnings::Trouble;
-use crate::{Driver, Tags};
+use crate::{Driver, Stamp};
 
 /// Time for which the line about a new member waits for its name and tags. They come with one of its first datagrams.
 const INTRODUCTION_MAX: Duration = Duration::from_secs(1);
+
+/// Least time between two warnings about missed events.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Members as the last lines showed them. The core says that a member changed; this tells what the change is for a
 /// reader.
@@ -28,6 +31,10 @@ pub(crate) struct Shown {
     returned: Option<SocketAddr>,
     /// Events and queries that no agent has written.
     pub(crate) refused: u64,
+    /// Missed events by origin since the last warning, and its time.
+    missed: BTreeMap<SocketAddr, u64>,
+    warned: Option<Instant>,
+    pub(crate) lines_since_yield: usize,
 }
 
 #[derive(Debug)]
@@ -41,26 +48,35 @@ impl Driver {
         let returned = self.shown.returned.take();
         match event {
             Event::MemberChanged { addr, state, .. } => self.on_state(at, addr, state),
-            Event::MemberRestarted { addr } if returned != Some(addr) => self.tell_member(addr, Change::Restarted),
+            Event::MemberRestarted { addr } if returned != Some(addr) => {
+                self.refresh_tags(addr);
+                self.tell_member(addr, Change::Restarted);
+            }
             Event::MetadataChanged { addr } => self.on_metadata(addr),
             Event::MemberForgotten { addr } => {
                 self.tell_member(addr, Change::Forgotten);
                 self.shown.members.remove(&addr);
+                self.long_tags.forget(addr);
             }
-            Event::UserEvent { id, payload, .. } => match frame::read_event(payload) {
-                Some((name, payload)) => drop(self.tell(id.origin, EventKind::Event { name, payload })),
-                None => self.shown.refused += 1,
-            },
-            Event::Query { id, payload, respond_within, .. } => match frame::read_query(payload) {
-                Some((name, to, _)) if name == PING && self.is_addressed(&to) => self.queries.on_ping(id),
-                Some((name, to, payload)) if self.is_addressed(&to) => {
-                    let ends_at = now_ms() + respond_within.as_millis() as u64;
-                    let line = self.tell(id.origin, EventKind::Query { name, payload, ends_at });
-                    self.queries.asked(line, Asked { id, ends_at, is_answered: false });
+            Event::Stamp { stamp, .. } => self.clock.announced = Some(stamp),
+            Event::UserEvent { id, payload, .. } => {
+                let stamp = self.clock.receive(now_ms());
+                match frame::read_event(payload) {
+                    Some((name, payload)) => {
+                        drop(self.tell_stamped(id.origin, EventKind::Event { name, payload }, stamp))
+                    }
+                    None => self.shown.refused += 1,
                 }
-                Some(_) => {}
-                None => self.shown.refused += 1,
-            },
+            }
+            Event::EventsMissed { origin, count, .. } => {
+                self.tell(origin, EventKind::Gap { missed: Some(count) });
+                let sum = self.shown.missed.entry(origin).or_default();
+                *sum = sum.saturating_add(count);
+            }
+            Event::Query { id, payload, respond_within, .. } => self.on_query(id, payload, respond_within),
+            Event::QueryReceipt { id, from, .. } => self.queries.on_receipt(id.sequence, from, self.who(from)),
+            Event::ServiceMessage { from, payload, .. } => self.calls.receive(from, payload),
+            Event::Rtt { addr, .. } => self.warn_of_hidden_tags(addr),
             Event::Message { from, payload } => drop(self.tell(from, EventKind::Message { payload })),
             Event::QueryAnswer { id: EventId { sequence, .. }, from, payload } => {
                 let who = self.who(from);
@@ -81,14 +97,21 @@ impl Driver {
     fn on_state(&mut self, at: Instant, address: SocketAddr, state: MemberState) {
         let was_live = self.shown.members.get(&address).is_some_and(|member| member.is_live);
         let change = match state {
-            MemberState::Alive | MemberState::Suspect if was_live => return,
+            // The core reports no change of the metadata that comes with a change of the state.
+            MemberState::Alive if was_live && !self.is_newcomer(address) => return self.on_metadata(address),
+            MemberState::Alive | MemberState::Suspect if was_live => {
+                self.refresh_tags(address);
+                return;
+            }
             MemberState::Alive | MemberState::Suspect => Change::Alive,
             MemberState::Dead => Change::Dead,
             MemberState::Left => Change::Left,
         };
         if change == Change::Alive {
             self.shown.returned = Some(address);
-            if self.node.member(&address).is_some_and(|member| member.metadata_version == 0) {
+            if self.refresh_tags(address)
+                || self.node.member(&address).is_some_and(|member| member.metadata_version == 0)
+            {
                 self.shown.members.insert(address, Member { is_live: true, metadata: Box::default() });
                 self.shown.newcomers.push_back((at + INTRODUCTION_MAX, address));
                 return;
@@ -119,7 +142,18 @@ impl Driver {
         }
     }
 
+    fn is_newcomer(&self, address: SocketAddr) -> bool {
+        self.shown.newcomers.iter().any(|&(_, newcomer)| newcomer == address)
+    }
+
+    pub(crate) fn on_tags_fetched(&mut self, address: SocketAddr) {
+        if self.is_newcomer(address) { self.introduce(address) } else { self.tell_member(address, Change::Tags) }
+    }
+
     fn on_metadata(&mut self, address: SocketAddr) {
+        if self.refresh_tags(address) {
+            return;
+        }
         self.introduce(address);
         let now = self.node.member(&address).map(|member| member.metadata);
         if now != self.shown.members.get(&address).map(|member| &*member.metadata) {
@@ -135,14 +169,29 @@ impl Driver {
             self.shown.members.insert(address, shown);
         }
         let metadata = self.shown.members.get(&address).map(|member| &*member.metadata).unwrap_or_default();
-        let tags: Tags = Metadata::read(metadata).tags;
-        self.history.push(label(address, metadata), EventKind::Member { change, address, tags });
+        let Metadata { name, tags } = Metadata::read(metadata).with(self.long_tags.of(address));
+        self.history.push(label(address, metadata), EventKind::Member { change, address, tags }, Stamp::default());
+        // A name that has moved to another address: for readers that go by names, its last line must say alive.
+        if let (Change::Dead | Change::Left | Change::Forgotten, Some(name)) = (change, name) {
+            let is_heir = |member: &gossip_core::Member<'_, SocketAddr>| {
+                member.addr != address && member.state.is_live() && !self.is_newcomer(member.addr)
+            };
+            let heir = self.node.members_named(&name).find(is_heir).map(|member| member.addr);
+            if let Some(heir) = heir {
+                self.tell_member(heir, Change::Alive);
+            }
+        }
     }
 
     /// Appends a line that comes from a member, and returns its number.
     pub(crate) fn tell(&mut self, from: SocketAddr, what: EventKind) -> u64 {
+        self.tell_stamped(from, what, Stamp::default())
+    }
+
+    pub(crate) fn tell_stamped(&mut self, from: SocketAddr, what: EventKind, stamp: Stamp) -> u64 {
         self.introduce(from);
-        self.history.push(self.who(from), what)
+        self.shown.lines_since_yield += 1;
+        self.history.push(self.who(from), what, stamp)
     }
 
     /// Returns the name of a member, or its address.
@@ -150,8 +199,18 @@ impl Driver {
         label(address, self.node.member(&address).map(|member| member.metadata).unwrap_or_default())
     }
 
-    /// Returns true if a query is for this agent.
-    fn is_addressed(&self, to: &[String]) -> bool {
-        to.is_empty() || to.contains(&self.who(self.node.local()))
+    /// Logs the events that were missed since the last warning.
+    pub(crate) fn warn_of_missed(&mut self, now: Instant) {
+        if self.shown.missed.is_empty() || self.shown.warned.is_some_and(|at| now.since(at) < WARNING_INTERVAL) {
+            return;
+        }
+        self.shown.warned = Some(now);
+        for (origin, count) in std::mem::take(&mut self.shown.missed) {
+            warn!(
+                "missed {count} events from {}: they were gone before this agent could receive them; to outlast longer \
+                 outages, raise events_max and event_lifetime under [protocol] on all hosts",
+                self.who(origin).escape_debug()
+            );
+        }
     }
 }

@@ -1,11 +1,13 @@
 //! Queries of this agent that are open, and those of others that it may answer.
 
+mod start;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gossip_core::{Command, CommandError, EventId, Outcome, QueryOptions};
+use gossip_core::{Command, CommandError, EventId, Request};
 use tokio::sync::mpsc;
 
 use crate::history::{EventKind, now_ms};
@@ -50,16 +52,33 @@ pub struct Answer {
     pub payload: Bytes,
 }
 
+/// What a member sends for a query.
+#[derive(Debug)]
+pub(crate) enum Reply {
+    /// The member with this name has received it. If receipts were asked for, one precedes each answer.
+    Receipt(#[cfg_attr(not(feature = "serf"), allow(dead_code))] String),
+    Answer(Answer),
+}
+
 /// The answers to a query as they arrive. Each member answers at most once.
 #[derive(Debug)]
 pub struct Answers {
-    answers: mpsc::Receiver<Answer>,
+    answers: mpsc::Receiver<Reply>,
     members: usize,
 }
 
 impl Answers {
     /// Waits for the next answer. Returns `None` when all members have answered or the time is over.
     pub async fn next(&mut self) -> Option<Answer> {
+        loop {
+            if let Reply::Answer(answer) = self.next_reply().await? {
+                return Some(answer);
+            }
+        }
+    }
+
+    /// Waits for the next answer or receipt.
+    pub(crate) async fn next_reply(&mut self) -> Option<Reply> {
         self.answers.recv().await
     }
 
@@ -78,17 +97,22 @@ pub(crate) struct Queries {
     asked: BTreeMap<u64, Asked>,
     /// Queries named [`PING`] that wait for this agent's answer.
     pings: Vec<EventId<SocketAddr>>,
+    /// Queries whose slots in the core are to be freed.
+    finished: Vec<EventId<SocketAddr>>,
     /// Answers that found no room.
     pub(crate) lost: u64,
 }
 
 #[derive(Debug)]
 struct Open {
+    id: EventId<SocketAddr>,
     /// Its line in the history, if this agent is asked as well.
     line: Option<u64>,
     /// Members that have not answered.
     expected: BTreeSet<SocketAddr>,
-    answers: mpsc::Sender<Answer>,
+    /// Members whose receipts are awaited.
+    receipts: BTreeSet<SocketAddr>,
+    answers: mpsc::Sender<Reply>,
 }
 
 /// A query of another member.
@@ -110,18 +134,24 @@ impl Queries {
         self.asked.insert(line, query);
     }
 
-    /// Answers a query soon, without the application.
-    pub(crate) fn on_ping(&mut self, query: EventId<SocketAddr>) {
-        self.pings.push(query);
+    /// Passes a receipt on, if it is the first sign of a member that was asked.
+    pub(crate) fn on_receipt(&mut self, sequence: u64, from: SocketAddr, who: String) {
+        if let Some(open) = self.open.get_mut(&sequence)
+            && open.receipts.remove(&from)
+        {
+            self.lost += u64::from(open.answers.try_send(Reply::Receipt(who)).is_err());
+        }
     }
 
     /// Passes an answer on, if it is the first of a member that was asked.
     pub(crate) fn on_answer(&mut self, sequence: u64, from: SocketAddr, who: String, payload: Bytes) {
+        self.on_receipt(sequence, from, who.clone());
         let Some(open) = self.open.get_mut(&sequence) else { return };
         if open.expected.remove(&from) {
-            self.lost += u64::from(open.answers.try_send(Answer { who, payload }).is_err());
+            self.lost += u64::from(open.answers.try_send(Reply::Answer(Answer { who, payload })).is_err());
         }
         if open.expected.is_empty() || open.answers.is_closed() {
+            self.finished.push(open.id);
             self.open.remove(&sequence);
         }
     }
@@ -132,31 +162,28 @@ impl Queries {
 }
 
 impl Driver {
-    pub(crate) fn query(&mut self, query: Query) -> Result<Answers, Error> {
-        let Query { name, payload, to, timeout } = query;
-        let to = to.iter().map(|member| self.find(member, true)).collect::<Result<BTreeSet<_>, _>>()?;
-        let names: Vec<String> = to.iter().map(|&member| self.who(member)).collect();
-        let bytes = frame::write_query(&name, &names, &payload)?;
-        let live = self.node.members().filter(|member| member.state.is_live()).map(|member| member.addr);
-        let expected: BTreeSet<SocketAddr> = live.filter(|member| to.is_empty() || to.contains(member)).collect();
-        if expected.len() < to.len() {
-            return Err(CommandError::NotAMember.into());
+    /// Receives a query of another member.
+    pub(crate) fn on_query(&mut self, id: EventId<SocketAddr>, payload: Bytes, respond_within: Duration) {
+        let stamp = self.clock.receive(now_ms());
+        let query = frame::read_query(payload);
+        self.shown.refused += u64::from(query.is_none());
+        match query.filter(|(_, to, _)| to.is_empty() || to.contains(&self.who(self.node.local()))) {
+            Some((name, ..)) if name == PING => self.queries.pings.push(id),
+            Some((name, _, payload)) => {
+                let ends_at = now_ms() + respond_within.as_millis() as u64;
+                let line = self.tell_stamped(id.origin, EventKind::Query { name, payload, ends_at }, stamp);
+                self.queries.asked(line, Asked { id, ends_at, is_answered: false });
+            }
+            None => self.queries.finished.push(id),
         }
-        let (overhead, options) = (bytes.len() - payload.len(), QueryOptions::default());
-        let started = self.command(Command::StartQuery { payload: bytes, deadline: timeout, options });
-        let Outcome::Started(id) = started.map_err(|error| without_frame(error, overhead))? else {
-            unreachable!("a query that was accepted has an identity");
-        };
-        let (me, ends_at) = (self.node.local(), now_ms() + timeout.as_millis() as u64);
-        let (is_ping, is_asked) = (name == PING, expected.contains(&me));
-        let line = (is_asked && !is_ping).then(|| self.tell(me, EventKind::Query { name, payload, ends_at }));
-        let (answers, receiver) = mpsc::channel(ANSWERS_MAX);
-        let members = expected.len();
-        self.queries.open.insert(id.sequence, Open { line, expected, answers });
-        if is_ping {
-            self.queries.on_answer(id.sequence, me, self.who(me), Bytes::new());
+    }
+
+    /// Frees the slots of the queries that are finished or not for this agent.
+    pub(crate) fn close_queries(&mut self) {
+        for id in std::mem::take(&mut self.queries.finished) {
+            // A node that leaves closes all of them.
+            let _ = self.request(Request::CloseQuery { id });
         }
-        Ok(Answers { answers: receiver, members })
     }
 
     /// Answers the pings that have arrived.

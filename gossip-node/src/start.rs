@@ -65,6 +65,7 @@ pub(crate) async fn start(
     }
     let mut tasks = JoinSet::new();
     tasks.spawn(write_warnings);
+    tasks.spawn(crate::calls::run(handle.downgrade()));
     tasks.spawn(seeds::keep_joining(handle.downgrade(), local, warnings.clone()));
     tasks.spawn(watch_losses(handle.downgrade(), warnings.clone()));
     if let Some(file) = &file {

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Problem;
-use crate::{Event, EventKind, Member, State, Tags};
+use crate::{Event, EventKind, Member, Stamp, State, Tags};
 
 /// A body that is read as JSON whatever its content type is, so that `curl -d` works. If it is not valid, the answer is
 /// a [`Problem`].
@@ -101,7 +101,7 @@ pub(super) fn payload(text: Option<String>, base64: Option<String>) -> Result<By
 }
 
 /// Returns a line of the history as JSON.
-pub(super) fn line(event: &Event) -> impl Serialize {
+pub(super) fn line(event: &Event, stamp: Stamp) -> impl Serialize {
     #[derive(Serialize)]
     struct Line<'a> {
         id: u64,
@@ -110,6 +110,10 @@ pub(super) fn line(event: &Event) -> impl Serialize {
         what: &'static str,
         #[serde(flatten)]
         contents: Contents<'a>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        ltime: Option<u64>,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        coalesce: bool,
     }
     #[derive(Serialize)]
     #[serde(untagged)]
@@ -138,7 +142,8 @@ pub(super) fn line(event: &Event) -> impl Serialize {
         EventKind::Message { payload } => news(None, payload, None),
         EventKind::Gap { missed } => Contents::Gap { missed: *missed },
     };
-    Line { id: event.id, at: event.at, who: &event.who, what: event.what.kind(), contents }
+    let (ltime, coalesce) = (Some(stamp.time).filter(|&time| time > 0), stamp.coalesce);
+    Line { id: event.id, at: event.at, who: &event.who, what: event.what.kind(), contents, ltime, coalesce }
 }
 
 /// A member as JSON.

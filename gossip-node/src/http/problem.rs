@@ -55,6 +55,10 @@ impl From<Error> for Problem {
             Error::SeveralMembers(_) => Self::new(409, "several members", error),
             Error::NoAnswer => Self::new(404, "no answer", error).at("seeds"),
             Error::Answered => Self::new(409, "answered before", error),
+            Error::Overloaded => Self::new(429, "no room", error),
+            Error::NotHandedOver(_) => Self::new(409, "events not handed over", error),
+            Error::OldMember(_) => Self::new(409, "older release", error),
+            Error::NoResponse(_) => Self::new(409, "no response", error),
             Error::Refused(error) => error.into(),
             Error::Ended | Error::Bind { .. } => Self::new(503, "the agent has ended", error),
         }
@@ -87,6 +91,7 @@ impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let body = serde_json::to_vec(&self).unwrap_or_default();
-        (status, [(header::CONTENT_TYPE, "application/problem+json")], body).into_response()
+        let retry = (status == StatusCode::TOO_MANY_REQUESTS).then_some([(header::RETRY_AFTER, "1")]);
+        (status, retry, [(header::CONTENT_TYPE, "application/problem+json")], body).into_response()
     }
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::json::{Body, Payload, Segment, payload};
 use super::stream::{message, number, wants_stream};
 use super::{App, Problem};
-use crate::{Answer, Query};
+use crate::{Answer, Member, Query, Tags};
 
 /// Longest time for an answer in one piece. Until then no byte moves, and an idle connection ends.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -26,6 +26,8 @@ pub(super) struct NewQuery {
     payload_base64: Option<String>,
     #[serde(default)]
     to: Vec<String>,
+    #[serde(default)]
+    tags: Tags,
     timeout: Option<String>,
 }
 
@@ -66,7 +68,13 @@ pub(super) async fn ask(
         let detail = format!("at most {SILENCE_MAX:?}, or ask for a stream: Accept: text/event-stream");
         return Err(Problem::wrong("timeout", detail));
     }
-    let mut answers = app.agent.query(query).await.map_err(|error| Problem::from(error).at_member("to"))?;
+    let answers = if new.tags.is_empty() {
+        app.agent.query(query).await
+    } else {
+        let matches = move |member: &Member| new.tags.iter().all(|(key, value)| member.tags.get(key) == Some(value));
+        app.agent.query_matching(query, matches).await
+    };
+    let mut answers = answers.map_err(|error| Problem::from(error).at_member("to"))?;
     let members = answers.members();
     if let Some(permit) = permit {
         let first = message(&serde_json::json!({ "members": members }));

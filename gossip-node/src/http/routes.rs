@@ -89,7 +89,7 @@ struct Changes {
 
 /// Sets tags, and deletes those that are null. Others stay.
 async fn change(app: State<App>, Body(Changes { tags }): Body<Changes>) -> Result<Json<Myself>, Problem> {
-    app.agent.with(|driver| driver.change_tags(tags)).await??;
+    app.agent.change_tags(tags.into_iter().collect()).await?;
     this(app).await
 }
 
@@ -121,6 +121,8 @@ struct NewEvent {
     name: String,
     payload: Option<String>,
     payload_base64: Option<String>,
+    #[serde(default)]
+    coalesce: bool,
 }
 
 #[derive(Serialize)]
@@ -130,7 +132,7 @@ struct Started {
 
 async fn event(State(app): State<App>, Body(event): Body<NewEvent>) -> Result<impl IntoResponse, Problem> {
     let payload = payload(event.payload, event.payload_base64)?;
-    let id = app.agent.event(&event.name, payload).await?;
+    let id = app.agent.offer_event(&event.name, payload, event.coalesce).await?;
     Ok((StatusCode::ACCEPTED, Json(Started { id })))
 }
 

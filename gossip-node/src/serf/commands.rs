@@ -54,7 +54,7 @@ fn retain(members: &mut Vec<Member>, expression: &str, part: impl Fn(&Member) ->
 pub(super) async fn change_tags(agent: &Agent, change: ChangeTags) -> Result<(), Refusal> {
     let deleted = change.delete_tags.into_iter().flatten().map(|key| (key, None));
     let set = change.tags.into_iter().flatten().map(|(key, value)| (key, Some(value)));
-    Ok(agent.with(|driver| driver.change_tags(deleted.chain(set))).await??)
+    Ok(agent.change_tags(deleted.chain(set).collect()).await?)
 }
 
 /// Joins through each member by itself, since Serf's answer has the number of those that were reached.

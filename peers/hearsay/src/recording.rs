@@ -68,6 +68,7 @@ impl RecordingFile {
                 self.write_out(at);
             }
             Step::Input(input) => self.record(|recording| recording.input(at, input)),
+            Step::Request(request) => self.record(|recording| recording.request(at, request)),
             Step::Result(result) => self.record(|recording| {
                 recording.outputs().result(result);
                 Ok(())

@@ -1,0 +1,162 @@
+//! Events of this agent: waiting for room, and handing them over before it leaves.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use gossip_core::{Command, CommandError, EventOptions, Instant, MemberState, Outcome, Request};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout_at};
+use tracing::warn;
+
+use crate::agent::check_name;
+use crate::history::{EventKind, now_ms};
+use crate::queries::without_frame;
+use crate::{Agent, Driver, Error, Stamp, frame};
+
+/// Time between two attempts of the first waiting event.
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Longest time that a client of HTTP or Serf's RPC waits for room, with a margin for the response.
+#[cfg(any(feature = "http", feature = "serf"))]
+const OFFER_TIMEOUT: Duration = Duration::from_millis(4_900);
+
+/// Longest time that a leaving agent waits for any member to confirm its events, and for all members.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The time between the wish to leave and the goodbye.
+#[derive(Debug)]
+pub(crate) struct Handover {
+    began: Instant,
+    /// At the end, the number of events that no member took.
+    lost: watch::Sender<Option<u64>>,
+}
+
+impl Agent {
+    /// Starts an event. Each member receives it, or reports that it missed it. Returns the number of its line in the
+    /// history.
+    ///
+    /// While earlier events have not spread yet, this waits. Waiting callers are served in order.
+    ///
+    /// # Errors
+    /// If the name is empty, the payload too long, or the agent is leaving.
+    pub async fn event(&self, name: &str, payload: impl AsRef<[u8]>) -> Result<u64, Error> {
+        self.publish(name, Bytes::copy_from_slice(payload.as_ref()), false, None).await
+    }
+
+    /// Like [`event`](Self::event), but gives up with [`Error::Overloaded`]. A refused event is never sent.
+    #[cfg(any(feature = "http", feature = "serf"))]
+    pub(crate) async fn offer_event(
+        &self,
+        name: &str,
+        payload: impl AsRef<[u8]>,
+        coalesce: bool,
+    ) -> Result<u64, Error> {
+        let deadline = tokio::time::Instant::now() + OFFER_TIMEOUT;
+        self.publish(name, Bytes::copy_from_slice(payload.as_ref()), coalesce, Some(deadline)).await
+    }
+
+    async fn publish(
+        &self,
+        name: &str,
+        payload: Bytes,
+        coalesce: bool,
+        deadline: Option<tokio::time::Instant>,
+    ) -> Result<u64, Error> {
+        check_name(name)?;
+        let _turn = match deadline {
+            Some(deadline) => timeout_at(deadline, self.publishing.lock()).await.map_err(|_| Error::Overloaded)?,
+            None => self.publishing.lock().await,
+        };
+        while deadline.is_none_or(|deadline| tokio::time::Instant::now() < deadline) {
+            let (name, payload) = (name.to_owned(), payload.clone());
+            match self.with(move |driver| driver.start_event(name, payload, coalesce)).await? {
+                Err(Error::Refused(CommandError::NoRoom)) => sleep(RETRY_INTERVAL).await,
+                result => return result,
+            }
+        }
+        Err(Error::Overloaded)
+    }
+
+    /// Hands the accepted events over to the members, says goodbye and ends the agent, with all its handles.
+    ///
+    /// # Errors
+    /// [`Error::NotHandedOver`] if no member has confirmed the events within 5 s; the agent has left all the same.
+    /// [`Error::Ended`] if it has ended before.
+    pub async fn leave(self) -> Result<(), Error> {
+        let mut lost = self.with(Driver::begin_handover).await?;
+        let lost = *lost.wait_for(Option::is_some).await.map_err(|_| Error::Ended)?;
+        self.end().await;
+        lost.filter(|&events| events > 0).map_or(Ok(()), |events| Err(Error::NotHandedOver(events)))
+    }
+}
+
+impl Driver {
+    /// Starts an event without waiting. See [`Agent::event`].
+    ///
+    /// # Errors
+    /// Those of [`Agent::event`], and [`CommandError::NoRoom`] where that would wait.
+    pub fn event(&mut self, name: String, payload: Bytes) -> Result<u64, Error> {
+        self.start_event(name, payload, false)
+    }
+
+    fn start_event(&mut self, name: String, payload: Bytes, coalesce: bool) -> Result<u64, Error> {
+        if self.handover.is_some() {
+            return Err(CommandError::Left.into());
+        }
+        let framed = frame::write_event(&name, &payload)?;
+        let overhead = framed.len() - payload.len();
+        let stamp = self.clock.tick(now_ms(), coalesce);
+        let command = Command::StartEvent { payload: framed, options: EventOptions::default() };
+        self.stamped(command, stamp).map_err(|error| without_frame(error, overhead))?;
+        Ok(self.tell_stamped(self.node.local(), EventKind::Event { name, payload }, stamp))
+    }
+
+    /// Gives the protocol a command that starts an event or query.
+    pub(crate) fn stamped(
+        &mut self,
+        command: Command<SocketAddr>,
+        stamp: Stamp,
+    ) -> Result<Outcome<SocketAddr>, CommandError> {
+        self.request(Request::Stamp { stamp: stamp.to_wire() })?;
+        self.command(command)
+    }
+
+    /// Begins to leave. The channel tells how many events were not handed over.
+    pub(crate) fn begin_handover(&mut self) -> watch::Receiver<Option<u64>> {
+        if self.node.events_unconfirmed() + self.node.events_not_handed_over() > 0 {
+            // A refusal means that it is leaving already.
+            let _ = self.request(Request::Flush);
+        }
+        let began = self.now();
+        self.handover.get_or_insert_with(|| Handover { began, lost: watch::Sender::new(None) }).lost.subscribe()
+    }
+
+    /// Says goodbye when the handover is over. Gossip rounds wake the driver often enough for its timeouts.
+    pub(crate) fn continue_handover(&mut self, now: Instant) {
+        let Some(handover) = self.handover.as_ref().filter(|handover| handover.lost.borrow().is_none()) else { return };
+        let lost = if self.expects_members() { self.node.events_not_handed_over() } else { 0 };
+        let timeout = match (lost, self.node.events_unconfirmed()) {
+            (0, 0) => Duration::ZERO,
+            (0, _) => CONFIRM_TIMEOUT,
+            _ => HANDOVER_TIMEOUT,
+        };
+        if now.since(handover.began) >= timeout {
+            if lost > 0 {
+                warn!("{}", Error::NotHandedOver(lost));
+            }
+            handover.lost.send_replace(Some(lost));
+            let _ = self.command(Command::Leave);
+        }
+    }
+
+    /// Returns false if this agent is the whole cluster: all others have left, or it was not told to join any.
+    fn expects_members(&self) -> bool {
+        let mut others = self.node.members().filter(|member| member.addr != self.node.local()).peekable();
+        if others.peek().is_none() {
+            return !self.seeds.is_empty();
+        }
+        others.any(|member| member.state != MemberState::Left)
+    }
+}

@@ -1,0 +1,184 @@
+//! Start of a query. The origin resolves filters to names, so members of any release run only what is meant for them.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use gossip_core::{Command, CommandError, Outcome, Priority, QueryOptions, event_payload_max};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+
+use super::{ANSWERS_MAX, Answers, Open, PING, Query, without_frame};
+use crate::agent::check_name;
+use crate::history::{EventKind, now_ms};
+use crate::{Agent, Driver, Error, Member, State, frame};
+
+/// Backlog of events from which on a query goes ahead of them.
+const BACKLOG_MAX: usize = 32;
+
+/// Longest time to wait for the long tags of a member, and the time between two checks.
+const TAGS_TIMEOUT: Duration = Duration::from_secs(3);
+const TAGS_INTERVAL: Duration = Duration::from_millis(20);
+
+type Filter = Arc<dyn Fn(&Member) -> bool + Send + Sync>;
+
+/// One query of the core: its frame, and the members that it asks.
+type Part = (Bytes, BTreeSet<SocketAddr>);
+
+impl Agent {
+    /// Asks members, and returns their answers as they arrive.
+    ///
+    /// # Errors
+    /// If a member is unknown or not alive, the payload too long, or too many queries are open.
+    pub async fn query(&self, query: Query) -> Result<Answers, Error> {
+        self.ask(query, None, false).await
+    }
+
+    /// Asks those of the query's members that `filter` accepts, for example by their tags. If there are none, nothing is
+    /// sent and [`Answers::members`] is 0.
+    ///
+    /// # Errors
+    /// As [`query`](Self::query). Also if an accepted member has the same name as another live one.
+    pub async fn query_matching(
+        &self,
+        query: Query,
+        filter: impl Fn(&Member) -> bool + Send + Sync + 'static,
+    ) -> Result<Answers, Error> {
+        self.ask(query, Some(Arc::new(filter)), false).await
+    }
+
+    pub(crate) async fn ask(&self, query: Query, filter: Option<Filter>, receipts: bool) -> Result<Answers, Error> {
+        check_name(&query.name)?;
+        let matching = match filter {
+            Some(filter) => Some(self.matching(&filter).await?),
+            None => None,
+        };
+        self.with(move |driver| driver.query(&query, matching.as_ref(), receipts)).await?
+    }
+
+    /// Returns the live members that a filter accepts, once all tags are known.
+    async fn matching(&self, filter: &Filter) -> Result<BTreeSet<SocketAddr>, Error> {
+        let incomplete = |driver: &mut Driver| {
+            let member = driver.node.members().find(|member| driver.missing_tags(member.addr).is_some())?;
+            Some(driver.who(member.addr))
+        };
+        let deadline = Instant::now() + TAGS_TIMEOUT;
+        while let Some(name) = self.with(incomplete).await? {
+            if Instant::now() >= deadline {
+                return Err(Error::NoResponse(name));
+            }
+            sleep(TAGS_INTERVAL).await;
+        }
+        let live = self.members().await?.into_iter().filter(|member| member.state == State::Alive);
+        let (accepted, others): (Vec<Member>, Vec<Member>) = live.partition(|member| filter(member));
+        let other_names: BTreeSet<&String> = others.iter().map(|member| &member.name).collect();
+        match accepted.iter().find(|member| other_names.contains(&member.name)) {
+            Some(member) => Err(Error::config(
+                "tags",
+                format!("{} is also the name of a member that does not match: rename one", member.name),
+            )),
+            None => Ok(accepted.iter().map(|member| member.address).collect()),
+        }
+    }
+}
+
+impl Driver {
+    fn query(
+        &mut self,
+        query: &Query,
+        matching: Option<&BTreeSet<SocketAddr>>,
+        receipts: bool,
+    ) -> Result<Answers, Error> {
+        let parts = self.parts(query, matching)?;
+        let abandoned = self.queries.open.values().filter(|open| open.answers.is_closed());
+        self.queries.finished.extend(abandoned.map(|open| open.id));
+        self.close_queries();
+        let max = self.node.config().queries_max;
+        if self.queries.open.len() + parts.len() > max {
+            return Err(CommandError::TooManyQueries { max }.into());
+        }
+        let priority = if self.node.event_backlog() > BACKLOG_MAX { Priority::High } else { Priority::Normal };
+        let (options, stamp) = (QueryOptions { priority, receipts }, self.clock.tick(now_ms(), false));
+        let (answers, receiver) = mpsc::channel(if receipts { 2 * ANSWERS_MAX } else { ANSWERS_MAX });
+        let (me, members) = (self.node.local(), parts.iter().map(|(_, asked)| asked.len()).sum());
+        for (payload, expected) in parts {
+            let overhead = payload.len() - query.payload.len();
+            let started = self.stamped(Command::StartQuery { payload, deadline: query.timeout, options }, stamp);
+            let Outcome::Started(id) = started.map_err(|error| without_frame(error, overhead))? else {
+                unreachable!("a query that was accepted has an identity");
+            };
+            let line = (expected.contains(&me) && query.name != PING).then(|| {
+                let (name, payload) = (query.name.clone(), query.payload.clone());
+                let ends_at = now_ms() + query.timeout.as_millis() as u64;
+                self.tell_stamped(me, EventKind::Query { name, payload, ends_at }, stamp)
+            });
+            let receipts = if receipts { expected.clone() } else { BTreeSet::new() };
+            self.queries.open.insert(id.sequence, Open { id, line, expected, receipts, answers: answers.clone() });
+            self.queries.on_receipt(id.sequence, me, self.who(me));
+            if query.name == PING {
+                self.queries.on_answer(id.sequence, me, self.who(me), Bytes::new());
+            }
+        }
+        Ok(Answers { answers: receiver, members })
+    }
+
+    /// Finds the addressees, and divides them among as many queries as their names need.
+    fn parts(&self, query: &Query, matching: Option<&BTreeSet<SocketAddr>>) -> Result<Vec<Part>, Error> {
+        let to = query.to.iter().map(|member| self.find(member, true)).collect::<Result<BTreeSet<_>, _>>()?;
+        let live = self.node.members().filter(|member| member.state.is_live()).map(|member| member.addr);
+        let mut asked: BTreeSet<SocketAddr> = live.filter(|member| to.is_empty() || to.contains(member)).collect();
+        if asked.len() < to.len() {
+            return Err(CommandError::NotAMember.into());
+        }
+        let to_all = frame::write_query(&query.name, &[], &query.payload)?;
+        if to.is_empty() && matching.is_none() {
+            return Ok(vec![(to_all, asked)]);
+        }
+        asked.retain(|member| matching.is_none_or(|matching| matching.contains(member)));
+        let room = event_payload_max::<SocketAddr>(self.node.config()).saturating_sub(to_all.len());
+        let groups = divide(asked.into_iter().map(|member| (self.who(member), member)).collect(), room);
+        let part =
+            |(names, asked): (Vec<String>, _)| Ok((frame::write_query(&query.name, &names, &query.payload)?, asked));
+        groups.into_iter().map(part).collect()
+    }
+}
+
+/// Divides members into groups whose names fit into `room` bytes. The longest name comes first: if it does not fit, the
+/// query fails before anything is sent.
+fn divide(mut members: Vec<(String, SocketAddr)>, room: usize) -> Vec<(Vec<String>, BTreeSet<SocketAddr>)> {
+    members.sort_by(|(a, _), (b, _)| (b.len(), a).cmp(&(a.len(), b)));
+    let mut groups: Vec<(Vec<String>, BTreeSet<SocketAddr>)> = Vec::new();
+    let mut used = 0;
+    for namesakes in members.chunk_by(|a, b| a.0 == b.0) {
+        let (name, addresses) = (&namesakes[0].0, namesakes.iter().map(|&(_, address)| address));
+        used += 1 + name.len();
+        match groups.last_mut() {
+            Some((names, asked)) if used <= room && names.len() < usize::from(u8::MAX) => {
+                names.push(name.clone());
+                asked.extend(addresses);
+            }
+            _ => {
+                used = 1 + name.len();
+                groups.push((vec![name.clone()], addresses.collect()));
+            }
+        }
+    }
+    groups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thousand_addressees_are_each_named_once() {
+        let members: Vec<_> = (0..1000).map(|port| (format!("web-{port:05}"), ([10, 0, 0, 1], port).into())).collect();
+        for (room, count) in [(1000, 10), (999, 11), (60_000, 4)] {
+            let groups = divide(members.clone(), room);
+            assert_eq!(groups.len(), count);
+            assert!(groups.into_iter().flat_map(|(names, asked)| names.into_iter().zip(asked)).eq(members.clone()));
+        }
+    }
+}

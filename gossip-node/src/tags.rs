@@ -1,0 +1,247 @@
+//! Tags of this agent and of the members.
+//!
+//! If a member's tags exceed the metadata, these hold the tags that fit and a marker. Other agents fetch the whole set
+//! from the member, in parts: the request is the part's number and the marker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use gossip_core::Command;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tracing::warn;
+
+use crate::calls::Service;
+use crate::frame::{self, Metadata};
+use crate::handle::WeakHandle;
+use crate::history::Change;
+use crate::{Agent, Driver, Error, State, Tags};
+
+/// Bytes of a part, which fits into the shortest datagram, and most parts. A shorter part is the last.
+const PART_LEN: usize = 256;
+const PARTS_MAX: u8 = 3;
+
+/// Most calls at a time.
+const CALLS_MAX: usize = 64;
+
+/// Time before a failed fetch is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Tags that do not fit into the metadata.
+#[derive(Debug, Default)]
+pub(crate) struct LongTags {
+    /// The last complete set of each member that has long tags, with its marker.
+    known: BTreeMap<SocketAddr, (String, Tags)>,
+    /// Members whose tags are to be fetched.
+    wanted: BTreeSet<SocketAddr>,
+    wake: Arc<Notify>,
+    /// Old members that a warning has named.
+    warned: BTreeSet<SocketAddr>,
+}
+
+impl LongTags {
+    /// Stores the tags that belong to some metadata.
+    pub(crate) fn set(&mut self, address: SocketAddr, metadata: &[u8], tags: Tags) {
+        match frame::marker(metadata) {
+            Some(marker) => self.known.insert(address, (marker, tags)),
+            None => self.known.remove(&address),
+        };
+    }
+
+    /// Returns the tags that the metadata leave out. While new ones are fetched, these are the former ones.
+    pub(crate) fn of(&self, address: SocketAddr) -> Tags {
+        self.known.get(&address).map(|(_, tags)| tags.clone()).unwrap_or_default()
+    }
+
+    pub(crate) fn forget(&mut self, address: SocketAddr) {
+        self.known.remove(&address);
+        self.wanted.remove(&address);
+        self.warned.remove(&address);
+    }
+}
+
+impl Agent {
+    /// Replaces the tags of this agent.
+    ///
+    /// # Errors
+    /// If they take more than 512 bytes, with two for each tag. Also if they take more than 256 bytes with the name, and
+    /// a live member is too old for that.
+    pub async fn set_tags(&self, tags: Tags) -> Result<(), Error> {
+        self.update_tags(move |own| own.clone_from(&tags), true).await
+    }
+
+    /// Sets tags of this agent, and deletes those without a value. Others stay.
+    #[cfg(any(feature = "http", feature = "serf"))]
+    pub(crate) async fn change_tags(&self, changes: Vec<(String, Option<String>)>) -> Result<(), Error> {
+        let change = move |tags: &mut Tags| {
+            for (key, value) in &changes {
+                match value {
+                    Some(value) => tags.insert(key.clone(), value.clone()),
+                    None => tags.remove(key),
+                };
+            }
+        };
+        self.update_tags(change, false).await
+    }
+
+    /// The change is applied once for the check and once for real, so that concurrent changes are not lost.
+    async fn update_tags(&self, change: impl Fn(&mut Tags) + Send + 'static, even_if_equal: bool) -> Result<(), Error> {
+        let Metadata { name, mut tags } = self.with(|driver| driver.own_metadata()).await?;
+        change(&mut tags);
+        self.check_tags(name, &tags).await?;
+        let apply = move |driver: &mut Driver| {
+            let mut new = driver.own_metadata();
+            change(&mut new.tags);
+            if even_if_equal || new != driver.own_metadata() { driver.set_metadata(new) } else { Ok(()) }
+        };
+        self.with(apply).await?
+    }
+
+    /// Checks that all live members can read these tags. One that does not respond counts as it was last seen.
+    pub(crate) async fn check_tags(&self, name: Option<String>, tags: &Tags) -> Result<(), Error> {
+        let (own, max) = self.with(|driver| (driver.own_metadata(), driver.node.config().metadata_max)).await?;
+        let new = Metadata { name, tags: tags.clone() };
+        if new == own || frame::marker(&new.write(max)?).is_none() {
+            return Ok(());
+        }
+        let mut members = self.members().await?.into_iter().filter(|member| member.state == State::Alive);
+        let mut calls = JoinSet::new();
+        loop {
+            for member in members.by_ref().take(CALLS_MAX - calls.len()) {
+                let agent = self.clone();
+                calls.spawn(async move { agent.call(member.address, Service::Hello, Bytes::new()).await });
+            }
+            match calls.join_next().await {
+                Some(Ok(Err(error @ Error::OldMember(_)))) => {
+                    return Err(Error::config(
+                        "tags",
+                        format!("name and tags take more than {max} bytes, and {error}"),
+                    ));
+                }
+                Some(_) => {}
+                None => return Ok(()),
+            }
+        }
+    }
+}
+
+impl Driver {
+    pub(crate) fn own_metadata(&self) -> Metadata {
+        let me = self.node.local();
+        Metadata::read(self.node.member(&me).map(|me| me.metadata).unwrap_or_default()).with(self.long_tags.of(me))
+    }
+
+    /// Returns the checked metadata of this agent with another name or other tags. `None` keeps them.
+    pub(crate) fn metadata(&self, name: Option<Option<String>>, tags: Option<Tags>) -> Result<Metadata, Error> {
+        let own = self.own_metadata();
+        let new = Metadata { name: name.unwrap_or(own.name), tags: tags.unwrap_or(own.tags) };
+        new.write(self.node.config().metadata_max).map(|_| new)
+    }
+
+    pub(crate) fn set_metadata(&mut self, new: Metadata) -> Result<(), Error> {
+        let metadata = new.write(self.node.config().metadata_max)?;
+        self.command(Command::SetMetadata { metadata: metadata.clone() })?;
+        self.long_tags.set(self.node.local(), &metadata, new.tags);
+        self.tell_member(self.node.local(), Change::Tags);
+        Ok(())
+    }
+
+    /// Returns the marker of a live member's tags, if they are still to be fetched.
+    pub(crate) fn missing_tags(&self, address: SocketAddr) -> Option<String> {
+        let marker = frame::marker(self.node.member(&address).filter(|member| member.state.is_live())?.metadata)?;
+        self.long_tags.known.get(&address).is_none_or(|(known, _)| *known != marker).then_some(marker)
+    }
+
+    /// Follows a change of a member's metadata. Returns true if its tags have to be fetched first.
+    pub(crate) fn refresh_tags(&mut self, address: SocketAddr) -> bool {
+        if self.node.member(&address).is_none_or(|member| frame::marker(member.metadata).is_none()) {
+            self.long_tags.known.remove(&address);
+            return false;
+        }
+        let is_missing = self.missing_tags(address).is_some();
+        if is_missing {
+            self.long_tags.wanted.insert(address);
+            self.long_tags.wake.notify_one();
+        }
+        is_missing
+    }
+
+    /// Warns once of an old member that met this agent after its long tags were set.
+    pub(crate) fn warn_of_hidden_tags(&mut self, member: SocketAddr) {
+        if self.long_tags.known.contains_key(&self.node.local())
+            && self.node.lacks_extensions(&member)
+            && self.long_tags.warned.insert(member)
+        {
+            warn!(
+                "{} runs an older release and sees only some of this agent's tags: upgrade it",
+                self.who(member).escape_debug()
+            );
+        }
+    }
+
+    /// Responds with 1 and a part of this agent's tags, or with nothing if they have changed.
+    pub(crate) fn serve_tags(&self, request: &[u8]) -> Bytes {
+        match (request.split_first(), self.long_tags.known.get(&self.node.local())) {
+            (Some((&part, asked)), Some((marker, tags))) if asked == marker.as_bytes() => {
+                let all = frame::write_tags(tags);
+                [&[1], all.chunks(PART_LEN).nth(part.into()).unwrap_or_default()].concat().into()
+            }
+            _ => Bytes::new(),
+        }
+    }
+
+    /// Takes up to `count` members whose tags are wanted.
+    fn take_wanted(&mut self, count: usize) -> Vec<SocketAddr> {
+        std::iter::from_fn(|| self.long_tags.wanted.pop_first()).take(count).collect()
+    }
+}
+
+/// Fetches the long tags of members as they appear or change.
+pub(crate) async fn keep_fetching(agent: &WeakHandle) -> Result<(), Error> {
+    let wake = agent.with(|driver| Arc::clone(&driver.long_tags.wake)).await?;
+    let (mut fetches, mut running) = (JoinSet::new(), BTreeSet::new());
+    loop {
+        tokio::select! {
+            () = wake.notified() => {}
+            Some(Ok(member)) = fetches.join_next() => {
+                running.remove(&member);
+                agent.with(move |driver| driver.refresh_tags(member)).await?;
+            }
+        }
+        let room = CALLS_MAX - fetches.len();
+        let wanted = agent.with(move |driver| driver.take_wanted(room)).await?;
+        for member in wanted.into_iter().filter(|&member| running.insert(member)) {
+            let agent = agent.clone();
+            fetches.spawn(async move {
+                if fetch(&agent, member).await.is_none() {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                }
+                member
+            });
+        }
+    }
+}
+
+async fn fetch(agent: &WeakHandle, member: SocketAddr) -> Option<()> {
+    let marker = agent.with(move |driver| driver.missing_tags(member)).await.ok()??;
+    let mut bytes = Vec::new();
+    for part in 0..PARTS_MAX {
+        let response = agent.call(member, Service::Tags, [&[part], marker.as_bytes()].concat().into()).await.ok()?;
+        let part = response.get(1..).filter(|part| part.len() <= PART_LEN)?;
+        bytes.extend_from_slice(part);
+        if part.len() < PART_LEN {
+            break;
+        }
+    }
+    let tags = frame::read_tags(&bytes)?;
+    let store = move |driver: &mut Driver| {
+        if driver.missing_tags(member).as_ref() == Some(&marker) {
+            driver.long_tags.known.insert(member, (marker, tags));
+            driver.on_tags_fetched(member);
+        }
+    };
+    agent.with(store).await.ok()
+}
