@@ -63,7 +63,7 @@ impl Driver {
                 let stamp = self.clock.receive(now_ms());
                 match frame::read_event(payload) {
                     Some((name, payload)) => {
-                        drop(self.tell_stamped(id.origin, EventKind::Event { name, payload }, stamp))
+                        self.tell_stamped(id.origin, EventKind::Event { name, payload }, stamp);
                     }
                     None => self.shown.refused += 1,
                 }

@@ -1,7 +1,6 @@
 //! The events that this node started. Events of other origins cannot displace them.
 
 use alloc::collections::VecDeque;
-use core::time::Duration;
 
 use bytes::Bytes;
 
@@ -111,9 +110,14 @@ impl Log {
         }
     }
 
-    /// Returns the first event that was started during the life of a member with this uptime.
-    pub(crate) fn first_within(&self, now: Instant, uptime: Duration) -> u64 {
-        self.timeline.first_since(now - uptime).unwrap_or_else(|| self.end())
+    /// Returns the first event that was started at `time` or later. If it has left the log, it may be a later one.
+    pub(crate) fn first_since(&self, time: Instant) -> u64 {
+        self.timeline.first_since(time).unwrap_or(u64::MAX).min(self.first_held_since(time))
+    }
+
+    /// Returns the first event in the log that was started at `time` or later.
+    pub(crate) fn first_held_since(&self, time: Instant) -> u64 {
+        self.floor + self.entries.partition_point(|entry| entry.started < time) as u64
     }
 
     /// Returns an event as it is sent.

@@ -17,6 +17,8 @@ pub(crate) struct Polls {
     pub(crate) cursor: Slot,
     /// Number of evicted events when the store was last checked for this node's own.
     pub(crate) evictions: u64,
+    /// The last round in which that number had grown.
+    pub(crate) evicted_at: Option<Instant>,
     pub(crate) peers: BTreeMap<Slot, Peer>,
 }
 
@@ -36,6 +38,7 @@ pub(crate) struct Peer {
 pub(crate) struct Pending {
     pub(crate) token: u32,
     pub(crate) end: u64,
+    pub(crate) first_sent: Instant,
     pub(crate) sent: Instant,
     /// True if the `Ping` carries the events themselves, for a member of wire version 1.
     pub(crate) carries_events: bool,
@@ -51,8 +54,9 @@ impl Peer {
 
     /// Returns true if the member is to be polled in this round.
     pub(crate) fn is_due(&self, now: Instant, config: &Config) -> bool {
-        let pause =
-            if self.is_out_of_contact(now, config) { config.probe_interval } else { config.gossip_interval / 2 };
-        self.pending.is_none_or(|pending| now.since(pending.sent) >= pause)
+        self.pending.is_none_or(|pending| {
+            let is_silent = now.since(pending.first_sent) >= 2 * config.probe_interval;
+            now.since(pending.sent) >= if is_silent { config.probe_interval } else { config.gossip_interval / 2 }
+        })
     }
 }

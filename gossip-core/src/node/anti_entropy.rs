@@ -303,7 +303,7 @@ impl<A: Address> Node<A> {
         let mut ours = difference.taken.clone();
         ours.sort_unstable();
         let (members, events) = self.select(|item| ours.binary_search(&item).is_ok());
-        self.send_missing(peer, MissingItems { wanted, members, events });
+        self.send_missing(peer, MissingItems { wanted, members, events, event_datagrams: 0 });
     }
 
     pub(super) fn on_sync_more(&mut self, from: A, bits: u8, buckets: u64, first: u32, datagrams: u8) {
@@ -326,7 +326,7 @@ impl<A: Address> Node<A> {
             members.extend(known);
             events = kept;
         }
-        self.send_missing(from, MissingItems { wanted: Vec::new(), members, events });
+        self.send_missing(from, MissingItems { wanted: Vec::new(), members, events, event_datagrams: 0 });
     }
 
     pub(super) fn on_sync_list(&mut self, from: A, bits: u8, want: bool, buckets: u64) {

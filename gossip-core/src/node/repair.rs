@@ -32,8 +32,8 @@ const SHARES_MAX: usize = 16;
 /// Polls begin when this fraction of the window is in use.
 const POLL_FRACTION: usize = 4;
 
-/// Most datagrams of events for one receipt. Those of several origins must fit into a socket's default buffer.
-const BURST: u8 = 8;
+/// Most datagrams of events for one receipt, divided among the active origins. They fit into a socket's default buffer.
+const BURST: usize = 48;
 
 /// Polls without progress after which a member waits for the next round. The last repair has short datagrams.
 const ATTEMPTS: u8 = 4;
@@ -42,7 +42,7 @@ const ATTEMPTS: u8 = 4;
 #[derive(Debug)]
 pub(super) struct Repair {
     holes: VecDeque<Range<u64>>,
-    datagrams: u8,
+    datagrams: usize,
 }
 
 impl<A: Address> Node<A> {
@@ -93,11 +93,22 @@ impl<A: Address> Node<A> {
         self.log.trim(now, &self.config);
         let evictions = self.counters.events_evicted;
         let has_evicted = core::mem::replace(&mut self.polls.evictions, evictions) != evictions;
+        if has_evicted {
+            self.polls.evicted_at = Some(now);
+        }
         let is_filling = !self.log.has_room(0, Priority::Low, self.shares() * POLL_FRACTION, &self.config);
         if is_filling || (has_evicted && !self.store_holds(now, self.polls.target)) {
             self.polls.target = self.log.end();
         }
         self.poll_members(now);
+    }
+
+    /// Returns true if an anti-entropy message with so many datagrams of events is to end. Full stores differ in what
+    /// they evicted, so more would mostly be duplicates and overflow the receiver's buffer. Origins repair the rest.
+    pub(super) fn has_synced_enough(&self, now: Instant, datagrams: usize) -> bool {
+        datagrams >= BURST
+            && self.has_extensions()
+            && self.polls.evicted_at.is_some_and(|at| now.since(at) < self.config.event_lifetime)
     }
 
     /// Returns true if gossip still spreads all unexpired events of this node from a number on.
@@ -166,8 +177,8 @@ impl<A: Address> Node<A> {
         let peer = self.polls.peers.entry(slot).or_default();
         let floor = self.log.floor();
         let repeated = peer.pending.filter(|pending| pending.carries_events == carries_events && pending.end > floor);
-        let (token, end) = repeated.map_or((token, self.polls.target), |pending| (pending.token, pending.end));
-        peer.pending = Some(Pending { token, end, sent: now, carries_events });
+        let new = Pending { token, end: self.polls.target, first_sent: now, sent: now, carries_events };
+        peer.pending = Some(Pending { sent: now, ..repeated.unwrap_or(new) });
         peer.stalled_since.get_or_insert(now);
         peer.attempts = peer.attempts.wrapping_add(1);
         self.counters.event_polls += 1;
@@ -192,14 +203,16 @@ impl<A: Address> Node<A> {
 
     pub(super) fn on_receipt(&mut self, now: Instant, from: A, receipt: Receipt) {
         let Receipt { token, uptime_ms, wants_owed, holes } = receipt;
-        let first = self.log.first_within(now, Duration::from_millis(uptime_ms));
-        if wants_owed {
+        let uptime = Duration::from_millis(uptime_ms);
+        // After a stall the uptime may be outdated. The member asks again.
+        if wants_owed && self.detector.stall.input_delayed_since().is_none() {
+            let first = self.log.first_since(now - uptime);
             let body = Owed { life: self.log.life(), first, uptime_ms }.to_bytes();
             self.enqueue(from, Content::Extension { kind: KIND_OWED, body });
         }
-        let Some((slot, Pending { end, .. })) = self.take_pending(from, token) else { return };
+        let Some((slot, Pending { end, first_sent, .. })) = self.take_pending(from, token) else { return };
         // A newcomer gets events from before its life only if nobody else has them.
-        let first = first.min(self.log.handed_over()).max(self.log.floor());
+        let first = self.log.first_held_since(first_sent - uptime).min(self.log.handed_over()).max(self.log.floor());
         let covered = holes.get(HOLES_MAX - 1).map_or(end, |last| last.end.min(end));
         let holes = holes.into_iter().map(|hole| hole.start.max(first)..hole.end.min(end));
         let holes: VecDeque<Range<u64>> = holes.filter(|hole| !hole.is_empty()).collect();
@@ -209,7 +222,7 @@ impl<A: Address> Node<A> {
         };
         self.is_short |= attempts % ATTEMPTS == ATTEMPTS - 1;
         if !holes.is_empty() {
-            self.enqueue(from, Content::Repair(Box::new(Repair { holes, datagrams: BURST })));
+            self.enqueue(from, Content::Repair(Box::new(Repair { holes, datagrams: BURST / self.shares() })));
         }
         self.poll(now, slot);
     }

@@ -80,6 +80,8 @@ pub(super) struct MissingItems {
     /// Members and events that the receiver lacks.
     pub(super) members: Vec<Slot>,
     pub(super) events: Vec<u32>,
+    /// Datagrams with events so far.
+    pub(super) event_datagrams: usize,
 }
 
 /// Contents of a list.
@@ -97,6 +99,7 @@ pub(super) struct Cursor {
     member: Slot,
     former: usize,
     event: u32,
+    event_datagrams: usize,
 }
 
 /// Most identities in a datagram.
@@ -291,8 +294,9 @@ impl<A: Address> Node<A> {
         self.push_about_receiver(&mut encoder, to);
         let before = encoder.room();
         let more = self.push_list(now, &mut encoder, list, &mut cursor);
+        cursor.event_datagrams += usize::from(cursor.event > 0);
         // A buffer that holds not even one item must not be tried for ever.
-        if more && encoder.room() < before {
+        if more && encoder.room() < before && !self.has_synced_enough(now, cursor.event_datagrams) {
             self.outbox.push_front(Outgoing {
                 to,
                 content: Content::List { list: rest, cursor },
@@ -386,6 +390,10 @@ impl<A: Address> Node<A> {
             let sent =
                 missing.events.iter().take_while(|&&slot| self.rumors.get(now, slot).is_none_or(&mut push)).count();
             missing.events.drain(..sent);
+            missing.event_datagrams += 1;
+            if self.has_synced_enough(now, missing.event_datagrams) {
+                missing.events.clear();
+            }
         }
         let rest = !(missing.wanted.is_empty() && missing.members.is_empty() && missing.events.is_empty());
         // A buffer that holds not even one item must not be tried for ever.

@@ -1,8 +1,10 @@
 //! Several agents in one process, over real sockets on loopback.
 
+mod delivery;
 mod ending;
 mod news;
 mod queries;
+mod tags;
 mod trouble;
 
 use std::time::Duration;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use gossip_node::{Change, EventKind, Tags};
+use gossip_node::{Agent, Change, EventKind, Tags};
 
-use crate::{cluster, next, next_news, until};
+use crate::{cluster, config, next, next_news, until};
 
 #[tokio::test]
 async fn an_event_reaches_every_agent_once_and_its_own_history_too() {
@@ -73,9 +73,9 @@ async fn tags_reach_the_others_and_are_a_line_everywhere() {
         assert_eq!((event.who.as_str(), told), ("n2", tags.clone()));
     }
     until("the list has them", async || agents[0].0.members().await.unwrap()[1].tags == tags).await;
-    let long = Tags::from([("key".to_owned(), "v".repeat(255))]);
+    let long = Tags::from([("key".to_owned(), "v".repeat(508))]);
     let error = agents[1].0.set_tags(long).await.unwrap_err().to_string();
-    assert!(error.contains("at most 256"), "{error}");
+    assert!(error.contains("at most 512"), "{error}");
 }
 
 #[tokio::test]
@@ -94,4 +94,20 @@ async fn members_come_and_go_as_lines_with_their_names() {
         newcomers += u32::from(matches!(event.what, EventKind::Member { change: Change::Alive, .. }));
     }
     assert_eq!(newcomers, 2);
+}
+
+#[tokio::test]
+async fn the_last_line_about_a_name_that_moved_says_alive() {
+    let mut agents = cluster(2).await;
+    let (former, _) = agents.pop().unwrap();
+    let (old, mut events) = (former.address(), agents[0].0.events(None));
+    let (heir, _) = Agent::start(config("n2", &[&agents[0].0])).await.unwrap();
+    former.stop().await.unwrap();
+    for expected in [(Change::Alive, heir.address()), (Change::Dead, old), (Change::Alive, heir.address())] {
+        let event = next(&mut events).await.unwrap();
+        assert!(
+            matches!(event.what, EventKind::Member { change, address, .. } if (change, address) == expected),
+            "{event}"
+        );
+    }
 }

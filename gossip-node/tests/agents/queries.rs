@@ -84,3 +84,44 @@ async fn a_query_to_nobody_or_for_nobody_is_refused() {
     let answers = agent.query(Query { timeout: Duration::from_millis(50), ..Query::new("load") }).await.unwrap();
     assert_eq!((answers.members(), collect(answers).await), (1, vec![]), "alone");
 }
+
+#[tokio::test]
+async fn finished_abandoned_and_unaddressed_queries_hold_no_slot() {
+    let mut agents = cluster(3).await;
+    let to = |name: &str, seconds| Query {
+        to: vec![name.to_owned()],
+        timeout: Duration::from_secs(seconds),
+        ..Query::new("q")
+    };
+    let slow = agents[0].0.query(to("n3", 50)).await.unwrap();
+    let waiting = asked(&mut agents[2].1).await;
+    for (number, name) in [(1, "n2"), (2, "n3")] {
+        for _ in 0..100 {
+            let answers = agents[0].0.query(to(name, 60)).await.unwrap();
+            let query = asked(&mut agents[number].1).await;
+            agents[number].0.answer(query, "quick").await.unwrap();
+            assert_eq!(collect(answers).await, [format!("{name} quick")]);
+        }
+    }
+    for _ in 0..100 {
+        drop(agents[0].0.query(to("n2", 60)).await.unwrap());
+    }
+    agents[2].0.answer(waiting, "late").await.unwrap();
+    assert_eq!(collect(slow).await, ["n3 late"]);
+}
+
+#[tokio::test]
+async fn a_filtered_query_reaches_only_its_members_even_if_their_names_need_several_datagrams() {
+    let mut agents = cluster(4).await;
+    assert_eq!(agents[0].0.query_matching(Query::new("nobody"), |_| false).await.unwrap().members(), 0);
+    // The frame leaves room for one name.
+    let len = gossip_core::event_payload_max::<std::net::SocketAddr>(&gossip_core::Config::local()) - 6;
+    let query = Query { payload: vec![0; len].into(), ..Query::new("q") };
+    let answers = agents[0].0.query_matching(query, |member| member.name != "n4").await.unwrap();
+    for (agent, events) in &mut agents[..3] {
+        agent.answer(asked(events).await, "here").await.unwrap();
+    }
+    assert_eq!(collect(answers).await, ["n1 here", "n2 here", "n3 here"]);
+    agents[0].0.event("end", "").await.unwrap();
+    assert_eq!(crate::next_news(&mut agents[3].1).await, "n1  event  end");
+}

@@ -66,3 +66,19 @@ async fn an_ending_server_waits_for_no_stream_and_the_agent_goes_on() {
     assert!(!node.socket.exists());
     node.agent.event("still", "there").await.unwrap();
 }
+
+#[tokio::test]
+async fn an_event_without_room_is_refused_with_retry_after_and_never_sent() {
+    let node = Node::start("n1", &[]).await;
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let seeds = vec![silent.local_addr().unwrap()];
+    node.agent.with(|driver| driver.command(gossip_core::Command::Join { seeds })).await.unwrap().unwrap();
+    for _ in 0..1_024 {
+        node.agent.event("accepted", "").await.unwrap();
+    }
+    let post = || node.call("POST", "/api/events", r#"{"name":"refused"}"#);
+    for answer in <[_; 2]>::from(tokio::join!(post(), post())) {
+        assert!(answer.status == 429 && answer.headers.contains("retry-after: 1"), "{answer:?}");
+    }
+    assert_eq!(node.agent.counters().await.unwrap()["events_started"], 1_024);
+}

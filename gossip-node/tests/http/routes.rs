@@ -102,7 +102,7 @@ async fn each_error_names_the_field_and_the_remedy() {
     let node = Node::start("n1", &[]).await;
     let long = json!({"name": "a", "payload": "x".repeat(5000)}).to_string();
     let huge = json!({"name": "a", "payload": "x".repeat(100_000)}).to_string();
-    let tag = json!({"tags": {"a": "x".repeat(255)}}).to_string();
+    let tag = json!({"tags": {"a": "x".repeat(510)}}).to_string();
     let seeds = json!({"seeds": vec!["h"; 100]}).to_string();
     for (request, body, status, field, part) in [
         ("POST /api/events", "{}", 400, "name", "missing field `name`"),
@@ -116,7 +116,7 @@ async fn each_error_names_the_field_and_the_remedy() {
         ("POST /api/events", &huge, 413, "", "send less"),
         ("PATCH /api/self", r#"{"tags":{"a":7}}"#, 400, "tags.a", "expected a string"),
         ("PATCH /api/self", r#"{"tags":{"":"7"}}"#, 400, "tags", "needs a key"),
-        ("PATCH /api/self", &tag, 400, "tags", "at most 256"),
+        ("PATCH /api/self", &tag, 400, "tags", "at most 512"),
         ("GET /api/members?state=gone", "", 400, "state", "none of alive, dead, left"),
         ("GET /api/members?stat=dead", "", 400, "stat", "unknown field"),
         ("DELETE /api/members/n9", "", 404, "", "no member n9"),

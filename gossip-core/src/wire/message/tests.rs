@@ -17,6 +17,7 @@ const PING_UDP: Message<'_, SocketAddr> = Message::Ping { seq: 5 };
 fn encode<A: Address>(sender: Sender, message: &Message<'_, A>, items: &[Item<'_, A>]) -> Vec<u8> {
     let mut buffer = [0; 1400];
     let mut encoder = Encoder::new(&mut buffer, CLUSTER, sender, message).unwrap();
+    encoder.set_version(1);
     for item in items {
         assert!(encoder.push(item), "{item:?} does not fit");
     }
@@ -89,8 +90,8 @@ fn a_datagram_of_the_next_version_is_read_without_its_extensions() {
         reseal(&mut bytes);
         assert_eq!(decode::<u16>(&bytes, CLUSTER).unwrap_err(), DecodeError::Malformed, "{bytes:02x?}");
     };
-    // This version itself has no extensions, and a length has to be true.
-    bytes[1] = VERSION;
+    // Version 1 has no extensions, and a length has to be true.
+    bytes[1] = 1;
     refused(bytes);
     refused(body(&new_message, &[0x3f, 3, 8, 8]));
     refused(body(&[&[99][..], &sender, &[0]].concat(), &[]));

@@ -13,6 +13,7 @@ const payload = ({ payload, payload_base64 }) => payload ?? `${payload_base64} (
 const tagList = tags => Object.entries(tags).map(([key, value]) => `${key}=${value}`).join(' ')
 
 function text(event) {
+  if (event.what === 'gap' && event.who) return `${event.missed} of its events were missed`
   if (event.what === 'gap') return event.missed ? `${event.missed} events are missing` : 'the agent was restarted'
   if (event.address) return `${event.address} ${tagList(event.tags)}`
   return [event.name, payload(event)].filter(Boolean).join(' ')

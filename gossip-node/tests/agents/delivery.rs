@@ -1,0 +1,95 @@
+//! Accepted events arrive, or somebody is told.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use gossip_node::{Agent, Error, EventKind, Events, Hook, Way};
+use tokio::task::JoinSet;
+
+use crate::{cluster, config, next, until};
+
+/// Drops all datagrams of an agent while it is set.
+#[derive(Clone, Default)]
+struct Outage(Arc<AtomicBool>);
+
+impl Outage {
+    fn set(&self, is_out: bool) {
+        self.0.store(is_out, Ordering::Relaxed);
+    }
+}
+
+impl Hook for Outage {
+    fn intercept(&mut self, _: gossip_core::Instant, _: Way, _: SocketAddr, _: &[u8]) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Reads until `count` events are delivered or reported. Returns the delivered ones, with their times, and the gaps.
+async fn read(mut events: Events, count: u64) -> (BTreeSet<(String, u64)>, Vec<(String, u64)>) {
+    let (mut delivered, mut gaps) = (BTreeSet::new(), Vec::new());
+    while delivered.len() as u64 + gaps.iter().map(|(_, missed)| missed).sum::<u64>() < count {
+        let event = next(&mut events).await.unwrap();
+        match event.what {
+            EventKind::Event { .. } => assert!(delivered.insert((event.who, events.stamp().time))),
+            EventKind::Gap { missed } => gaps.push((event.who, missed.unwrap())),
+            _ => {}
+        }
+    }
+    (delivered, gaps)
+}
+
+async fn burst(agent: Agent, count: u64) {
+    for _ in 0..count {
+        agent.event("e", [0; 400]).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn bursts_of_all_agents_arrive_whole_and_with_equal_lamport_times() {
+    let (agents, readers): (Vec<_>, Vec<_>) = cluster(3).await.into_iter().unzip();
+    let readers: JoinSet<_> = readers.into_iter().map(|events| read(events, 12_000)).collect();
+    agents.iter().map(|agent| burst(agent.clone(), 4_000)).collect::<JoinSet<_>>().join_all().await;
+    let results = readers.join_all().await;
+    assert!(results.iter().all(|(delivered, gaps)| gaps.is_empty() && *delivered == results[0].0));
+}
+
+#[tokio::test]
+async fn an_agent_that_was_away_tells_its_readers_how_many_events_it_missed_and_from_whom() {
+    let (one, _) = Agent::start(config("n1", &[])).await.unwrap();
+    let outage = Outage::default();
+    let (two, events) = Agent::start_with(config("n2", &[&one]), outage.clone()).await.unwrap();
+    until("n2 knows n1", async || two.members().await.unwrap()[0].name == "n1").await;
+    until("n1 knows n2", async || one.members().await.unwrap().len() == 2).await;
+    outage.set(true);
+    burst(one.clone(), 1_500).await;
+    outage.set(false);
+    let (delivered, gaps) = read(events, 1_500).await;
+    assert_eq!((delivered.len(), gaps), (1_024, vec![("n1".to_owned(), 476)]));
+    assert_eq!(two.counters().await.unwrap()["events_missed"], 476);
+}
+
+#[tokio::test]
+async fn leave_hands_events_over_even_right_after_the_start() {
+    for count in [1, 200, 3_000] {
+        let agents = cluster(2).await;
+        let (agent, _) = Agent::start(config("n3", &[&agents[0].0])).await.unwrap();
+        burst(agent.clone(), count).await;
+        agent.leave().await.unwrap();
+        for (agent, _) in &agents {
+            assert_eq!(read(agent.events(Some(0)), count).await.1, []);
+        }
+    }
+}
+
+#[tokio::test]
+async fn leave_fails_if_nobody_takes_the_events_unless_there_is_nobody() {
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let (stranded, _) = Agent::start(config("n1", &[]).join(silent.local_addr().unwrap().to_string())).await.unwrap();
+    burst(stranded.clone(), 3).await;
+    assert!(matches!(stranded.leave().await, Err(Error::NotHandedOver(3))));
+    let (single, _) = Agent::start(config("n1", &[])).await.unwrap();
+    burst(single.clone(), 3).await;
+    single.leave().await.unwrap();
+}

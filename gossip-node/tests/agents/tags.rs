@@ -1,0 +1,76 @@
+//! Tags beyond the metadata, and members of wire version 1.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use gossip_core::{Command, Input, Instant, Node, Setup};
+use gossip_node::{Agent, Change, EventKind, Events, Tags};
+use tokio::net::UdpSocket;
+
+use crate::{cluster, config, next, until};
+
+/// Returns exactly 512 bytes of tags.
+fn long(letter: &str) -> Tags {
+    Tags::from([("big".to_owned(), letter.repeat(498)), ("role".to_owned(), "web".to_owned())])
+}
+
+/// Waits for the line with these tags.
+async fn shown(events: &mut Events, expected: &Tags) -> Change {
+    loop {
+        if let EventKind::Member { change, tags, .. } = next(events).await.unwrap().what
+            && tags == *expected
+        {
+            return change;
+        }
+    }
+}
+
+/// Runs a member named `old` that speaks wire version 1.
+async fn old_member(seed: SocketAddr) {
+    let (socket, began) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), std::time::Instant::now());
+    let now = || Instant::ZERO + began.elapsed();
+    let setup = Setup { metadata: b"\x03old", ..Setup::new(socket.local_addr().unwrap()) };
+    let mut node = Node::new(now(), gossip_core::Config::local(), &setup).unwrap();
+    node.emulate_version_1();
+    node.handle(now(), Input::Command(Command::Join { seeds: vec![seed] })).unwrap();
+    let mut buffer = [0; 1400];
+    loop {
+        while let Some(transmit) = node.poll_transmit(now(), &mut buffer) {
+            socket.send_to(&buffer[..transmit.len], transmit.to).await.unwrap();
+        }
+        let input = match tokio::time::timeout(Duration::from_millis(10), socket.recv_from(&mut buffer)).await {
+            Ok(Ok((len, from))) => Input::Datagram { from, bytes: &buffer[..len] },
+            _ => Input::Timeout,
+        };
+        node.handle(now(), input).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
+    let (one, mut events) = Agent::start(config("n1", &[])).await.unwrap();
+    let mut tagged = config("n2", &[&one]);
+    tagged.tags = long("a");
+    let (two, _) = Agent::start(tagged).await.unwrap();
+    shown(&mut events, &long("a")).await;
+    let (three, mut late) = Agent::start(config("n3", &[&one])).await.unwrap();
+    shown(&mut late, &long("a")).await;
+    for tags in [long("b"), Tags::from([("role".to_owned(), "db".to_owned())])] {
+        two.set_tags(tags.clone()).await.unwrap();
+        assert_eq!([shown(&mut events, &tags).await, shown(&mut late, &tags).await], [Change::Tags; 2]);
+        for agent in [&one, &two, &three] {
+            assert_eq!(agent.members().await.unwrap().iter().find(|member| member.name == "n2").unwrap().tags, tags);
+        }
+    }
+}
+
+#[tokio::test]
+async fn long_tags_are_refused_with_the_name_of_an_old_member() {
+    let agents = cluster(2).await;
+    tokio::spawn(old_member(agents[0].0.address()));
+    let agent = &agents[1].0;
+    until("it has joined", async || agent.members().await.unwrap().iter().any(|member| member.name == "old")).await;
+    let error = agent.set_tags(long("a")).await.unwrap_err().to_string();
+    assert!(error.contains("old runs an older release"), "{error}");
+    assert_eq!(agent.members().await.unwrap()[1].tags, Tags::new());
+}
