@@ -174,10 +174,7 @@ impl Run<'_> {
                 self.join(*node, &seeds);
             }
             ActKind::Pause { node } => self.cluster.pause(*node, left),
-            ActKind::Suspend { node } => {
-                self.cluster.disconnect(*node, left);
-                self.cluster.set_clock(*node, -999_999, Duration::ZERO);
-            }
+            ActKind::Suspend { node } => self.suspend(*node, left),
             ActKind::Forge { node, count } => self.forge(*node, *count),
             ActKind::Starve { .. } | ActKind::Slow { .. } => self.apply_scarcity(act.what.nodes()[0]),
             ActKind::Block { .. } | ActKind::Partition { .. } => self.apply_blocks(),
@@ -214,6 +211,13 @@ impl Run<'_> {
             }
             ActKind::Swizzle { .. } | ActKind::Events { .. } | ActKind::Messages { .. } => {}
         }
+    }
+
+    fn suspend(&mut self, node: NodeId, span: Duration) {
+        let now = self.now();
+        self.suite().world_mut(now).suspend(node, span);
+        self.cluster.disconnect(node, span);
+        self.cluster.set_clock(node, -999_999, Duration::ZERO);
     }
 
     fn do_part(&mut self, number: usize, act: &Act, part: u32) {

@@ -11,7 +11,7 @@ use gossip_core::Config;
 use netem::spec::Span;
 
 use super::draw::Draw;
-use super::plan::{Act, ActKind, AfterCrash, Plan, span};
+use super::plan::{Act, ActKind, AfterCrash, OVERLOAD_MIN, Plan, span};
 use crate::addresses::NodeId;
 
 /// Returns the plan of a seed.
@@ -43,6 +43,7 @@ pub fn plan(seed: u64) -> Plan {
         Acts { draw: Draw::new(seed, "acts"), config: &config, arrived: nodes, plan: &plan, acts: Vec::new() };
     acts.faults();
     acts.applications(&mut Draw::new(seed, "applications"));
+    acts.overload(Draw::new(seed, "overload"));
     plan.acts = acts.acts;
     plan.acts.sort_by_key(|act| act.at);
     plan
@@ -370,6 +371,22 @@ impl Acts<'_> {
         }
     }
 
+    /// Lets up to four nodes offer more events at the same time than the store holds. A small store makes that cheap.
+    fn overload(&mut self, draw: Draw) {
+        self.draw = draw;
+        let store = self.config.events_max.min(self.config.event_bytes_max / 100) as u32;
+        if self.plan.nodes > 16 || !self.draw.chance(if store < 1_000 { 80 } else { 10 }) {
+            return;
+        }
+        let at = self.time();
+        for node in self.group(4) {
+            let lasts = if self.draw.chance(30) { Duration::ZERO } else { self.duration() };
+            let count = OVERLOAD_MIN + self.draw.between(store.into(), 2 * u64::from(store)) as u32;
+            let (len, priority) = (self.draw.pick(&[10, 100, 100, 300]), self.draw.pick(&[1, 1, 1, 1, 0, 2]));
+            self.push(at, lasts, ActKind::Events { node, count, len, priority, lifetime: Span::default() });
+        }
+    }
+
     fn application(&mut self) -> ActKind {
         let lifetime = self.config.event_lifetime;
         let node = self.any_node();
@@ -419,7 +436,7 @@ mod tests {
     fn the_seeds_cover_all_kinds_of_acts_strategies_and_sizes() {
         let plans: Vec<Plan> = (0..300).map(plan).collect();
         let names: BTreeSet<&str> = plans.iter().flat_map(|plan| &plan.acts).map(|act| act.what.name()).collect();
-        assert_eq!(names.len(), 32, "{names:?}");
+        assert_eq!(names.len(), 33, "{names:?}");
         let strategies: BTreeSet<_> = plans.iter().map(|plan| plan.protocol.strategy.map(|name| name as u8)).collect();
         assert_eq!(strategies.len(), 4);
         assert!(plans.iter().any(|plan| plan.nodes == 3) && plans.iter().any(|plan| plan.nodes > 30));

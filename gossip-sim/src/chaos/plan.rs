@@ -3,6 +3,8 @@
 //! The run depends only on the plan. It has a readable form in TOML, so that a failing plan can be stored, reduced
 //! and edited.
 
+mod kinds;
+
 use core::time::Duration;
 use std::collections::BTreeSet;
 
@@ -14,6 +16,9 @@ use serde::{Deserialize, Serialize};
 use crate::addresses::NodeId;
 #[allow(deprecated)]
 pub use crate::compat::aliases::{Back, What};
+
+/// Number of events from which on an act is reported as overload.
+pub(super) const OVERLOAD_MIN: u32 = 200;
 
 /// A plan.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -351,172 +356,6 @@ impl Plan {
     #[must_use]
     pub fn metadata_of(&self, node: NodeId) -> usize {
         nth(&self.metadata, node).map_or(0, usize::from)
-    }
-}
-
-impl ActKind {
-    /// Returns the name of the kind for reports.
-    #[must_use]
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Crash { back: AfterCrash::Never, .. } => "crash",
-            Self::Crash { back: AfterCrash::Fresh, .. } => "crash, restart fresh",
-            Self::Crash { back: AfterCrash::Alone, .. } => "crash, restart alone",
-            Self::Crash { back: AfterCrash::Snapshot, .. } => "crash, restart from snapshot",
-            Self::Crash { back: AfterCrash::OldSnapshot, .. } => "crash, restart from old snapshot",
-            Self::Leave { back: false, .. } => "leave",
-            Self::Leave { back: true, .. } => "leave and rejoin",
-            Self::Arrive { .. } => "arrive",
-            Self::Pause { .. } => "pause",
-            Self::Suspend { .. } => "suspend",
-            Self::Forge { .. } => "forge",
-            Self::Starve { .. } => "starve",
-            Self::Slow { .. } => "slow",
-            Self::Block { one_way: false, .. } => "block",
-            Self::Block { one_way: true, .. } => "block one way",
-            Self::Partition { .. } => "partition",
-            Self::Swizzle { .. } => "swizzle",
-            Self::Loss { .. } => "loss",
-            Self::Impair { .. } => "impair",
-            Self::Delay { .. } => "delay",
-            Self::Duplicate { .. } => "duplicate",
-            Self::Reorder { .. } => "reorder",
-            Self::Corrupt { .. } => "corrupt",
-            Self::Truncate { .. } => "truncate",
-            Self::Mtu { .. } => "mtu",
-            Self::Reconfigure { .. } => "reconfigure",
-            Self::Rotate { .. } => "rotate keys",
-            Self::Twin { .. } => "twin",
-            Self::Metadata { .. } => "metadata",
-            Self::Events { .. } => "events",
-            Self::Query { .. } => "query",
-            Self::Messages { .. } => "messages",
-        }
-    }
-
-    /// Returns the nodes that the act concerns.
-    #[must_use]
-    pub fn nodes(&self) -> Vec<NodeId> {
-        match self {
-            Self::Crash { node, .. }
-            | Self::Leave { node, .. }
-            | Self::Arrive { node }
-            | Self::Pause { node }
-            | Self::Suspend { node }
-            | Self::Forge { node, .. }
-            | Self::Starve { node, .. }
-            | Self::Slow { node, .. }
-            | Self::Impair { node, .. }
-            | Self::Twin { node }
-            | Self::Metadata { node, .. }
-            | Self::Events { node, .. }
-            | Self::Query { node, .. } => vec![*node],
-            Self::Messages { node, to, .. } => vec![*node, *to],
-            Self::Block { from, to, .. } => from.iter().chain(to).copied().collect(),
-            Self::Partition { side: nodes } | Self::Swizzle { nodes } | Self::Reconfigure { nodes, .. } => {
-                nodes.clone()
-            }
-            Self::Loss { .. }
-            | Self::Delay { .. }
-            | Self::Duplicate { .. }
-            | Self::Reorder { .. }
-            | Self::Corrupt { .. }
-            | Self::Truncate { .. }
-            | Self::Mtu { .. }
-            | Self::Rotate { .. } => Vec::new(),
-        }
-    }
-
-    /// Returns the act without one of its nodes, or `None` if nothing remains of it.
-    #[must_use]
-    pub fn without(&self, gone: NodeId) -> Option<Self> {
-        let rest = |nodes: &[NodeId]| -> Vec<NodeId> { nodes.iter().copied().filter(|&node| node != gone).collect() };
-        let what = match self {
-            Self::Block { from, to, one_way } => Self::Block { from: rest(from), to: rest(to), one_way: *one_way },
-            Self::Partition { side } => Self::Partition { side: rest(side) },
-            Self::Swizzle { nodes } => Self::Swizzle { nodes: rest(nodes) },
-            Self::Reconfigure { nodes, protocol } => {
-                Self::Reconfigure { nodes: rest(nodes), protocol: protocol.clone() }
-            }
-            other if other.nodes().contains(&gone) => return None,
-            other => other.clone(),
-        };
-        let empty = match &what {
-            Self::Block { from, to, .. } => from.is_empty() || to.is_empty(),
-            Self::Partition { side: nodes } | Self::Swizzle { nodes } | Self::Reconfigure { nodes, .. } => {
-                nodes.is_empty()
-            }
-            _ => false,
-        };
-        (!empty).then_some(what)
-    }
-
-    /// Returns the act with other node numbers.
-    #[must_use]
-    pub fn renumbered(mut self, number: impl Fn(NodeId) -> NodeId) -> Self {
-        match &mut self {
-            Self::Crash { node, .. }
-            | Self::Leave { node, .. }
-            | Self::Arrive { node }
-            | Self::Pause { node }
-            | Self::Suspend { node }
-            | Self::Forge { node, .. }
-            | Self::Starve { node, .. }
-            | Self::Slow { node, .. }
-            | Self::Impair { node, .. }
-            | Self::Twin { node }
-            | Self::Metadata { node, .. }
-            | Self::Events { node, .. }
-            | Self::Query { node, .. } => *node = number(*node),
-            Self::Messages { node, to, .. } => (*node, *to) = (number(*node), number(*to)),
-            Self::Block { from, to, .. } => from.iter_mut().chain(to).for_each(|node| *node = number(*node)),
-            Self::Partition { side: nodes } | Self::Swizzle { nodes } | Self::Reconfigure { nodes, .. } => {
-                nodes.iter_mut().for_each(|node| *node = number(*node));
-            }
-            Self::Loss { .. }
-            | Self::Delay { .. }
-            | Self::Duplicate { .. }
-            | Self::Reorder { .. }
-            | Self::Corrupt { .. }
-            | Self::Truncate { .. }
-            | Self::Mtu { .. }
-            | Self::Rotate { .. } => {}
-        }
-        self
-    }
-
-    /// Returns the nodes that the act disturbs.
-    #[must_use]
-    pub fn disturbs(&self) -> Disturbed {
-        match self {
-            Self::Loss { .. }
-            | Self::Delay { .. }
-            | Self::Corrupt { .. }
-            | Self::Truncate { .. }
-            | Self::Mtu { .. } => Disturbed::All,
-            // A partition disturbs both sides.
-            Self::Partition { .. } | Self::Rotate { .. } => Disturbed::All,
-            // Other nodes must notice arrivals and departures, so these disturb nobody else.
-            Self::Duplicate { .. }
-            | Self::Reorder { .. }
-            | Self::Metadata { .. }
-            | Self::Events { .. }
-            | Self::Query { .. }
-            | Self::Messages { .. }
-            | Self::Forge { .. }
-            | Self::Crash { .. }
-            | Self::Leave { .. }
-            | Self::Arrive { .. } => Disturbed::Nobody,
-            Self::Pause { .. }
-            | Self::Suspend { .. }
-            | Self::Starve { .. }
-            | Self::Slow { .. }
-            | Self::Impair { .. }
-            | Self::Block { .. }
-            | Self::Swizzle { .. }
-            | Self::Reconfigure { .. }
-            | Self::Twin { .. } => Disturbed::Nodes(self.nodes()),
-        }
     }
 }
 

@@ -190,6 +190,9 @@ impl<'a> Run<'a> {
         self.tally.settled_after = took;
         let mut draw = Draw::new(self.plan.seed, "calm");
         self.events_and_a_query(&mut draw);
+        while self.suite().is_waiting() {
+            self.run_for(self.tick);
+        }
         self.a_crash(&mut draw);
         self.an_arrival();
         self.rest();

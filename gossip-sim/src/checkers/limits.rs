@@ -3,10 +3,10 @@
 //! with bursts of a quarter of a second. In a period a node sends at most I + F for each datagram or command that it
 //! received:
 //! ```text
-//!   I = (T′/T_g + 2)·(max(fanout, 3) + forwards_max) + 2·(64 + 8) + 3·(T′/T_g + 2) + 128
+//!   I = (T′/T_g + 2)·(max(fanout, 3) + forwards_max + members) + 2·(64 + 8) + 3·(T′/T_g + 2) + 128
 //!   F = max(T′·probe_pings/probe_timeout + 4, (members·(metadata_max + 40) + event_bytes_max) / (datagram_max − 100) + 12)
 //! ```
-//! I counts the calls of rounds, forwarded events (only under `Eager`), the pings of a probe and its helpers, calls
+//! I counts the calls of rounds, forwarded events (only under `Eager`), polls, the pings of a probe and its helpers, calls
 //! of former members, and the effects of a new configuration. F: a helper pings for a period, and a `Join` is
 //! answered with everything that the node has. [`Invariants`](super::Invariants) checks the tables within a node.
 
@@ -122,7 +122,9 @@ fn initiated(config: &Config, members: u32) -> f64 {
         Strategy::Eager => f64::from(config.forwards_max),
         _ => 0.0,
     };
-    rounds * (f64::from(config.fanout.calls_max(members).max(3)) + forwards + 3.0) + 2.0 * 72.0 + 128.0
+    rounds * (f64::from(config.fanout.calls_max(members).max(3)) + forwards + f64::from(members) + 3.0)
+        + 2.0 * 72.0
+        + 128.0
 }
 
 /// Returns F, the number of datagrams that a node sends for one input.

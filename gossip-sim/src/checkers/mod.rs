@@ -5,6 +5,7 @@
 //! caller reports what cannot be observed: faults, and commands of applications. It also calls [`Suite::tick`]
 //! regularly, so that the checkers can read the nodes. The suite keeps the first violation.
 
+mod accounting;
 mod accuracy;
 pub mod bounds;
 mod completeness;
@@ -93,6 +94,11 @@ pub trait Checker<A: Addresses> {
     fn on_tick(&mut self, _world: &World, _nodes: &Nodes<'_, A>) -> Verdict {
         Ok(())
     }
+
+    /// Returns true if a promise is neither kept nor overdue yet, so that the run should go on.
+    fn is_waiting(&self, _world: &World) -> bool {
+        false
+    }
 }
 
 /// Memory with which a process starts.
@@ -164,6 +170,7 @@ impl<A: Addresses + 'static> Suite<A> {
             Box::new(Convergence { lossy: loss > 0.0 }),
             Box::new(Delivery::default()),
             Box::new(Spread::default()),
+            Box::new(accounting::Accounting::default()),
             Box::new(Queries::new(loss > 0.0)),
             Box::new(Incarnations::default()),
             Box::new(Limits::default()),
@@ -177,6 +184,11 @@ impl<A: Addresses + 'static> Suite<A> {
     #[must_use]
     pub fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
+    }
+
+    /// Returns true if a checker needs more time.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.violation.is_none() && self.checkers.iter().any(|checker| checker.is_waiting(&self.world))
     }
 
     /// Returns the history of all hosts.

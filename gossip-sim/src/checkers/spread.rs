@@ -188,7 +188,7 @@ fn check<A: Addresses>(
 }
 
 /// Returns the time since which two members are healthy and consider each other live, and E.
-fn connected_since(world: &World, a: NodeId, b: NodeId) -> Option<(Duration, Duration)> {
+pub(super) fn connected_since(world: &World, a: NodeId, b: NodeId) -> Option<(Duration, Duration)> {
     let (there, back) = (world.observed(a, b)?, world.observed(b, a)?);
     let live = there.is_live() && back.is_live();
     let since = world.healthy_since(a)?.max(world.healthy_since(b)?).max(there.live_since).max(back.live_since);

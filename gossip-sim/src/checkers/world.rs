@@ -52,6 +52,7 @@ pub struct HostHistory {
     pub met: bool,
     /// Highest health score since the node became healthy, or since the last departure of any node.
     pub health: u8,
+    suspended: Duration,
     disturbances: u32,
     healthy_since: Duration,
     observed: Vec<ObservedState>,
@@ -157,6 +158,16 @@ impl World {
     /// Reports whether there is news to spread.
     pub fn set_idle(&mut self, idle: bool) {
         self.idle_since = idle.then_some(self.now);
+    }
+
+    /// Reports that the clock of a host will stand still for a time.
+    pub(crate) fn suspend(&mut self, id: NodeId, span: Duration) {
+        self.host_mut(id).suspended += span;
+    }
+
+    /// Returns the time for which the clock of a host has stood still.
+    pub(super) fn suspended(&self, id: NodeId) -> Duration {
+        self.node(id).map(|host| host.suspended).unwrap_or_default()
     }
 
     /// Reports a new fault of a host.
@@ -286,6 +297,7 @@ impl World {
                 config: None,
                 met: false,
                 health: 0,
+                suspended: Duration::ZERO,
                 disturbances: 0,
                 healthy_since: now,
                 observed,

@@ -291,6 +291,28 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         outcome
     }
 
+    /// Gives a node a request and carries out the effects. Observers do not see it as an input.
+    ///
+    /// # Errors
+    /// As [`command`](Self::command).
+    pub fn request(&mut self, id: NodeId, request: gossip_core::Request<A>) -> Result<(), CommandError> {
+        if !self.is_up(id) {
+            return Err(CommandError::Left);
+        }
+        let now = self.clock(id);
+        let result = self.host_mut(id).node.as_mut().ok_or(CommandError::Left)?.request(now, request);
+        self.drain(id);
+        result
+    }
+
+    /// Lets a node that was just started behave like one of wire version 1.
+    #[doc(hidden)]
+    pub fn emulate_version_1(&mut self, id: NodeId) {
+        if let Some(node) = &mut self.host_mut(id).node {
+            node.emulate_version_1();
+        }
+    }
+
     /// Gives a node a datagram that did not pass the network, whatever the faults of its host.
     pub fn inject(&mut self, to: NodeId, from: A, bytes: &[u8]) -> Handled<A> {
         let handled = self.handle(to, Input::Datagram { from, bytes });

@@ -426,7 +426,12 @@ fn events_of_low_priority_are_forgotten_first() {
     let mut cluster = converged(38, &config, 2);
     let with = |priority| EventOptions { priority, ..EventOptions::default() };
     let high: Vec<_> = (0..6).map(|_| cluster.start_event_with(1, b"high", with(Priority::High))).collect();
-    let normal: Vec<_> = (0..20).map(|_| cluster.start_event(1, b"normal")).collect();
+    let normal: Vec<_> = (0..20)
+        .map(|_| {
+            cluster.run_for(Duration::from_millis(200));
+            cluster.start_event(1, b"normal")
+        })
+        .collect();
     // A new member receives the events that are still kept.
     cluster.run_for(S(8));
     newcomer(&mut cluster, 3, &config, &[1]);

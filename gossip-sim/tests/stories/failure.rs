@@ -156,7 +156,7 @@ fn damaged_datagrams_are_counted_and_change_nothing() {
     let mut cluster = converged(13, &Config::lan(), 3);
     let before = cluster.node(1).digest();
     for (bytes, _) in
-        [(&b""[..], 0), (&[0xff; 2000], 0), (b"h\x01\x00\x00", 0), (b"h\x03\x00\x00\x00\x00\x00\x00\x01", 0)]
+        [(&b""[..], 0), (&[0xff; 2000], 0), (b"h\x01\x00\x00", 0), (b"h\x04\x00\x00\x00\x00\x00\x00\x01", 0)]
     {
         _ = cluster.inject(1, 77, bytes);
     }

@@ -14,6 +14,7 @@ mod limit;
 mod membership;
 mod narrow;
 mod outages;
+mod overload;
 mod queries;
 mod reconfigure;
 mod restart;
