@@ -1,6 +1,6 @@
-//! Later versions must still read the datagrams of version 1.
+//! Later versions must still read the datagrams of versions 1 and 2.
 //!
-//! `tests/data/wire-1.txt` has every datagram that one node of a small cluster received, with the time and the sender, and the knowledge of
+//! `tests/data/wire-N.txt` has every datagram that one node of a small cluster received, with the time and the sender, and the knowledge of
 //! the node at the end. The file never changes. For a new wire version, point `FILE` to a new name and run
 //! `cargo test -p gossip-core --test wire_versions -- --ignored`.
 
@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use gossip_core::wire::{self, Datagram, Encoder, Item};
 use gossip_core::{
-    Bytes, Command, Config, Event, EventOptions, Fanout, Input, Instant, Node, Priority, QueryOptions, Setup, Strategy,
+    Bytes, Command, Config, Event, EventOptions, Fanout, Input, Instant, Node, Priority, QueryOptions, Request, Setup,
+    Strategy,
 };
 
-const FILE: &str = "tests/data/wire-1.txt";
+const FILE: &str = "tests/data/wire-2.txt";
 const NODES: usize = 6;
 
 /// The node whose datagrams are recorded.
@@ -69,6 +70,12 @@ fn note(event: &Event<SocketAddr>, told: &mut BTreeSet<String>) {
         Event::Query { id, payload, .. } => {
             told.insert(format!("= query {} {} {:?}\n", id.origin, id.sequence, String::from_utf8_lossy(payload)));
         }
+        Event::Stamp { id, stamp, .. } => {
+            told.insert(format!("= stamp {} {} {stamp}\n", id.origin, id.sequence));
+        }
+        Event::ServiceMessage { from, payload, .. } => {
+            told.insert(format!("= service {from} {:?}\n", String::from_utf8_lossy(payload)));
+        }
         _ => {}
     }
 }
@@ -91,6 +98,7 @@ fn record() -> String {
         match ms {
             1_000 => (0..NODES - 1).for_each(|i| at(&mut nodes[i], now, Command::Join { seeds: vec![address(1)] })),
             3_000 => {
+                nodes[1].request(now, Request::Stamp { stamp: 77 }).expect("a member");
                 at(
                     &mut nodes[1],
                     now,
@@ -110,13 +118,20 @@ fn record() -> String {
                 at(&mut nodes[2], now, Command::StartQuery { payload, deadline, options });
             }
             5_000 => at(&mut nodes[4], now, Command::Send { to: address(LISTENER), payload: "from 4 to 0".into() }),
-            // All nodes receive many events, then the listener misses some: a sketch has to find them.
+            // All nodes receive many events, then the listener misses some: they have to be repaired.
             6_000..6_060 | 8_000..8_012 => {
                 let payload = format!("{ms} {}", "long ".repeat(20));
                 at(&mut nodes[1], now, Command::event(payload.as_bytes()));
             }
             7_900 => deaf[LISTENER] = true,
-            8_800 => deaf[LISTENER] = false,
+            8_800 => {
+                deaf[LISTENER] = false;
+                nodes[1].request(now, Request::Flush).expect("a member");
+            }
+            9_000 => {
+                let request = Request::SendService { to: address(LISTENER), payload: "service".into() };
+                nodes[4].request(now, request).expect("a member");
+            }
             12_000 => up[4] = false,
             // It comes back with its old incarnation, and has to refute.
             27_000 => {
@@ -175,8 +190,9 @@ fn lines(text: &str) -> impl Iterator<Item = (Instant, SocketAddr, Vec<u8>)> {
     })
 }
 
-fn recorded() -> String {
-    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(FILE)).expect("the recorded stream")
+fn recorded(version: u8) -> String {
+    let file = format!("tests/data/wire-{version}.txt");
+    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).expect("the recorded stream")
 }
 
 /// Returns the name of the variant.
@@ -187,23 +203,21 @@ fn kind<T: std::fmt::Debug>(value: &T) -> String {
 #[test]
 fn every_datagram_of_the_recorded_stream_is_read_and_written_the_same() {
     let mut kinds = BTreeMap::new();
-    for (_, _, bytes) in lines(&recorded()) {
+    for (_, _, bytes) in lines(&recorded(1)) {
         assert_eq!(bytes[1], 1, "version 1");
         let Datagram { sender, wants_short, message, items, .. } =
             wire::decode::<SocketAddr>(&bytes, config().cluster).expect("a valid datagram");
         let items: Vec<Item<'_, SocketAddr>> = items.collect();
         *kinds.entry(kind(&message)).or_insert(0) += 1;
         items.iter().for_each(|item| *kinds.entry(kind(item)).or_insert(0) += 1);
-        if wire::VERSION == 1 {
-            let mut buffer = [0; 1400];
-            let mut encoder = Encoder::new(&mut buffer, config().cluster, sender, &message).expect("it fits");
-            if wants_short {
-                encoder.want_short();
-            }
-            assert!(items.iter().all(|item| encoder.push(item)));
-            let len = encoder.finish();
-            assert!(buffer[..len] == bytes, "{message:?}");
+        let mut buffer = [0; 1400];
+        let mut encoder = Encoder::new(&mut buffer, config().cluster, sender, &message).expect("it fits");
+        if wants_short {
+            encoder.want_short();
         }
+        assert!(items.iter().all(|item| encoder.push(item)));
+        let len = encoder.finish();
+        assert!(buffer[wire::HEADER_LEN..len] == bytes[wire::HEADER_LEN..], "{message:?}");
     }
     let heard: Vec<&str> = kinds.keys().map(String::as_str).collect();
     let expected = [
@@ -232,7 +246,11 @@ fn every_datagram_of_the_recorded_stream_is_read_and_written_the_same() {
 
 #[test]
 fn a_node_that_receives_the_recorded_stream_has_the_recorded_knowledge() {
-    let text = recorded();
+    (1..=wire::VERSION).for_each(check_knowledge);
+}
+
+fn check_knowledge(version: u8) {
+    let text = recorded(version);
     let mut listener = node(LISTENER, Instant::from_millis(1_000));
     let mut told = BTreeSet::new();
     listener

@@ -14,7 +14,7 @@ const CLUSTER: ClusterTag = ClusterTag(0xbeef);
 /// Runs a script. The first byte selects the type of the addresses, whether a valid header is put before the other bytes, and its version.
 pub fn run(data: &[u8]) {
     let Some((&mode, body)) = data.split_first() else { return };
-    let version = VERSION + (mode >> 2 & 1);
+    let version = VERSION - 1 + (mode >> 2 & 1);
     let bytes = if mode & 2 == 0 { forge::sealed(body, CLUSTER, version) } else { body.to_vec() };
     let result = if mode & 1 == 0 { check::<SocketAddr>(&bytes, CLUSTER) } else { check::<u16>(&bytes, CLUSTER) };
     if mode & 2 == 0 {
@@ -49,8 +49,8 @@ pub(crate) fn check<A: Address>(bytes: &[u8], cluster: ClusterTag) -> Result<(),
             }
         }
     }
-    if datagram.version != VERSION {
-        // Items that this version does not know were skipped.
+    if datagram.version > 1 {
+        // Extensions were skipped.
         return Ok(());
     }
     let mut again = vec![0; bytes.len()];

@@ -45,6 +45,15 @@ pub(crate) fn datagram<A: World>(script: &mut Script<'_>, cluster: ClusterTag, d
     datagram
 }
 
+/// Returns the body of a receipt with the right token and any holes.
+pub(crate) fn receipt(token: u32, script: &mut Script<'_>) -> Vec<u8> {
+    let mut buffer = [0; 256];
+    let mut writer = wire::Writer::new(&mut buffer);
+    let numbers = (0..2 + 2 * (script.u8() % 4)).map(|_| script.number());
+    [token.into()].into_iter().chain(numbers).for_each(|number| writer.varint(number).expect("it fits"));
+    writer.written().to_vec()
+}
+
 pub(crate) fn encoded<A: Address>(
     cluster: ClusterTag,
     sender: Sender,

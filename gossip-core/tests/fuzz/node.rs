@@ -11,7 +11,7 @@ use std::vec::Vec;
 use gossip_core::wire::{self, Message, Sender};
 use gossip_core::{
     Bytes, Command, Config, Event, EventId, EventOptions, Fanout, INCARNATION_MAX, Input, Instant, Member, MemberState,
-    MemberTable, Node, Outcome, Priority, QueryOptions, Setup, Snapshot, Strategy, event_payload_max, typed,
+    MemberTable, Node, Outcome, Priority, QueryOptions, Request, Setup, Snapshot, Strategy, event_payload_max, typed,
 };
 
 use super::script::{Script, World};
@@ -107,7 +107,7 @@ impl<A: World> Subject<A> {
             }
             4 => {
                 let from = A::numbered(script.u8());
-                let version = wire::VERSION + script.u8() % 2;
+                let version = wire::VERSION - 1 + script.u8() % 3;
                 let body = script.string();
                 self.hear(from, &forge::sealed(body, self.config.cluster, version));
             }
@@ -125,6 +125,10 @@ impl<A: World> Subject<A> {
             13 => {
                 let len = script.pick(&[0, 8, 9, 20, 30, 50, 100, 511, 1_400, 65_535]);
                 self.pull(len);
+            }
+            _ if self.node.events_unconfirmed() > 1 => {
+                assert_eq!(self.node.request(self.now, Request::Flush), self.twin.request(self.now, Request::Flush));
+                self.drain();
             }
             _ => self.drain(),
         }
@@ -180,7 +184,12 @@ impl<A: World> Subject<A> {
         }
         let (to, bytes) = self.sent[at % self.sent.len()].clone();
         let asked = wire::decode::<A>(&bytes, self.config.cluster).expect("the node's own");
+        let receipt;
         let answer: Message<'_, A> = match asked.message {
+            Message::Ping { seq } if at >= 128 => {
+                receipt = forge::receipt(seq, script);
+                Message::Extension { kind: wire::KIND_EXTENSION + 1, body: &receipt }
+            }
             Message::Ping { seq } => Message::Ack { seq },
             Message::Prove { seq, .. } => Message::Ack { seq },
             Message::Join { seq } => Message::Prove { seq: 0, echo: seq, to: self.node.local() },
