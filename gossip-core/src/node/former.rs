@@ -2,11 +2,14 @@
 //!
 //! The member table forgets the dead after a while. This list keeps them until it needs the room. So a node that lost all others finds them
 //! again, two sides of a partition meet again however long it lasted, and nobody brings back a member that is gone by telling old news.
+//!
+//! A member that left or was removed is called for an hour only, because another cluster may get its address.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
-use super::Node;
 use super::transmit::Content;
+use super::{Node, Phase};
 use crate::base::rng::Rng;
 use crate::base::time::Instant;
 use crate::model::address::Address;
@@ -38,6 +41,15 @@ const PERIODS_MAX: usize = 4;
 /// Members that others call alive, against what this node knows, and that it asks itself in one protocol period.
 const DOUBTS_MAX: u8 = 32;
 
+/// Minutes for which a member is called after it left or was removed.
+const GRACE: u8 = 60;
+
+/// The same for a member that left while this node was leaving too. Both keep each other in their snapshots.
+const LEFT_TOGETHER: u8 = GRACE + 1;
+
+/// A dead member may be on the other side of a partition, for any time.
+const UNLIMITED: u8 = u8::MAX;
+
 /// A former member.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry<A> {
@@ -50,6 +62,8 @@ pub(super) struct Entry<A> {
     pub(super) answers: u8,
     /// Calls since then.
     pub(super) calls: u8,
+    /// Minutes for which it is still called, or [`UNLIMITED`].
+    pub(super) minutes: u8,
 }
 
 /// List of the former members.
@@ -63,13 +77,15 @@ pub(super) struct Former<A> {
     periods: usize,
     /// Doubts in this protocol period.
     doubts: u8,
+    /// Time up to which the minutes of the entries are counted down.
+    aged_at: Instant,
     /// End of the time in which this node expects a list of members. A list at any other time may be forged.
     pub(super) inherits_until: Instant,
 }
 
 impl<A: Copy + PartialEq> Former<A> {
-    pub(super) const fn new() -> Self {
-        Self { entries: Vec::new(), turn: 0, periods: 0, doubts: 0, inherits_until: Instant::ZERO }
+    pub(super) const fn new(now: Instant) -> Self {
+        Self { entries: Vec::new(), turn: 0, periods: 0, doubts: 0, aged_at: now, inherits_until: Instant::ZERO }
     }
 
     /// Adds a former member. In a full list it takes the place of one with the fewest answers.
@@ -85,7 +101,8 @@ impl<A: Copy + PartialEq> Former<A> {
     /// Starts with members of a former life, in random order. If there are too many, a random choice. Their states are not known.
     pub(super) fn restore(&mut self, members: impl Iterator<Item = A>, rng: &mut Rng) {
         for (seen, addr) in (1..).zip(members) {
-            let entry = Entry { addr, incarnation: 0, state: MemberState::Alive, answers: 1, calls: 0 };
+            let entry =
+                Entry { addr, incarnation: 0, state: MemberState::Alive, answers: 1, calls: 0, minutes: UNLIMITED };
             let place = rng.below(seen) as usize;
             if self.entries.len() < FORMER_MAX {
                 self.entries.push(entry);
@@ -100,14 +117,34 @@ impl<A: Copy + PartialEq> Former<A> {
     /// Adds a former member from the list that a newcomer gets. A dead one is called like one that answered, because it may be on the other
     /// side of a partition. One that left is only remembered, and as dead, so that a new process at its address can refute that.
     pub(super) fn inherit(&mut self, addr: A, Claim { incarnation, state }: Claim) {
+        let minutes = if state == MemberState::Dead { UNLIMITED } else { 0 };
         let unknown = (MemberState::Dead, u8::from(state == MemberState::Dead));
         let (state, answers) = self.get(&addr).map_or(unknown, |entry| (state, entry.answers));
-        self.insert(Entry { addr, incarnation, state, answers, calls: CALLS_MAX });
+        self.insert(Entry { addr, incarnation, state, answers, calls: CALLS_MAX, minutes });
+    }
+
+    /// Limits the calls to a dead member that was removed.
+    pub(super) fn retire(&mut self, addr: &A) {
+        if let Some(entry) = self.entries.iter_mut().find(|entry| entry.addr == *addr) {
+            entry.minutes = entry.minutes.min(GRACE);
+        }
+    }
+
+    fn age(&mut self, now: Instant) {
+        let minutes = now.since(self.aged_at).as_secs() / 60;
+        if minutes > 0 {
+            self.aged_at = self.aged_at + Duration::from_secs(minutes * 60);
+            for entry in self.entries.iter_mut().filter(|entry| entry.minutes != UNLIMITED) {
+                entry.minutes = u64::from(entry.minutes).saturating_sub(minutes) as u8;
+            }
+        }
     }
 
     /// Returns the former members that a newcomer inherits.
     pub(super) fn inheritance(&self) -> impl Iterator<Item = (A, Claim)> + '_ {
         let entries = self.entries.iter().filter(|entry| entry.answers > 0 && !entry.state.is_live());
+        // A removed member would be inherited as dead, and called for ever.
+        let entries = entries.filter(|entry| entry.state == MemberState::Left || entry.minutes == UNLIMITED);
         entries.take(INHERITED_MAX).map(|&Entry { addr, incarnation, state, .. }| (addr, Claim { incarnation, state }))
     }
 
@@ -129,18 +166,21 @@ impl<A: Copy + PartialEq> Former<A> {
 
     /// Returns the addresses for a snapshot: of those with the most answers, and of all whose state is not known.
     pub(super) fn addresses(&self) -> impl Iterator<Item = A> + '_ {
-        let kept = self.entries.iter().enumerate().filter(|(at, entry)| *at < FAVOURITES_MAX || entry.state.is_live());
+        // A snapshot has no states, so the next life would call those that left for ever.
+        let expected = self.entries.iter().filter(|entry| entry.minutes >= LEFT_TOGETHER);
+        let kept = expected.enumerate().filter(|(at, entry)| *at < FAVOURITES_MAX || entry.state.is_live());
         kept.map(|(_, entry)| entry.addr)
     }
 
     /// Returns the address for the next call: a seed or a former member.
     fn next(&mut self, seeds: &[A]) -> Option<A> {
-        let is_called = |entry: &&mut Entry<A>| entry.answers > 0 || entry.calls < CALLS_MAX;
+        let is_called = |entry: &&mut Entry<A>| entry.minutes > 0 && (entry.answers > 0 || entry.calls < CALLS_MAX);
         let called = self.entries.iter_mut().filter(is_called).count();
         // The numbers of answers vary by chance. So those with the same highest bit count as equal.
         let has_more = |a: &Entry<A>, b: &Entry<A>| a.answers.leading_zeros() < b.answers.leading_zeros();
-        let next = self.entries.get(FAVOURITES_MAX);
-        let favourites = next.map_or(called, |next| self.entries.partition_point(|entry| has_more(entry, next)));
+        let current = || self.entries.iter().filter(|entry| entry.minutes > 0);
+        let next = current().nth(FAVOURITES_MAX);
+        let favourites = next.map_or(called, |next| current().take_while(|entry| has_more(entry, next)).count());
         let (first, others) = (seeds.len() + favourites, called - favourites);
         let round = first + others.min(OTHERS);
         let (rounds, mut place) = (self.turn.checked_div(round)?, self.turn % round);
@@ -158,8 +198,24 @@ impl<A: Copy + PartialEq> Former<A> {
 }
 
 impl<A: Address> Node<A> {
+    /// Returns the seeds of the last [`Command::Join`](crate::Command::Join), or else those of the snapshot.
+    #[must_use]
+    pub fn seeds(&self) -> &[A] {
+        &self.seeds
+    }
+
+    /// Returns the minutes for which a member is called that has just died or left.
+    pub(super) const fn minutes_to_call(&self, state: MemberState) -> u8 {
+        match (state, self.phase) {
+            (MemberState::Left, Phase::Leaving(_)) => LEFT_TOGETHER,
+            (MemberState::Left, _) => GRACE,
+            _ => UNLIMITED,
+        }
+    }
+
     /// Calls former members and seeds that are no members, once in a protocol period.
     pub(super) fn contact_outsiders(&mut self, now: Instant) {
+        self.former.age(now);
         self.former.doubts = 0;
         if self.members.peers() == 0 {
             self.call_seeds(now);
@@ -210,12 +266,12 @@ mod tests {
     use super::*;
 
     fn entry(addr: u16, answers: u8) -> Entry<u16> {
-        Entry { addr, incarnation: 0, state: MemberState::Dead, answers, calls: 0 }
+        Entry { addr, incarnation: 0, state: MemberState::Dead, answers, calls: 0, minutes: UNLIMITED }
     }
 
     #[test]
     fn all_are_called_in_turn_and_those_that_never_answered_three_times() {
-        let mut former = Former::new();
+        let mut former = Former::new(Instant::ZERO);
         assert_eq!(former.next(&[]), None);
         (0..4).for_each(|addr| former.insert(entry(addr, u8::from(addr < 2))));
         former.remove(&1);
@@ -227,20 +283,20 @@ mod tests {
 
     #[test]
     fn those_that_answered_most_are_called_most_and_equals_in_turn() {
-        let mut former = Former::new();
+        let mut former = Former::new(Instant::ZERO);
         (0..500).for_each(|addr| former.insert(entry(addr, if addr % 100 == 0 { 9 } else { 1 })));
         let called: Vec<u16> = (0..1_300).filter_map(|_| former.next(&[])).collect();
         let times = |addr| called.iter().filter(|&&to| to == addr).count();
         let holds = |addr| if addr % 100 == 0 { times(addr) == 100 } else { (1..=2).contains(&times(addr)) };
         assert!((0..500).all(holds));
-        let mut equal = Former::new();
+        let mut equal = Former::new(Instant::ZERO);
         (0..500).for_each(|addr| equal.insert(entry(addr, 1)));
         assert!((0..500).all(|_| equal.next(&[]).is_some()) && equal.entries.iter().all(|entry| entry.calls == 1));
     }
 
     #[test]
     fn of_too_many_members_of_a_former_life_a_random_choice_is_kept() {
-        let mut former = Former::new();
+        let mut former = Former::new(Instant::ZERO);
         former.restore(0..60_000_u16, &mut Rng::new(1));
         assert_eq!(former.entries.len(), FORMER_MAX);
         let early = former.entries.iter().filter(|entry| entry.addr < 30_000).count();
@@ -249,7 +305,7 @@ mod tests {
 
     #[test]
     fn a_full_list_keeps_those_that_answered_most() {
-        let mut former = Former::new();
+        let mut former = Former::new(Instant::ZERO);
         (0..1_000).for_each(|addr| former.insert(entry(addr, (addr % 10) as u8)));
         (1_000..2_000).for_each(|addr| former.insert(entry(addr, 0)));
         assert_eq!(former.entries.len(), FORMER_MAX);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_core::{Config, Event, MemberState};
+use gossip_core::{Command, Config, Event, MemberState};
 use gossip_sim::{Journal, Restart};
 
 use crate::{Cluster, converged, newcomer, suspend};
@@ -276,4 +276,51 @@ fn an_inherited_goodbye_does_not_remove_a_new_process_at_that_address() {
         cluster.run_for(S(30));
         assert!(cluster.journal(5).changes.iter().all(|change| change.2.is_live()), "seed {seed}");
     }
+}
+
+#[test]
+fn the_address_of_a_member_that_left_or_was_removed_does_not_merge_two_clusters_hours_later() {
+    for is_removed in [false, true] {
+        let mut cluster = three(1);
+        if !is_removed {
+            cluster.leave(3);
+            cluster.run_for(S(2));
+        }
+        cluster.crash(3);
+        cluster.run_for(S(20));
+        if is_removed {
+            cluster.command(1, Command::Remove { member: 3 }).unwrap();
+        }
+        // Neither the list for a newcomer nor a snapshot passes the address on.
+        newcomer(&mut cluster, 4, &Config::lan(), &[1]);
+        cluster.run_for(S(100));
+        cluster.crash(2);
+        cluster.restart(2, &Restart::FromSnapshot).unwrap();
+        cluster.run_for(S(3_700));
+        newcomer(&mut cluster, 5, &Config::lan(), &[]);
+        cluster.restart(3, &Restart::Fresh).unwrap();
+        cluster.join(3, &[5]);
+        cluster.run_for(S(300));
+        assert_eq!(cluster.sizes(), [3, 3, 2, 3, 2], "removed: {is_removed}");
+    }
+}
+
+#[test]
+fn a_member_that_left_and_is_no_seed_is_found_again_within_the_hour() {
+    let mut cluster = three(1);
+    cluster.leave(3);
+    cluster.run_for(S(3_400));
+    cluster.restart(3, &Restart::Fresh).unwrap();
+    cluster.join(3, &[]);
+    assert!(cluster.run_until(S(12), |cluster| cluster.sizes() == [3, 3, 3]).is_some());
+}
+
+#[test]
+fn members_that_left_together_find_each_other_by_their_snapshots() {
+    let mut cluster = three(1);
+    (1..=3).for_each(|id| cluster.leave(id));
+    cluster.run_for(S(7_200));
+    (1..=3).for_each(|id| cluster.crash(id));
+    (2..=3).for_each(|id| cluster.restart(id, &Restart::FromSnapshot).unwrap());
+    assert!(cluster.run_until(S(12), |cluster| cluster.sizes() == [2, 2]).is_some());
 }
