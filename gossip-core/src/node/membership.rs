@@ -102,7 +102,8 @@ impl<A: Address> Node<A> {
             }
         } else {
             self.timers.set(Timer::Tombstone(slot), now + self.config.tombstone_lifetime);
-            self.former.insert(Entry { addr, incarnation, state, answers, calls: 0 });
+            let minutes = self.minutes_to_call(state);
+            self.former.insert(Entry { addr, incarnation, state, answers, calls: 0, minutes });
             self.detector.detours.remove(&slot);
             self.polls.peers.remove(&slot);
             if self.detector.probe.as_ref().is_some_and(|probe| probe.target == slot) {

@@ -146,7 +146,7 @@ impl<A: Address> Node<A> {
             anti_entropy: AntiEntropy::new(),
             seeds: Vec::new(),
             proofs: Proofs::new(!(setup.seed ^ setup.life)),
-            former: Former::new(),
+            former: Former::new(now),
             coordinates: (config.coordinates_max > 0).then(|| Coordinates::new(config.coordinates_max)),
             metadata_backoff: Backoff::default(),
             return_backoff: Backoff::default(),

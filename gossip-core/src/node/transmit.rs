@@ -314,7 +314,9 @@ impl<A: Address> Node<A> {
         };
         for slot in self.members.slots_from(cursor.member) {
             let mut update = update_about(&self.members, &self.detector, slot);
-            if !is_in(hash_of(&update.addr).finish(), bits, members) {
+            // A newcomer would inherit a removed member as dead, and call it for ever.
+            let is_withheld = matches!(list, List::Members) && self.members.is_removed(slot);
+            if is_withheld || !is_in(hash_of(&update.addr).finish(), bits, members) {
                 continue;
             }
             if update.claim.state.is_live() {
