@@ -53,13 +53,14 @@ macro_rules! keys {
 keys! {
     /// Name by which others find this agent, 1 to 63 bytes. Without one they see its address.
     name: Option<String>,
-    /// Address to listen at, IP or IP:PORT. Default: port 7400 at the address from which the first seed is reached, or
-    /// else the default route.
+    /// Address to listen at: an IP address, interface, subnet or host name, with or without :PORT, or only :PORT.
+    /// Default: port 7400 at the address from which the first seed is reached, or else the default route.
     bind: Option<String>,
-    /// Address at which others reach this agent, if it is not the one to listen at: behind a port mapping, or with
-    /// 0.0.0.0.
+    /// Address at which others reach this agent, if it is not the one to listen at, as behind a port mapping. It has
+    /// the forms of bind. Without a port it has the bound one.
     advertise: Option<String>,
-    /// Members to join through, HOST or HOST:PORT, separated by commas. All hosts can have the same list.
+    /// Members to join through, separated by commas: HOST, HOST:PORT or dnssrv+NAME. Without a port, 7400 and the bound
+    /// port are tried. All hosts can have the same list.
     join: Vec<String>,
     /// Tags that all members see, as in rack=7,zone=b.
     tags: Tags,
@@ -77,7 +78,7 @@ keys! {
 }
 
 impl Config {
-    /// Returns the configuration of an agent that listens at `bind`, IP or IP:PORT.
+    /// Returns the configuration of an agent that listens at [`bind`](Self::bind).
     #[must_use]
     pub fn new(bind: impl Into<String>) -> Self {
         Self { bind: Some(bind.into()), ..Self::default() }

@@ -1,137 +1,170 @@
-//! Members to join through: their names become addresses, again and again for as long as the agent is alone.
+//! Joining through seeds: the task and the calls that drive the [`Book`].
 
-use std::io;
-use std::net::SocketAddr;
+mod book;
+mod resolve;
+mod seed;
+#[cfg(feature = "dns-srv")]
+mod srv;
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use gossip_core::{Command, CommandError, SEEDS_MAX};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use crate::config::{PORT, parse_address};
 use crate::handle::WeakHandle;
-use crate::warnings::{Trouble, Warnings};
+use crate::warnings::Trouble;
 use crate::{Agent, Driver, Error};
+pub(crate) use book::Book;
+pub(crate) use resolve::{Found, literal, resolve, split_port};
 
-/// Time between two looks at whether the agent is alone.
+/// Time between two checks of the seeds: while the agent is joining, and otherwise.
+const TICK_JOINING: Duration = Duration::from_millis(250);
 const TICK: Duration = Duration::from_secs(1);
 
-/// Longest time between two attempts to resolve the names.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
-
-/// Time after which a seed without an answer is worth a warning.
+/// Time after which a seed without a response is reported.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Time between two looks at whether a seed has answered.
-const LOOK: Duration = Duration::from_millis(50);
+/// Time between two checks while a caller waits.
+const LOOK: Duration = Duration::from_millis(20);
 
-/// Longest time to wait for a name server.
-const LOOKUP_MAX: Duration = Duration::from_secs(5);
-
-/// Returns the addresses of HOST or HOST:PORT.
-pub(crate) async fn resolve(seed: &str) -> io::Result<Vec<SocketAddr>> {
-    if let Some(address) = parse_address(seed) {
-        return Ok(vec![address]);
-    }
-    let with_port = seed.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
-    let lookup = timeout(LOOKUP_MAX, tokio::net::lookup_host(with_port.unwrap_or((seed, PORT))));
-    Ok(lookup.await??.collect())
-}
-
-/// Returns the addresses of all seeds that the socket at `local` can reach, and those seeds that have none.
-pub(crate) async fn resolve_all(seeds: &[String], local: SocketAddr) -> (Vec<SocketAddr>, Vec<String>) {
-    let lookup = |seed: String| async { (resolve(&seed).await.unwrap_or_default(), seed) };
-    let mut lookups: JoinSet<_> = seeds.iter().cloned().map(lookup).collect();
-    let (mut addresses, mut unknown) = (Vec::new(), Vec::new());
-    while let Some(Ok((found, seed))) = lookups.join_next().await {
-        if found.is_empty() {
-            unknown.push(seed);
-        }
-        addresses.extend(found);
-    }
-    addresses.retain(|address| address.is_ipv4() == local.is_ipv4() && *address != local);
-    addresses.sort_unstable();
-    addresses.dedup();
-    addresses.truncate(SEEDS_MAX);
-    (addresses, unknown)
-}
+/// Most causes in an error.
+const CAUSES_MAX: usize = 8;
 
 impl Agent {
-    /// Joins through other members as well, HOST or HOST:PORT. The agent goes on trying after an error.
+    /// Joins through other members as well: HOST, HOST:PORT or dnssrv+NAME. The agent goes on trying after an error.
     ///
     /// # Errors
-    /// [`Error::NoAnswer`] if none of them has answered after 5 s.
+    /// If none of them is a member after 5 s: [`Error::NotJoined`] with the causes, or [`Error::NoAnswer`] if all were
+    /// silent.
     pub async fn join(&self, seeds: &[String]) -> Result<(), Error> {
         let added = seeds.to_vec();
-        self.with(|driver| driver.add_seeds(added)).await?;
+        self.with(|driver| driver.add_seeds(added)).await??;
         let until = Instant::now() + PATIENCE;
-        let (addresses, _) = resolve_all(seeds, self.address()).await;
-        let called = addresses.clone();
-        self.with(|driver| driver.join(called)).await??;
-        while !addresses.is_empty() && Instant::now() < until {
-            let seeds = addresses.clone();
-            if self.with(move |driver| driver.knows_any(&seeds)).await? {
-                return Ok(());
+        loop {
+            let asked = seeds.to_vec();
+            let Err(causes) = self.with(move |driver| driver.progress(&asked)).await? else { return Ok(()) };
+            let has_no_address = |cause: &_| matches!(cause, Trouble::Unresolved { .. } | Trouble::OtherFamily(_));
+            let is_hopeless = seeds.is_empty() || (!causes.is_empty() && causes.iter().all(has_no_address));
+            if is_hopeless || Instant::now() >= until {
+                return Err(match &causes[..] {
+                    [] if !seeds.is_empty() => Error::NotJoined("the seeds lead only to this agent itself".to_owned()),
+                    all if all.iter().all(|cause| matches!(cause, Trouble::NoAnswer(_))) => Error::NoAnswer,
+                    _ => not_joined(causes),
+                });
             }
             sleep(LOOK).await;
         }
-        Err(Error::NoAnswer)
     }
+
+    /// Checks that the agent knows another live member, or has no seed other than itself.
+    ///
+    /// # Errors
+    /// [`Error::NotJoined`] with the causes. Other errors if the agent is leaving or has ended.
+    pub async fn check_joined(&self) -> Result<(), Error> {
+        self.with(Driver::check_joined).await?
+    }
+}
+
+fn not_joined(mut causes: Vec<Trouble>) -> Error {
+    causes.sort_by_key(|cause| matches!(cause, Trouble::NoAnswer(_)));
+    let texts: Vec<String> = causes.iter().take(CAUSES_MAX).map(Trouble::to_string).collect();
+    Error::NotJoined(texts.join("; "))
 }
 
 impl Driver {
-    /// Adds seeds to those that are asked while the agent is alone. If there are too many, the oldest go.
-    fn add_seeds(&mut self, seeds: Vec<String>) {
+    /// Adds seeds. If there are too many, the oldest that are not configured go.
+    fn add_seeds(&mut self, seeds: Vec<String>) -> Result<(), CommandError> {
+        self.check_staying()?;
+        self.network.book.reset(&seeds);
         self.seeds.retain(|seed| !seeds.contains(seed));
         self.seeds.extend(seeds);
-        let surplus = self.seeds.len().saturating_sub(gossip_core::SEEDS_MAX);
-        self.seeds.drain(..surplus);
+        self.seeds.sort_by_key(|seed| self.config.join.contains(seed));
+        let surplus = self.seeds.len().saturating_sub(SEEDS_MAX + self.config.join.len());
+        self.network.book.dropped += self.seeds.drain(..surplus).count() as u64;
+        Ok(())
     }
 
-    fn knows_any(&self, seeds: &[SocketAddr]) -> bool {
-        let is_live = |seed| self.node.member(seed).is_some_and(|member| member.state.is_live());
-        seeds.iter().any(is_live)
+    fn check_staying(&self) -> Result<(), CommandError> {
+        let me = self.node.member(&self.node.local());
+        me.filter(|me| me.state.is_live()).map(drop).ok_or(CommandError::Left)
     }
 
-    /// Asks members to let this agent join. For the core a node that leaves comes back with that, so this refuses it.
-    pub(crate) fn join(&mut self, seeds: Vec<SocketAddr>) -> Result<(), CommandError> {
-        if !self.node.member(&self.node.local()).is_some_and(|me| me.state.is_live()) {
-            return Err(CommandError::Left);
+    pub(crate) fn check_joined(&mut self) -> Result<(), Error> {
+        self.check_staying()?;
+        if self.node.live_members() > 1 {
+            return Ok(());
         }
-        self.command(Command::Join { seeds }).map(drop)
+        match self.progress(&self.seeds.clone()) {
+            Err(causes) if !causes.is_empty() => Err(not_joined(causes)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Succeeds if one of some seeds is a member, and otherwise returns the causes.
+    fn progress(&mut self, texts: &[String]) -> Result<(), Vec<Trouble>> {
+        self.serve_seeds();
+        let now = self.now();
+        let (network, view) = self.network_at(now);
+        if network.book.named(texts).any(|seed| seed.is_joined(view, &network.paths)) {
+            return Ok(());
+        }
+        Err(network.book.named(texts).flat_map(|seed| seed.causes(view, &network.paths)).collect())
+    }
+
+    /// Starts the lookups, calls and handshakes that are due.
+    pub(crate) fn serve_seeds(&mut self) {
+        let now = self.now();
+        self.network.book.set(now, &self.seeds);
+        for name in self.network.book.take_lookups(now) {
+            self.network.lookups.spawn(look_up(self.network.agent.clone(), name));
+        }
+        while self.network.lookups.try_join_next().is_some() {}
+        let (network, view) = self.network_at(now);
+        network.book.greet(view, &mut network.paths);
+        self.call_seeds();
+        self.serve_paths();
+    }
+
+    /// Gives the core the addresses of the seeds, unless it is leaving: a `Join` would bring it back.
+    pub(crate) fn call_seeds(&mut self) {
+        let now = self.now();
+        let (network, view) = self.network_at(now);
+        if let Some(seeds) = network.book.take_calls(view, &network.paths)
+            && self.check_staying().is_ok()
+        {
+            // The book keeps to the core's bound, and nothing else is refused.
+            let _ = self.command(Command::Join { seeds });
+        }
+    }
+
+    /// Returns the time until the next tick.
+    fn on_seed_tick(&mut self) -> Duration {
+        self.serve_seeds();
+        let (now, configured) = (self.now(), self.config.join.clone());
+        let (network, view) = self.network_at(now);
+        network.book.warnings(view, &network.paths).into_iter().for_each(|cause| network.warnings.note(cause));
+        let obsolete = network.book.obsolete(view, &network.paths, &configured);
+        self.seeds.retain(|seed| !obsolete.contains(seed));
+        if self.node.live_members() < 2 && !self.node.seeds().is_empty() { TICK_JOINING } else { TICK }
     }
 }
 
-/// Joins, and looks for the seeds again while the agent knows no other member. The core itself repeats its calls to
-/// their addresses.
-pub(crate) async fn keep_joining(agent: WeakHandle, local: SocketAddr, warnings: Warnings) {
-    let (mut pause, mut lookup_at, mut alone_since) = (TICK, Instant::now(), Instant::now());
-    let mut called = Vec::new();
-    loop {
-        let state = agent.with(|driver| (driver.seeds.clone(), driver.node.live_members() < 2)).await;
-        let Ok((seeds, is_alone)) = state else { return };
-        let now = Instant::now();
-        if !is_alone || seeds.is_empty() {
-            (pause, lookup_at, alone_since) = (TICK, now, now);
-            sleep(PAUSE_MAX).await;
-            continue;
-        }
-        if now >= lookup_at {
-            let (addresses, unknown) = resolve_all(&seeds, local).await;
-            for host in unknown {
-                warnings.note(Trouble::Unresolved { host, pause });
-            }
-            if addresses != called {
-                called.clone_from(&addresses);
-                // It fails only if the agent leaves.
-                let _ = agent.with(|driver| driver.join(addresses)).await;
-            }
-            lookup_at = Instant::now() + pause;
-            pause = (pause * 2).min(PAUSE_MAX);
-        }
-        if alone_since.elapsed() >= PATIENCE {
-            called.iter().for_each(|&seed| warnings.note(Trouble::NoAnswer(seed)));
-        }
-        sleep(TICK).await;
+async fn look_up(agent: WeakHandle, name: String) {
+    let result = resolve(&name).await.map_err(|error| error.to_string());
+    let report = move |driver: &mut Driver| {
+        let now = driver.now();
+        driver.network.book.on_resolved(now, &name, result);
+        driver.on_seed_tick();
+    };
+    // It fails only if the agent has ended.
+    let _ = agent.with(report).await;
+}
+
+/// Serves the seeds for as long as the agent runs. The core itself repeats its calls to their addresses.
+pub(crate) async fn keep_joining(agent: WeakHandle) {
+    while let Ok(pause) = agent.with(Driver::on_seed_tick).await {
+        sleep(pause).await;
     }
 }

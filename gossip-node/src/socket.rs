@@ -1,9 +1,10 @@
 //! The UDP socket.
 
-use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::io::{self, IoSlice};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use socket2::{Domain, Protocol, SockRef, Socket as NewSocket, Type};
+use gossip_core::Address as _;
+use socket2::{Domain, MsgHdr, Protocol, SockRef, Socket as NewSocket, Type};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -18,7 +19,21 @@ pub(crate) const DATAGRAM_MAX: usize = 65_535;
 #[derive(Debug)]
 pub(crate) struct Socket {
     socket: AsyncFd<UdpSocket>,
+    ip: IpAddr,
+    /// Control message that sets the source address of a socket at all addresses.
+    source: Option<Vec<u8>>,
     pub(crate) traffic: Traffic,
+}
+
+/// Source of a datagram.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// The advertised address, if this machine has it.
+    Advertised,
+    /// The address that the kernel chooses.
+    Routed,
+    /// A port that is used once.
+    NewPort,
 }
 
 /// Traffic since the socket was bound.
@@ -32,18 +47,23 @@ pub(crate) struct Traffic {
 }
 
 impl Socket {
-    pub(crate) fn bind(address: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn bind(address: SocketAddr, source: Option<IpAddr>) -> io::Result<Self> {
         let socket = NewSocket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
         socket.set_nonblocking(true)?;
         // The kernel may grant less.
         let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
+        let ip = address.ip();
+        if ip == Ipv6Addr::UNSPECIFIED {
+            socket.set_only_v6(false)?;
+        }
         socket.bind(&address.into())?;
         #[allow(
             deprecated,
             reason = "its successor is unsafe, since a type could close its descriptor. A socket of std does not"
         )]
         let socket = AsyncFd::with_interest(socket.into(), Interest::READABLE)?;
-        Ok(Self { socket, traffic: Traffic::default() })
+        let source = source.filter(|_| ip.is_unspecified()).map(|source| packet_info(in_family_of(ip, source)));
+        Ok(Self { socket, ip, source, traffic: Traffic::default() })
     }
 
     pub(crate) fn address(&self) -> io::Result<SocketAddr> {
@@ -71,19 +91,47 @@ impl Socket {
         let (len, from) = self.socket.try_io(Interest::READABLE, read).ok()?;
         self.traffic.datagrams_received += 1;
         self.traffic.bytes_received += len as u64;
-        Some((len, from))
+        Some((len, from.canonical()))
     }
 
     /// Sends a datagram. If the send buffer is full or the network unreachable, it is lost, as on the way.
-    pub(crate) fn send(&mut self, to: SocketAddr, bytes: &[u8]) {
-        match self.socket.get_ref().send_to(bytes, to) {
-            Ok(_) => {
-                self.traffic.datagrams_sent += 1;
-                self.traffic.bytes_sent += bytes.len() as u64;
+    pub(crate) fn send(&mut self, route: Route, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
+        let to = SocketAddr::new(in_family_of(self.ip, to.ip()), to.port());
+        let sent = match (route, &self.source) {
+            (Route::NewPort, _) => UdpSocket::bind((self.ip, 0)).and_then(|socket| socket.send_to(bytes, to)),
+            (Route::Advertised, Some(source)) => {
+                let (to, buffers) = (to.into(), [IoSlice::new(bytes)]);
+                let message = MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(source);
+                SockRef::from(&self.socket).sendmsg(&message, 0)
             }
-            Err(_) => self.traffic.send_errors += 1,
-        }
+            _ => self.socket.get_ref().send_to(bytes, to),
+        };
+        sent.inspect_err(|_| self.traffic.send_errors += 1)?;
+        self.traffic.datagrams_sent += 1;
+        self.traffic.bytes_sent += bytes.len() as u64;
+        Ok(())
     }
+}
+
+/// An IPv6 socket takes IPv4 addresses in their mapped form.
+fn in_family_of(socket: IpAddr, ip: IpAddr) -> IpAddr {
+    match ip {
+        IpAddr::V4(ip) if socket.is_ipv6() => ip.to_ipv6_mapped().into(),
+        _ => ip,
+    }
+}
+
+/// Returns Linux's control message with a source address and no interface: see cmsg(3), ip(7) and RFC 3542.
+fn packet_info(source: IpAddr) -> Vec<u8> {
+    // Level and type.
+    const IP_PKTINFO: [i32; 2] = [0, 8];
+    const IPV6_PKTINFO: [i32; 2] = [41, 50];
+    let (kind, data) = match source {
+        IpAddr::V4(ip) => (IP_PKTINFO, [[0; 4], ip.octets(), [0; 4]].concat()),
+        IpAddr::V6(ip) => (IPV6_PKTINFO, [&ip.octets()[..], &[0; 4]].concat()),
+    };
+    let len = size_of::<usize>() + size_of_val(&kind) + data.len();
+    [&len.to_ne_bytes()[..], kind.map(i32::to_ne_bytes).as_flattened(), &data].concat()
 }
 
 /// Returns the number of datagrams that the kernel dropped because the receive buffer of a socket was full, from its
@@ -115,7 +163,7 @@ mod tests {
     #[tokio::test]
     async fn the_kernels_table_knows_the_socket() {
         for any in ["127.0.0.1:0", "[::1]:0"] {
-            let Ok(socket) = Socket::bind(any.parse().unwrap()) else { continue };
+            let Ok(socket) = Socket::bind(any.parse().unwrap(), None) else { continue };
             let local = socket.address().unwrap();
             let table = if local.is_ipv4() { "/proc/self/net/udp" } else { "/proc/self/net/udp6" };
             let table = std::fs::read_to_string(table).unwrap();
@@ -128,16 +176,16 @@ mod tests {
     #[tokio::test]
     async fn datagrams_are_sent_read_and_counted() {
         let any = "127.0.0.1:0".parse().unwrap();
-        let (mut one, mut two) = (Socket::bind(any).unwrap(), Socket::bind(any).unwrap());
+        let (mut one, mut two) = (Socket::bind(any, None).unwrap(), Socket::bind(any, None).unwrap());
         let to = two.address().unwrap();
         let mut buffer = [0; 8];
         for byte in 0..3 {
-            one.send(to, &[byte; 2]);
+            one.send(Route::Advertised, to, &[byte; 2]).unwrap();
             two.readable().await;
             assert_eq!(two.receive(&mut buffer), Some((2, one.address().unwrap())));
             assert_eq!((buffer[0], two.receive(&mut buffer)), (byte, None));
         }
-        one.send("[::1]:1".parse().unwrap(), &[0]);
+        one.send(Route::Advertised, "[::1]:1".parse().unwrap(), &[0]).unwrap_err();
         assert_eq!((one.traffic.datagrams_sent, one.traffic.bytes_sent, one.traffic.send_errors), (3, 6, 1));
         assert_eq!((two.traffic.datagrams_received, two.traffic.bytes_received), (3, 6));
     }

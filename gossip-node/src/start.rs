@@ -1,6 +1,6 @@
 //! Start of an agent: from a configuration to a running driver.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,24 +13,21 @@ use tokio::time::timeout;
 use tracing::info;
 
 use crate::compat::Overrides;
-use crate::config::{PORT, parse_address};
 use crate::driver::Driver;
 use crate::frame::Metadata;
 use crate::handle::{Call, Handle};
 use crate::history::Events;
 use crate::hook::{Hook, Step};
 use crate::keys::read_keyring;
+use crate::network::Network;
+use crate::paths::Paths;
 use crate::snapshot_file::SnapshotFile;
-use crate::socket::Socket;
 use crate::timer::{Timer, clock};
 use crate::warnings::{Warnings, watch_losses};
-use crate::{Agent, Config, Error, seeds};
+use crate::{Agent, Config, Error, address, seeds};
 
 /// Longest time to wait for a slow disk at the end.
 const SAVE_MAX: Duration = Duration::from_secs(5);
-
-/// An address outside of this network. Nothing is sent to it: the kernel only tells from which address it would.
-const ELSEWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), PORT);
 
 pub(crate) async fn start(
     config: Config,
@@ -40,7 +37,8 @@ pub(crate) async fn start(
     let core = config.core()?;
     let metadata = Metadata { name: config.name.clone(), tags: config.tags.clone() }.write(core.metadata_max)?;
     let keyring = read_keyring(&config).await?;
-    let (socket, local) = bind(&config).await?;
+    let (socket, own) = address::bind(&config).await?;
+    let local = own.advertised;
     let timer = Timer::new().map_err(|source| Error::Bind { address: local, source })?;
 
     let random = || SysRng.try_next_u64().map_err(|error| Error::config("seed", error.to_string()));
@@ -66,13 +64,22 @@ pub(crate) async fn start(
     let mut tasks = JoinSet::new();
     tasks.spawn(write_warnings);
     tasks.spawn(crate::calls::run(handle.downgrade()));
-    tasks.spawn(seeds::keep_joining(handle.downgrade(), local, warnings.clone()));
+    tasks.spawn(seeds::keep_joining(handle.downgrade()));
     tasks.spawn(watch_losses(handle.downgrade(), warnings.clone()));
     if let Some(file) = &file {
         tasks.spawn(file.clone().keep_saving(handle.downgrade()));
     }
     info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer(), "started");
-    let driver = Driver::new(node, socket, hook, config, keyring, warnings, tasks);
+    let network = Network {
+        socket,
+        paths: Paths::new([random()?, random()?], own.is_mapped(), node.config().members_max),
+        book: seeds::Book::new(own, node.seeds()),
+        warnings: warnings.clone(),
+        lookups: JoinSet::new(),
+        agent: handle.downgrade(),
+    };
+    let mut driver = Driver::new(node, network, hook, config, keyring, warnings, tasks);
+    driver.serve_seeds();
     let reader = driver.history.reader();
     let events = Events::new(reader.clone(), None, handle.clone());
     Ok((Agent::new(handle, reader, local, run(driver, timer, calls, file)), events))
@@ -125,49 +132,6 @@ async fn make_node(
     }
     hook.observe(now, Step::Start { config: &config, setup, snapshot: None, receive_buffer });
     Node::new(now, config, setup).map_err(|error| Error::config("protocol", error.to_string()))
-}
-
-/// Binds the socket. Returns the address at which others reach it as well.
-async fn bind(config: &Config) -> Result<(Socket, SocketAddr), Error> {
-    let read = |key, text: &str| {
-        parse_address(text).ok_or_else(|| Error::config(key, format!("{text:?} is neither IP nor IP:PORT")))
-    };
-    let address = match &config.bind {
-        Some(text) => read("bind", text)?,
-        None => SocketAddr::new(source(config.join.first()).await, PORT),
-    };
-    let advertised = config.advertise.as_deref().map(|text| read("advertise", text)).transpose()?;
-    if address.ip().is_unspecified() && advertised.is_none() {
-        let reason = format!("{address} is no address that others can reach: name one with advertise");
-        return Err(Error::config("bind", reason));
-    }
-    let others: Vec<SocketAddr> = config.join.iter().map_while(|seed| parse_address(seed)).collect();
-    if let Some(seed) = others.first()
-        && others.len() == config.join.len()
-        && others.iter().all(|seed| seed.is_ipv4() != address.is_ipv4())
-    {
-        let family = if seed.is_ipv4() { "IPv4" } else { "IPv6" };
-        let reason = format!("{} is {family}, and this agent is bound to {}", seed.ip(), address.ip());
-        return Err(Error::config("join", reason));
-    }
-    let socket = Socket::bind(address).map_err(|source| Error::Bind { address, source })?;
-    let bound = socket.address().map_err(|source| Error::Bind { address, source })?;
-    Ok((socket, advertised.unwrap_or(bound)))
-}
-
-/// Returns the address of this machine from which the first seed is reached, or else the default route, or else itself.
-async fn source(seed: Option<&String>) -> IpAddr {
-    let seed = match seed {
-        Some(seed) => seeds::resolve(seed).await.ok().and_then(|found| found.first().copied()),
-        None => None,
-    };
-    let towards = |target: SocketAddr| {
-        let any: SocketAddr = if target.is_ipv4() { ([0; 4], 0).into() } else { ([0; 16], 0).into() };
-        let socket = UdpSocket::bind(any).ok()?;
-        socket.connect(target).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
-    seed.and_then(towards).or_else(|| towards(ELSEWHERE)).unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 
 /// Makes the agent's folder, and returns the handle for the snapshot in it.

@@ -3,17 +3,19 @@
 //! The driver and its tasks say that something is wrong each time they notice it. A task beside them decides when to
 //! write it: at once, then after one and ten minutes, then each hour, for as long as it goes on.
 
+mod trouble;
+
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use gossip_core::wire::DecodeError;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use crate::handle::WeakHandle;
 use crate::socket::receive_buffer_overflows;
+pub(crate) use trouble::Trouble;
 
 /// Most troubles that wait for the task, and most that it remembers. Further ones are left out: the counters have all.
 const TROUBLES_MAX: usize = 64;
@@ -31,65 +33,6 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(60);
 const SHORTENED_LOOKS: u32 = 10;
 const SHORTENED_MIN: u64 = 3;
 
-/// Something that keeps an agent from its members.
-#[derive(Debug)]
-pub(crate) enum Trouble {
-    NoAnswer(SocketAddr),
-    Unresolved {
-        host: String,
-        pause: Duration,
-    },
-    OtherNetwork(SocketAddr),
-    OtherKeys(SocketAddr),
-    Open(SocketAddr),
-    /// The address at which others see this agent, which is not its own.
-    OtherAddress(SocketAddr),
-    SameName {
-        name: String,
-        members: [SocketAddr; 2],
-    },
-    /// The kernel dropped datagrams.
-    FullBuffer,
-    /// Members exchange their lists only with short datagrams.
-    LongLost,
-}
-
-impl Trouble {
-    /// Returns what is wrong, which identifies the trouble, and what to do about it.
-    fn text(&self) -> (String, String) {
-        match self {
-            Self::NoAnswer(seed) => (
-                format!("no answer from {seed}"),
-                "is an agent there, with the same network and keyring, and is the UDP port open? \
-                 (A node of release ac33f68 must be upgraded: see docs/compatibility.md.)"
-                    .to_owned(),
-            ),
-            Self::Unresolved { host, pause } => {
-                (format!("cannot resolve {host}"), format!("trying again in {} s", pause.as_secs()))
-            }
-            Self::OtherNetwork(from) => {
-                (format!("{from} is in another network"), "give both the same --network".to_owned())
-            }
-            Self::OtherKeys(from) => (format!("{from} has other keys"), "both need the same --keyring".to_owned()),
-            Self::Open(here) => (format!("anybody who reaches {here} can join"), "use --keyring".to_owned()),
-            Self::OtherAddress(seen) => {
-                (format!("others see this agent as {seen}"), format!("start it with --advertise {seen}"))
-            }
-            Self::SameName { name, members: [one, other] } => {
-                (format!("{one} and {other} are both called {name}"), "give each its own --name".to_owned())
-            }
-            Self::FullBuffer => (
-                "datagrams get lost since the receive buffer is full".to_owned(),
-                "sysctl -w net.core.rmem_max=8388608, and restart the agent".to_owned(),
-            ),
-            Self::LongLost => (
-                "long datagrams get lost on the way to members".to_owned(),
-                format!("set datagram_max = {} under [protocol] on all hosts", gossip_core::SHORT_LEN),
-            ),
-        }
-    }
-}
-
 /// Way to the task that writes warnings. It never waits.
 #[derive(Debug, Clone)]
 pub(crate) struct Warnings(mpsc::Sender<Trouble>);
@@ -103,16 +46,6 @@ impl Warnings {
 
     pub(crate) fn note(&self, trouble: Trouble) {
         let _ = self.0.try_send(trouble);
-    }
-
-    /// Notes a datagram that the core refused, if its sender is likely a misconfigured agent.
-    pub(crate) fn on_refused(&self, from: SocketAddr, error: DecodeError) {
-        use DecodeError::{Cluster, Forged, Plain, Sealed, UnknownKey};
-        match error {
-            Cluster(_) => self.note(Trouble::OtherNetwork(from)),
-            Sealed | Plain | UnknownKey(_) | Forged => self.note(Trouble::OtherKeys(from)),
-            _ => {}
-        }
     }
 
     /// Notes an address that everybody may reach, if nothing protects it.
@@ -135,7 +68,8 @@ pub(crate) async fn watch_losses(agent: WeakHandle, warnings: Warnings) {
     let mut losses = Losses::default();
     loop {
         sleep(LOOK_INTERVAL).await;
-        let counts = agent.with(|driver| (driver.socket.address(), driver.node.counters().syncs_shortened)).await;
+        let counts =
+            agent.with(|driver| (driver.network.socket.address(), driver.node.counters().syncs_shortened)).await;
         let Ok((bound, shortened)) = counts else { return };
         losses.look(bound.map_or(0, receive_buffer_overflows), shortened).for_each(|trouble| warnings.note(trouble));
     }
@@ -167,7 +101,7 @@ impl Losses {
 async fn write(mut troubles: mpsc::Receiver<Trouble>) {
     let mut schedule = Schedule::default();
     while let Some(trouble) = troubles.recv().await {
-        let (cause, remedy) = trouble.text();
+        let (cause, remedy) = (trouble.cause(), trouble.remedy());
         if schedule.is_due(&cause, Instant::now()) {
             warn!("{cause}: {remedy}");
         }

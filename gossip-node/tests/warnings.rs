@@ -43,7 +43,7 @@ async fn an_agent_that_is_alone_says_why() {
     let expected = [
         "cannot resolve no.such.host.invalid: trying again in 1 s".to_owned(),
         "no answer from 127.0.0.99:7400: is an agent there, with the same network and keyring".to_owned(),
-        "others see this agent as 127.0.0.1:".to_owned(),
+        format!("{seed} does not reach this agent at its advertised address 127.0.0.77:9"),
         format!("{} is in another network: give both the same --network", other_network.address()),
         format!("{} has other keys: both need the same --keyring", other_keys.address()),
         "are both called n1: give each its own --name".to_owned(),

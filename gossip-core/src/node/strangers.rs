@@ -82,6 +82,13 @@ impl<A: Address> Node<A> {
         Some(number).filter(|&number| self.proofs.is_valid(now, from, number))
     }
 
+    /// Returns true if a message responds to one that this node recently sent to `from`, so that it would make `from` a
+    /// member. A driver on a network with virtual addresses can check the sender's own address first.
+    #[must_use]
+    pub fn is_proof(&self, now: Instant, from: &A, message: &Message<'_, A>) -> bool {
+        self.proof(now, &from.canonical(), message).is_some()
+    }
+
     /// Asks an address to let this node join.
     pub(super) fn ask_to_join(&mut self, now: Instant, to: A) {
         let seq = self.proofs.number(now, &to, 0);

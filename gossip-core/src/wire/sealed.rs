@@ -28,6 +28,8 @@
 //! The header and the encoded address of the *receiver* are authenticated with the contents. The address of the sender is in the key or the
 //! nonce. So a sealed datagram is valid for one pair of addresses only. It cannot be opened if it is sent from or to another address.
 
+mod authenticate;
+
 use chacha20::hchacha;
 use chacha20poly1305::aead::array::Array;
 use chacha20poly1305::aead::inout::InOutBuf;

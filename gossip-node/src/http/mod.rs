@@ -25,6 +25,7 @@ mod metrics;
 mod page;
 mod problem;
 mod queries;
+mod ready;
 mod routes;
 mod stream;
 mod token;

@@ -21,8 +21,10 @@ async fn a_wrong_configuration_is_refused_in_words() {
     let taken = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let _taken = UdpSocket::bind(taken).unwrap();
     for (config, parts) in [
-        (with("bind", "localhost"), ["bind", "\"localhost\" is neither IP nor IP:PORT"]),
-        (with("bind", "0.0.0.0:0"), ["bind", "name one with advertise"]),
+        (with("bind", "no such interface"), ["bind", "This machine has 127.0.0.1 (lo)"]),
+        (with("bind", "203.0.113.0/24"), ["bind", "no subnet with an address of this machine"]),
+        (with("advertise", "0.0.0.0"), ["advertise", "others cannot reach 0.0.0.0"]),
+        (with("advertise", "::1"), ["advertise", "::1 is IPv6"]),
         (with("bind", "192.0.2.1"), ["cannot listen at 192.0.2.1:7400", "this machine"]),
         (with("bind", &taken.to_string()), ["cannot listen at", "Another agent"]),
         (with("join", "::1,fe80::1"), ["join", "::1 is IPv6, and this agent is bound to 127.0.0.1"]),

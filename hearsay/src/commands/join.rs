@@ -5,7 +5,7 @@ use crate::error::Error;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// Members to join through.
+    /// Members to join through. dnssrv+NAME stands for the targets of SRV records.
     #[arg(value_name = "HOST[:PORT]", required = true)]
     seeds: Vec<String>,
 }

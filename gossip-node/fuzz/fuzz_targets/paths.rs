@@ -1,0 +1,10 @@
+//! Target `paths`: envelopes and handshake messages.
+#![no_main]
+#![allow(dead_code, reason = "the agent uses the rest")]
+
+#[path = "../../src/paths/wire.rs"]
+mod wire;
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    wire::check(data);
+});

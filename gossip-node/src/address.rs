@@ -1,0 +1,167 @@
+//! The agent's own addresses: from the settings `bind` and `advertise` to a socket.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+
+use if_addrs::Interface;
+
+use crate::seeds::{Found, literal, resolve, split_port};
+use crate::socket::Socket;
+use crate::{Config, Error, PORT};
+
+/// Addresses outside of this network. Nothing is sent to them: the kernel only tells from which address it would.
+const ELSEWHERE: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
+
+/// The addresses of an agent.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Own {
+    pub(crate) bound: SocketAddr,
+    pub(crate) advertised: SocketAddr,
+    /// Address from which the socket sends, unless the kernel chooses one for each route.
+    pub(crate) source: Option<IpAddr>,
+    /// Port at which a seed without one is tried beside [`PORT`].
+    pub(crate) seed_port: u16,
+}
+
+impl Own {
+    /// Returns true if datagrams to the advertised address need translation to reach the socket.
+    pub(crate) fn is_mapped(&self) -> bool {
+        self.source != Some(self.advertised.ip()) || self.bound.port() != self.advertised.port()
+    }
+}
+
+/// Binds the socket.
+pub(crate) async fn bind(config: &Config) -> Result<(Socket, Own), Error> {
+    let (listed, port) = read("bind", config.bind.as_deref(), &config.join).await?;
+    let (named, named_port) = read("advertise", config.advertise.as_deref(), &config.join).await?;
+    if named.is_some_and(|ip| ip.is_unspecified() || ip.is_multicast()) || named_port == Some(0) {
+        let text = config.advertise.as_deref().unwrap_or_default();
+        return Err(Error::config("advertise", format!("others cannot reach {text}: name an address, or omit it")));
+    }
+    let is_port_only = config.bind.as_deref().is_some_and(|text| split_port(text).0.is_empty());
+    let here = match (listed, named) {
+        (Some(ip), _) if !ip.is_unspecified() => ip,
+        (_, Some(ip)) if listed.is_some() || is_port_only || is_local(ip) => ip,
+        // A socket at [::] serves both families.
+        _ => derive(&config.join, named.or(listed.filter(IpAddr::is_ipv4))).await,
+    };
+    let ip = listed.unwrap_or(if is_port_only { unspecified(here) } else { here });
+    let (address, public) = (SocketAddr::new(ip, port.unwrap_or(PORT)), named.unwrap_or(here));
+    check_families(ip, public, &config.join)?;
+
+    let source = Some(here).filter(|&here| here == ip || is_local(here));
+    let failed = |source| Error::Bind { address, source };
+    let socket = Socket::bind(address, source).map_err(failed)?;
+    let bound = socket.address().map_err(failed)?;
+    let advertised = SocketAddr::new(public, named_port.unwrap_or(bound.port()));
+    Ok((socket, Own { bound, advertised, source, seed_port: port.filter(|&port| port != 0).unwrap_or(PORT) }))
+}
+
+fn check_families(bound: IpAddr, advertised: IpAddr, seeds: &[String]) -> Result<(), Error> {
+    let mismatch = |key, ip: IpAddr, own: String| {
+        Err(Error::config(key, format!("{ip} is {}, and this agent {own}", if ip.is_ipv4() { "IPv4" } else { "IPv6" })))
+    };
+    if advertised.is_ipv4() != bound.is_ipv4() && bound != Ipv6Addr::UNSPECIFIED {
+        return mismatch("advertise", advertised, format!("is bound to {bound}"));
+    }
+    let other = |seed: &String| literal(seed).map(|found| found.ip).filter(|ip| ip.is_ipv4() != advertised.is_ipv4());
+    match seeds.iter().map(other).collect::<Option<Vec<_>>>().as_deref() {
+        Some(&[seed, ..]) if bound == advertised => mismatch("join", seed, format!("is bound to {bound}")),
+        Some(&[seed, ..]) => mismatch("join", seed, format!("advertises {advertised}")),
+        _ => Ok(()),
+    }
+}
+
+/// Reads an IP address, interface, subnet or host name, and a port. Returns no address if it is to be derived.
+async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result<(Option<IpAddr>, Option<u16>), Error> {
+    let (host, port) = split_port(text.unwrap_or_default());
+    if host.is_empty() || literal(host).is_some() {
+        return Ok((literal(host).map(|found| found.ip), port));
+    }
+    let all = interfaces();
+    let wrong = |problem: String| {
+        let known: Vec<_> = all.iter().map(|interface| format!("{} ({})", interface.ip(), interface.name)).collect();
+        Error::config(key, format!("{problem}. This machine has {}", known.join(", ")))
+    };
+    let matches = |interface: &&Interface| interface.name == host || is_in_subnet(interface.ip(), host) == Some(true);
+    let mut ips: Vec<IpAddr> = all.iter().filter(matches).map(Interface::ip).collect();
+    if ips.is_empty() && host.contains('/') {
+        return Err(wrong(format!("{host:?} is no subnet with an address of this machine")));
+    }
+    if ips.is_empty() {
+        let unknown = |error| wrong(format!("{host:?} is no IP address, interface with an address or host ({error})"));
+        let found = resolve(host).await.map_err(unknown)?;
+        ips.extend(found.iter().filter(|found| !found.is_own_name).map(|found| found.ip));
+    }
+    let towards_seed = if ips.len() > 1 { towards_seeds(seeds, None).await } else { None };
+    let wants_ipv4 = towards_seed.is_none_or(|ip| ip.is_ipv4());
+    Ok((ips.into_iter().min_by_key(|&ip| (!is_local(ip), Some(ip) != towards_seed, ip.is_ipv4() != wants_ipv4)), port))
+}
+
+/// Returns `None` if the text is no subnet of the family of the address.
+fn is_in_subnet(ip: IpAddr, subnet: &str) -> Option<bool> {
+    let (network, prefix) = subnet.split_once('/')?;
+    let common = match (ip, network.parse().ok()?) {
+        (IpAddr::V4(ip), IpAddr::V4(network)) => (ip.to_bits() ^ network.to_bits()).leading_zeros(),
+        (IpAddr::V6(ip), IpAddr::V6(network)) => (ip.to_bits() ^ network.to_bits()).leading_zeros(),
+        _ => return None,
+    };
+    Some(common >= prefix.parse().ok()?)
+}
+
+/// Returns the address towards the seeds, or else that of the default route, of any interface, or of loopback. It has
+/// the family of `like`, if that is given.
+async fn derive(seeds: &[String], like: Option<IpAddr>) -> IpAddr {
+    let routed = || ELSEWHERE.into_iter().filter(|&ip| is_like(ip, like)).find_map(towards);
+    let any = || {
+        let usable = interfaces().into_iter().filter(|interface| is_like(interface.ip(), like));
+        usable.min_by_key(|it| (it.is_loopback(), !it.is_oper_up(), it.ip().is_ipv6())).map(|it| it.ip())
+    };
+    towards_seeds(seeds, like).await.or_else(routed).or_else(any).unwrap_or(Ipv4Addr::LOCALHOST.into())
+}
+
+/// Returns the address from which the first seed is reached. Loopback counts only if all seeds are there.
+async fn towards_seeds(seeds: &[String], like: Option<IpAddr>) -> Option<IpAddr> {
+    let look_up = |seed: String| tokio::spawn(async move { resolve(&seed).await.ok() });
+    let lookups: Vec<_> = seeds.iter().cloned().map(look_up).collect();
+    let (mut loopback, mut is_one_machine) = (None, true);
+    for lookup in lookups {
+        let mut found: Vec<Found> = lookup.await.ok().flatten().unwrap_or_default();
+        is_one_machine &= !found.is_empty() && found.iter().all(|found| found.ip.is_loopback() && !found.is_own_name);
+        found.retain(|found| is_like(found.ip, like));
+        for source in found.iter().filter_map(|found| towards(found.ip)) {
+            if !source.is_loopback() {
+                return Some(source);
+            }
+            loopback.get_or_insert(source);
+        }
+    }
+    loopback.filter(|_| is_one_machine)
+}
+
+fn towards(target: IpAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind((unspecified(target), 0)).ok()?;
+    socket.connect((target, PORT)).ok()?;
+    Some(socket.local_addr().ok()?.ip()).filter(|&ip| is_usable(ip))
+}
+
+fn interfaces() -> Vec<Interface> {
+    if_addrs::get_if_addrs().into_iter().flatten().filter(|interface| is_usable(interface.ip())).collect()
+}
+
+/// A link-local IPv6 address needs a scope, which the protocol does not carry.
+fn is_usable(ip: IpAddr) -> bool {
+    !ip.is_unspecified() && !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
+}
+
+fn is_local(ip: IpAddr) -> bool {
+    ip.is_loopback() || towards(ip) == Some(ip) || interfaces().iter().any(|interface| interface.ip() == ip)
+}
+
+fn is_like(ip: IpAddr, like: Option<IpAddr>) -> bool {
+    like.is_none_or(|like| like.is_ipv4() == ip.is_ipv4())
+}
+
+fn unspecified(like: IpAddr) -> IpAddr {
+    if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
+}

@@ -1,0 +1,102 @@
+//! Connects the state machines for paths and seeds to the socket and the core.
+
+use std::io;
+use std::net::SocketAddr;
+
+use gossip_core::wire::DecodeError;
+use gossip_core::{Event, Instant, Node};
+use tokio::task::JoinSet;
+
+use crate::Driver;
+use crate::handle::WeakHandle;
+use crate::hook::Way;
+use crate::paths::{Inbound, Output, Paths, View};
+use crate::seeds::Book;
+use crate::socket::{Route, Socket};
+use crate::warnings::{Trouble, Warnings};
+
+/// The socket, and what the agent knows about the ways to others.
+pub(crate) struct Network {
+    pub(crate) socket: Socket,
+    pub(crate) paths: Paths,
+    pub(crate) book: Book,
+    pub(crate) warnings: Warnings,
+    /// Running lookups of names, and their way back to the driver.
+    pub(crate) lookups: JoinSet<()>,
+    pub(crate) agent: WeakHandle,
+}
+
+impl Network {
+    /// Sends a datagram of the core.
+    pub(crate) fn send(&mut self, now: Instant, node: &Node<SocketAddr>, to: SocketAddr, datagram: &[u8]) {
+        let bytes = self.paths.wrap(node.local(), to, datagram);
+        // A full send buffer is ordinary loss, and the address of a stranger may be spoofed.
+        if let Err(error) = self.socket.send(Route::Advertised, to, bytes)
+            && error.kind() != io::ErrorKind::WouldBlock
+            && (node.member(&to).is_some_and(|member| member.state.is_live()) || node.seeds().contains(&to))
+        {
+            let trouble = Trouble::SendFailed { from: node.local(), to, reason: error.to_string() };
+            self.warnings.note(trouble.clone());
+            self.paths.fail(now, to, trouble);
+        }
+    }
+
+    pub(crate) fn counters(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+        self.paths.counters().into_iter().chain([("seeds_dropped", self.book.dropped)])
+    }
+}
+
+impl Driver {
+    pub(crate) fn network_at(&mut self, now: Instant) -> (&mut Network, View<'_>) {
+        (&mut self.network, View { now, node: &self.node, keyring: self.keyring.as_ref() })
+    }
+
+    /// Takes bytes from the socket.
+    pub(crate) fn on_received(&mut self, at: Instant, source: SocketAddr, bytes: &[u8]) {
+        let (network, view) = self.network_at(at);
+        if let Some(Inbound { from, bytes, is_stale }) = network.paths.receive(view, source, bytes) {
+            let before = is_stale.then(|| self.node.counters().datagrams_accepted);
+            self.deliver(at, from, bytes);
+            if before.is_some_and(|before| self.node.counters().datagrams_accepted > before) {
+                let (network, view) = self.network_at(at);
+                network.paths.renew(view, from);
+            }
+        }
+        self.serve_paths();
+    }
+
+    fn deliver(&mut self, at: Instant, from: SocketAddr, bytes: &[u8]) {
+        if !self.hook.intercept(at, Way::In, from, bytes) {
+            self.on_datagram(at, from, bytes);
+        }
+    }
+
+    pub(crate) fn on_refused(&mut self, at: Instant, from: SocketAddr, bytes: &[u8], error: DecodeError) {
+        let (network, view) = self.network_at(at);
+        network.paths.on_refused(view, from, bytes, error);
+    }
+
+    pub(crate) fn update_paths(&mut self, at: Instant, event: &Event<SocketAddr>) {
+        let (network, view) = self.network_at(at);
+        network.paths.on_event(view, event);
+    }
+
+    /// Does what the paths ask for.
+    pub(crate) fn serve_paths(&mut self) {
+        while let Some(output) = self.network.paths.poll() {
+            match output {
+                // The socket counts a failure, and the core's datagrams to that address report it.
+                Output::Send(route, to, bytes) => drop(self.network.socket.send(route, to, &bytes)),
+                Output::Deliver(from, bytes) => {
+                    let now = self.now();
+                    self.deliver(now, from, &bytes);
+                }
+                Output::Opened(peer) => {
+                    self.network.book.call_again(peer);
+                    self.call_seeds();
+                }
+                Output::Warn(trouble) => self.warnings.note(trouble),
+            }
+        }
+    }
+}

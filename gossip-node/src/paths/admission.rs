@@ -1,0 +1,123 @@
+//! Keeps a virtual address from becoming a member.
+//!
+//! The core admits the source of a `Prove` that responds to its `Join`. Without encryption nothing in that datagram
+//! shows that the source was rewritten. So it is held back until the sender has stated its address: in the handshake,
+//! or, for a node without the handshake, as the first entry of its member list.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use gossip_core::Instant;
+use gossip_core::wire::{self, Datagram, Encoder, Item, Message, Sender};
+
+use super::wire::TRANSLATED;
+use super::{IDENTITY_LIFETIME, Output, Paths, REORDERING, VERSION_MIN, View};
+use crate::socket::Route;
+use crate::warnings::Trouble;
+
+/// No `Prove` is longer. Longer datagrams are not decoded twice.
+const PROVE_MAX: usize = 128;
+
+/// Time without a `Welcome` after which the sender may be a core with another driver.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// A `Prove` that waits for the address of its sender.
+#[derive(Debug)]
+pub(super) struct Held {
+    pub(super) prove: Vec<u8>,
+    /// Time of the sender's first one.
+    since: Instant,
+}
+
+pub(super) fn decode<'b>(view: View<'_>, bytes: &'b [u8]) -> Option<Datagram<'b, SocketAddr>> {
+    wire::decode(bytes, view.node.config().cluster).ok()
+}
+
+impl Paths {
+    /// Returns true if the core may see a plain datagram that came without an envelope.
+    pub(super) fn admits(&mut self, view: View<'_>, from: SocketAddr, bytes: &[u8]) -> bool {
+        let is_held = self.held.recent(view.now, from, 2 * REORDERING).is_some();
+        if bytes.len() > PROVE_MAX && !is_held {
+            return true;
+        }
+        let Some(datagram) = decode(view, bytes) else { return true };
+        let is_old = datagram.version < VERSION_MIN;
+        let is_proof = || view.node.is_proof(view.now, &from, &datagram.message);
+        match datagram.message {
+            Message::Prove { to, .. } if to != view.node.local() => {
+                if is_proof() || view.is_live(from) {
+                    self.on_other_address(view, from, to, is_old, bytes.len());
+                }
+                true
+            }
+            Message::Prove { seq, .. } if view.node.member(&from).is_none() && is_proof() => {
+                let is_checked = self.identities.recent(view.now, from, REORDERING) == Some(&from);
+                if !is_checked {
+                    self.hold(view, from, seq, is_old, bytes);
+                }
+                is_checked
+            }
+            Message::Members if is_held && !view.is_live(from) => {
+                self.on_list(view, from, datagram);
+                false
+            }
+            _ => true,
+        }
+    }
+
+    fn on_other_address(&mut self, view: View<'_>, by: SocketAddr, seen: SocketAddr, is_old: bool, received: usize) {
+        if is_old {
+            self.fail_and_warn(view, by, Trouble::OldSeesOther { by, seen });
+        } else {
+            self.greet_in_response(view, by, TRANSLATED, received);
+        }
+    }
+
+    fn hold(&mut self, view: View<'_>, from: SocketAddr, seq: u32, is_old: bool, prove: &[u8]) {
+        let now = view.now;
+        if is_old && let Some(known @ Trouble::OldBehind { .. }) = self.failures.recent(now, from, IDENTITY_LIFETIME) {
+            return self.fail(now, from, known.clone());
+        }
+        let since = self.held.recent(now, from, IDENTITY_LIFETIME).map_or(now, |held| held.since);
+        self.held.insert(now, from, Held { prove: prove.to_vec(), since });
+        if !is_old {
+            self.greet(view, from, Route::Advertised);
+        }
+        if is_old || now.since(since) >= PATIENCE {
+            self.outputs.extend(acknowledgement(view, seq).map(|ack| Output::Send(Route::Advertised, from, ack)));
+        }
+    }
+
+    /// A node lists itself first, after an update about the receiver.
+    fn on_list(&mut self, view: View<'_>, from: SocketAddr, list: Datagram<'_, SocketAddr>) {
+        let first = list.items.into_iter().find_map(|item| match item {
+            Item::Update(update) if update.addr != view.node.local() => Some(update.addr),
+            _ => None,
+        });
+        let (Some(member), Some(held)) = (first, self.held.remove(from)) else { return };
+        if member == from {
+            self.outputs.push_back(Output::Deliver(from, held.prove));
+        } else if list.version < VERSION_MIN {
+            self.fail_and_warn(view, from, Trouble::OldBehind { seed: from, member });
+        } else {
+            self.identities.insert(view.now, from, member);
+        }
+    }
+
+    fn fail_and_warn(&mut self, view: View<'_>, called: SocketAddr, trouble: Trouble) {
+        self.outputs.push_back(Output::Warn(trouble.clone()));
+        self.fail(view.now, called, trouble);
+    }
+}
+
+/// Returns the `Ack` that makes the sender of a `Prove` list its members, in datagrams that pass any path.
+fn acknowledgement(view: View<'_>, seq: u32) -> Option<Vec<u8>> {
+    let node = view.node;
+    let sender = Sender { incarnation: node.member(&node.local())?.incarnation, digest: node.digest() };
+    let mut buffer = [0; PROVE_MAX];
+    let mut encoder =
+        Encoder::new(&mut buffer, node.config().cluster, sender, &Message::<'_, SocketAddr>::Ack { seq })?;
+    encoder.want_short();
+    let len = encoder.finish();
+    Some(buffer[..len].to_vec())
+}

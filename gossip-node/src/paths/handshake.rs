@@ -1,0 +1,191 @@
+//! The handshake that finds out who is at an address, and whether the path translates addresses.
+//!
+//! Nonces and tickets are keyed hashes of an address. So nothing is stored, and nothing is repeated, for an address
+//! that has not responded.
+
+use std::hash::{Hash as _, Hasher as _};
+use std::net::SocketAddr;
+
+use gossip_core::{Instant, Plain};
+use siphasher::sip::SipHasher24;
+
+use super::wire::{Handshake, INDIRECT, Kind, Packet, REDIRECTED, TRANSLATED};
+use super::{Output, Paths, REORDERING, View};
+use crate::socket::Route;
+use crate::warnings::Trouble;
+
+/// Most bytes sent for each byte from an address that was not validated.
+const AMPLIFICATION_MAX: usize = 3;
+
+/// A nonce is valid in its epoch of 4.3 s and in the next.
+const fn epoch(now: Instant) -> u64 {
+    now.as_nanos() >> 32
+}
+
+impl Paths {
+    fn hash(&self, address: SocketAddr, epoch: Option<u64>) -> u64 {
+        let mut hasher = SipHasher24::new_with_keys(self.secret[0], self.secret[1]);
+        (epoch, address.ip(), address.port()).hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// Returns the ticket with which an agent may claim an address. It is sent to that address only.
+    pub(super) fn ticket_for(&self, address: SocketAddr) -> u64 {
+        self.hash(address, None)
+    }
+
+    fn has_own_nonce(&self, now: Instant, message: &Handshake) -> bool {
+        let epochs = [epoch(now), epoch(now).saturating_sub(1)];
+        epochs.into_iter().any(|epoch| self.hash(message.called, Some(epoch)) == message.nonce)
+    }
+
+    /// Asks who is at an address.
+    pub(crate) fn greet(&mut self, view: View<'_>, to: SocketAddr, route: Route) {
+        self.hello(view, to, if route == Route::Advertised { 0 } else { INDIRECT }, route, usize::MAX);
+    }
+
+    /// The same because of a datagram of `received` bytes, which may be spoofed.
+    pub(super) fn greet_in_response(&mut self, view: View<'_>, to: SocketAddr, flags: u8, received: usize) {
+        self.hello(view, to, flags, Route::Advertised, AMPLIFICATION_MAX * received);
+    }
+
+    pub(super) fn hello(&mut self, view: View<'_>, called: SocketAddr, flags: u8, route: Route, len_max: usize) {
+        let (from, cluster) = (view.node.local(), view.node.config().cluster);
+        let (flags, nonce) = (flags | self.flags_for(called), self.hash(called, Some(epoch(view.now))));
+        let hello = Handshake { kind: Kind::Hello, flags, cluster, from, called, seen: from, nonce, ticket: 0 };
+        if called != from {
+            self.send(view, route, called, hello, len_max);
+        }
+    }
+
+    fn flags_for(&self, peer: SocketAddr) -> u8 {
+        if self.is_mapped || self.tickets.get(peer).is_some() { TRANSLATED } else { 0 }
+    }
+
+    fn send(&mut self, view: View<'_>, route: Route, to: SocketAddr, message: Handshake, len_max: usize) {
+        let mut bytes = Vec::new();
+        Packet::Handshake(message, &[]).write(&mut bytes);
+        if let Some(keyring) = view.keyring.filter(|keys| keys.plain() != Plain::Sent && !message.kind.is_refusal()) {
+            bytes.extend(keyring.authenticate(&bytes));
+        }
+        if bytes.len() <= len_max {
+            self.counts.handshakes_sent += 1;
+            self.outputs.push_back(Output::Send(route, to, bytes));
+        }
+    }
+
+    pub(super) fn on_handshake(
+        &mut self,
+        view: View<'_>,
+        source: SocketAddr,
+        message: Handshake,
+        bytes: &[u8],
+        code: &[u8],
+    ) {
+        let (now, called) = (view.now, message.called);
+        let is_own = self.has_own_nonce(now, &message);
+        match (message.kind, refusal(view, &message, bytes, code)) {
+            (Kind::Hello, Some(Kind::SameAddress)) if is_own => {
+                // A balanced address leads to others as well, and they matter more.
+                if [called, message.from].contains(&self.target(view, called)) {
+                    self.identities.insert(now, called, message.from);
+                }
+            }
+            (Kind::Hello, Some(kind)) => self.refuse(view, source, Handshake { kind, ..message }),
+            (Kind::Hello, None) => self.on_hello(view, source, message, bytes.len() + code.len()),
+            (Kind::Welcome | Kind::Seen, None) if is_own => self.on_response(view, source, message),
+            (Kind::Grant, None) if message.nonce == self.ticket_for(message.from) => self.take_ticket(view, &message),
+            (kind, _) => match trouble_of(kind, called).filter(|_| is_own) {
+                Some(trouble) => self.fail(now, called, trouble),
+                None => self.counts.handshakes_refused += 1,
+            },
+        }
+    }
+
+    /// A refusal repeats the fields of the `Hello`, so it tells a caller without the key nothing else.
+    fn refuse(&mut self, view: View<'_>, source: SocketAddr, refusal: Handshake) {
+        self.counts.handshakes_refused += 1;
+        self.send(view, Route::Routed, source, refusal, usize::MAX);
+        if refusal.flags & INDIRECT == 0 {
+            self.outputs.extend(trouble_of(refusal.kind, source).map(Output::Warn));
+        }
+    }
+
+    fn on_hello(&mut self, view: View<'_>, source: SocketAddr, hello: Handshake, received: usize) {
+        let local = view.node.local();
+        let is_rewritten = source != hello.from || hello.called != local;
+        let found = if is_rewritten && hello.flags & INDIRECT == 0 { TRANSLATED } else { 0 };
+        let flags = hello.flags | found | self.flags_for(hello.from);
+        let seen = Handshake { kind: Kind::Seen, flags, from: local, seen: source, ticket: 0, ..hello };
+        let welcome = Handshake { kind: Kind::Welcome, ticket: self.ticket_for(hello.from), ..seen };
+        let len_max = AMPLIFICATION_MAX * received / 2;
+        self.send(view, Route::Advertised, hello.from, welcome, len_max);
+        if is_rewritten {
+            self.send(view, Route::Routed, source, seen, len_max);
+        }
+    }
+
+    fn on_response(&mut self, view: View<'_>, source: SocketAddr, response: Handshake) {
+        let (now, local) = (view.now, view.node.local());
+        let Handshake { kind, flags, from, called, seen, ticket, .. } = response;
+        let is_repeated = self.identities.recent(now, called, REORDERING) == Some(&from);
+        if kind == Kind::Seen && from == called {
+            if !is_repeated {
+                self.fail(now, called, Trouble::NotReached { by: called, advertised: local, seen });
+            }
+            return;
+        }
+        self.failures.remove(called);
+        let held = self.held.remove(called);
+        if from != called {
+            // Only the called address has responded. The advertised one has to do so itself.
+            if !is_repeated {
+                self.identities.insert(now, called, from);
+                if flags & REDIRECTED == 0 {
+                    self.hello(view, from, flags & TRANSLATED | REDIRECTED, Route::Advertised, usize::MAX);
+                }
+            }
+            return;
+        }
+        self.identities.insert(now, called, from);
+        if flags & TRANSLATED != 0 || source != from {
+            let (nonce, ticket) = (ticket, self.ticket_for(from));
+            let grant = Handshake { kind: Kind::Grant, from: local, nonce, ticket, ..response };
+            self.send(view, Route::Advertised, from, grant, usize::MAX);
+            self.take_ticket(view, &response);
+        }
+        self.outputs.extend(held.map(|held| Output::Deliver(called, held.prove)));
+    }
+
+    fn take_ticket(&mut self, view: View<'_>, message: &Handshake) {
+        if self.tickets.get(message.from) != Some(&message.ticket) && !view.is_live(message.from) {
+            self.outputs.push_back(Output::Opened(message.from));
+        }
+        self.tickets.insert(view.now, message.from, message.ticket);
+    }
+}
+
+/// Returns the reason why the sender of a message cannot be in a cluster with this agent.
+fn refusal(view: View<'_>, message: &Handshake, bytes: &[u8], code: &[u8]) -> Option<Kind> {
+    let is_authentic = match code {
+        [] => view.accepts_plain(),
+        _ => view.keyring.is_some_and(|keyring| keyring.is_authentic(bytes, code)),
+    };
+    let reasons = [
+        (message.cluster != view.node.config().cluster, Kind::OtherNetwork),
+        (!is_authentic, Kind::OtherKeys),
+        (message.from.is_ipv4() != view.node.local().is_ipv4(), Kind::OtherFamily),
+        (message.from == view.node.local(), Kind::SameAddress),
+    ];
+    reasons.into_iter().find_map(|(applies, kind)| applies.then_some(kind))
+}
+
+fn trouble_of(refusal: Kind, peer: SocketAddr) -> Option<Trouble> {
+    match refusal {
+        Kind::OtherNetwork => Some(Trouble::OtherNetwork(peer)),
+        Kind::OtherKeys => Some(Trouble::OtherKeys(peer)),
+        Kind::OtherFamily => Some(Trouble::OtherFamily(peer.to_string())),
+        Kind::SameAddress => Some(Trouble::SameAddress(peer)),
+        Kind::Hello | Kind::Welcome | Kind::Seen | Kind::Grant => None,
+    }
+}

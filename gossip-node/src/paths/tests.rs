@@ -1,0 +1,176 @@
+//! Spoofed, damaged and old datagrams at one agent. `tests/agents/addresses.rs` has whole clusters.
+
+use gossip_core::wire::{Encoder, Item, Message, Sender, Update};
+use gossip_core::{Claim, Command, Config, Input, InputError, Key, MemberTable, Setup};
+
+use super::wire::{Handshake, Kind};
+use super::*;
+
+const NOW: Instant = Instant::from_millis(10_000);
+
+fn v4(host: u16) -> SocketAddr {
+    ([10, 0, (host >> 8) as u8, host as u8], 7400).into()
+}
+
+fn v6(host: u16) -> SocketAddr {
+    ([0xfd00, 0, 0, 0, 0, 0, 0, host], 7400).into()
+}
+
+struct Host {
+    node: Node<SocketAddr>,
+    keyring: Option<Keyring>,
+    paths: Paths,
+}
+
+impl Host {
+    fn new(local: SocketAddr, member: SocketAddr, is_encrypted: bool) -> Self {
+        let keyring = is_encrypted.then(|| Keyring::new(&[Key::new(1, [1; 32])]).unwrap());
+        let setup = Setup { life: 1, keyring: keyring.as_ref(), ..Setup::new(local) };
+        let table = MemberTable::new([local, member].map(|address| (address, 0, &b""[..])));
+        let node = Node::with_members(NOW, Config::lan(), &setup, &table).unwrap();
+        Self { node, keyring, paths: Paths::new([1, 2], true, 8) }
+    }
+
+    /// Returns everything that is sent because of some bytes.
+    fn receive(&mut self, now: Instant, source: SocketAddr, bytes: &[u8]) -> Vec<Vec<u8>> {
+        let Self { node, keyring, paths } = self;
+        let keyring = keyring.as_ref();
+        if let Some(Inbound { from, bytes, is_stale }) = paths.receive(View { now, node, keyring }, source, bytes) {
+            match node.handle(now, Input::Datagram { from, bytes }) {
+                Err(InputError::Datagram(error)) => paths.on_refused(View { now, node, keyring }, from, bytes, error),
+                Ok(_) if is_stale => paths.renew(View { now, node, keyring }, from),
+                _ => {}
+            }
+        }
+        self.sent(now)
+    }
+
+    fn sent(&mut self, now: Instant) -> Vec<Vec<u8>> {
+        let (mut sent, mut buffer) = (Vec::new(), [0; 1400]);
+        while let Some(output) = self.paths.poll() {
+            match output {
+                Output::Send(_, _, bytes) => sent.push(bytes),
+                Output::Deliver(from, bytes) => drop(self.node.handle(now, Input::Datagram { from, bytes: &bytes })),
+                Output::Opened(_) | Output::Warn(_) => {}
+            }
+        }
+        while let Some(transmit) = self.node.poll_transmit(now, &mut buffer) {
+            sent.push(self.paths.wrap(self.node.local(), transmit.to, &buffer[..transmit.len]).to_vec());
+        }
+        sent
+    }
+
+    fn join(&mut self, seed: SocketAddr) -> Vec<u8> {
+        self.node.handle(NOW, Input::Command(Command::Join { seeds: vec![seed] })).unwrap();
+        self.sent(NOW).remove(0)
+    }
+}
+
+fn plain(version: u8, message: &Message<'_, SocketAddr>, listed: Option<SocketAddr>) -> Vec<u8> {
+    let (mut buffer, sender) = ([0; 200], Sender { incarnation: 0, digest: 0 });
+    let mut encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, message).unwrap();
+    if let Some(addr) = listed {
+        let claim = Claim { incarnation: 0, state: MemberState::Alive };
+        encoder.push(&Item::Update(Update { addr, claim, accuser: None, metadata: None }));
+    }
+    let len = encoder.finish();
+    buffer[1] = version;
+    let checksum = crc32fast::hash(&[&buffer[..4], &buffer[8..len]].concat());
+    [&buffer[..4], &checksum.to_be_bytes(), &buffer[8..len]].concat()
+}
+
+fn written(packet: Packet<'_>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    packet.write(&mut bytes);
+    bytes
+}
+
+fn handshake(kind: Kind, from: SocketAddr, called: SocketAddr) -> Vec<u8> {
+    let cluster = Config::lan().cluster;
+    let message = Handshake { kind, flags: TRANSLATED, cluster, from, called, seen: called, nonce: 0, ticket: 0 };
+    written(Packet::Handshake(message, &[]))
+}
+
+#[test]
+fn spoofed_and_damaged_packets_draw_at_most_three_times_their_bytes_and_change_nothing() {
+    for (address, is_encrypted) in [v4, v6].into_iter().flat_map(|address| [(address, false), (address, true)]) {
+        let mut host = Host::new(address(1), address(2), is_encrypted);
+        let recorded = Host::new(address(3), address(4), is_encrypted).join(address(1));
+        let list = plain(VERSION_MIN, &Message::SyncList { bits: 0, want: true, buckets: 1 }, Some(address(7)));
+        let datagrams = [recorded, list, plain(VERSION_MIN, &Message::Answer, None)];
+        let mut packets = datagrams.to_vec();
+        for from in [address(1), address(2), address(3), v4(9)] {
+            packets.extend(datagrams.iter().map(|datagram| written(Packet::Envelope { from, ticket: 0, datagram })));
+            for kind in [Kind::Hello, Kind::Welcome, Kind::Seen, Kind::Grant, Kind::OtherKeys] {
+                packets.extend([from, v4(1)].map(|called| handshake(kind, from, called)));
+            }
+        }
+        for (packet, at) in packets.iter().flat_map(|packet| (0..packet.len()).map(move |at| (packet, at))) {
+            let mut damaged = packet.clone();
+            damaged[at] ^= 2;
+            for bytes in [&packet[..=at], &damaged] {
+                wire::check(bytes);
+                assert!(host.receive(NOW, address(9), bytes).concat().len() <= 3 * bytes.len(), "{bytes:?}");
+            }
+        }
+        assert_eq!(host.node.live_members(), 2);
+        assert!((1..10).all(|peer| host.paths.tickets.get(address(peer)).is_none()));
+        assert!((1..10).all(|peer| host.paths.failure(NOW, address(peer)).is_none()));
+    }
+}
+
+#[test]
+fn only_the_advertised_address_gets_a_ticket_and_only_with_the_key() {
+    let responses = |is_encrypted| {
+        let sent = Host::new(v4(1), v4(2), is_encrypted).receive(NOW, v4(9), &handshake(Kind::Hello, v4(2), v4(1)));
+        let read = |bytes: &Vec<u8>| match Packet::read(bytes) {
+            Some(Packet::Handshake(message, _)) => (message.kind, message.ticket != 0),
+            other => panic!("{other:?}"),
+        };
+        sent.iter().map(read).collect::<Vec<_>>()
+    };
+    assert_eq!(responses(false), [(Kind::Welcome, true), (Kind::Seen, false)]);
+    assert_eq!(responses(true), [(Kind::OtherKeys, false)]);
+}
+
+#[test]
+fn a_seed_without_the_handshake_is_admitted_only_at_the_address_that_it_lists_first() {
+    let (seed, later) = (v4(5), NOW + Duration::from_secs(1));
+    for (version, member) in [(1, seed), (1, v4(6)), (VERSION_MIN, seed), (VERSION_MIN, v4(6))] {
+        let mut host = Host::new(v4(1), v4(2), false);
+        let join = host.join(seed);
+        let join = gossip_core::wire::decode::<SocketAddr>(&join, Config::lan().cluster).unwrap().message;
+        let Message::Join { seq: echo } = join else { panic!("{join:?}") };
+        let prove = plain(version, &Message::Prove { seq: u32::MAX, echo, to: v4(1) }, None);
+        assert_eq!(host.receive(NOW, seed, &prove)[0][0], if version == 1 { MAGIC } else { wire::MAGIC });
+        assert!(host.receive(later, seed, &prove).iter().any(|sent| sent[0] == MAGIC), "it asks for the list");
+        host.receive(later, seed, &plain(version, &Message::Members, Some(member)));
+        assert_eq!(host.node.member(&seed).is_some(), member == seed);
+        let cause = (version == 1 && member != seed).then_some(Trouble::OldBehind { seed, member });
+        assert_eq!(host.paths.failure(later, seed), cause.as_ref());
+    }
+}
+
+#[test]
+fn a_member_that_returns_as_an_older_release_gets_no_envelopes() {
+    let mut host = Host::new(v4(1), v4(2), false);
+    host.paths.tickets.insert(NOW, v4(2), 7);
+    let ping = plain(1, &Message::Ping { seq: 1 }, None);
+    assert_eq!([NOW, NOW + REORDERING].map(|now| host.receive(now, v4(2), &ping)[0][0]), [wire::MAGIC, MAGIC]);
+}
+
+#[test]
+fn a_full_table_evicts_the_oldest() {
+    let mut table = Table::new(8);
+    (0..100).for_each(|host| table.insert(Instant::from_millis(host.into()), v4(100 - host), ()));
+    assert!(table.evicted == 92 && (1..=100).all(|host| table.get(v4(host)).is_some() == (host <= 8)));
+}
+
+#[test]
+fn the_packets_of_the_corpus_are_read() {
+    let hello = Packet::read(include_bytes!("../../tests/fuzz/corpus/paths/hello"));
+    let Some(Packet::Handshake(hello, [])) = hello else { panic!("{hello:?}") };
+    assert_eq!((hello.kind, hello.flags, hello.nonce), (Kind::Hello, TRANSLATED, 0x0001_0203_0405_0607));
+    let envelope = Packet::read(include_bytes!("../../tests/fuzz/corpus/paths/envelope"));
+    assert_eq!(envelope, Some(Packet::Envelope { from: v4(1), ticket: 0, datagram: b"h" }));
+}

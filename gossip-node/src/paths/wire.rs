@@ -1,0 +1,121 @@
+//! Bytes of envelopes and handshake messages. `docs/networks.md` draws them.
+
+use std::net::SocketAddr;
+
+use gossip_core::wire::Reader;
+use gossip_core::{Address, ClusterTag};
+
+/// First byte of these packets. No datagram of the core begins with it.
+pub(crate) const MAGIC: u8 = b'p';
+
+const KIND_ENVELOPE: u8 = 0;
+
+/// Flag: addresses are translated between the two agents, so they use envelopes.
+pub(crate) const TRANSLATED: u8 = 1;
+/// Flag: the `Hello` was deliberately not sent from the advertised address, so its source shows no translation.
+pub(crate) const INDIRECT: u8 = 2;
+/// Flag: the `Hello` follows a redirection. Its response causes no further one.
+pub(crate) const REDIRECTED: u8 = 4;
+
+/// Kind of a handshake message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// Asks who is at the called address.
+    Hello = 1,
+    /// Response to the caller's advertised address, with a ticket.
+    Welcome,
+    /// Response to the source of the `Hello`, without a ticket.
+    Seen,
+    /// Gives the called agent a ticket. The nonce is the ticket of its `Welcome`.
+    Grant,
+    OtherNetwork,
+    OtherKeys,
+    OtherFamily,
+    SameAddress,
+}
+
+impl Kind {
+    fn from_byte(byte: u8) -> Option<Self> {
+        use Kind::{Grant, Hello, OtherFamily, OtherKeys, OtherNetwork, SameAddress, Seen, Welcome};
+        let all = [Hello, Welcome, Seen, Grant, OtherNetwork, OtherKeys, OtherFamily, SameAddress];
+        all.into_iter().find(|&kind| kind as u8 == byte)
+    }
+
+    pub(crate) fn is_refusal(self) -> bool {
+        self as u8 > Self::Grant as u8
+    }
+}
+
+/// A handshake message. All kinds have all fields, so a response is as long as its request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Handshake {
+    pub(crate) kind: Kind,
+    pub(crate) flags: u8,
+    pub(crate) cluster: ClusterTag,
+    /// Advertised address of the sender.
+    pub(crate) from: SocketAddr,
+    /// Address to which the `Hello` was sent.
+    pub(crate) called: SocketAddr,
+    /// Source address with which the `Hello` arrived.
+    pub(crate) seen: SocketAddr,
+    pub(crate) nonce: u64,
+    pub(crate) ticket: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Packet<'a> {
+    /// A datagram of the core, with the advertised address of its sender.
+    Envelope { from: SocketAddr, ticket: u64, datagram: &'a [u8] },
+    /// A message and its authentication code, which is empty without encryption.
+    Handshake(Handshake, &'a [u8]),
+}
+
+impl<'a> Packet<'a> {
+    pub(crate) fn read(bytes: &'a [u8]) -> Option<Self> {
+        let mut reader = Reader::new(bytes.strip_prefix(&[MAGIC])?);
+        let (kind, from, ticket) = (reader.u8()?, reader.address()?, reader.u64()?);
+        if kind == KIND_ENVELOPE {
+            return Some(Self::Envelope { from, ticket, datagram: reader.rest() });
+        }
+        let (kind, flags) = (Kind::from_byte(kind)?, reader.u8()?);
+        let cluster = ClusterTag(u16::from_be_bytes([reader.u8()?, reader.u8()?]));
+        let (called, seen, nonce) = (reader.address()?, reader.address()?, reader.u64()?);
+        Some(Self::Handshake(Handshake { kind, flags, cluster, from, called, seen, nonce, ticket }, reader.rest()))
+    }
+
+    /// Replaces the contents of `out`.
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        let (kind, from, ticket, rest) = match *self {
+            Self::Envelope { from, ticket, datagram } => (KIND_ENVELOPE, from, ticket, datagram),
+            Self::Handshake(message, code) => (message.kind as u8, message.from, message.ticket, code),
+        };
+        out.clear();
+        out.extend([MAGIC, kind]);
+        write_address(from, out);
+        out.extend(ticket.to_be_bytes());
+        if let Self::Handshake(message, _) = self {
+            out.push(message.flags);
+            out.extend(message.cluster.0.to_be_bytes());
+            write_address(message.called, out);
+            write_address(message.seen, out);
+            out.extend(message.nonce.to_be_bytes());
+        }
+        out.extend_from_slice(rest);
+    }
+}
+
+fn write_address(address: SocketAddr, out: &mut Vec<u8>) {
+    let mut bytes = [0; SocketAddr::ENCODED_MAX];
+    let len = address.encode(&mut bytes).unwrap_or(0);
+    out.extend_from_slice(&bytes[..len]);
+}
+
+/// Checks that reading accepts only what writing produces.
+#[cfg(any(test, fuzzing))]
+pub(crate) fn check(bytes: &[u8]) {
+    if let Some(packet) = Packet::read(bytes) {
+        let mut written = Vec::new();
+        packet.write(&mut written);
+        assert_eq!(written, bytes);
+    }
+}

@@ -1,0 +1,157 @@
+//! Decides when names are resolved, which addresses the core calls, and which get a handshake. It does no IO.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use gossip_core::{Instant, MemberState, SEEDS_MAX};
+
+use super::PATIENCE;
+use super::resolve::{Found, literal};
+use super::seed::Seed;
+use crate::address::Own;
+use crate::paths::{Paths, View};
+use crate::socket::Route;
+use crate::warnings::Trouble;
+
+/// Time between handshakes with a seed that is no member: at first, then while the agent is alone, and otherwise.
+const GREET_FIRST: Duration = Duration::from_millis(500);
+const GREET_ALONE: Duration = Duration::from_secs(2);
+const GREET_LATER: Duration = Duration::from_secs(20);
+
+/// Number of handshakes at the first pace.
+const ATTEMPTS_FIRST: u32 = 8;
+
+#[derive(Debug)]
+pub(crate) struct Book {
+    own: Own,
+    seeds: Vec<Seed>,
+    /// Seeds of the snapshot. They are called until the agent has a member or other seeds.
+    restored: Vec<SocketAddr>,
+    /// The addresses that the core was given last.
+    called: Vec<SocketAddr>,
+    /// True if the core is to call them again, although they have not changed.
+    is_call_due: bool,
+    /// Time of the last handshake with an address, and their number.
+    greeted: BTreeMap<SocketAddr, (Instant, u32)>,
+    /// Seeds and addresses that were left out because of the bound.
+    pub(crate) dropped: u64,
+}
+
+impl Book {
+    pub(crate) fn new(own: Own, restored: &[SocketAddr]) -> Self {
+        let (restored, called) = (restored.to_vec(), restored.to_vec());
+        Self { own, seeds: Vec::new(), restored, called, is_call_due: false, greeted: BTreeMap::new(), dropped: 0 }
+    }
+
+    /// Replaces the seeds. Those that stay keep their addresses.
+    pub(super) fn set(&mut self, now: Instant, texts: &[String]) {
+        self.seeds.retain(|seed| texts.contains(&seed.text));
+        for text in texts {
+            if self.seeds.iter().all(|seed| seed.text != *text) {
+                self.restored.clear();
+                self.seeds.push(Seed::new(now, text.clone()));
+                if let Some(found) = literal(text) {
+                    self.on_resolved(now, text, Ok(vec![found]));
+                }
+            }
+        }
+    }
+
+    /// Treats seeds as new, so that they are resolved and called at once.
+    pub(super) fn reset(&mut self, texts: &[String]) {
+        self.seeds.retain(|seed| !texts.contains(&seed.text));
+        self.is_call_due = true;
+        self.greeted.clear();
+    }
+
+    pub(crate) fn call_again(&mut self, address: SocketAddr) {
+        self.is_call_due |= self.called.contains(&address);
+    }
+
+    /// Returns the names to resolve now. Each needs a call of [`on_resolved`](Self::on_resolved).
+    pub(super) fn take_lookups(&mut self, now: Instant) -> Vec<String> {
+        let take = |seed: &mut Seed| seed.lookup_at.take_if(|at| *at <= now).map(|_| seed.text.clone());
+        self.seeds.iter_mut().filter_map(take).collect()
+    }
+
+    pub(super) fn on_resolved(&mut self, now: Instant, text: &str, result: Result<Vec<Found>, String>) {
+        if let Some(seed) = self.seeds.iter_mut().find(|seed| seed.text == text) {
+            self.dropped += seed.on_resolved(now, &self.own, result) as u64;
+        }
+    }
+
+    /// Returns the addresses of all seeds. The seeds take turns, the newest first, so none uses up the bound.
+    fn addresses(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
+        let lists = self.seeds.iter().rev().map(|seed| seed.addresses(view, paths)).chain([self.restored.clone()]);
+        let mut all: Vec<_> = lists.flat_map(|list| list.into_iter().enumerate()).collect();
+        all.sort_by_key(|&(turn, _)| turn);
+        all.into_iter().map(|(_, address)| address).collect()
+    }
+
+    /// Returns new seeds for the core. Each of them sends its member list, so a change among live members waits.
+    pub(super) fn take_calls(&mut self, view: View<'_>, paths: &Paths) -> Option<Vec<SocketAddr>> {
+        if view.node.live_members() > 1 {
+            let is_kept = |seed: &_| view.node.member(seed).is_some_and(|member| member.state != MemberState::Left);
+            self.restored.retain(is_kept);
+        }
+        let all = self.addresses(view, paths);
+        let mut calls: Vec<_> = all.iter().take(SEEDS_MAX).map(|&address| paths.target(view, address)).collect();
+        calls.retain(|&address| address != view.node.local());
+        calls.sort_unstable();
+        calls.dedup();
+        let is_outside = |address: &&SocketAddr| !view.is_live(**address);
+        let is_same = calls.iter().filter(is_outside).eq(self.called.iter().filter(is_outside));
+        if !std::mem::take(&mut self.is_call_due) && is_same {
+            return None;
+        }
+        self.dropped += all.len().saturating_sub(SEEDS_MAX) as u64;
+        self.called.clone_from(&calls);
+        Some(calls)
+    }
+
+    /// Starts the handshakes that are due with addresses at which a `Join` has found no member.
+    pub(super) fn greet(&mut self, view: View<'_>, paths: &mut Paths) {
+        let mut addresses = self.addresses(view, paths);
+        addresses.truncate(SEEDS_MAX);
+        addresses.retain(|&address| !view.is_live(address));
+        self.greeted.retain(|address, _| addresses.contains(address));
+        let later = if view.node.live_members() > 1 { GREET_LATER } else { GREET_ALONE };
+        for address in addresses {
+            let (last, attempts) = self.greeted.entry(address).or_insert((view.now, 0));
+            if view.now.since(*last) < if *attempts < ATTEMPTS_FIRST { GREET_FIRST } else { later } {
+                continue;
+            }
+            (*last, *attempts) = (view.now, attempts.saturating_add(1));
+            let target = paths.target(view, address);
+            if !view.is_live(target) {
+                paths.greet(view, target, if *attempts % 2 == 1 { Route::Advertised } else { Route::Routed });
+            }
+            // A load balancer keeps a flow with one member, which may be this agent or a dead one. Two new flows in a
+            // row reach different members even if all agents take turns.
+            for _ in 0..if target == address { 1 } else { 2 } {
+                paths.greet(view, address, Route::NewPort);
+            }
+        }
+    }
+
+    pub(super) fn named<'b>(&'b self, texts: &'b [String]) -> impl Iterator<Item = &'b Seed> {
+        self.seeds.iter().filter(|seed| texts.contains(&seed.text))
+    }
+
+    /// Returns the seeds that are not configured and whose member has left. Another cluster may get their addresses.
+    pub(super) fn obsolete(&self, view: View<'_>, paths: &Paths, configured: &[String]) -> Vec<String> {
+        let added = self.seeds.iter().filter(|seed| !configured.contains(&seed.text));
+        let old = added.filter(|seed| view.now.since(seed.added) > PATIENCE && seed.has_left(view, paths));
+        old.map(|seed| seed.text.clone()).collect()
+    }
+
+    /// Returns the causes that are worth a warning. A silent seed is none while the agent has members.
+    pub(super) fn warnings(&self, view: View<'_>, paths: &Paths) -> Vec<Trouble> {
+        let of = |seed: &Seed| {
+            let is_late = view.now.since(seed.added) >= PATIENCE && view.node.live_members() < 2;
+            seed.causes(view, paths).into_iter().filter(move |cause| is_late || cause.is_certain())
+        };
+        self.seeds.iter().flat_map(of).collect()
+    }
+}

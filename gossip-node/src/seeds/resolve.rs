@@ -1,0 +1,88 @@
+//! From the text of a seed to addresses.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+/// Longest time to wait for a name server.
+pub(super) const LOOKUP_MAX: Duration = Duration::from_secs(5);
+
+/// Address that Debian gives the name of the machine in `/etc/hosts`.
+const DEBIAN_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
+
+/// An address of a seed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Found {
+    pub(crate) ip: IpAddr,
+    pub(crate) port: Option<u16>,
+    /// The name is that of this machine, on loopback. Other machines resolve it to another address.
+    pub(crate) is_own_name: bool,
+}
+
+/// Splits HOST or HOST:PORT. An IPv6 address with a port stands in brackets.
+pub(crate) fn split_port(text: &str) -> (&str, Option<u16>) {
+    let is_ipv6 = |host: &str| host.matches(':').count() > 1 || host.ends_with(':');
+    let parts = text.rsplit_once(':').filter(|(host, _)| host.ends_with(']') || !is_ipv6(host));
+    let (host, port) = parts.and_then(|(host, port)| Some((host, Some(port.parse().ok()?)))).unwrap_or((text, None));
+    (host.trim_matches(['[', ']']), port)
+}
+
+/// Reads a seed that needs no lookup.
+pub(crate) fn literal(seed: &str) -> Option<Found> {
+    let (host, port) = split_port(seed);
+    Some(Found { ip: host.parse::<IpAddr>().ok()?.to_canonical(), port, is_own_name: false })
+}
+
+/// Returns the addresses of HOST, HOST:PORT or dnssrv+NAME.
+pub(crate) async fn resolve(seed: &str) -> io::Result<Vec<Found>> {
+    if let Some(found) = literal(seed) {
+        return Ok(vec![found]);
+    }
+    match seed.strip_prefix("dnssrv+") {
+        #[cfg(feature = "dns-srv")]
+        Some(name) => Box::pin(super::srv::resolve(name)).await,
+        #[cfg(not(feature = "dns-srv"))]
+        Some(_) => Err(io::Error::other("this program was built without the feature dns-srv of gossip-node")),
+        None => {
+            let (host, port) = split_port(seed);
+            resolve_host(host, port).await
+        }
+    }
+}
+
+pub(super) async fn resolve_host(host: &str, port: Option<u16>) -> io::Result<Vec<Found>> {
+    let addresses = timeout(LOOKUP_MAX, tokio::net::lookup_host((host, 0))).await??;
+    let system = rustix::system::uname();
+    let machine = system.nodename().to_string_lossy();
+    let found = |ip| Found { ip, port, is_own_name: is_own_name(host, ip, &machine) };
+    Ok(addresses.map(|address| found(address.ip().to_canonical())).collect())
+}
+
+fn is_own_name(host: &str, ip: IpAddr, machine: &str) -> bool {
+    let [host, machine] = [host, machine].map(|name| name.split('.').next().unwrap_or(name).to_ascii_lowercase());
+    ip == DEBIAN_HOST || (ip.is_loopback() && host == machine && host != "localhost")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_is_told_from_the_end_of_an_ipv6_address() {
+        for whole in ["h1", "::1", "::", "fd00::1", "fd00::1:7", "fd00::/64", "10.0.0.0/8", "h1:70000"] {
+            assert_eq!(split_port(whole), (whole, None));
+        }
+        for (text, host) in [(":7", ""), ("h1:7", "h1"), ("[::1]:7", "::1"), ("eth0:1:7", "eth0:1")] {
+            assert_eq!(split_port(text), (host, Some(7)));
+        }
+    }
+
+    #[test]
+    fn the_name_of_the_machine_is_recognised_on_loopback() {
+        let is_own = |host, ip: &str| is_own_name(host, ip.parse().unwrap(), "h1");
+        assert!(is_own("alias", "127.0.1.1") && is_own("H1.example", "127.0.0.1") && is_own("h1", "::1"));
+        assert!(!is_own("localhost", "127.0.0.1") && !is_own("h1", "10.0.0.1"));
+    }
+}

@@ -1,0 +1,109 @@
+//! One seed: its addresses, and the reasons why it has not let the agent join.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use gossip_core::{Instant, MemberState, SEEDS_MAX};
+
+use super::resolve::Found;
+use crate::PORT;
+use crate::address::Own;
+use crate::paths::{Paths, View};
+use crate::warnings::Trouble;
+
+/// The time between two lookups of a name doubles from the first to the second.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+pub(super) struct Seed {
+    pub(super) text: String,
+    pub(super) added: Instant,
+    /// Time of the next lookup. `None` for an IP address, and during a lookup.
+    pub(super) lookup_at: Option<Instant>,
+    pause: Duration,
+    /// For each host, the addresses at which its agent may listen.
+    hosts: Result<Vec<Vec<SocketAddr>>, Trouble>,
+}
+
+impl Seed {
+    pub(super) fn new(now: Instant, text: String) -> Self {
+        let hosts = Err(Trouble::Resolving(text.clone()));
+        Self { text, added: now, lookup_at: Some(now), pause: PAUSE_MIN, hosts }
+    }
+
+    /// Takes the result of a lookup. Returns the number of hosts beyond the bound.
+    pub(super) fn on_resolved(&mut self, now: Instant, own: &Own, result: Result<Vec<Found>, String>) -> usize {
+        let (host, pause) = (self.text.clone(), self.pause);
+        self.lookup_at = super::literal(&host).is_none().then_some(now + pause);
+        self.pause = (pause * 2).min(PAUSE_MAX);
+        let mut hosts: Vec<_> = result.iter().flatten().filter_map(|found| candidates(own, found)).collect();
+        hosts.sort_unstable();
+        hosts.dedup();
+        let surplus = hosts.len().saturating_sub(SEEDS_MAX);
+        hosts.truncate(SEEDS_MAX);
+        self.hosts = match result {
+            Err(reason) => Err(Trouble::Unresolved { host, pause, reason }),
+            Ok(_) if hosts.is_empty() => Err(Trouble::OtherFamily(host)),
+            Ok(_) => Ok(hosts),
+        };
+        surplus
+    }
+
+    /// Returns the addresses to call. Once a member was met at one port of a host, its other port is left alone.
+    pub(super) fn addresses(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
+        let local = view.node.local();
+        let is_met = |address: &SocketAddr| is_other_member(view, paths.target(view, *address));
+        let hosts = self.hosts.iter().flatten();
+        let all = hosts.flat_map(|host| host.iter().filter(|address| is_met(address) || !host.iter().any(is_met)));
+        all.copied().filter(|&address| address != local).collect()
+    }
+
+    pub(super) fn is_joined(&self, view: View<'_>, paths: &Paths) -> bool {
+        self.hosts.iter().flatten().flatten().any(|&address| is_other_member(view, paths.target(view, address)))
+    }
+
+    pub(super) fn has_left(&self, view: View<'_>, paths: &Paths) -> bool {
+        let addresses = self.hosts.iter().flatten().flatten();
+        let mut members = addresses.filter_map(|&address| view.node.member(&paths.target(view, address)));
+        members.any(|member| member.state == MemberState::Left) && !self.is_joined(view, paths)
+    }
+
+    /// Returns a cause for each host that is neither a live member nor this agent.
+    pub(super) fn causes(&self, view: View<'_>, paths: &Paths) -> Vec<Trouble> {
+        match &self.hosts {
+            Ok(hosts) => hosts.iter().flat_map(|host| causes(view, paths, host)).collect(),
+            Err(trouble) => vec![trouble.clone()],
+        }
+    }
+}
+
+fn is_other_member(view: View<'_>, address: SocketAddr) -> bool {
+    address != view.node.local() && view.is_live(address)
+}
+
+/// Returns the addresses of a host, unless it is of the other family. Those of this agent become the advertised one.
+fn candidates(own: &Own, found: &Found) -> Option<Vec<SocketAddr>> {
+    let ip = if found.is_own_name { own.source.unwrap_or(own.advertised.ip()) } else { found.ip };
+    let mut ports = found.port.map_or_else(|| vec![PORT, own.seed_port], |port| vec![port]);
+    ports.dedup();
+    let address = |port| {
+        let is_here =
+            found.is_own_name || ip == own.bound.ip() || (ip.is_loopback() && own.bound.ip().is_unspecified());
+        if is_here && port == own.bound.port() { own.advertised } else { SocketAddr::new(ip, port) }
+    };
+    (ip.is_ipv4() == own.advertised.is_ipv4()).then(|| ports.into_iter().map(address).collect())
+}
+
+/// Silence at one port of a host is no cause if something is known about the other.
+fn causes(view: View<'_>, paths: &Paths, host: &[SocketAddr]) -> Vec<Trouble> {
+    let targets = || host.iter().map(|&seed| (seed, paths.target(view, seed)));
+    if targets().any(|(_, member)| view.is_live(member)) {
+        return Vec::new();
+    }
+    let known = targets().find_map(|(seed, member)| match paths.failure(view.now, member) {
+        None | Some(Trouble::SendFailed { .. }) if member != seed => Some(Trouble::Misadvertised { seed, member }),
+        failure => failure.cloned(),
+    });
+    known.map_or_else(|| host.iter().copied().map(Trouble::NoAnswer).collect(), |known| vec![known])
+}

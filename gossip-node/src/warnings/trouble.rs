@@ -1,0 +1,123 @@
+//! The texts of troubles, for the log and for errors.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Something that keeps an agent from its members.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Trouble {
+    NoAnswer(SocketAddr),
+    Resolving(String),
+    Unresolved {
+        host: String,
+        pause: Duration,
+        reason: String,
+    },
+    OtherFamily(String),
+    SendFailed {
+        from: SocketAddr,
+        to: SocketAddr,
+        reason: String,
+    },
+    OtherNetwork(SocketAddr),
+    OtherKeys(SocketAddr),
+    SameAddress(SocketAddr),
+    /// A response arrived at the source of a datagram, but none at the advertised address.
+    NotReached {
+        by: SocketAddr,
+        advertised: SocketAddr,
+        seen: SocketAddr,
+    },
+    /// A seed responds, but not at the address that it advertises.
+    Misadvertised {
+        seed: SocketAddr,
+        member: SocketAddr,
+    },
+    /// These three are about agents that do not know envelopes.
+    OldSeesOther {
+        by: SocketAddr,
+        seen: SocketAddr,
+    },
+    OldBehind {
+        seed: SocketAddr,
+        member: SocketAddr,
+    },
+    OldUndecryptable(SocketAddr),
+    Open(SocketAddr),
+    SameName {
+        name: String,
+        members: [SocketAddr; 2],
+    },
+    /// The kernel dropped datagrams.
+    FullBuffer,
+    /// Members exchange their lists only with short datagrams.
+    LongLost,
+}
+
+impl Trouble {
+    /// Returns false if a delay or a lost datagram can look like this.
+    pub(crate) const fn is_certain(&self) -> bool {
+        !matches!(self, Self::NoAnswer(_) | Self::Resolving(_) | Self::NotReached { .. } | Self::Misadvertised { .. })
+    }
+
+    /// Returns what is wrong. It identifies the trouble.
+    pub(super) fn cause(&self) -> String {
+        match self {
+            Self::NoAnswer(seed) => format!("no answer from {seed}"),
+            Self::Resolving(host) => format!("{host} is not resolved yet"),
+            Self::Unresolved { host, .. } => format!("cannot resolve {host}"),
+            Self::OtherFamily(peer) => format!("{peer} uses another address family"),
+            Self::SendFailed { from, to, reason } => format!("cannot send from {from} to {to}: {reason}"),
+            Self::OtherNetwork(from) => format!("{from} is in another network"),
+            Self::OtherKeys(from) => format!("{from} has other keys"),
+            Self::SameAddress(peer) => format!("{peer} advertises the same address as this agent"),
+            Self::NotReached { by, advertised, .. } => {
+                format!("{by} does not reach this agent at its advertised address {advertised}")
+            }
+            Self::Misadvertised { seed, member } => format!("{seed} advertises {member}, which does not respond"),
+            Self::OldSeesOther { by, seen } => format!("{by} runs an older release and sees this agent as {seen}"),
+            Self::OldBehind { seed, member } => format!("{seed} leads to {member}, which runs an older release"),
+            Self::OldUndecryptable(from) => format!("cannot decrypt datagrams of {from}, which runs an older release"),
+            Self::Open(here) => format!("anybody who reaches {here} can join"),
+            Self::SameName { name, members: [one, other] } => format!("{one} and {other} are both called {name}"),
+            Self::FullBuffer => "datagrams get lost since the receive buffer is full".to_owned(),
+            Self::LongLost => "long datagrams get lost on the way to members".to_owned(),
+        }
+    }
+
+    pub(super) fn remedy(&self) -> String {
+        let text = match self {
+            Self::NoAnswer(_) => {
+                "is an agent there, with the same network and keyring, and is the UDP port open? \
+                 (A node of release ac33f68 must be upgraded: see docs/compatibility.md. So must one of release \
+                 5318529 if addresses are translated on the way.)"
+            }
+            Self::Resolving(_) => "waiting for the name server",
+            Self::Unresolved { pause, reason, .. } => &format!("trying again in {} s ({reason})", pause.as_secs()),
+            Self::OtherFamily(_) => "all members need IPv4 or all IPv6: change --bind or the seed",
+            Self::SendFailed { .. } => "check --bind, and the routes and firewall of this machine",
+            Self::OtherNetwork(_) => "give both the same --network",
+            Self::OtherKeys(_) => "both need the same --keyring",
+            Self::SameAddress(_) => "give each its own --advertise",
+            Self::NotReached { seen, .. } => {
+                &format!("set --advertise to an address and UDP port that lead here (it is seen at {})", seen.ip())
+            }
+            Self::Misadvertised { .. } => "correct --advertise of that agent, or open its UDP port",
+            Self::OldSeesOther { .. } => "it cannot follow address translation: upgrade it, or correct --advertise",
+            Self::OldBehind { .. } => "it cannot follow address translation: upgrade it, or join it at that address",
+            Self::OldUndecryptable(_) => "upgrade it if addresses are translated on the way, or else compare the keys",
+            Self::Open(_) => "use --keyring",
+            Self::SameName { .. } => "give each its own --name",
+            Self::FullBuffer => "sysctl -w net.core.rmem_max=8388608, and restart the agent",
+            Self::LongLost => &format!("set datagram_max = {} under [protocol] on all hosts", gossip_core::SHORT_LEN),
+        };
+        text.to_owned()
+    }
+}
+
+impl fmt::Display for Trouble {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.cause(), self.remedy())
+    }
+}

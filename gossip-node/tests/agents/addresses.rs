@@ -1,0 +1,157 @@
+//! Forms of addresses, address translation by a proxy, and the causes of a failure to join.
+
+use std::collections::HashMap;
+use std::io::Write as _;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use gossip_node::{Agent, CommandError, Config, Error};
+use tempfile::NamedTempFile;
+use tokio::net::UdpSocket;
+
+use crate::{config, next_news, until};
+
+/// Starts a proxy like Docker's, which forwards each client from a port of its own. Clients get the targets in turn.
+async fn proxy(targets: Vec<SocketAddr>) -> String {
+    let bind = async || Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
+    let front = bind().await;
+    let address = front.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        let (mut flows, mut buffer) = (HashMap::new(), [0; 1500]);
+        while let Ok((len, client)) = front.recv_from(&mut buffer).await {
+            let (fresh, target) = (bind().await, targets[flows.len() % targets.len()]);
+            let (back, target) = flows.entry(client).or_insert_with(|| {
+                let (front, back) = (front.clone(), fresh.clone());
+                tokio::spawn(async move {
+                    while let Ok(len) = back.recv(&mut buffer).await {
+                        front.send_to(&buffer[..len], client).await.unwrap();
+                    }
+                });
+                (fresh, target)
+            });
+            back.send_to(&buffer[..len], *target).await.unwrap();
+        }
+    });
+    address
+}
+
+/// Returns a free port at an address that no other test uses.
+fn free(host: u8) -> SocketAddr {
+    std::net::UdpSocket::bind(SocketAddr::from(([127, 0, 25, host], 0))).unwrap().local_addr().unwrap()
+}
+
+fn key_file(byte: &str) -> NamedTempFile {
+    let mut file = NamedTempFile::new().unwrap();
+    writeln!(file, "1 {}", byte.repeat(32)).unwrap();
+    file
+}
+
+fn with(name: &str, keys: Option<&NamedTempFile>, settings: &[(&'static str, &str)]) -> Config {
+    let mut config = config(name, &[]);
+    config.keyring = keys.map(|file| file.path().to_owned());
+    settings.iter().for_each(|(key, text)| config.set(key, text).unwrap());
+    config
+}
+
+async fn start(config: Config) -> Agent {
+    Agent::start(config).await.unwrap().0
+}
+
+/// Checks that the agents list exactly each other, and that the longest event of each reaches all.
+async fn assert_healthy(agents: &[&Agent]) {
+    let size = agents.len();
+    for agent in agents {
+        let counts = async || agent.with(|it| (it.node().live_members(), it.node().members().count())).await.unwrap();
+        until("all are members", async || counts().await == (size as u32, size)).await;
+        agent.check_joined().await.unwrap();
+    }
+    for origin in agents {
+        let refused = origin.event("longest", vec![b'x'; 2_000]).await;
+        let Err(Error::Refused(CommandError::PayloadTooLong { max, .. })) = refused else { panic!("{refused:?}") };
+        let readers: Vec<_> = agents.iter().map(|agent| agent.events(None)).collect();
+        origin.event("longest", vec![b'x'; max]).await.unwrap();
+        for mut events in readers {
+            while !next_news(&mut events).await.contains("longest") {}
+        }
+    }
+}
+
+#[tokio::test]
+async fn agents_behind_port_mappings_join_and_return_after_a_restart() {
+    for keys in [None, Some(&key_file("5a"))] {
+        let mapped = async |name, inner: SocketAddr| {
+            with(name, keys, &[("bind", &inner.to_string()), ("advertise", &proxy(vec![inner]).await)])
+        };
+        let first = mapped("n1", free(1)).await;
+        let one = start(first.clone()).await;
+        let two = start(mapped("n2", free(2)).await.join(one.address().to_string())).await;
+        let three = start(with("n3", keys, &[]).join(two.address().to_string())).await;
+        assert_healthy(&[&one, &two, &three]).await;
+        one.leave().await.unwrap();
+        assert_healthy(&[&start(first).await, &two, &three]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_virtual_seed_becomes_no_member_even_if_it_leads_to_the_agent_itself() {
+    for keys in [None, Some(&key_file("5a"))] {
+        let (one, inner) = (start(with("n1", keys, &[])).await, free(3));
+        let balanced = proxy(vec![inner, one.address()]).await;
+        let two = start(with("n2", keys, &[("bind", &inner.to_string()), ("join", &balanced)])).await;
+        let three = start(with("n3", keys, &[])).await;
+        three.join(&[proxy(vec![one.address()]).await]).await.unwrap();
+        assert_healthy(&[&one, &two, &three]).await;
+
+        let inner = free(4);
+        let alone = start(with("n4", keys, &[("bind", &inner.to_string()), ("join", &proxy(vec![inner]).await)])).await;
+        until("it is its only seed", async || alone.check_joined().await.is_ok()).await;
+    }
+}
+
+#[tokio::test]
+async fn all_forms_of_an_address_join_without_envelopes() {
+    let keys = key_file("5a");
+    let seed = start(with("seed", Some(&keys), &[])).await;
+    let has_ipv6 = std::net::UdpSocket::bind("[::]:0").is_ok();
+    let wildcards = [":0", "0.0.0.0:0", if has_ipv6 { "[::]:0" } else { ":0" }];
+    let derived = ["lo:0", "127.0.0.0/8:0", "localhost:0"].into_iter().chain(wildcards).map(|bind| (bind, None));
+    for (bind, advertise) in derived.chain(wildcards.map(|bind| (bind, Some("127.0.25.5")))) {
+        let mut config = with("n1", Some(&keys), &[("bind", bind), ("join", &seed.address().to_string())]);
+        config.advertise = advertise.map(str::to_owned);
+        let agent = start(config).await;
+        assert_eq!(agent.address().ip().to_string(), advertise.unwrap_or("127.0.0.1"), "{bind}");
+        until(bind, async || agent.check_joined().await.is_ok()).await;
+        assert_eq!(agent.counters().await.unwrap()["envelopes_sent"], 0, "{bind}");
+    }
+}
+
+#[tokio::test]
+async fn a_failure_to_join_names_its_cause() {
+    let (keys, others, hidden) = (key_file("5a"), key_file("6b"), free(6).to_string());
+    let keys = Some(&keys);
+    let seed = start(with("seed", keys, &[])).await;
+    let _hidden = start(with("hidden", keys, &[("bind", &hidden), ("advertise", "127.0.25.7:9")])).await;
+    let address = &seed.address().to_string()[..];
+    let mut checks = tokio::task::JoinSet::new();
+    for (config, seed, cause) in [
+        (with("n", None, &[]), address, "has other keys"),
+        (with("n", Some(&others), &[]), address, "has other keys"),
+        (with("n", keys, &[("network", "blue")]), address, "is in another network"),
+        (with("n", keys, &[("advertise", "127.0.25.8:9")]), address, "at its advertised address 127.0.25.8:9"),
+        (with("n", keys, &[]), &hidden, "advertises 127.0.25.7:9, which does not respond"),
+        (with("n", keys, &[("advertise", "127.0.25.7:9")]), &hidden, "advertises the same address"),
+        (with("n", keys, &[]), "::1", "another address family"),
+        (with("n", keys, &[]), "127.255.255.255", "cannot send from"),
+        (with("n", keys, &[]), "no such host", "cannot resolve"),
+    ] {
+        let (agent, seeds) = (start(config).await, [seed.to_owned()]);
+        checks.spawn(async move {
+            agent.check_joined().await.unwrap();
+            for error in [agent.join(&seeds).await.unwrap_err(), agent.check_joined().await.unwrap_err()] {
+                assert!(error.to_string().contains(cause), "{cause}: {error}");
+            }
+        });
+    }
+    checks.join_all().await;
+    assert_eq!(seed.members().await.unwrap().len(), 1);
+}
