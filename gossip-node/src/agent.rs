@@ -87,7 +87,7 @@ impl Agent {
     /// # Errors
     /// [`Error::Ended`].
     pub async fn counters(&self) -> Result<Counters, Error> {
-        let (mut counters, bound) = self.with(|driver| (driver.counters(), driver.socket.address())).await?;
+        let (mut counters, bound) = self.with(|driver| (driver.counters(), driver.network.socket.address())).await?;
         counters.extend(bound.map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))));
         Ok(counters)
     }

@@ -14,10 +14,11 @@ use crate::calls::Calls;
 use crate::handle::Call;
 use crate::history::History;
 use crate::hook::{Hook, Step, Way};
+use crate::network::Network;
 use crate::news::Shown;
 use crate::publish::Handover;
 use crate::queries::Queries;
-use crate::socket::{DATAGRAM_MAX, Socket, receive_buffer_overflows};
+use crate::socket::{DATAGRAM_MAX, receive_buffer_overflows};
 use crate::stamp::Clock;
 use crate::tags::LongTags;
 use crate::timer::{Timer, clock};
@@ -39,7 +40,7 @@ pub type Counters = BTreeMap<&'static str, u64>;
 /// access to it.
 pub struct Driver {
     pub(crate) node: Node<SocketAddr>,
-    pub(crate) socket: Socket,
+    pub(crate) network: Network,
     pub(crate) hook: Box<dyn Hook>,
     /// The datagram that is being sent.
     pub(crate) buffer: Vec<u8>,
@@ -55,7 +56,7 @@ pub struct Driver {
     pub(crate) clock: Clock,
     pub(crate) handover: Option<Handover>,
     pub(crate) warnings: Warnings,
-    /// Members to join through while the agent is alone, HOST or HOST:PORT.
+    /// Members to join through, as they were named.
     pub(crate) seeds: Vec<String>,
     /// Tasks that end with the driver.
     pub(crate) _tasks: JoinSet<()>,
@@ -74,7 +75,7 @@ pub(crate) enum Phase {
 impl Driver {
     pub(crate) fn new(
         node: Node<SocketAddr>,
-        socket: Socket,
+        network: Network,
         hook: Box<dyn Hook>,
         config: Config,
         keyring: Option<Keyring>,
@@ -87,7 +88,7 @@ impl Driver {
         }
         Self {
             node,
-            socket,
+            network,
             hook,
             buffer: vec![0; DATAGRAM_MAX],
             phase: Phase::Running,
@@ -115,7 +116,7 @@ impl Driver {
             tokio::select! {
                 // Datagrams first: one that waits may be the answer whose deadline has just passed.
                 biased;
-                () = self.socket.readable() => {
+                () = self.network.socket.readable() => {
                     self.receive(&mut datagram);
                     // In a flood there is always a datagram. Callers get their turn all the same.
                     if let Ok(call) = calls.try_recv() {
@@ -143,20 +144,18 @@ impl Driver {
     /// Reads the datagrams that wait.
     fn receive(&mut self, buffer: &mut [u8]) {
         for _ in 0..READS_MAX {
-            let Some((len, from)) = self.socket.receive(buffer) else { return };
-            let (at, bytes) = (self.now(), &buffer[..len]);
-            if !self.hook.intercept(at, Way::In, from, bytes) {
-                self.on_datagram(at, from, bytes);
-            }
+            let Some((len, from)) = self.network.socket.receive(buffer) else { return };
+            let at = self.now();
+            self.on_received(at, from, &buffer[..len]);
             if self.shown.lines_since_yield >= 4 * LINES_PER_TURN {
                 return;
             }
         }
     }
 
-    fn on_datagram(&mut self, at: Instant, from: SocketAddr, bytes: &[u8]) {
+    pub(crate) fn on_datagram(&mut self, at: Instant, from: SocketAddr, bytes: &[u8]) {
         if let Err(InputError::Datagram(error)) = self.handle(at, Input::Datagram { from, bytes }) {
-            self.warnings.on_refused(from, error);
+            self.on_refused(at, from, bytes, error);
         }
         self.close_queries();
     }
@@ -170,7 +169,7 @@ impl Driver {
                     let at = self.now();
                     self.on_datagram(at, peer, &bytes);
                 }
-                Way::Out => self.socket.send(peer, &bytes),
+                Way::Out => self.network.send(now, &self.node, peer, &bytes),
             }
         }
         if self.node.poll_timeout().is_some_and(|due| due <= now) {
@@ -201,11 +200,12 @@ impl Driver {
         while let Some(Transmit { to, len }) = self.node.poll_transmit(at, &mut self.buffer) {
             let bytes = &self.buffer[..len];
             if !self.hook.intercept(at, Way::Out, to, bytes) {
-                self.socket.send(to, bytes);
+                self.network.send(at, &self.node, to, bytes);
             }
         }
         while let Some(event) = self.node.poll_event() {
             self.hook.observe(at, Step::Event(&event));
+            self.update_paths(at, &event);
             self.on_event(at, event);
         }
         self.hook.observe(at, Step::Drained);
@@ -240,7 +240,7 @@ impl Driver {
 
     /// Returns the counts of the protocol and of the socket.
     pub(crate) fn counters(&self) -> Counters {
-        let traffic = self.socket.traffic;
+        let traffic = self.network.socket.traffic;
         let socket = [
             ("datagrams_sent", traffic.datagrams_sent),
             ("datagram_bytes_sent", traffic.bytes_sent),
@@ -251,7 +251,7 @@ impl Driver {
             ("answers_lost", self.queries.lost),
             ("calls_dropped", self.calls.dropped),
         ];
-        self.node.counters().iter().chain(socket).collect()
+        self.node.counters().iter().chain(socket).chain(self.network.counters()).collect()
     }
 
     /// Returns what the agent needs after a restart.
@@ -277,8 +277,9 @@ impl Drop for Driver {
             let _ = self.command(Command::Leave);
         }
         let mut counters = self.counters();
-        counters
-            .extend(self.socket.address().map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))));
+        counters.extend(
+            self.network.socket.address().map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))),
+        );
         let now = self.now();
         self.hook.observe(now, Step::End { counters: &counters });
     }

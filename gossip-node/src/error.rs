@@ -36,9 +36,13 @@ pub enum Error {
     SeveralMembers(String),
     /// No seed has answered in time. The agent goes on asking.
     #[error(
-        "no seed has answered so far: is an agent there, with the same network and keyring, and is the UDP port open?"
+        "no seed has answered so far: is an agent there, with the same network and keyring, and is the UDP port open? \
+         Behind address translation, the seed must be newer than release 5318529"
     )]
     NoAnswer,
+    /// The agent has not joined, for the causes in the text. It goes on trying.
+    #[error("not joined: {0}")]
+    NotJoined(String),
     /// The query has this agent's answer already.
     #[error("this query was answered before, and only the first answer counts")]
     Answered,

@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+mod address;
 mod agent;
 mod calls;
 #[doc(hidden)]
@@ -25,8 +26,10 @@ pub mod http;
 pub mod keyring_file;
 mod keys;
 mod members;
+mod network;
 mod news;
 mod publish;
+mod paths;
 mod queries;
 mod reload;
 mod seeds;

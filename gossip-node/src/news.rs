@@ -87,7 +87,6 @@ impl Driver {
                 let name = self.who(addr);
                 self.warnings.note(Trouble::SameName { name, members: [other, addr] });
             }
-            Event::OtherAddress { addr, .. } => self.warnings.note(Trouble::OtherAddress(addr)),
             Event::Left => self.phase = Phase::Left,
             _ => {}
         }

@@ -3,7 +3,7 @@
 use gossip_core::{Command, Keyring};
 
 use crate::keys::read_keyring;
-use crate::{Agent, Config, Driver, Error, seeds};
+use crate::{Agent, Config, Driver, Error};
 
 /// Keys that a running agent cannot change.
 const FIXED: [&str; 5] = ["bind", "advertise", "network", "data", "seed"];
@@ -27,11 +27,9 @@ impl Agent {
     pub async fn reload(&self, config: Config) -> Result<Reloaded, Error> {
         let keyring = read_keyring(&config).await?;
         let core = config.core()?;
-        let join = config.join.clone();
         let reloaded = self.with(|driver| driver.reload(config, core, keyring)).await??;
         if reloaded.changed.contains(&"join") {
-            let (addresses, _) = seeds::resolve_all(&join, self.address()).await;
-            self.with(|driver| driver.join(addresses)).await??;
+            self.with(Driver::serve_seeds).await?;
         }
         Ok(reloaded)
     }

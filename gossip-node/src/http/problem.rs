@@ -53,7 +53,7 @@ impl From<Error> for Problem {
             Error::Config { key, reason } => Self::wrong(key, reason),
             Error::NoMember(_) => Self::new(404, "no such member", error),
             Error::SeveralMembers(_) => Self::new(409, "several members", error),
-            Error::NoAnswer => Self::new(404, "no answer", error).at("seeds"),
+            Error::NoAnswer | Error::NotJoined(_) => Self::new(404, "no answer", error).at("seeds"),
             Error::Answered => Self::new(409, "answered before", error),
             Error::Overloaded => Self::new(429, "no room", error),
             Error::NotHandedOver(_) => Self::new(409, "events not handed over", error),

@@ -13,14 +13,14 @@ use gossip_core::{Keyring, SEEDS_MAX};
 use serde::{Deserialize, Serialize};
 
 use super::json::{Body, MemberRow, Parameters, Segment, payload, word};
-use super::{App, Problem, metrics, page, queries, stream};
+use super::{App, Problem, metrics, page, queries, ready, stream};
 use crate::{CommandError, Counters, Driver, Tags};
 
 /// Longest body. A payload of control characters takes six times its length.
 const BODY_MAX: usize = 64 << 10;
 
 /// The routes of every agent. `openapi.json` describes them.
-fn table() -> [(&'static str, MethodRouter<App>); 13] {
+fn table() -> [(&'static str, MethodRouter<App>); 14] {
     let document = async || ([(CONTENT_TYPE, "application/json")], include_str!("openapi.json"));
     [
         ("/api/self", get(this).patch(change)),
@@ -36,6 +36,7 @@ fn table() -> [(&'static str, MethodRouter<App>); 13] {
         ("/api/openapi.json", get(document)),
         ("/metrics", get(metrics::metrics)),
         ("/healthz", get(async || "ok\n")),
+        ("/readyz", get(ready::ready)),
     ]
 }
 

@@ -76,11 +76,11 @@ pub(super) async fn check(
 impl Token {
     /// Returns the reason why a request may not pass.
     fn refuse(&self, is_here: bool, path: &str, headers: &HeaderMap) -> Option<Problem> {
-        if ["/metrics", "/healthz"].contains(&path) {
+        if ["/metrics", "/healthz", "/readyz"].contains(&path) {
             return None;
         }
         if !is_here {
-            let detail = "other machines get /metrics and /healthz only: ask on the agent's own machine";
+            let detail = "other machines get /metrics, /healthz and /readyz only: ask on the agent's own machine";
             return Some(Problem::new(403, "another machine", detail));
         }
         if !is_address(headers) {

@@ -16,6 +16,7 @@ async fn an_agent_tells_about_itself_and_takes_tags() {
     let tags = async |changes: &str| node.call("PATCH", "/api/self", changes).await.json()["tags"].clone();
     assert_eq!(tags(r#"{"tags":{"rack":"7","old":"1"}}"#).await, json!({"rack": "7", "old": "1"}));
     assert_eq!(tags(r#"{"tags":{"zone":"b","old":null,"none":null}}"#).await, json!({"rack": "7", "zone": "b"}));
+    assert_eq!(node.get("/readyz").await.body, "ok\n");
     assert_eq!(node.get("/healthz").await.body, "ok\n");
     let counters = node.get("/api/counters").await.json();
     assert!(counters["datagrams_sent"].is_u64() && counters["probes"].is_u64(), "{counters}");
