@@ -14,6 +14,8 @@ trap clean EXIT
 cd "$work"
 ln -s "$repository/packaging" .
 make_hosts '' h1 h2 h3
+# Debian's installer puts the name of the host on loopback. Docker mounts the file, so it is rewritten in place.
+for h in h1 h2 h3; do ssh $h "printf '127.0.0.1 localhost\n127.0.1.1 $h\n' >/etc/hosts"; done
 
 # ---- the document ----
 
