@@ -33,7 +33,8 @@ clean() {
     remove_hosts
     return "$status"
 }
-trap 'set +e; clean; finish' EXIT
+# The `&&` passes the status on without ending the shell.
+trap 'clean && :; finish' EXIT
 
 on() { ip netns exec "$prefix-$1" "${@:2}"; }
 
@@ -94,7 +95,7 @@ get() { curl --silent --max-time 5 --unix-socket "$run/$1.sock" "http://localhos
 ready() { get "$1" /readyz --write-out ' status %{http_code}'; }
 counter() { get "$1" /metrics | awk -v name="hearsay_$2_total" '$1 == name { print $2 }'; }
 members() { echo "[$(at "$1" members | awk 'NR > 1 { print $1 ":" $3 }' | sort | xargs)]"; }
-events() { get "$1" '/api/events?after=0' --max-time 0.1 | cut -c1-250; }
+events() { get "$1" '/api/events?after=0' | sed 's/0\{100,\}//g'; }
 
 # Waits until the output of a command contains a text: expect TEXT COMMAND...
 expect() {

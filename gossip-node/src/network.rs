@@ -12,7 +12,7 @@ use crate::handle::WeakHandle;
 use crate::hook::Way;
 use crate::paths::{Inbound, Output, Paths, View};
 use crate::seeds::Book;
-use crate::socket::{Route, Socket};
+use crate::socket::Socket;
 use crate::warnings::{Trouble, Warnings};
 
 /// The socket, and what the agent knows about the ways to others.
@@ -29,9 +29,9 @@ pub(crate) struct Network {
 impl Network {
     /// Sends a datagram of the core.
     pub(crate) fn send(&mut self, now: Instant, node: &Node<SocketAddr>, to: SocketAddr, datagram: &[u8]) {
-        let bytes = self.paths.wrap(node.local(), to, datagram);
+        let (route, bytes) = self.paths.wrap(node.local(), to, datagram);
         // A full send buffer is ordinary loss, and the address of a stranger may be spoofed.
-        if let Err(error) = self.socket.send(Route::Advertised, to, bytes)
+        if let Err(error) = self.socket.send(route, to, bytes)
             && error.kind() != io::ErrorKind::WouldBlock
             && (node.member(&to).is_some_and(|member| member.state.is_live()) || node.seeds().contains(&to))
         {

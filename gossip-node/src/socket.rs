@@ -20,6 +20,8 @@ pub(crate) const DATAGRAM_MAX: usize = 65_535;
 pub(crate) struct Socket {
     socket: AsyncFd<UdpSocket>,
     ip: IpAddr,
+    /// For [`Route::SecondPort`], from its first use on. It is never read.
+    second: Option<UdpSocket>,
     /// Control message that sets the source address of a socket at all addresses.
     source: Option<Vec<u8>>,
     pub(crate) traffic: Traffic,
@@ -32,6 +34,8 @@ pub(crate) enum Route {
     Advertised,
     /// The address that the kernel chooses.
     Routed,
+    /// The advertised IP address and a port that nobody calls, so a NAT takes no datagram from it for a response.
+    SecondPort,
     /// A port that is used once.
     NewPort,
 }
@@ -48,22 +52,14 @@ pub(crate) struct Traffic {
 
 impl Socket {
     pub(crate) fn bind(address: SocketAddr, source: Option<IpAddr>) -> io::Result<Self> {
-        let socket = NewSocket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
-        socket.set_nonblocking(true)?;
-        // The kernel may grant less.
-        let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
-        let ip = address.ip();
-        if ip == Ipv6Addr::UNSPECIFIED {
-            socket.set_only_v6(false)?;
-        }
-        socket.bind(&address.into())?;
+        let (socket, ip) = (open(address, RECEIVE_BUFFER)?, address.ip());
         #[allow(
             deprecated,
             reason = "its successor is unsafe, since a type could close its descriptor. A socket of std does not"
         )]
-        let socket = AsyncFd::with_interest(socket.into(), Interest::READABLE)?;
+        let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
         let source = source.filter(|_| ip.is_unspecified()).map(|source| packet_info(in_family_of(ip, source)));
-        Ok(Self { socket, ip, source, traffic: Traffic::default() })
+        Ok(Self { socket, ip, second: None, source, traffic: Traffic::default() })
     }
 
     pub(crate) fn address(&self) -> io::Result<SocketAddr> {
@@ -97,20 +93,36 @@ impl Socket {
     /// Sends a datagram. If the send buffer is full or the network unreachable, it is lost, as on the way.
     pub(crate) fn send(&mut self, route: Route, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         let to = SocketAddr::new(in_family_of(self.ip, to.ip()), to.port());
-        let sent = match (route, &self.source) {
-            (Route::NewPort, _) => UdpSocket::bind((self.ip, 0)).and_then(|socket| socket.send_to(bytes, to)),
-            (Route::Advertised, Some(source)) => {
-                let (to, buffers) = (to.into(), [IoSlice::new(bytes)]);
-                let message = MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(source);
-                SockRef::from(&self.socket).sendmsg(&message, 0)
-            }
-            _ => self.socket.get_ref().send_to(bytes, to),
-        };
-        sent.inspect_err(|_| self.traffic.send_errors += 1)?;
+        self.transmit(route, to, bytes).inspect_err(|_| self.traffic.send_errors += 1)?;
         self.traffic.datagrams_sent += 1;
         self.traffic.bytes_sent += bytes.len() as u64;
         Ok(())
     }
+
+    fn transmit(&mut self, route: Route, to: SocketAddr, bytes: &[u8]) -> io::Result<usize> {
+        let socket = match (route, &mut self.second) {
+            (Route::Routed, _) => return self.socket.get_ref().send_to(bytes, to),
+            (Route::NewPort, _) => return open(SocketAddr::new(self.ip, 0), 0)?.send_to(bytes, to),
+            (Route::Advertised, _) => self.socket.get_ref(),
+            (Route::SecondPort, Some(second)) => second,
+            (Route::SecondPort, none) => none.insert(open(SocketAddr::new(self.ip, 0), 0)?),
+        };
+        let Some(source) = &self.source else { return socket.send_to(bytes, to) };
+        let (to, buffers) = (to.into(), [IoSlice::new(bytes)]);
+        SockRef::from(socket).sendmsg(&MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(source), 0)
+    }
+}
+
+fn open(address: SocketAddr, receive_buffer: usize) -> io::Result<UdpSocket> {
+    let socket = NewSocket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+    socket.set_nonblocking(true)?;
+    // The kernel may grant less.
+    let _ = socket.set_recv_buffer_size(receive_buffer);
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        socket.set_only_v6(false)?;
+    }
+    socket.bind(&address.into())?;
+    Ok(socket.into())
 }
 
 /// An IPv6 socket takes IPv4 addresses in their mapped form.

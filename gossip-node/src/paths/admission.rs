@@ -115,8 +115,7 @@ fn acknowledgement(view: View<'_>, seq: u32) -> Option<Vec<u8>> {
     let node = view.node;
     let sender = Sender { incarnation: node.member(&node.local())?.incarnation, digest: node.digest() };
     let mut buffer = [0; PROVE_MAX];
-    let mut encoder =
-        Encoder::new(&mut buffer, node.config().cluster, sender, &Message::<'_, SocketAddr>::Ack { seq })?;
+    let mut encoder = Encoder::new::<SocketAddr>(&mut buffer, node.config().cluster, sender, &Message::Ack { seq })?;
     encoder.want_short();
     let len = encoder.finish();
     Some(buffer[..len].to_vec())

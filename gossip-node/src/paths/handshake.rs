@@ -22,6 +22,10 @@ const fn epoch(now: Instant) -> u64 {
     now.as_nanos() >> 32
 }
 
+const fn route_for(flags: u8) -> Route {
+    if flags & TRANSLATED == 0 { Route::Advertised } else { Route::SecondPort }
+}
+
 impl Paths {
     fn hash(&self, address: SocketAddr, epoch: Option<u64>) -> u64 {
         let mut hasher = SipHasher24::new_with_keys(self.secret[0], self.secret[1]);
@@ -41,17 +45,18 @@ impl Paths {
 
     /// Asks who is at an address.
     pub(crate) fn greet(&mut self, view: View<'_>, to: SocketAddr, route: Route) {
-        self.hello(view, to, if route == Route::Advertised { 0 } else { INDIRECT }, route, usize::MAX);
+        self.hello(view, to, 0, route, usize::MAX);
     }
 
     /// The same because of a datagram of `received` bytes, which may be spoofed.
     pub(super) fn greet_in_response(&mut self, view: View<'_>, to: SocketAddr, flags: u8, received: usize) {
-        self.hello(view, to, flags, Route::Advertised, AMPLIFICATION_MAX * received);
+        self.hello(view, to, flags, route_for(flags), AMPLIFICATION_MAX * received);
     }
 
     pub(super) fn hello(&mut self, view: View<'_>, called: SocketAddr, flags: u8, route: Route, len_max: usize) {
         let (from, cluster) = (view.node.local(), view.node.config().cluster);
-        let (flags, nonce) = (flags | self.flags_for(called), self.hash(called, Some(epoch(view.now))));
+        let flags = flags | self.flags_for(called) | if route == Route::Advertised { 0 } else { INDIRECT };
+        let nonce = self.hash(called, Some(epoch(view.now)));
         let hello = Handshake { kind: Kind::Hello, flags, cluster, from, called, seen: from, nonce, ticket: 0 };
         if called != from {
             self.send(view, route, called, hello, len_max);
@@ -119,7 +124,7 @@ impl Paths {
         let seen = Handshake { kind: Kind::Seen, flags, from: local, seen: source, ticket: 0, ..hello };
         let welcome = Handshake { kind: Kind::Welcome, ticket: self.ticket_for(hello.from), ..seen };
         let len_max = AMPLIFICATION_MAX * received / 2;
-        self.send(view, Route::Advertised, hello.from, welcome, len_max);
+        self.send(view, route_for(flags), hello.from, welcome, len_max);
         if is_rewritten {
             self.send(view, Route::Routed, source, seen, len_max);
         }
@@ -142,7 +147,7 @@ impl Paths {
             if !is_repeated {
                 self.identities.insert(now, called, from);
                 if flags & REDIRECTED == 0 {
-                    self.hello(view, from, flags & TRANSLATED | REDIRECTED, Route::Advertised, usize::MAX);
+                    self.hello(view, from, flags & TRANSLATED | REDIRECTED, route_for(flags), usize::MAX);
                 }
             }
             return;
@@ -151,7 +156,7 @@ impl Paths {
         if flags & TRANSLATED != 0 || source != from {
             let (nonce, ticket) = (ticket, self.ticket_for(from));
             let grant = Handshake { kind: Kind::Grant, from: local, nonce, ticket, ..response };
-            self.send(view, Route::Advertised, from, grant, usize::MAX);
+            self.send(view, Route::SecondPort, from, grant, usize::MAX);
             self.take_ticket(view, &response);
         }
         self.outputs.extend(held.map(|held| Output::Deliver(called, held.prove)));

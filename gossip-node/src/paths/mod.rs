@@ -119,11 +119,11 @@ impl Paths {
     }
 
     /// Returns the bytes to send for a datagram of the core.
-    pub(crate) fn wrap<'b>(&'b mut self, from: SocketAddr, to: SocketAddr, datagram: &'b [u8]) -> &'b [u8] {
-        let Some(&ticket) = self.tickets.get(to) else { return datagram };
+    pub(crate) fn wrap<'b>(&'b mut self, from: SocketAddr, to: SocketAddr, datagram: &'b [u8]) -> (Route, &'b [u8]) {
+        let Some(&ticket) = self.tickets.get(to) else { return (Route::Advertised, datagram) };
         self.counts.envelopes_sent += 1;
         Packet::Envelope { from, ticket, datagram }.write(&mut self.envelope);
-        &self.envelope
+        (Route::SecondPort, &self.envelope)
     }
 
     /// Takes bytes from the socket. Returns what the core is to see of them.
@@ -165,7 +165,7 @@ impl Paths {
     /// Replaces the tickets for an agent.
     pub(crate) fn renew(&mut self, view: View<'_>, peer: SocketAddr) {
         self.tickets.remove(peer);
-        self.hello(view, peer, TRANSLATED, Route::Advertised, usize::MAX);
+        self.hello(view, peer, TRANSLATED, Route::SecondPort, usize::MAX);
     }
 
     /// Takes a datagram that the core refused. Another secret and a rewritten address both make decryption fail, and
@@ -186,7 +186,7 @@ impl Paths {
         if let Event::MemberChanged { addr, state: MemberState::Alive, .. } | Event::MemberRestarted { addr } = *event
             && (self.is_mapped || self.tickets.get(addr).is_some())
         {
-            self.greet(view, addr, Route::Advertised);
+            self.greet(view, addr, Route::SecondPort);
         }
     }
 

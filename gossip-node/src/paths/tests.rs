@@ -55,7 +55,7 @@ impl Host {
             }
         }
         while let Some(transmit) = self.node.poll_transmit(now, &mut buffer) {
-            sent.push(self.paths.wrap(self.node.local(), transmit.to, &buffer[..transmit.len]).to_vec());
+            sent.push(self.paths.wrap(self.node.local(), transmit.to, &buffer[..transmit.len]).1.to_vec());
         }
         sent
     }
