@@ -116,8 +116,8 @@ impl<A: Copy + PartialEq> Former<A> {
 
     /// Adds a former member from the list that a newcomer gets. A dead one is called like one that answered, because it may be on the other
     /// side of a partition. One that left is only remembered, and as dead, so that a new process at its address can refute that.
-    pub(super) fn inherit(&mut self, addr: A, Claim { incarnation, state }: Claim) {
-        let minutes = if state == MemberState::Dead { UNLIMITED } else { 0 };
+    pub(super) fn inherit(&mut self, addr: A, Claim { incarnation, state }: Claim, limits_calls: bool) {
+        let minutes = if state == MemberState::Left && limits_calls { 0 } else { UNLIMITED };
         let unknown = (MemberState::Dead, u8::from(state == MemberState::Dead));
         let (state, answers) = self.get(&addr).map_or(unknown, |entry| (state, entry.answers));
         self.insert(Entry { addr, incarnation, state, answers, calls: CALLS_MAX, minutes });
@@ -207,6 +207,7 @@ impl<A: Address> Node<A> {
     /// Returns the minutes for which a member is called that has just died or left.
     pub(super) const fn minutes_to_call(&self, state: MemberState) -> u8 {
         match (state, self.phase) {
+            _ if !self.has_extensions() => UNLIMITED,
             (MemberState::Left, Phase::Leaving(_)) => LEFT_TOGETHER,
             (MemberState::Left, _) => GRACE,
             _ => UNLIMITED,

@@ -40,7 +40,9 @@ impl<A: Address> Node<A> {
         self.updates.insert(slot);
         self.counters.updates_applied += 1;
         let addr = self.members.row(slot).addr;
-        self.former.retire(&addr);
+        if self.has_extensions() {
+            self.former.retire(&addr);
+        }
         self.events.push_back(Event::MemberChanged {
             addr,
             state,

@@ -103,7 +103,7 @@ impl<A: Address> Node<A> {
         else {
             return None;
         };
-        let seal = Seal::new(keyring.sealing().id(), *session, *next_counter);
+        let seal = Seal { version: self.version, ..Seal::new(keyring.sealing().id(), *session, *next_counter) };
         *next_counter += 1;
         own.seal(buffer, body, &seal, self.config.cluster, &to)
     }
