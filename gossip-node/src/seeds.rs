@@ -14,6 +14,7 @@ use gossip_core::{Command, CommandError, SEEDS_MAX};
 use tokio::time::{Instant, sleep};
 
 use crate::handle::WeakHandle;
+use crate::paths::View;
 use crate::warnings::Trouble;
 use crate::{Agent, Driver, Error};
 pub(crate) use book::Book;
@@ -91,7 +92,13 @@ impl Driver {
         me.filter(|me| me.state.is_live()).map(drop).ok_or(CommandError::Left)
     }
 
-    pub(crate) fn check_joined(&mut self) -> Result<(), Error> {
+    /// Returns true if a seed, resolved or not, is neither a live member nor this agent.
+    pub(crate) fn awaits_seeds(&self, now: gossip_core::Instant) -> bool {
+        let view = View { now, node: &self.node, keyring: self.keyring.as_ref() };
+        self.network.book.named(&self.seeds).any(|seed| !seed.causes(view, &self.network.paths).is_empty())
+    }
+
+    fn check_joined(&mut self) -> Result<(), Error> {
         self.check_staying()?;
         if self.node.live_members() > 1 {
             return Ok(());
