@@ -136,7 +136,7 @@ impl Driver {
     /// Says goodbye when the handover is over. Gossip rounds wake the driver often enough for its timeouts.
     pub(crate) fn continue_handover(&mut self, now: Instant) {
         let Some(handover) = self.handover.as_ref().filter(|handover| handover.lost.borrow().is_none()) else { return };
-        let lost = if self.expects_members() { self.node.events_not_handed_over() } else { 0 };
+        let lost = if self.expects_members(now) { self.node.events_not_handed_over() } else { 0 };
         let timeout = match (lost, self.node.events_unconfirmed()) {
             (0, 0) => Duration::ZERO,
             (0, _) => CONFIRM_TIMEOUT,
@@ -152,10 +152,10 @@ impl Driver {
     }
 
     /// Returns false if this agent is the whole cluster: all others have left, or it was not told to join any.
-    fn expects_members(&self) -> bool {
+    fn expects_members(&self, now: Instant) -> bool {
         let mut others = self.node.members().filter(|member| member.addr != self.node.local()).peekable();
         if others.peek().is_none() {
-            return !self.seeds.is_empty();
+            return self.awaits_seeds(now);
         }
         others.any(|member| member.state != MemberState::Left)
     }

@@ -189,7 +189,7 @@ impl<A: Address> Node<A> {
                 if claim.state.is_live() && old {
                     self.doubt(now, from, addr);
                 } else if is_listed && !claim.state.is_live() && !old && now < self.former.inherits_until {
-                    self.former.inherit(addr, claim);
+                    self.former.inherit(addr, claim, self.has_extensions());
                 }
                 // An accusation creates no member.
                 self.counters.updates_stale += 1;

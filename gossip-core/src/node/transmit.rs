@@ -315,7 +315,7 @@ impl<A: Address> Node<A> {
         for slot in self.members.slots_from(cursor.member) {
             let mut update = update_about(&self.members, &self.detector, slot);
             // A newcomer would inherit a removed member as dead, and call it for ever.
-            let is_withheld = matches!(list, List::Members) && self.members.is_removed(slot);
+            let is_withheld = matches!(list, List::Members) && self.has_extensions() && self.members.is_removed(slot);
             if is_withheld || !is_in(hash_of(&update.addr).finish(), bits, members) {
                 continue;
             }
