@@ -34,6 +34,8 @@ pub(crate) struct Book {
     is_call_due: bool,
     /// Time of the last handshake with an address, and their number.
     greeted: BTreeMap<SocketAddr, (Instant, u32)>,
+    /// Last time at which the agent had another member.
+    joined_at: Instant,
     /// Seeds and addresses that were left out because of the bound.
     pub(crate) dropped: u64,
 }
@@ -41,7 +43,16 @@ pub(crate) struct Book {
 impl Book {
     pub(crate) fn new(own: Own, restored: &[SocketAddr]) -> Self {
         let (restored, called) = (restored.to_vec(), restored.to_vec());
-        Self { own, seeds: Vec::new(), restored, called, is_call_due: false, greeted: BTreeMap::new(), dropped: 0 }
+        Self {
+            own,
+            seeds: Vec::new(),
+            restored,
+            called,
+            is_call_due: false,
+            greeted: BTreeMap::new(),
+            joined_at: Instant::ZERO,
+            dropped: 0,
+        }
     }
 
     /// Replaces the seeds. Those that stay keep their addresses.
@@ -92,6 +103,7 @@ impl Book {
     /// Returns new seeds for the core. Each of them sends its member list, so a change among live members waits.
     pub(super) fn take_calls(&mut self, view: View<'_>, paths: &Paths) -> Option<Vec<SocketAddr>> {
         if view.node.live_members() > 1 {
+            self.joined_at = view.now;
             let is_kept = |seed: &_| view.node.member(seed).is_some_and(|member| member.state != MemberState::Left);
             self.restored.retain(is_kept);
         }
@@ -149,7 +161,7 @@ impl Book {
     /// Returns the causes that are worth a warning. A silent seed is none while the agent has members.
     pub(super) fn warnings(&self, view: View<'_>, paths: &Paths) -> Vec<Trouble> {
         let of = |seed: &Seed| {
-            let is_late = view.now.since(seed.added) >= PATIENCE && view.node.live_members() < 2;
+            let is_late = view.now.since(seed.added.max(self.joined_at)) >= PATIENCE;
             seed.causes(view, paths).into_iter().filter(move |cause| is_late || cause.is_certain())
         };
         self.seeds.iter().flat_map(of).collect()
