@@ -2,7 +2,7 @@
 //!
 //! The core admits the source of a `Prove` that responds to its `Join`. Without encryption nothing in that datagram
 //! shows that the source was rewritten. So it is held back until the sender has stated its address: in the handshake,
-//! or, for a node without the handshake, as the first entry of its member list.
+//! or, for a node without the handshake, in its member list.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -67,7 +67,9 @@ impl Paths {
 
     fn on_other_address(&mut self, view: View<'_>, by: SocketAddr, seen: SocketAddr, is_old: bool, received: usize) {
         if is_old {
-            self.fail_and_warn(view, by, Trouble::OldSeesOther { by, seen });
+            let trouble = Trouble::OldSeesOther { by, seen };
+            self.outputs.push_back(Output::Warn(trouble.clone()));
+            self.fail(view.now, by, trouble);
         } else {
             self.greet_in_response(view, by, TRANSLATED, received);
         }
@@ -75,8 +77,9 @@ impl Paths {
 
     fn hold(&mut self, view: View<'_>, from: SocketAddr, seq: u32, is_old: bool, prove: &[u8]) {
         let now = view.now;
-        if is_old && let Some(known @ Trouble::OldBehind { .. }) = self.failures.recent(now, from, IDENTITY_LIFETIME) {
-            return self.fail(now, from, known.clone());
+        // Each attempt costs the sender a whole list.
+        if is_old && matches!(self.failures.recent(now, from, REORDERING), Some(Trouble::OldBehind { .. })) {
+            return;
         }
         let since = self.held.recent(now, from, IDENTITY_LIFETIME).map_or(now, |held| held.since);
         self.held.insert(now, from, Held { prove: prove.to_vec(), since });
@@ -88,25 +91,22 @@ impl Paths {
         }
     }
 
-    /// A node lists itself first, after an update about the receiver.
+    /// A node lists itself first. That datagram may be lost or overtaken, so one without the sender is only a hint: the
+    /// `Prove` stays held, and the next one starts another attempt.
     fn on_list(&mut self, view: View<'_>, from: SocketAddr, list: Datagram<'_, SocketAddr>) {
-        let first = list.items.into_iter().find_map(|item| match item {
-            Item::Update(update) if update.addr != view.node.local() => Some(update.addr),
+        let mut live = list.items.filter_map(|item| match item {
+            Item::Update(update) if update.claim.state.is_live() => Some(update.addr),
             _ => None,
         });
-        let (Some(member), Some(held)) = (first, self.held.remove(from)) else { return };
-        if member == from {
-            self.outputs.push_back(Output::Deliver(from, held.prove));
-        } else if list.version < VERSION_MIN {
-            self.fail_and_warn(view, from, Trouble::OldBehind { seed: from, member });
-        } else {
+        let Some(member) = live.find(|&member| member != view.node.local()) else { return };
+        if member == from || live.any(|member| member == from) {
+            self.failures.remove(from);
+            self.outputs.extend(self.held.remove(from).map(|held| Output::Deliver(from, held.prove)));
+        } else if list.version >= VERSION_MIN {
             self.identities.insert(view.now, from, member);
+        } else if self.failures.recent(view.now, from, REORDERING).is_none() {
+            self.fail(view.now, from, Trouble::OldBehind { seed: from, member });
         }
-    }
-
-    fn fail_and_warn(&mut self, view: View<'_>, called: SocketAddr, trouble: Trouble) {
-        self.outputs.push_back(Output::Warn(trouble.clone()));
-        self.fail(view.now, called, trouble);
     }
 }
 

@@ -79,6 +79,12 @@ fn plain(version: u8, message: &Message<'_, SocketAddr>, listed: Option<SocketAd
     [&buffer[..4], &checksum.to_be_bytes(), &buffer[8..len]].concat()
 }
 
+fn prove_for(version: u8, join: &[u8]) -> Vec<u8> {
+    let join = gossip_core::wire::decode::<SocketAddr>(join, Config::lan().cluster).unwrap().message;
+    let Message::Join { seq: echo } = join else { panic!("{join:?}") };
+    plain(version, &Message::Prove { seq: u32::MAX, echo, to: v4(1) }, None)
+}
+
 fn written(packet: Packet<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     packet.write(&mut bytes);
@@ -134,20 +140,34 @@ fn only_the_advertised_address_gets_a_ticket_and_only_with_the_key() {
 }
 
 #[test]
-fn a_seed_without_the_handshake_is_admitted_only_at_the_address_that_it_lists_first() {
+fn a_seed_without_the_handshake_is_admitted_only_at_an_address_that_it_lists() {
     let (seed, later) = (v4(5), NOW + Duration::from_secs(1));
     for (version, member) in [(1, seed), (1, v4(6)), (VERSION_MIN, seed), (VERSION_MIN, v4(6))] {
         let mut host = Host::new(v4(1), v4(2), false);
-        let join = host.join(seed);
-        let join = gossip_core::wire::decode::<SocketAddr>(&join, Config::lan().cluster).unwrap().message;
-        let Message::Join { seq: echo } = join else { panic!("{join:?}") };
-        let prove = plain(version, &Message::Prove { seq: u32::MAX, echo, to: v4(1) }, None);
+        let prove = prove_for(version, &host.join(seed));
         assert_eq!(host.receive(NOW, seed, &prove)[0][0], if version == 1 { MAGIC } else { wire::MAGIC });
         assert!(host.receive(later, seed, &prove).iter().any(|sent| sent[0] == MAGIC), "it asks for the list");
         host.receive(later, seed, &plain(version, &Message::Members, Some(member)));
         assert_eq!(host.node.member(&seed).is_some(), member == seed);
         let cause = (version == 1 && member != seed).then_some(Trouble::OldBehind { seed, member });
         assert_eq!(host.paths.failure(later, seed), cause.as_ref());
+    }
+}
+
+#[test]
+fn an_old_seed_is_admitted_although_the_start_of_its_list_is_overtaken_or_lost() {
+    for is_lost in [false, true] {
+        let (mut host, seed, mut now) = (Host::new(v4(1), v4(2), false), v4(5), NOW);
+        let prove = prove_for(1, &host.join(seed));
+        host.receive(now, seed, &prove);
+        host.receive(now, seed, &plain(1, &Message::Members, Some(v4(6))));
+        if is_lost {
+            assert!(host.receive(now + REORDERING / 2, seed, &prove).is_empty());
+            now = now + REORDERING;
+            assert_eq!(host.receive(now, seed, &prove).len(), 1, "it asks again");
+        }
+        host.receive(now, seed, &plain(1, &Message::Members, Some(seed)));
+        assert!(host.node.member(&seed).is_some() && host.paths.failure(now, seed).is_none());
     }
 }
 

@@ -162,7 +162,12 @@ impl Book {
     pub(super) fn warnings(&self, view: View<'_>, paths: &Paths) -> Vec<Trouble> {
         let of = |seed: &Seed| {
             let is_late = view.now.since(seed.added.max(self.joined_at)) >= PATIENCE;
-            seed.causes(view, paths).into_iter().filter(move |cause| is_late || cause.is_certain())
+            let is_settled = view.now.since(seed.added) >= PATIENCE;
+            let is_due = move |cause: &Trouble| match cause {
+                Trouble::OldBehind { .. } => is_settled,
+                _ => is_late || cause.is_certain(),
+            };
+            seed.causes(view, paths).into_iter().filter(is_due)
         };
         self.seeds.iter().flat_map(of).collect()
     }

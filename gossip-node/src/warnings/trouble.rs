@@ -58,7 +58,14 @@ pub(crate) enum Trouble {
 impl Trouble {
     /// Returns false if a delay or a lost datagram can look like this.
     pub(crate) const fn is_certain(&self) -> bool {
-        !matches!(self, Self::NoAnswer(_) | Self::Resolving(_) | Self::NotReached { .. } | Self::Misadvertised { .. })
+        !matches!(
+            self,
+            Self::NoAnswer(_)
+                | Self::Resolving(_)
+                | Self::NotReached { .. }
+                | Self::Misadvertised { .. }
+                | Self::OldBehind { .. }
+        )
     }
 
     /// Returns what is wrong. It identifies the trouble.
