@@ -35,7 +35,12 @@ fn open<A: Address>(bytes: &[u8], from: &A, to: &A) -> Result<Vec<u8>, DecodeErr
 #[test]
 fn golden_vector_of_a_sealed_datagram() {
     let (from, to) = (address("10.0.0.7:7400"), address("10.0.0.8:7400"));
-    let sealed = seal(b"\x01\x00\x01\x02\x03\x04\x05", &Seal::new(9, 0x1122_3344_5566_7788, 258), &from, &to);
+    let sealed = seal(
+        b"\x01\x00\x01\x02\x03\x04\x05",
+        &Seal { version: 1, ..Seal::new(9, 0x1122_3344_5566_7788, 258) },
+        &from,
+        &to,
+    );
     let expected = "4801beef 09 1122334455667788 000000000102 \
                     5edd6733880986 d2734a5e83fa05335cbb33b441399e12";
     assert_eq!(hex(&sealed), expected.replace(' ', ""));
