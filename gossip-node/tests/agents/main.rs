@@ -1,7 +1,7 @@
 //! Several agents in one process, over real sockets on loopback.
 
-mod delivery;
 mod addresses;
+mod delivery;
 mod ending;
 mod news;
 mod queries;

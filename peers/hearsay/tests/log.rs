@@ -34,7 +34,7 @@ fn forged_members_cause_a_bounded_number_of_lines() {
     let _agent = Agent::start(there, Some(here), |command| {
         command.env("HEARSAY_LOG", "info").stderr(File::create(&log).unwrap());
     });
-    member.run_until("they join", |node| node.live_members() == 2);
+    member.run_until("they join", |node| node.round_trip(&there).is_some());
     let mut forged = 0;
     while forged < 5_000 {
         let (bytes, count) = forge(forged);
