@@ -133,7 +133,7 @@ impl<A: Copy + PartialEq> Former<A> {
     fn age(&mut self, now: Instant) {
         let minutes = now.since(self.aged_at).as_secs() / 60;
         if minutes > 0 {
-            self.aged_at = self.aged_at + Duration::from_secs(minutes * 60);
+            self.aged_at += Duration::from_secs(minutes * 60);
             for entry in self.entries.iter_mut().filter(|entry| entry.minutes != UNLIMITED) {
                 entry.minutes = u64::from(entry.minutes).saturating_sub(minutes) as u8;
             }

@@ -163,7 +163,7 @@ fn an_old_seed_is_admitted_although_the_start_of_its_list_is_overtaken_or_lost()
         host.receive(now, seed, &plain(1, &Message::Members, Some(v4(6))));
         if is_lost {
             assert!(host.receive(now + REORDERING / 2, seed, &prove).is_empty());
-            now = now + REORDERING;
+            now += REORDERING;
             assert_eq!(host.receive(now, seed, &prove).len(), 1, "it asks again");
         }
         host.receive(now, seed, &plain(1, &Message::Members, Some(seed)));
