@@ -48,7 +48,9 @@ impl Key {
         self.id
     }
 
-    pub(crate) const fn secret(&self) -> &[u8; KEY_LEN] {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn secret(&self) -> &[u8; KEY_LEN] {
         &self.secret
     }
 }
@@ -92,16 +94,26 @@ impl Keyring {
     /// # Errors
     /// See [`KeyringError`].
     pub fn new(keys: &[Key]) -> Result<Self, KeyringError> {
+        let keyring = Self::with_shared_ids(keys)?;
+        for (at, key) in keys.iter().enumerate() {
+            if keys[..at].iter().any(|other| other.id == key.id) {
+                return Err(KeyringError::RepeatedId(key.id));
+            }
+        }
+        Ok(keyring)
+    }
+
+    /// Like [`new`](Self::new), but keys may have the same id, as happens when ids are derived from secrets. A datagram
+    /// is tried with each key of its id.
+    ///
+    /// # Errors
+    /// If there are no keys or too many.
+    pub fn with_shared_ids(keys: &[Key]) -> Result<Self, KeyringError> {
         if keys.is_empty() {
             return Err(KeyringError::Empty);
         }
         if keys.len() > KEYS_MAX {
             return Err(KeyringError::TooMany { count: keys.len() });
-        }
-        for (at, key) in keys.iter().enumerate() {
-            if keys[..at].iter().any(|other| other.id == key.id) {
-                return Err(KeyringError::RepeatedId(key.id));
-            }
         }
         Ok(Self { keys: keys.into(), plain: Plain::Refused })
     }

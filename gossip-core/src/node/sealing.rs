@@ -158,8 +158,8 @@ impl<A: Address> Node<A> {
         let seal = Seal::read(bytes, self.config.cluster)?;
         let local = self.local();
         let State { keyring, windows, .. } = &mut **self.sealing.state.as_mut().ok_or(DecodeError::Sealed)?;
-        let key = keyring.as_ref().ok_or(DecodeError::Sealed)?.find(seal.key_id);
-        let key = key.ok_or(DecodeError::UnknownKey(seal.key_id))?;
+        let keyring = keyring.as_ref().ok_or(DecodeError::Sealed)?;
+        let key = keyring.find(seal.key_id).ok_or(DecodeError::UnknownKey(seal.key_id))?;
         // This comes before the work of opening. A forged counter can only make this datagram refused.
         let check = windows.check(&from, seal.session, seal.counter);
         if check == Check::Replay {
@@ -171,7 +171,9 @@ impl<A: Address> Node<A> {
         if opened.len() < bytes.len() {
             opened.resize(bytes.len(), 0);
         }
-        let len = SenderKey::new(key, &from, seal.session).open(bytes, &seal, &local, opened)?;
+        let mut open = |key| SenderKey::new(key, &from, seal.session).open(bytes, &seal, &local, opened);
+        let mut others = keyring.keys().iter().filter(|key| key.id() == seal.key_id).skip(1);
+        let len = open(key).or_else(|error| others.find_map(|key| open(key).ok()).ok_or(error))?;
         if check == Check::OtherLife {
             return Ok((seal, len, true));
         }

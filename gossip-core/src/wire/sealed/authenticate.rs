@@ -24,11 +24,12 @@ impl Keyring {
     /// Returns true if [`authenticate`](Self::authenticate) made `code` for `message` with any of these keys.
     #[must_use]
     pub fn is_authentic(&self, message: &[u8], code: &[u8]) -> bool {
-        let Some(key) = code.first().and_then(|&id| self.find(id)) else { return false };
-        let expected = code_of(key, message);
-        // The time does not depend on the place of the first difference.
-        let difference = expected.iter().zip(code).fold(0, |sum, (a, b)| core::hint::black_box(sum | (a ^ b)));
-        self.has_secrets() && code.len() == expected.len() && difference == 0
+        self.keys().iter().filter(|key| code.first() == Some(&key.id())).any(|key| {
+            let expected = code_of(key, message);
+            // The time does not depend on the place of the first difference.
+            let difference = expected.iter().zip(code).fold(0, |sum, (a, b)| core::hint::black_box(sum | (a ^ b)));
+            self.has_secrets() && code.len() == expected.len() && difference == 0
+        })
     }
 }
 
