@@ -1,11 +1,13 @@
-//! Opens files that a user names, and preserves those that cannot be read.
+//! Reads and replaces files that a user names, and preserves those that cannot be read.
 
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::OFlags;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
+use rustix::fs::{Access, OFlags, access};
 
 /// Opens a regular file for reading. Anything else is an error: a named pipe could block for ever, and a device could
 /// have no end.
@@ -19,6 +21,89 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     Err(io::Error::other("this is a folder, a pipe or a device, not a file"))
 }
 
+/// Reads at most `max` bytes of UTF-8, without a byte order mark.
+///
+/// # Errors
+/// If the text is longer, has another encoding, or cannot be read.
+pub fn read_text(file: impl Read, max: u64) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if file.take(max + 1).read_to_end(&mut bytes)? as u64 > max {
+        return Err(io::Error::other(format!("it is longer than {max} bytes")));
+    }
+    if matches!(
+        bytes[..],
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=127, 0, 1..=127, 0, ..] | [0, 1..=127, 0, 1..=127, ..]
+    ) {
+        return Err(io::Error::other("it is encoded in UTF-16: save it as UTF-8"));
+    }
+    let text = str::from_utf8(&bytes).map_err(|error| {
+        let line = bytes[..error.valid_up_to()].split(|&byte| byte == b'\n').count();
+        io::Error::other(format!("line {line} is not valid UTF-8: save the file as UTF-8"))
+    })?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// Returns whether a path is certainly absent. A dangling link is not.
+pub(crate) fn is_missing(path: &Path) -> bool {
+    path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
+}
+
+/// Checks the permissions for [`replace`]. A file without any write permission is read-only for root too.
+pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
+    if is_missing(path) {
+        return Ok(access(folder(path), Access::WRITE_OK)?);
+    }
+    if open(path)?.metadata()?.permissions().readonly() {
+        return Err(io::Error::other("it is read-only"));
+    }
+    Ok(access(path, Access::WRITE_OK)?)
+}
+
+/// Durably replaces the contents of a small text file, and keeps its owner, its mode and links to it. A new file is
+/// private. This is atomic, unless the file is a mount point or only the file itself may be written.
+pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
+    check_writable(path)?;
+    if is_missing(path) {
+        return swap(path, text);
+    }
+    let path = path.canonicalize()?;
+    swap(&path, text).or_else(|error| match error.kind() {
+        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::ResourceBusy => overwrite(&path, text),
+        _ => Err(error),
+    })
+}
+
+fn swap(path: &Path, text: &[u8]) -> io::Result<()> {
+    // Several agents may share the file.
+    let new = path.with_added_extension(format!("new-{:x}", SysRng.try_next_u64().map_err(io::Error::other)?));
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
+    let mut finish = || {
+        if let Ok(old) = path.metadata() {
+            fchown(&file, Some(old.uid()), Some(old.gid()))?;
+            file.set_permissions(old.permissions())?;
+        }
+        file.write_all(text)?;
+        file.sync_all()?;
+        fs::rename(&new, path)
+    };
+    finish().inspect_err(|_| drop(fs::remove_file(&new)))?;
+    File::open(folder(path))?.sync_all()
+}
+
+/// One write covers all of the old text, so the file is valid even if the process dies before it is truncated.
+fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
+    let mut file = File::options().write(true).open(path)?;
+    let mut padded = text.to_vec();
+    padded.resize(text.len().max(file.metadata()?.len() as usize), b'\n');
+    file.write_all(&padded)?;
+    file.sync_all()?;
+    file.set_len(text.len() as u64)
+}
+
+fn folder(path: &Path) -> &Path {
+    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
 /// Renames an unreadable file to `NAME.unreadable-N`, with the first unused N, and returns that path.
 ///
 /// # Errors
@@ -29,8 +114,8 @@ pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
         let target = path.with_added_extension(format!("unreadable-{number}"));
         match target.symlink_metadata() {
             Ok(_) => number += 1,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return std::fs::rename(path, &target).map(|()| target);
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                return fs::rename(path, &target).map(|()| target);
             }
             Err(error) => return Err(error),
         }

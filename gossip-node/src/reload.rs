@@ -1,5 +1,7 @@
 //! A new configuration for a running agent.
 
+use std::sync::Arc;
+
 use gossip_core::{Command, Keyring};
 
 use crate::keys::read_keyring;
@@ -24,14 +26,25 @@ impl Agent {
     ///
     /// # Errors
     /// If a value cannot be used. Then nothing has changed.
-    pub async fn reload(&self, config: Config) -> Result<Reloaded, Error> {
-        let keyring = read_keyring(&config).await?;
+    pub async fn reload(&self, mut config: Config) -> Result<Reloaded, Error> {
+        let (old, locks) = self.with(|driver| (driver.config.clone(), Arc::clone(&driver.key_locks))).await?;
+        let postponed = config.serf.differences(&old.serf);
+        if !postponed.is_empty() {
+            (config.serf, config.keyring) = (old.serf, old.keyring);
+        }
+        if config.name != old.name || config.tags != old.tags {
+            let own = self.with(|driver| driver.own_metadata()).await?;
+            self.check_tags(config.name.clone(), if config.tags == old.tags { &own.tags } else { &config.tags })
+                .await?;
+        }
+        let _no_key_change = (locks.coordinator.lock().await, locks.member.lock().await);
+        let keyring = read_keyring(&Config { data: old.data, ..config.clone() }).await?;
         let core = config.core()?;
         let reloaded = self.with(|driver| driver.reload(config, core, keyring)).await??;
         if reloaded.changed.contains(&"join") {
             self.with(Driver::serve_seeds).await?;
         }
-        Ok(reloaded)
+        Ok(Reloaded { restart: [reloaded.restart, postponed].concat(), ..reloaded })
     }
 }
 
@@ -62,8 +75,7 @@ impl Driver {
             self.seeds.clone_from(&config.join);
         }
         if keyring != self.keyring {
-            self.command(Command::SetKeyring { keyring: keyring.clone() })?;
-            self.keyring = keyring;
+            self.set_keyring(keyring)?;
             if !differs("keyring") {
                 changed.push("keyring");
             }

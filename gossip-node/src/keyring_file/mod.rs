@@ -9,13 +9,19 @@
 //! 2 9f0c…
 //! 1 41b7…
 //! ```
+//!
+//! With the feature `serf`, the file may have Serf's format instead: a JSON list of keys in Base64.
 
-use std::io::{self, Read};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+#[cfg(feature = "serf")]
+mod json;
+
+use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use gossip_core::keyring::KEY_LEN;
 use gossip_core::{Key, Keyring, KeyringError, Plain};
+use rustix::fs::{StatVfsMountFlags, fstatvfs};
 use thiserror::Error;
 
 use crate::file;
@@ -36,12 +42,20 @@ pub struct KeyringFileError {
 enum Problem {
     #[error("cannot be read: {0}")]
     Unreadable(#[from] io::Error),
-    #[error("others can read it (mode {0:03o}); keys are secret: chmod 600")]
+    #[error("others can read it (mode {0:03o}); keys are secret: chmod 600, or 640 if it belongs to root")]
     NotPrivate(u32),
+    #[error("others can change it (mode {0:03o}): chmod 600")]
+    Writable(u32),
+    #[error(
+        "cannot be read by user {0}: permission denied. Give it to this user, or to root and \
+         this user's group with mode 440 (Kubernetes: fsGroup)"
+    )]
+    Denied(u32),
     #[error("belongs to user {0}, who can change it: only root and the user of this program may own it")]
     Foreign(u32),
-    #[error("is longer than {FILE_MAX} bytes")]
-    TooLong,
+    #[cfg(feature = "serf")]
+    #[error("key {0}: {1}")]
+    Key(usize, String),
     #[error("{0}")]
     Syntax(&'static str),
     #[error("{0}")]
@@ -51,34 +65,103 @@ enum Problem {
 /// Name of a user whose files an agent trusts that runs as root.
 const USER: &str = "hearsay";
 
-/// Reads a keyring from a file that only its owner may read. The owner is root, the user of this process, or, if that
-/// is root, the user `hearsay`.
+/// Reads a keyring from a private file. Its owner is root, the user of this process, or, if that is root, the user
+/// `hearsay`. A file of root may also be readable by its group, and on a read-only mount by everybody, as Kubernetes
+/// mounts a Secret.
 ///
 /// # Errors
 /// The problem and its line.
 pub fn read(path: &Path) -> Result<Keyring, KeyringFileError> {
-    let wrong = |line, problem| KeyringFileError { file: path.to_owned(), line, problem };
-    let text = read_private(path).map_err(|problem| wrong(None, problem))?;
-    parse(&text).map_err(|(line, problem)| wrong(line, problem))
+    KeyFile::read(path, Readers::Trusted).map(|file| file.keyring)
 }
 
-fn read_private(path: &Path) -> Result<String, Problem> {
-    let file = file::open(path)?;
-    let metadata = file.metadata()?;
+/// Who may have access to a key file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Readers {
+    /// As [`read`] describes.
+    Trusted,
+    /// Anybody may read it, and its group may write it.
+    Anybody,
+}
+
+/// The contents of a key file.
+pub(crate) struct KeyFile {
+    pub(crate) keyring: Keyring,
+    /// Whether all users may read it.
+    pub(crate) is_exposed: bool,
+    text: String,
+}
+
+impl KeyFile {
+    pub(crate) fn read(path: &Path, readers: Readers) -> Result<Self, KeyringFileError> {
+        let wrong = |line, problem| KeyringFileError { file: path.to_owned(), line, problem };
+        let (text, mode) = read_private(path, readers).map_err(|problem| wrong(None, problem))?;
+        let keyring = parse(&text).map_err(|(line, problem)| wrong(line, problem))?;
+        Ok(Self { keyring, is_exposed: mode & 0o004 != 0, text })
+    }
+
+    /// Returns a file in Serf's format that does not exist yet.
+    pub(crate) fn unsaved(key: Key) -> Self {
+        let keyring = Keyring::new(&[key]).expect("one key is a keyring");
+        Self { keyring, is_exposed: false, text: "[]".to_owned() }
+    }
+
+    pub(crate) fn stores_ids(&self) -> bool {
+        !is_json(&self.text)
+    }
+
+    /// Returns the text with other keys, or `None` if its format cannot hold them.
+    pub(crate) fn rewrite(&self, keyring: &Keyring) -> Option<String> {
+        let text = match &self.text {
+            #[cfg(feature = "serf")]
+            text if is_json(text) => json::write(keyring),
+            text => rewrite_lines(text, keyring),
+        };
+        (text.len() as u64 <= FILE_MAX && parse(&text).is_ok_and(|read| read == *keyring)).then_some(text)
+    }
+}
+
+/// Keeps all lines without a key, and the comment behind each remaining key.
+fn rewrite_lines(text: &str, keyring: &Keyring) -> String {
+    let lines: Vec<_> = text.lines().map(|line| (line, parse(line).ok())).collect();
+    let line_of = |key: &Key| {
+        let old = lines.iter().find(|(_, held)| held.as_ref().is_some_and(|held| held.keys().contains(key)));
+        let digits: String = key.secret().iter().map(|byte| format!("{byte:02x}")).collect();
+        old.map_or_else(|| format!("{} {digits}\n", key.id()), |(line, _)| format!("{line}\n"))
+    };
+    let others = lines.iter().filter(|(_, held)| held.is_none()).map(|(line, _)| format!("{line}\n"));
+    others.chain(keyring.keys().iter().map(line_of)).collect()
+}
+
+/// Returns the text and the mode of a file.
+fn read_private(path: &Path, readers: Readers) -> Result<(String, u32), Problem> {
     let user = rustix::process::geteuid().as_raw();
+    let file = file::open(path).map_err(|error| match error.kind() {
+        io::ErrorKind::PermissionDenied => Problem::Denied(user),
+        _ => error.into(),
+    })?;
+    let metadata = file.metadata()?;
     if !may_own(metadata.uid(), user, || std::fs::read_to_string("/etc/passwd").unwrap_or_default()) {
         return Err(Problem::Foreign(metadata.uid()));
     }
-    let mode = metadata.permissions().mode() & 0o777;
-    if mode & 0o077 != 0 {
-        return Err(Problem::NotPrivate(mode));
+    let mode = metadata.mode() & 0o777;
+    let is_read_only = fstatvfs(&file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY));
+    check_mode(mode, metadata.uid(), is_read_only, readers)?;
+    Ok((file::read_text(file, FILE_MAX)?, mode))
+}
+
+fn check_mode(mode: u32, owner: u32, is_mounted_read_only: bool, readers: Readers) -> Result<(), Problem> {
+    let allowed = match (readers, owner) {
+        (Readers::Anybody, _) => 0o775,
+        (Readers::Trusted, 0) if is_mounted_read_only => 0o755,
+        (Readers::Trusted, 0) => 0o750,
+        (Readers::Trusted, _) => 0o700,
+    };
+    match mode & !allowed {
+        0 => Ok(()),
+        excess if excess & 0o055 == 0 => Err(Problem::Writable(mode)),
+        _ => Err(Problem::NotPrivate(mode)),
     }
-    if metadata.size() > FILE_MAX {
-        return Err(Problem::TooLong);
-    }
-    let mut text = String::new();
-    file.take(FILE_MAX).read_to_string(&mut text)?;
-    Ok(text)
 }
 
 /// Returns true if an agent of `user` accepts a file of `owner`. `users` returns the contents of `/etc/passwd`.
@@ -90,17 +173,30 @@ fn may_own(owner: u32, user: u32, users: impl FnOnce() -> String) -> bool {
     owner == 0 || owner == user || (user == 0 && users().lines().any(is_ours))
 }
 
+fn is_json(text: &str) -> bool {
+    text.lines().any(|line| line.trim_start().starts_with(['[', '{']))
+}
+
 fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
+    if is_json(text) {
+        #[cfg(feature = "serf")]
+        return json::parse(text);
+        #[cfg(not(feature = "serf"))]
+        return Err((None, Problem::Syntax("Serf's JSON needs the feature `serf` of gossip-node")));
+    }
     let mut keys = Vec::new();
     let mut plain = None;
     for (number, line) in (1..).zip(text.lines()) {
         let syntax = |problem| (Some(number), Problem::Syntax(problem));
+        if !text.contains('\n') && line.trim().contains('\r') {
+            return Err(syntax("lines end with CR alone: save the file with LF or CRLF"));
+        }
         let line = line.split('#').next().unwrap_or_default().trim();
         if line.is_empty() {
             continue;
         }
         let Some((first, second)) = line.split_once(char::is_whitespace) else {
-            return Err(syntax("a line is an id and a key, or `plain` and a word"));
+            return Err(syntax("a line is an id and a key, or `plain` and a word; a key of Serf is written [\"KEY\"]"));
         };
         let second = second.trim_start();
         if first == "plain" {
@@ -140,6 +236,8 @@ fn secret(digits: &str) -> Option<[u8; KEY_LEN]> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     fn key(id: u8, byte: u8) -> Key {
@@ -209,11 +307,36 @@ mod tests {
     }
 
     #[test]
+    fn the_modes_of_a_kubernetes_secret_are_accepted() {
+        for (mode, owner, is_read_only, expected) in [
+            (0o440, 0, false, true),
+            (0o644, 0, true, true),
+            (0o644, 0, false, false),
+            (0o660, 0, false, false),
+            (0o666, 0, true, false),
+            (0o440, 1000, false, false),
+            (0o644, 1000, true, false),
+        ] {
+            assert_eq!(check_mode(mode, owner, is_read_only, Readers::Trusted).is_ok(), expected, "{mode:o} {owner}");
+        }
+        assert!(check_mode(0o644, 1000, false, Readers::Anybody).is_ok());
+        assert!(check_mode(0o666, 1000, false, Readers::Anybody).is_err());
+    }
+
+    #[test]
+    fn a_rewritten_file_keeps_its_comments() {
+        let [one, two, three] = ["01", "02", "03"].map(|digits| digits.repeat(32));
+        let text = format!("# ours\n1 {one} # May\n2 {two} # June\n");
+        let keyring = Keyring::new(&[key(2, 2), key(3, 3)]).unwrap();
+        assert_eq!(rewrite_lines(&text, &keyring), format!("# ours\n2 {two} # June\n3 {three}\n"));
+    }
+
+    #[test]
     fn a_file_that_others_can_read_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys");
         std::fs::write(&path, format!("1 {}\n", "5a".repeat(32))).unwrap();
-        for (mode, refused) in [(0o644, true), (0o640, true), (0o604, true), (0o600, false), (0o400, false)] {
+        for (mode, refused) in [(0o644, true), (0o604, true), (0o600, false), (0o400, false)] {
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
             match read(&path) {
                 Ok(_) => assert!(!refused, "mode {mode:o}"),

@@ -1,0 +1,26 @@
+//! Serf's key file: a JSON list of keys in Base64, the primary key first.
+
+use gossip_core::Keyring;
+
+use super::Problem;
+use crate::keys::secret;
+
+pub(super) fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
+    // The parser's message could quote a secret.
+    let syntax = "Serf's key file is a JSON list as in [\"KEY\", \"KEY\"], without comments or a trailing comma";
+    let texts: Vec<String> =
+        serde_json::from_str(text).map_err(|error| (Some(error.line()), Problem::Syntax(syntax)))?;
+    let mut keys = Vec::new();
+    for (number, text) in (1..).zip(&texts) {
+        let key = secret::decode(text).map_err(|reason| (None, Problem::Key(number, reason)))?;
+        if !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
+    Keyring::with_shared_ids(&keys).map_err(|error| (None, error.into()))
+}
+
+pub(super) fn write(keyring: &Keyring) -> String {
+    let keys: serde_json::Value = keyring.keys().iter().map(secret::encode).collect();
+    format!("{keys:#}\n")
+}

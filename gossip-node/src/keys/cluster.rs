@@ -1,0 +1,173 @@
+//! The coordinator's part in listing and changing the keys of all live members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use gossip_core::Key;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::member::{NO_KEYRING, check_encrypted};
+use super::messages::{Edit, Request, Response};
+use super::plan::{Action, plan};
+use super::secret::fingerprint;
+use crate::calls::Service;
+use crate::{Agent, Error, Member, State};
+
+/// Most calls in flight.
+const CALLS_MAX: usize = 32;
+
+/// Attempts to reserve the members while other changes compete, and the longest pause between two, in milliseconds.
+const ATTEMPTS: usize = 6;
+const BACKOFF_MAX_MS: u64 = 500;
+
+const BUSY: &str = "another key change is in progress: try again";
+
+/// The outcome at all live members.
+#[derive(Debug, Default)]
+pub(crate) struct Report {
+    pub(crate) members: usize,
+    /// Number of members that sent no response.
+    pub(crate) silent: usize,
+    /// Names of members, each with the reason.
+    pub(crate) failures: Vec<(String, String)>,
+    /// Whether any member was told to change its keys.
+    pub(crate) is_applied: bool,
+    /// The listed keys by id and fingerprint.
+    pub(crate) keys: BTreeMap<(u8, u64), Listed>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Listed {
+    pub(crate) holders: usize,
+    pub(crate) secret: Option<Key>,
+}
+
+/// Counts the holders of each key. Secrets are left out while this agent allows unencrypted datagrams.
+pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<Report, Error> {
+    let with_secrets = check_encrypted(&own_keys(agent).await?).is_ok() && with_secrets;
+    let request = if with_secrets { Request::ListSecrets } else { Request::List };
+    let members = live_members(agent).await?;
+    let mut report = Report { members: members.len(), ..Report::default() };
+    for (member, response) in call_all(agent, &members, &request).await {
+        let keys: Vec<_> = match response {
+            Ok(Response::Inventory(inventory)) => inventory.keys.into_iter().map(|name| (name, None)).collect(),
+            Ok(Response::Secrets(keys)) if with_secrets => {
+                keys.into_iter().map(|key| ((key.id(), fingerprint(&key)), Some(key))).collect()
+            }
+            other => {
+                report.fail(member, other);
+                continue;
+            }
+        };
+        for (name, secret) in keys {
+            report.keys.entry(name).or_insert(Listed { holders: 0, secret }).holders += 1;
+        }
+    }
+    Ok(report)
+}
+
+/// Changes the keys of all live members, unless one of them cannot follow.
+pub(crate) async fn change(agent: &Agent, action: Action, key: &Key) -> Result<Report, Error> {
+    let locks = agent.with(|driver| Arc::clone(&driver.key_locks)).await?;
+    let _coordinating = locks.coordinator.lock().await;
+    check_encrypted(&own_keys(agent).await?).map_err(|reason| Error::config("keyring", reason))?;
+    let mut attempts = 1;
+    loop {
+        let ticket = SysRng.try_next_u64().map_err(|error| Error::config("keyring", error.to_string()))?;
+        let report = attempt(agent, ticket, action, key).await?;
+        if report.is_applied || attempts == ATTEMPTS || report.failures.iter().any(|(_, reason)| reason != BUSY) {
+            return Ok(report);
+        }
+        attempts += 1;
+        sleep(Duration::from_millis(ticket % BACKOFF_MAX_MS)).await;
+    }
+}
+
+async fn attempt(agent: &Agent, ticket: u64, action: Action, key: &Key) -> Result<Report, Error> {
+    let members = live_members(agent).await?;
+    let mut report = Report { members: members.len(), ..Report::default() };
+    let (mut reserved, mut inventories) = (Vec::new(), Vec::new());
+    for (member, response) in call_all(agent, &members, &Request::Reserve(ticket)).await {
+        if let Ok(Response::Inventory(inventory)) = response {
+            reserved.push(member.clone());
+            inventories.push(inventory);
+        } else {
+            report.fail(member, response);
+        }
+    }
+    report.fail_newcomers(&members, live_members(agent).await?);
+    match plan(action, key, &inventories) {
+        Ok(edit) if report.failures.is_empty() => return apply(agent, &members, ticket, edit).await,
+        Ok(_) => {}
+        Err(objections) => {
+            let named = objections.into_iter().map(|(at, reason)| (reserved[at].name.clone(), reason.to_owned()));
+            report.failures.extend(named);
+        }
+    }
+    call_all(agent, &reserved, &Request::Release(ticket)).await;
+    Ok(report)
+}
+
+async fn apply(agent: &Agent, members: &[Member], ticket: u64, edit: Edit) -> Result<Report, Error> {
+    let mut report = Report { members: members.len(), is_applied: true, ..Report::default() };
+    for (member, response) in call_all(agent, members, &Request::Apply(ticket, edit)).await {
+        if !matches!(response, Ok(Response::Done)) {
+            report.fail(member, response);
+        }
+    }
+    report.fail_newcomers(members, live_members(agent).await?);
+    Ok(report)
+}
+
+impl Report {
+    fn fail(&mut self, member: &Member, response: Result<Response, Error>) {
+        self.silent += usize::from(response.is_err());
+        let reason = match response {
+            Err(error) => error.to_string(),
+            Ok(Response::Refused(reason)) => reason,
+            Ok(Response::Busy) => BUSY.to_owned(),
+            Ok(_) => "its response does not fit the request".to_owned(),
+        };
+        self.failures.push((member.name.clone(), reason));
+    }
+
+    fn fail_newcomers(&mut self, asked: &[Member], live: Vec<Member>) {
+        let asked: BTreeSet<_> = asked.iter().map(|member| member.address).collect();
+        for member in live.into_iter().filter(|member| !asked.contains(&member.address)) {
+            self.members += 1;
+            self.silent += 1;
+            self.failures.push((member.name, "it joined during the change: try again".to_owned()));
+        }
+    }
+}
+
+async fn own_keys(agent: &Agent) -> Result<gossip_core::Keyring, Error> {
+    agent.with(|driver| driver.keyring.clone()).await?.ok_or_else(|| Error::config("keyring", NO_KEYRING))
+}
+
+async fn live_members(agent: &Agent) -> Result<Vec<Member>, Error> {
+    Ok(agent.members().await?.into_iter().filter(|member| member.state == State::Alive).collect())
+}
+
+/// Returns each member with its response, in the given order.
+async fn call_all<'a>(
+    agent: &Agent,
+    members: &'a [Member],
+    request: &Request,
+) -> Vec<(&'a Member, Result<Response, Error>)> {
+    let mut responses: Vec<_> = members.iter().map(|member| (member, Err(Error::Ended))).collect();
+    let (mut waiting, mut calls) = (members.iter().enumerate(), JoinSet::new());
+    loop {
+        for (at, member) in waiting.by_ref().take(CALLS_MAX - calls.len()) {
+            let (agent, to, request) = (agent.clone(), member.address, request.write());
+            calls.spawn(async move { (at, agent.call(to, Service::Keys, request).await) });
+        }
+        let Some(Ok((at, response))) = calls.join_next().await else { return responses };
+        let unreadable = || Response::Refused("its response cannot be read".to_owned());
+        responses[at].1 = response.map(|bytes| Response::read(&bytes).unwrap_or_else(unreadable));
+    }
+}

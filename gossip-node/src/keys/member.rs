@@ -1,0 +1,84 @@
+//! A member's part in listing and changing keys.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use gossip_core::{Command, Keyring, Plain};
+use tokio::task::spawn_blocking;
+use tracing::info;
+
+use super::messages::{Edit, Inventory, Request, Response};
+use super::store::Store;
+use crate::handle::WeakHandle;
+use crate::{Driver, Error};
+
+type Refusal = Box<dyn std::error::Error + Send + Sync>;
+
+pub(super) const NO_KEYRING: &str = "the agent has no keyring, so nothing is encrypted";
+
+/// Responds to a call. Every request may be repeated.
+pub(crate) async fn serve(agent: WeakHandle, from: SocketAddr, request: Bytes) -> Bytes {
+    respond(&agent, from, &request).await.unwrap_or_else(|reason| Response::Refused(reason.to_string())).write()
+}
+
+/// Fails unless all datagrams are encrypted. Otherwise a secret could be overheard, or a request forged.
+pub(super) fn check_encrypted(keyring: &Keyring) -> Result<(), &'static str> {
+    match keyring.plain() {
+        Plain::Refused => Ok(()),
+        Plain::Accepted | Plain::Sent => {
+            Err("the agent allows unencrypted datagrams: remove the line `plain` from its key file, and reload")
+        }
+    }
+}
+
+async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result<Response, Refusal> {
+    let request = Request::read(request).ok_or("it does not know this request: upgrade it")?;
+    let locks = agent.with(|driver| Arc::clone(&driver.key_locks)).await?;
+    let mut reservation = locks.member.lock().await;
+    let keys = agent.with(|driver| driver.keyring.clone().zip(Store::of(&driver.config))).await?;
+    let (keyring, store) = keys.ok_or(NO_KEYRING)?;
+    if request != Request::List {
+        check_encrypted(&keyring)?;
+    }
+    Ok(match request {
+        Request::List => Response::Inventory(Inventory::new(&keyring, false)),
+        Request::ListSecrets => Response::Secrets(keyring.keys().to_vec()),
+        Request::Reserve(ticket) => {
+            let check = move || store.check(&keyring).map(|stores_ids| Inventory::new(&keyring, stores_ids));
+            let inventory = spawn_blocking(check).await??;
+            if reservation.reserve(Instant::now(), ticket) { Response::Inventory(inventory) } else { Response::Busy }
+        }
+        Request::Release(ticket) => {
+            reservation.release(ticket);
+            Response::Done
+        }
+        Request::Apply(ticket, edit) if reservation.admits(ticket) => {
+            reservation.release(ticket);
+            apply(agent, from, &edit, keyring, store).await?;
+            Response::Done
+        }
+        Request::Apply(..) => Response::Busy,
+    })
+}
+
+/// Saves a change, then puts it to use.
+async fn apply(agent: &WeakHandle, from: SocketAddr, edit: &Edit, old: Keyring, store: Store) -> Result<(), Refusal> {
+    let new = edit.apply(&old)?;
+    if new != old {
+        let new = spawn_blocking(move || store.save(&old, &new).map(|()| new)).await??;
+        let ids: Vec<u8> = new.ids().collect();
+        agent.with(|driver| driver.set_keyring(Some(new))).await??;
+        info!(by = %from, ?ids, "keys changed");
+    }
+    Ok(())
+}
+
+impl Driver {
+    pub(crate) fn set_keyring(&mut self, keyring: Option<Keyring>) -> Result<(), Error> {
+        self.command(Command::SetKeyring { keyring: keyring.clone() })?;
+        self.keyring = keyring;
+        Ok(())
+    }
+}

@@ -1,0 +1,167 @@
+//! Calls about keys. Tickets and fingerprints have eight bytes, big-endian; secrets have 32.
+//!
+//! ```text
+//!   request    0                           list
+//!              1                           list with secrets
+//!              2 | ticket                  reserve
+//!              3 | ticket                  release
+//!              4 | ticket | id | secret    install
+//!              5 | ticket | fingerprint    use
+//!              6 | ticket | fingerprint    remove
+//!   response   0                           done
+//!              1 | text                    refused
+//!              2                           reserved for another change
+//!              3 | stores ids | (id | fingerprint)…      the primary key first
+//!              4 | (id | secret)…
+//! ```
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use gossip_core::Key;
+use gossip_core::keyring::KEY_LEN;
+
+/// Longest reason for a refusal, in bytes. It fits into the smallest datagram.
+const REASON_MAX: usize = 320;
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Request {
+    List,
+    ListSecrets,
+    Reserve(u64),
+    Release(u64),
+    Apply(u64, Edit),
+}
+
+/// A change of one keyring. Keys that it holds already are named by their fingerprints.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Edit {
+    Install(Key),
+    Use(u64),
+    Remove(u64),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Response {
+    Done,
+    Refused(String),
+    Busy,
+    Inventory(Inventory),
+    Secrets(Vec<Key>),
+}
+
+/// What a member holds.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Inventory {
+    /// Whether its file stores ids, which must then differ. Serf's format does not. Only `Reserve` finds this out.
+    pub(super) stores_ids: bool,
+    /// Ids and fingerprints, the primary key first.
+    pub(super) keys: Vec<(u8, u64)>,
+}
+
+impl Request {
+    pub(super) fn write(&self) -> Bytes {
+        let numbers = |kind: u8, numbers: &[u64]| -> Vec<u8> {
+            std::iter::once(kind).chain(numbers.iter().flat_map(|number| number.to_be_bytes())).collect()
+        };
+        Bytes::from(match *self {
+            Self::List => vec![0],
+            Self::ListSecrets => vec![1],
+            Self::Reserve(ticket) => numbers(2, &[ticket]),
+            Self::Release(ticket) => numbers(3, &[ticket]),
+            Self::Apply(ticket, Edit::Install(ref key)) => with_key(numbers(4, &[ticket]), key),
+            Self::Apply(ticket, Edit::Use(key)) => numbers(5, &[ticket, key]),
+            Self::Apply(ticket, Edit::Remove(key)) => numbers(6, &[ticket, key]),
+        })
+    }
+
+    pub(super) fn read(mut bytes: &[u8]) -> Option<Self> {
+        let rest = &mut bytes;
+        let request = match rest.try_get_u8().ok()? {
+            0 => Self::List,
+            1 => Self::ListSecrets,
+            2 => Self::Reserve(number(rest)?),
+            3 => Self::Release(number(rest)?),
+            4 => Self::Apply(number(rest)?, Edit::Install(key(rest)?)),
+            5 => Self::Apply(number(rest)?, Edit::Use(number(rest)?)),
+            6 => Self::Apply(number(rest)?, Edit::Remove(number(rest)?)),
+            _ => return None,
+        };
+        rest.is_empty().then_some(request)
+    }
+}
+
+impl Response {
+    pub(super) fn write(&self) -> Bytes {
+        Bytes::from(match self {
+            Self::Done => vec![0],
+            Self::Refused(reason) => [&[1], &reason.as_bytes()[..reason.floor_char_boundary(REASON_MAX)]].concat(),
+            Self::Busy => vec![2],
+            Self::Inventory(Inventory { stores_ids, keys }) => {
+                let mut bytes = vec![3, u8::from(*stores_ids)];
+                for &(id, fingerprint) in keys {
+                    bytes.put_u8(id);
+                    bytes.put_u64(fingerprint);
+                }
+                bytes
+            }
+            Self::Secrets(keys) => keys.iter().fold(vec![4], with_key),
+        })
+    }
+
+    pub(super) fn read(bytes: &[u8]) -> Option<Self> {
+        Some(match bytes {
+            [0] => Self::Done,
+            [1, reason @ ..] => Self::Refused(String::from_utf8_lossy(reason).replace(char::is_control, " ")),
+            [2] => Self::Busy,
+            [3, stores_ids, keys @ ..] => {
+                let keys = keys.chunks(9).map(|mut entry| Some((entry.get_u8(), number(&mut entry)?)));
+                Self::Inventory(Inventory { stores_ids: *stores_ids != 0, keys: keys.collect::<Option<_>>()? })
+            }
+            [4, keys @ ..] => {
+                Self::Secrets(keys.chunks(1 + KEY_LEN).map(|mut entry| key(&mut entry)).collect::<Option<_>>()?)
+            }
+            _ => return None,
+        })
+    }
+}
+
+fn with_key(mut bytes: Vec<u8>, key: &Key) -> Vec<u8> {
+    bytes.put_u8(key.id());
+    bytes.put_slice(key.secret());
+    bytes
+}
+
+fn number(rest: &mut &[u8]) -> Option<u64> {
+    rest.try_get_u64().ok()
+}
+
+/// Takes a key. The protocol cannot use one that consists of zeros.
+fn key(rest: &mut &[u8]) -> Option<Key> {
+    let (id, mut secret) = (rest.try_get_u8().ok()?, [0; KEY_LEN]);
+    rest.try_copy_to_slice(&mut secret).ok()?;
+    (secret != [0; KEY_LEN]).then(|| Key::new(id, secret))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_come_back_and_truncated_ones_do_not() {
+        let key = Key::new(7, [1; KEY_LEN]);
+        let edits = [Edit::Install(key.clone()), Edit::Use(2), Edit::Remove(3)].map(|edit| Request::Apply(1, edit));
+        assert_eq!(edits[1].write()[..], [5, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2]);
+        let others = [Request::List, Request::ListSecrets, Request::Reserve(1), Request::Release(1)];
+        for request in others.into_iter().chain(edits) {
+            let bytes = request.write();
+            assert!((0..bytes.len()).all(|len| Request::read(&bytes[..len]).is_none()));
+            assert_eq!(Request::read(&bytes), Some(request));
+        }
+        let inventory = Response::Inventory(Inventory { stores_ids: true, keys: vec![(1, 2), (3, 4)] });
+        let refused = Response::Refused("no".to_owned());
+        for response in [Response::Done, refused, Response::Busy, inventory, Response::Secrets(vec![key])] {
+            let bytes = response.write();
+            assert!((0..bytes.len()).all(|len| Response::read(&bytes[..len]).as_ref() != Some(&response)));
+            assert_eq!(Response::read(&bytes), Some(response));
+        }
+    }
+}

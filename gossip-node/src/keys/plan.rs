@@ -1,0 +1,120 @@
+//! Decides whether a key change is safe, and what it makes of a keyring.
+
+use gossip_core::keyring::KEYS_MAX;
+use gossip_core::{Key, Keyring};
+
+use super::messages::{Edit, Inventory};
+use super::secret::{derived_id, fingerprint};
+
+const NOT_INSTALLED: &str = "the key is not in its keyring: install it first";
+const IS_PRIMARY: &str = "this is its primary key: use another one first";
+
+/// What an operator wants to do with a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    Install,
+    Use,
+    Remove,
+}
+
+/// Returns the edit for all members, or the indices of those that prevent it, with their reasons.
+pub(super) fn plan(action: Action, key: &Key, members: &[Inventory]) -> Result<Edit, Vec<(usize, &'static str)>> {
+    let key = Key::new(choose_id(key, members), *key.secret());
+    let objections = members.iter().enumerate().filter_map(|(at, member)| Some((at, objection(action, &key, member)?)));
+    let objections: Vec<_> = objections.collect();
+    match action {
+        _ if !objections.is_empty() => Err(objections),
+        Action::Install => Ok(Edit::Install(key)),
+        Action::Use => Ok(Edit::Use(fingerprint(&key))),
+        Action::Remove => Ok(Edit::Remove(fingerprint(&key))),
+    }
+}
+
+/// Prefers the id that the key has somewhere, then the derived one, then the next that is free in all files.
+fn choose_id(key: &Key, members: &[Inventory]) -> u8 {
+    let derived = derived_id(key);
+    let mut candidates = (0..=u8::MAX).map(|step| derived.wrapping_add(step));
+    let free = candidates.find(|&id| !members.iter().any(|member| member.has_taken(id)));
+    members.iter().find_map(|member| member.id_of(key)).or(free).unwrap_or(derived)
+}
+
+fn objection(action: Action, key: &Key, member: &Inventory) -> Option<&'static str> {
+    match (action, member.id_of(key)) {
+        (Action::Remove, _) => (member.keys.first()?.1 == fingerprint(key)).then_some(IS_PRIMARY),
+        (_, Some(id)) => (id != key.id()).then_some("it has the key under another id: remove and install the key"),
+        (Action::Use, None) => Some(NOT_INSTALLED),
+        (Action::Install, None) if member.keys.len() >= KEYS_MAX => Some("its keyring is full: remove a key first"),
+        (Action::Install, None) => {
+            let fits = if member.stores_ids { !member.has_taken(key.id()) } else { key.id() == derived_id(key) };
+            (!fits).then_some("its key file cannot hold the id that other members need for this key: take another key")
+        }
+    }
+}
+
+impl Inventory {
+    pub(super) fn new(keyring: &Keyring, stores_ids: bool) -> Self {
+        Self { stores_ids, keys: keyring.keys().iter().map(|key| (key.id(), fingerprint(key))).collect() }
+    }
+
+    fn id_of(&self, key: &Key) -> Option<u8> {
+        let wanted = fingerprint(key);
+        self.keys.iter().find(|(_, held)| *held == wanted).map(|&(id, _)| id)
+    }
+
+    fn has_taken(&self, id: u8) -> bool {
+        self.stores_ids && self.keys.iter().any(|&(held, _)| held == id)
+    }
+}
+
+impl Edit {
+    /// Returns the changed keyring. Applying an edit again changes nothing.
+    pub(super) fn apply(&self, keyring: &Keyring) -> Result<Keyring, String> {
+        let mut keys = keyring.keys().to_vec();
+        match *self {
+            Self::Install(ref key) if keys.contains(key) => {}
+            Self::Install(ref key) => keys.push(key.clone()),
+            Self::Use(wanted) => {
+                let at = keys.iter().position(|key| fingerprint(key) == wanted).ok_or(NOT_INSTALLED)?;
+                keys[..=at].rotate_right(1);
+            }
+            Self::Remove(unwanted) if fingerprint(&keys[0]) == unwanted => return Err(IS_PRIMARY.to_owned()),
+            Self::Remove(unwanted) => keys.retain(|key| fingerprint(key) != unwanted),
+        }
+        Ok(Keyring::with_shared_ids(&keys).map_err(|error| error.to_string())?.with_plain(keyring.plain()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keys::secret::from_bytes;
+
+    fn member(stores_ids: bool, keys: &[&Key]) -> Inventory {
+        Inventory { stores_ids, keys: keys.iter().map(|key| (key.id(), fingerprint(key))).collect() }
+    }
+
+    #[test]
+    fn one_member_that_would_be_cut_off_prevents_a_change() {
+        let [old, new] = [1, 2].map(|byte| from_bytes(&[byte; 16]).unwrap());
+        let members = [member(false, &[&new, &old]), member(false, &[&old])];
+        assert_eq!(plan(Action::Use, &new, &members), Err(vec![(1, NOT_INSTALLED)]));
+        assert_eq!(plan(Action::Remove, &old, &members), Err(vec![(1, IS_PRIMARY)]));
+        assert_eq!(plan(Action::Use, &old, &members), Ok(Edit::Use(fingerprint(&old))));
+        let renumbered = Key::new(new.id().wrapping_add(1), *new.secret());
+        assert!(plan(Action::Use, &new, &[member(true, &[&old, &new]), member(true, &[&old, &renumbered])]).is_err());
+        assert!(plan(Action::Install, &new, &[member(false, &[&old; KEYS_MAX])]).is_err());
+    }
+
+    #[test]
+    fn a_new_key_gets_an_id_that_every_file_can_hold() {
+        let new = from_bytes(&[2; 16]).unwrap();
+        let rival = Key::new(new.id(), [1; 32]);
+        let later = |step| Key::new(new.id().wrapping_add(step), *new.secret());
+        let install = |members: &[Inventory]| plan(Action::Install, &new, members);
+        assert_eq!(install(&[member(false, &[&rival])]), Ok(Edit::Install(later(0))));
+        assert_eq!(install(&[member(true, &[&rival])]), Ok(Edit::Install(later(1))));
+        let partly = [member(true, &[&rival]), member(true, &[&rival, &later(9)])];
+        assert_eq!(install(&partly), Ok(Edit::Install(later(9))));
+        assert!(install(&[member(true, &[&rival]), member(false, &[&rival])]).is_err());
+    }
+}

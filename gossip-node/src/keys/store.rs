@@ -1,0 +1,94 @@
+//! The place where an agent keeps its keys. All methods block.
+
+use std::path::{Path, PathBuf};
+
+use gossip_core::{Key, Keyring};
+use tracing::warn;
+
+use super::secret::fingerprint;
+use crate::keyring_file::{KeyFile, Readers};
+use crate::{Config, file};
+
+#[derive(Debug, Clone)]
+pub(super) enum Store {
+    File(PathBuf, Readers),
+    /// Serf's `encrypt_key`, and the file in the data folder that supersedes it after a change. The file is named after
+    /// the key, so that another `encrypt_key` takes effect.
+    Setting(Key, Option<PathBuf>),
+}
+
+impl Store {
+    /// Returns `None` for an agent without keys.
+    pub(super) fn of(config: &Config) -> Option<Self> {
+        let serf = &config.serf;
+        if let Some(key) = &serf.encrypt_key {
+            let saved = config.data.as_ref().map(|data| data.join(format!("keys-{:016x}.json", fingerprint(key))));
+            return Some(Self::Setting(key.clone(), saved));
+        }
+        let of_serf = serf.keyring_file.clone().map(|path| Self::File(path, Readers::Anybody));
+        of_serf.or_else(|| config.keyring.clone().map(|path| Self::File(path, Readers::Trusted)))
+    }
+
+    /// Returns the keys, and logs what an operator should know about them.
+    pub(super) fn load(&self) -> Result<Keyring, String> {
+        let file = self.read()?;
+        match self {
+            Self::File(path, _) if file.is_exposed => {
+                warn!(
+                    "{}: other users can read these keys: chmod 600, or defaultMode 0440 for a Secret",
+                    path.display()
+                );
+            }
+            Self::Setting(key, Some(path)) if file.keyring.keys() != std::slice::from_ref(key) => {
+                warn!("encrypt_key is superseded by {}, which \"serf keys\" has written", path.display());
+            }
+            _ => {}
+        }
+        Ok(file.keyring)
+    }
+
+    /// Checks that a change of the keys in use can be saved. Returns whether the file stores ids.
+    pub(super) fn check(&self, in_use: &Keyring) -> Result<bool, String> {
+        let (path, file) = (self.path()?, self.read()?);
+        file::check_writable(path).map_err(|error| unwritable(path, &error))?;
+        if file.keyring == *in_use { Ok(file.stores_ids()) } else { Err(edited(path)) }
+    }
+
+    /// Replaces the keys in use with `new`, durably.
+    pub(super) fn save(&self, in_use: &Keyring, new: &Keyring) -> Result<(), String> {
+        let (path, file) = (self.path()?, self.read()?);
+        // The file has the new keys already if several agents share it.
+        if file.keyring != *in_use && file.keyring != *new {
+            return Err(edited(path));
+        }
+        let text = file.rewrite(new).ok_or_else(|| format!("{} cannot hold this key: take another", path.display()))?;
+        file::replace(path, text.as_bytes()).map_err(|error| unwritable(path, &error))
+    }
+
+    fn read(&self) -> Result<KeyFile, String> {
+        let read = match self {
+            Self::File(path, readers) => KeyFile::read(path, *readers),
+            // Kubernetes opens the files of a data volume to the pod's group.
+            Self::Setting(_, Some(path)) if !file::is_missing(path) => KeyFile::read(path, Readers::Anybody),
+            Self::Setting(key, _) => return Ok(KeyFile::unsaved(key.clone())),
+        };
+        read.map_err(|error| error.to_string())
+    }
+
+    fn path(&self) -> Result<&Path, &'static str> {
+        match self {
+            Self::File(path, _) | Self::Setting(_, Some(path)) => Ok(path),
+            Self::Setting(_, None) => Err(
+                "it has nowhere to save keys: replace encrypt_key with keyring_file, or add snapshot_path or --data",
+            ),
+        }
+    }
+}
+
+fn unwritable(path: &Path, error: &std::io::Error) -> String {
+    format!("cannot write {}: {error}. Make it writable, or change it at its source and reload", path.display())
+}
+
+fn edited(path: &Path) -> String {
+    format!("{} differs from the keys in use: reload that agent first", path.display())
+}
