@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::handle::WeakHandle;
 use crate::history::now_ms;
-use crate::{Agent, Driver, Error, tags};
+use crate::{Agent, Driver, Error, keys, tags};
 
 /// Milliseconds to wait after each transmission: 3 s in all.
 const PAUSES_MS: [u64; 8] = [200, 200, 300, 300, 500, 500, 500, 500];
@@ -132,11 +132,15 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
     while let Some(Incoming { from, id, service, payload }) = requests.recv().await {
         let response = match (served.iter().find(|(call, _)| *call == (from, id)), service) {
             (Some((_, response)), _) => response.clone(),
-            (None, Service::Hello | Service::Keys) => Bytes::new(),
+            (None, Service::Hello) => Bytes::new(),
+            (None, Service::Keys) => keys::serve(agent.clone(), from, payload).await,
             (None, Service::Tags) => agent.with(move |driver| driver.serve_tags(&payload)).await?,
         };
-        served.truncate(REQUESTS_MAX - 1);
-        served.push_front(((from, id), response.clone()));
+        // A remembered secret could be repeated after encryption was turned off. Key requests are idempotent.
+        if service != Service::Keys {
+            served.truncate(REQUESTS_MAX - 1);
+            served.push_front(((from, id), response.clone()));
+        }
         // The caller may be gone.
         let _ = agent.with(move |driver| driver.send_call(from, RESPONSE, id, &response)).await?;
     }

@@ -34,6 +34,9 @@ macro_rules! keys {
         #[non_exhaustive]
         pub struct Config {
             $($(#[doc = $about])+ pub $name: $type,)+
+            #[doc(hidden)]
+            #[serde(skip)]
+            pub serf: crate::SerfSettings,
         }
 
         impl Config {
@@ -65,7 +68,8 @@ keys! {
     /// Tags that all members see, as in rack=7,zone=b.
     tags: Tags,
     /// File with the keys that seal datagrams. Each line has an id (0 to 255) and 64 hexadecimal digits. The first key
-    /// seals, all of them open. Only its owner may be able to read it: root or the user of the agent.
+    /// seals, all of them open. Serf's JSON list of keys works too. The file belongs to the user of the agent and is
+    /// private, or to root and may be readable by a group.
     keyring: Option<PathBuf>,
     /// Name of the network. Agents of different networks ignore each other.
     network: Option<String>,

@@ -48,6 +48,7 @@ pub struct Driver {
     /// The configuration and the keys as they were given last.
     pub(crate) config: Config,
     pub(crate) keyring: Option<Keyring>,
+    pub(crate) key_locks: std::sync::Arc<crate::keys::Locks>,
     pub(crate) history: History,
     pub(crate) shown: Shown,
     pub(crate) queries: Queries,
@@ -95,6 +96,7 @@ impl Driver {
             seeds: config.join.clone(),
             config,
             keyring,
+            key_locks: std::sync::Arc::default(),
             history: History::new(),
             shown: Shown::default(),
             queries: Queries::default(),

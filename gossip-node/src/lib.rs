@@ -35,11 +35,14 @@ mod reload;
 mod seeds;
 #[cfg(feature = "serf")]
 pub mod serf;
+mod serf_settings;
 mod snapshot_file;
 mod socket;
 mod stamp;
 mod start;
 mod tags;
+#[cfg(feature = "serf")]
+mod tags_file;
 mod timer;
 mod warnings;
 
@@ -50,7 +53,7 @@ pub use config::{Config, Key, PORT};
 pub use driver::{Counters, Driver};
 pub use error::Error;
 #[doc(hidden)]
-pub use file::set_aside;
+pub use file::{read_text, set_aside};
 pub use frame::Tags;
 pub use gossip_core::protocol::Protocol;
 pub use gossip_core::{Bytes, CommandError};
@@ -59,4 +62,6 @@ pub use hook::{Hook, Step, Way};
 pub use members::{Member, State};
 pub use queries::{Answer, Answers, Query};
 pub use reload::Reloaded;
+#[doc(hidden)]
+pub use serf_settings::SerfSettings;
 pub use stamp::Stamp;

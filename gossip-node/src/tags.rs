@@ -38,6 +38,8 @@ pub(crate) struct LongTags {
     /// Members whose tags are to be fetched.
     wanted: BTreeSet<SocketAddr>,
     wake: Arc<Notify>,
+    /// Held while the tags of this agent change, so that their file has the last ones.
+    changing: Arc<tokio::sync::Mutex<()>>,
     /// Old members that a warning has named.
     warned: BTreeSet<SocketAddr>,
 }
@@ -89,9 +91,12 @@ impl Agent {
 
     /// The change is applied once for the check and once for real, so that concurrent changes are not lost.
     async fn update_tags(&self, change: impl Fn(&mut Tags) + Send + 'static, even_if_equal: bool) -> Result<(), Error> {
+        let _turn = self.with(|driver| Arc::clone(&driver.long_tags.changing)).await?.lock_owned().await;
         let Metadata { name, mut tags } = self.with(|driver| driver.own_metadata()).await?;
         change(&mut tags);
         self.check_tags(name, &tags).await?;
+        #[cfg(feature = "serf")]
+        crate::tags_file::save(self, &tags).await?;
         let apply = move |driver: &mut Driver| {
             let mut new = driver.own_metadata();
             change(&mut new.tags);
