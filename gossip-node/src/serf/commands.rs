@@ -1,15 +1,15 @@
-//! Requests that the agent answers at once.
+//! Requests about members and the agent itself.
 
 use std::error::Error as StdError;
 
 use gossip_core::SEEDS_MAX;
-use regex::RegexBuilder;
+use regex::{Regex, RegexBuilder};
 use tokio::task::JoinSet;
 
 use super::messages::{
-    ChangeTags, Coordinate, CoordinateOf, Join, Joined, Keys, Member, Members, MembersFilter, Node, Stats,
+    ChangeTags, Coordinate, CoordinateOf, Join, Joined, Member, Members, MembersFilter, Node, Stats,
 };
-use crate::{Agent, Driver, Error, State};
+use crate::{Agent, Driver, Error, State, Tags};
 
 /// Reason why a request is refused.
 pub(super) type Refusal = Box<dyn StdError + Send + Sync>;
@@ -32,23 +32,44 @@ pub(super) async fn members(agent: &Agent, filter: MembersFilter) -> Result<Memb
     let mut members: Vec<Member> = agent.members().await?.into_iter().map(member).collect();
     retain(&mut members, &filter.name, |member| &member.name)?;
     retain(&mut members, &filter.status, |member| member.status)?;
-    let tags = filter.tags.unwrap_or_default();
-    if tags.len() > TAG_FILTERS_MAX {
-        return Err(format!("{} tags are more than the {TAG_FILTERS_MAX} that are allowed", tags.len()).into());
-    }
-    for (key, expression) in &tags {
-        retain(&mut members, expression, |member| member.tags.get(key).map_or("", String::as_str))?;
-    }
+    let tags = filter.tags.into_iter().flatten().map(|(key, expression)| (key, anchored(&expression)));
+    let tags = TagFilter::new(tags.collect())?;
+    members.retain(|member| tags.matches(&member.tags));
     Ok(Members { members })
 }
 
 /// Keeps the members of which a part matches as a whole.
 fn retain(members: &mut Vec<Member>, expression: &str, part: impl Fn(&Member) -> &str) -> Result<(), Refusal> {
     if !expression.is_empty() {
-        let expression = RegexBuilder::new(&format!("^(?:{expression})$")).size_limit(EXPRESSION_MAX).build()?;
+        let expression = compile(&anchored(expression))?;
         members.retain(|member| expression.is_match(part(member)));
     }
     Ok(())
+}
+
+/// Serf adds no group, so `a|b` matches what begins with `a` or ends with `b`.
+fn anchored(expression: &str) -> String {
+    format!("^{expression}$")
+}
+
+fn compile(expression: &str) -> Result<Regex, Refusal> {
+    Ok(RegexBuilder::new(expression).size_limit(EXPRESSION_MAX).build()?)
+}
+
+/// Regular expressions by the keys of tags. A missing tag counts as empty.
+pub(super) struct TagFilter(Vec<(String, Regex)>);
+
+impl TagFilter {
+    pub(super) fn new(tags: Tags) -> Result<Self, Refusal> {
+        if tags.len() > TAG_FILTERS_MAX {
+            return Err(format!("{} tags are more than the {TAG_FILTERS_MAX} that are allowed", tags.len()).into());
+        }
+        tags.into_iter().map(|(key, expression)| Ok((key, compile(&expression)?))).collect::<Result<_, _>>().map(Self)
+    }
+
+    pub(super) fn matches(&self, tags: &Tags) -> bool {
+        self.0.iter().all(|(key, expression)| expression.is_match(tags.get(key).map_or("", String::as_str)))
+    }
 }
 
 pub(super) async fn change_tags(agent: &Agent, change: ChangeTags) -> Result<(), Refusal> {
@@ -119,18 +140,4 @@ pub(super) async fn coordinate(agent: &Agent, Node { node }: Node) -> Result<Coo
         ok: true,
     });
     Ok(answer.unwrap_or_default())
-}
-
-pub(super) async fn list_keys(agent: &Agent) -> Result<Keys, Refusal> {
-    let ids = agent.with(|driver| driver.keyring.as_ref().map(|keyring| keyring.ids().collect::<Vec<_>>())).await?;
-    let ids = ids.ok_or("this agent has no keyring, so nothing is sealed")?;
-    let keys = ids.iter().map(|id| (format!("key {id}"), 1)).collect();
-    Ok(Keys { keys, num_nodes: 1, num_resp: 1, ..Keys::default() })
-}
-
-/// Refuses to change keys: a secret should not depend on who reaches a port.
-pub(super) async fn change_keys(agent: &Agent) -> Result<Keys, Refusal> {
-    let file = agent.with(|driver| driver.config.keyring.clone()).await?;
-    let place = file.map_or_else(|| "the file that `keyring` names".to_owned(), |file| file.display().to_string());
-    Err(format!("keys are in {place}: change it on every host, then reload").into())
 }

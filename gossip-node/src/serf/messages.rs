@@ -28,7 +28,7 @@ pub(super) struct Auth {
     pub(super) auth_key: String,
 }
 
-/// Regular expressions. An empty one matches all.
+/// Regular expressions. An empty name or status matches all.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct MembersFilter {
@@ -42,6 +42,20 @@ pub(super) struct MembersFilter {
 pub(super) struct UserEvent {
     pub(super) name: String,
     pub(super) payload: Option<Bytes>,
+    pub(super) coalesce: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct KeyRequest {
+    /// A secret in Base64.
+    pub(super) key: String,
+}
+
+impl std::fmt::Debug for KeyRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KeyRequest").finish_non_exhaustive()
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -234,6 +248,12 @@ pub(super) fn message(seq: u64, error: &str, contents: &impl Serialize) -> Vec<u
     let mut bytes = head(seq, error);
     put(&mut bytes, contents);
     bytes
+}
+
+/// Appends a record to a batch.
+pub(super) fn append(bytes: &mut Vec<u8>, seq: u64, record: &Record) {
+    put(bytes, &Head { seq, error: "" });
+    put(bytes, record);
 }
 
 fn put(bytes: &mut Vec<u8>, value: &impl Serialize) {

@@ -1,18 +1,21 @@
 //! The RPC of [Serf](https://github.com/hashicorp/serf/blob/master/docs/agent/rpc.html.markdown), so that the program
 //! `serf` and the clients of many languages work with an agent.
 //!
-//! Requests and answers are `MessagePack` over TCP. [`serve`] answers as Serf's agent does, with these differences:
-//! events are never merged, queries name members and not tags, only a dead member can be forced to leave, and keys are
-//! changed in their file.
+//! Requests and answers are `MessagePack` over TCP. [`serve`] answers as Serf's agent does, except for the
+//! differences that `docs/from-serf.md` lists.
 //!
 //! Each connection is one task, which writes all answers and events itself. While a client does not read, its task waits.
 //! Meanwhile the history moves on, and the client misses events. So it delays nobody, and costs no memory.
 
+mod coalesce;
 mod commands;
 mod connection;
+mod keys;
 mod messages;
+mod queries;
 mod request;
 mod stream;
+mod subscriptions;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,6 +28,8 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use crate::{Agent, Error};
+#[doc(hidden)]
+pub use coalesce::Coalescer;
 use connection::Connection;
 
 /// Most connections. A further one gets an error.
@@ -39,6 +44,16 @@ pub struct Server {
     address: SocketAddr,
     stop: watch::Sender<()>,
     task: JoinSet<()>,
+}
+
+/// What clients may do.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Access {
+    /// A secret that clients must know. With it they may also change the cluster's keys and list their secrets.
+    pub token: Option<String>,
+    /// Lets clients manage keys although there is no token.
+    pub keys_without_token: bool,
 }
 
 /// Serves Serf's RPC at `address`. Serf's programs look for it at 127.0.0.1:7373. A client has to know the token, if
@@ -59,6 +74,15 @@ pub struct Server {
 /// # Errors
 /// [`Error::Config`] if the address cannot be used, or if other machines reach it and there is no token.
 pub async fn serve(agent: &Agent, address: SocketAddr, token: Option<&str>) -> Result<Server, Error> {
+    serve_with(agent, address, Access { token: token.map(str::to_owned), ..Access::default() }).await
+}
+
+/// Like [`serve`], with more control over what clients may do.
+///
+/// # Errors
+/// As [`serve`].
+pub async fn serve_with(agent: &Agent, address: SocketAddr, access: Access) -> Result<Server, Error> {
+    let token = access.token.as_deref();
     let wrong = |reason: String| Error::config("serf_rpc", reason);
     if token == Some("") {
         return Err(Error::config("token", "it is empty: set one that nobody can guess"));
@@ -71,7 +95,7 @@ pub async fn serve(agent: &Agent, address: SocketAddr, token: Option<&str>) -> R
     let address = listener.local_addr().map_err(failed)?;
     let (stop, stopped) = watch::channel(());
     let mut task = JoinSet::new();
-    task.spawn(accept(listener, agent.clone(), token.map(Arc::from), stopped));
+    task.spawn(accept(listener, agent.clone(), Arc::new(access), stopped));
     Ok(Server { address, stop, task })
 }
 
@@ -91,7 +115,7 @@ impl Server {
     }
 }
 
-async fn accept(listener: TcpListener, agent: Agent, token: Option<Arc<str>>, mut stopped: watch::Receiver<()>) {
+async fn accept(listener: TcpListener, agent: Agent, access: Arc<Access>, mut stopped: watch::Receiver<()>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -99,7 +123,7 @@ async fn accept(listener: TcpListener, agent: Agent, token: Option<Arc<str>>, mu
             Some(_) = connections.join_next() => {}
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) if connections.len() < CONNECTIONS_MAX => {
-                    connections.spawn(Connection::run(stream, agent.clone(), token.clone(), stopped.clone()));
+                    connections.spawn(Connection::run(stream, agent.clone(), Arc::clone(&access), stopped.clone()));
                 }
                 Ok((stream, _)) => refuse(&stream),
                 Err(error) => {

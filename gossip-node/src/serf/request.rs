@@ -7,7 +7,8 @@ use rmp_serde::decode::Error as DecodeError;
 use serde::Deserialize;
 
 use super::messages::{
-    Auth, ChangeTags, Handshake, Join, MembersFilter, Node, QueryRequest, RequestHead, Respond, Stop, Stream, UserEvent,
+    Auth, ChangeTags, Handshake, Join, KeyRequest, MembersFilter, Node, QueryRequest, RequestHead, Respond, Stop,
+    Stream, UserEvent,
 };
 
 /// Longest request. What an event, a query or the tags can hold is much less.
@@ -37,7 +38,9 @@ pub(super) enum Request {
     Coordinate(Node),
     ForceLeave(Node),
     ListKeys,
-    ChangeKeys,
+    InstallKey(KeyRequest),
+    UseKey(KeyRequest),
+    RemoveKey(KeyRequest),
 }
 
 /// Bytes that are no request. Nothing behind them can be read.
@@ -93,10 +96,9 @@ fn read_parts(rest: &mut &[u8], seq: &mut u64) -> Result<Request, DecodeError> {
         "get-coordinate" => Request::Coordinate(value(rest)?),
         "force-leave" => Request::ForceLeave(value(rest)?),
         "list-keys" => Request::ListKeys,
-        "install-key" | "use-key" | "remove-key" => {
-            value::<serde::de::IgnoredAny>(rest)?;
-            Request::ChangeKeys
-        }
+        "install-key" => Request::InstallKey(value(rest)?),
+        "use-key" => Request::UseKey(value(rest)?),
+        "remove-key" => Request::RemoveKey(value(rest)?),
         other => return Err(DecodeError::Syntax(format!("there is no command {other:?}"))),
     })
 }

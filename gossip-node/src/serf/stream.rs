@@ -1,7 +1,7 @@
 //! Lines of the history as Serf's events, and the filters of those who want them.
 
 use super::messages::{Member, Record};
-use crate::{Change, Event, EventKind};
+use crate::{Change, Event, EventKind, Stamp};
 
 /// Kinds of events that a client can ask for.
 const KINDS: [&str; 8] =
@@ -17,7 +17,7 @@ impl Filter {
         let kinds = text.split(',').map(str::trim).filter(|kind| !kind.is_empty());
         let read = |part: &str| {
             let (kind, name) = match part.split_once(':') {
-                Some((kind @ ("user" | "query"), name)) => (kind, Some(name.to_owned())),
+                Some((kind @ ("user" | "query"), name)) => (kind, (!name.is_empty()).then(|| name.to_owned())),
                 _ => (part, None),
             };
             if KINDS.contains(&kind) {
@@ -43,7 +43,7 @@ impl Filter {
 }
 
 /// Returns the event of a line, or the line of the log about missing ones. Serf has no messages.
-pub(super) fn record(event: Event) -> Option<Record> {
+pub(super) fn record(event: Event, Stamp { time, coalesce }: Stamp) -> Option<Record> {
     let Event { id, who, what, .. } = event;
     Some(match what {
         EventKind::Member { change, address, tags } => {
@@ -56,11 +56,15 @@ pub(super) fn record(event: Event) -> Option<Record> {
             };
             Record::Members { event, members: [Member::new(who, address, tags, status)] }
         }
-        EventKind::Event { name, payload } => Record::User { event: "user", time: id, name, payload, coalesce: false },
-        EventKind::Query { name, payload, .. } => Record::Query { event: "query", id, time: id, name, payload },
+        EventKind::Event { name, payload } => Record::User { event: "user", time, name, payload, coalesce },
+        EventKind::Query { name, payload, .. } => Record::Query { event: "query", id, time, name, payload },
         EventKind::Gap { missed } => {
             let count = missed.map_or_else(|| "some".to_owned(), |missed| missed.to_string());
-            Record::Log { log: format!("this client reads too slowly: {count} events are missing") }
+            let log = match who.as_str() {
+                "" => format!("this client reads too slowly: {count} events are missing"),
+                origin => format!("this agent missed {count} events of {}", origin.escape_debug()),
+            };
+            Record::Log { log }
         }
         EventKind::Message { .. } => return None,
     })
@@ -72,7 +76,7 @@ mod tests {
 
     #[test]
     fn a_client_gets_the_kinds_and_names_that_it_asked_for() {
-        let line = |what| record(Event { id: 1, at: 0, who: "n1".to_owned(), what }).unwrap();
+        let line = |what| record(Event { id: 1, at: 0, who: "n1".to_owned(), what }, Stamp::default()).unwrap();
         let address = "127.0.0.1:7400".parse().unwrap();
         let records = [
             line(EventKind::Event { name: "deploy".to_owned(), payload: "v2".into() }),

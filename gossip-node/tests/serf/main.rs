@@ -1,12 +1,15 @@
 //! Clients of Serf at our agents: one written by hand for the bytes that matter, then the program `serf` and Python's
 //! `serfclient`, as far as they are installed.
 
+mod keys;
+mod streams;
+
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use gossip_node::serf::{Server, serve};
+use gossip_node::serf::{Access, Server, serve, serve_with};
 use gossip_node::{Agent, Config, EventKind, Events, State};
 use rmpv::Value;
 use tokio::runtime::Runtime;
@@ -16,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// A free port of this machine.
 const HERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// Agents n1, n2 and so on, with a server each. They answer every query with their names.
+/// Agents n1, n2 and so on, with a server each. They answer every query except `silent` with their names.
 struct Cluster {
     runtime: Runtime,
     agents: Vec<(Agent, Server)>,
@@ -24,6 +27,10 @@ struct Cluster {
 
 impl Cluster {
     fn start(size: usize) -> Self {
+        Self::start_with(size, |_, _| ())
+    }
+
+    fn start_with(size: usize, configure: impl Fn(usize, &mut Config)) -> Self {
         let runtime = Runtime::new().unwrap();
         let mut agents: Vec<(Agent, Server)> = Vec::new();
         for number in 1..=size {
@@ -31,9 +38,12 @@ impl Cluster {
             config.name = Some(format!("n{number}"));
             config.join = agents.iter().take(1).map(|(agent, _)| agent.address().to_string()).collect();
             config.set("protocol", "local").unwrap();
+            configure(number, &mut config);
             let (agent, events) = runtime.block_on(Agent::start(config)).unwrap();
             runtime.spawn(answer_queries(agent.clone(), events, format!("n{number}")));
-            let server = runtime.block_on(serve(&agent, HERE, None)).unwrap();
+            let mut access = Access::default();
+            access.keys_without_token = true;
+            let server = runtime.block_on(serve_with(&agent, HERE, access)).unwrap();
             agents.push((agent, server));
         }
         let cluster = Self { runtime, agents };
@@ -51,9 +61,7 @@ impl Cluster {
     }
 
     fn client(&self, number: usize) -> Client {
-        let mut client = Client::connect(self.address(number));
-        assert_eq!(client.ask("handshake", Some(map([("Version", 1.into())]))), "");
-        client
+        Client::greet(self.address(number))
     }
 
     fn until(&self, what: &str, done: impl Fn() -> bool) {
@@ -79,7 +87,7 @@ impl Cluster {
 
 async fn answer_queries(agent: Agent, mut events: Events, name: String) {
     while let Some(event) = events.next().await {
-        if matches!(event.what, EventKind::Query { .. }) {
+        if matches!(event.what, EventKind::Query { name, .. } if name != "silent") {
             let _ = agent.answer(event.id, &name).await;
         }
     }
@@ -95,6 +103,12 @@ impl Client {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         Self { stream, seq: 0 }
+    }
+
+    fn greet(address: SocketAddr) -> Self {
+        let mut client = Self::connect(address);
+        assert_eq!(client.ask("handshake", Some(map([("Version", 1.into())]))), "");
+        client
     }
 
     fn send(&mut self, command: &str, contents: Option<Value>) {
@@ -154,6 +168,8 @@ fn members_have_their_addresses_as_binary_and_can_be_filtered() {
         (map([("Name", "n[2-9]".into())]), &["n2"][..]),
         (map([("Name", "2".into())]), &[]),
         (map([("Tags", map([("rack", "7|8".into())]))]), &["n1"]),
+        (map([("Tags", map([("rack", "".into())]))]), &["n2"]),
+        (map([("Name", "(?i)N1".into())]), &["n1"]),
         (map([("Status", "failed".into())]), &[]),
     ] {
         assert_eq!(client.ask("members-filtered", Some(filter)), "");
@@ -289,11 +305,7 @@ fn only_clients_with_the_token_are_served_and_other_machines_need_one() {
         assert!(error.contains(part), "{error}");
     }
     let server = serve(HERE, Some("secret")).unwrap();
-    let greeted = || {
-        let mut client = Client::connect(server.address());
-        assert_eq!(client.ask("handshake", Some(map([("Version", 1.into())]))), "");
-        client
-    };
+    let greeted = || Client::greet(server.address());
     let mut client = greeted();
     assert_eq!(client.ask("members", None), "Authentication required");
     assert_eq!(client.ask("auth", Some(map([("AuthKey", "secret".into())]))), "");
@@ -350,7 +362,7 @@ fn the_program_serf_works() {
         ("event deploy v4", "Event 'deploy' dispatched"),
         ("query load", "Total Responses: 3"),
         ("query -node=n2 -timeout=5s load", "Total Responses: 1"),
-        ("query -tag rack=9 load", "name the members with -node"),
+        ("query -tag rack=9 load", "Total Responses: 0"),
         ("tags -set rack=9", "Successfully updated"),
         ("members -tag rack=9", "rack=9"),
         ("info", "name = n1"),
@@ -359,7 +371,7 @@ fn the_program_serf_works() {
         ("rtt n1", "Estimated n1 <-> n1 rtt"),
         ("force-leave n3", "only a dead member"),
         ("keys -list", "no keyring"),
-        ("keys -install x", "change it on every host, then reload"),
+        ("keys -install x", "Base64"),
     ] {
         let text = serf(line);
         assert!(text.contains(part), "serf {line}: {text}");

@@ -1,0 +1,68 @@
+//! `serf keys`.
+
+use std::collections::BTreeMap;
+
+use super::commands::Refusal;
+use super::messages::{KeyRequest, Keys, message};
+use crate::Agent;
+use crate::keys::cluster::{self, Report};
+use crate::keys::plan::Action;
+use crate::keys::secret;
+
+/// Most members that the error itself names. The contents name all.
+const NAMES_MAX: usize = 8;
+
+/// Returns the response to `list-keys`. A client that may not manage keys gets ids in place of secrets.
+pub(super) async fn list(agent: &Agent, seq: u64, may_manage: bool) -> Vec<u8> {
+    respond(seq, cluster::list(agent, may_manage).await.map_err(Refusal::from))
+}
+
+/// Returns the response to `install-key`, `use-key` or `remove-key`.
+pub(super) async fn change(agent: &Agent, seq: u64, may_manage: bool, action: Action, request: KeyRequest) -> Vec<u8> {
+    let change = async move {
+        if !may_manage {
+            return Err("changing keys needs authentication: give the agent rpc_auth or --token, or let all local \
+                        users do it with --serf-keys true"
+                .into());
+        }
+        Ok(cluster::change(agent, action, &secret::decode(&request.key)?).await?)
+    };
+    respond(seq, change.await)
+}
+
+fn respond(seq: u64, report: Result<Report, Refusal>) -> Vec<u8> {
+    match report {
+        Ok(report) => message(seq, &summary(&report), &contents(report)),
+        Err(error) => message(seq, &error.to_string(), &Keys::default()),
+    }
+}
+
+/// Returns the error, which is empty if all members succeeded.
+fn summary(Report { failures, members, is_applied, .. }: &Report) -> String {
+    if failures.is_empty() {
+        return String::new();
+    }
+    let names: Vec<_> = failures.iter().take(NAMES_MAX).map(|(name, _)| name.as_str()).collect();
+    let state = if *is_applied { "the others have the change, so repeat it" } else { "no key was changed" };
+    format!("{}/{members} nodes reported failure ({}); {state}", failures.len(), names.join(", "))
+}
+
+fn contents(report: Report) -> Keys {
+    let mut keys = BTreeMap::new();
+    for (&(id, fingerprint), listed) in &report.keys {
+        let is_ambiguous = report.keys.range((id, 0)..=(id, u64::MAX)).nth(1).is_some();
+        let label = match &listed.secret {
+            Some(key) => secret::encode(key),
+            None if is_ambiguous => format!("key {id} ({fingerprint:016x})"),
+            None => format!("key {id}"),
+        };
+        *keys.entry(label).or_default() += listed.holders;
+    }
+    Keys {
+        keys,
+        num_nodes: report.members,
+        num_resp: report.members - report.silent,
+        num_err: report.failures.len(),
+        messages: report.failures.into_iter().collect(),
+    }
+}

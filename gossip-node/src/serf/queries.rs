@@ -1,0 +1,62 @@
+//! Queries of a client.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+use super::commands::{Refusal, TagFilter};
+use super::messages::{QueryRequest, Record, message};
+use crate::config::parse_address;
+use crate::queries::{PING, Reply};
+use crate::{Agent, Answers, Member, Query};
+
+/// Time between the last response to a query and its end. Serf's program drops what it reads together with the end.
+const BEFORE_END: Duration = Duration::from_millis(100);
+
+/// A query that was sent.
+pub(super) struct Started {
+    seq: u64,
+    answers: Answers,
+    /// Serf's agents only acknowledge a ping.
+    is_ping: bool,
+}
+
+/// Sends a query. As under Serf, unknown names select nobody, and an expression may match any part of a tag.
+pub(super) async fn start(agent: &Agent, seq: u64, request: QueryRequest) -> Result<Started, Refusal> {
+    let mut query = Query::new(request.name);
+    query.payload = request.payload.unwrap_or_default();
+    if request.timeout > 0 {
+        query.timeout = Duration::from_nanos(request.timeout.unsigned_abs());
+    }
+    let (names, tags) = (request.filter_nodes.unwrap_or_default(), request.filter_tags.unwrap_or_default());
+    let is_filtered = !(names.is_empty() && tags.is_empty());
+    let addresses: Vec<_> = names.iter().filter_map(|name| parse_address(name)).collect();
+    let tags = TagFilter::new(tags)?;
+    let filter = move |member: &Member| {
+        (names.is_empty() || names.contains(&member.name) || addresses.contains(&member.address))
+            && tags.matches(&member.tags)
+    };
+    let is_ping = query.name == PING;
+    let answers = agent.ask(query, is_filtered.then(|| Arc::new(filter) as _), request.request_ack).await?;
+    Ok(Started { seq, answers, is_ping })
+}
+
+impl Started {
+    /// Passes on acknowledgements and responses, then the end.
+    pub(super) async fn pass_on(mut self, client: mpsc::Sender<Vec<u8>>) {
+        let seq = self.seq;
+        let send = |r#type, from, payload| client.send(message(seq, "", &Record::Answer { r#type, from, payload }));
+        while let Some(reply) = self.answers.next_reply().await {
+            let _ = match reply {
+                Reply::Receipt(from) => send("ack", from, Bytes::new()).await,
+                Reply::Answer(_) if self.is_ping => continue,
+                Reply::Answer(answer) => send("response", answer.who, answer.payload).await,
+            };
+        }
+        sleep(BEFORE_END).await;
+        let _ = send("done", String::new(), Bytes::new()).await;
+    }
+}
