@@ -40,6 +40,10 @@ pub(crate) enum Client {
 #[derive(Debug)]
 pub(crate) struct Answer {
     body: BufReader<Box<dyn Stream>>,
+    /// The part of a line that has arrived, so that a cancelled read loses nothing.
+    line: Vec<u8>,
+    /// The header `Last-Event-ID`.
+    position: Option<u64>,
 }
 
 trait Stream: AsyncRead + AsyncWrite + Debug + Unpin + Send {}
@@ -67,6 +71,13 @@ impl Client {
     /// Reads a resource as a value.
     pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
         parse(&self.get(path).await?)
+    }
+
+    /// Reads a resource, and the number of the last entry of the history that it covers.
+    pub(crate) async fn read_with_position<T: DeserializeOwned>(&self, path: &str) -> Result<(T, u64), Error> {
+        let mut answer = self.lines(path).await?;
+        let text = answer.text().await.map_err(|error| self.lost(&error))?;
+        Ok((parse(&text)?, answer.position.ok_or_else(|| self.lost(&"the header Last-Event-ID is missing"))?))
     }
 
     /// Sends a request, and returns the body of the answer.
@@ -99,7 +110,7 @@ impl Client {
             "{method} {path} HTTP/1.0\r\nHost: {host}\r\n{token}{headers}Content-Type: application/json\r\n\
              Content-Length: {length}\r\n\r\n{body}"
         );
-        let mut answer = Answer { body: BufReader::new(stream) };
+        let mut answer = Answer { body: BufReader::new(stream), line: Vec::new(), position: None };
         let begin = async {
             // A request that is too long is answered before it is read to its end.
             let _ = answer.body.write_all(request.as_bytes()).await;
@@ -160,13 +171,17 @@ impl Display for Client {
 }
 
 impl Answer {
-    /// Reads the status and passes over the headers.
+    /// Reads the status and the headers.
     async fn head(&mut self) -> std::io::Result<u16> {
         let line = self.line().await?.unwrap_or_default();
         let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
         let status =
             status.ok_or_else(|| std::io::Error::other("this is no HTTP. Does the address begin with https://?"))?;
-        while self.line().await?.is_some_and(|line| !line.is_empty()) {}
+        while let Some(line) = self.line().await?.filter(|line| !line.is_empty()) {
+            if let Some(number) = line.to_ascii_lowercase().strip_prefix("last-event-id:") {
+                self.position = number.trim().parse().ok();
+            }
+        }
         Ok(status)
     }
 
@@ -178,9 +193,9 @@ impl Answer {
 
     /// Reads a line as it is. It is empty at the end of the answer.
     pub(crate) async fn bytes(&mut self) -> std::io::Result<Vec<u8>> {
-        let mut line = Vec::new();
-        (&mut self.body).take(LINE_MAX).read_until(b'\n', &mut line).await?;
-        Ok(line)
+        let room = LINE_MAX - self.line.len() as u64;
+        (&mut self.body).take(room).read_until(b'\n', &mut self.line).await?;
+        Ok(std::mem::take(&mut self.line))
     }
 
     async fn text(&mut self) -> std::io::Result<String> {

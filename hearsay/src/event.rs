@@ -1,6 +1,7 @@
 //! Lines of the agent's history and payloads, as the API has them.
 
 use std::fmt;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_STANDARD as STANDARD, Engine as _};
 use gossip_node::Tags;
@@ -10,11 +11,11 @@ use serde_json::{Value, json};
 use crate::output::escape;
 
 /// A line of the history.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 pub(crate) struct Event {
     pub(crate) id: u64,
     /// Milliseconds since 1970.
-    at: u64,
+    pub(crate) at: u64,
     pub(crate) who: String,
     /// Its kind, such as `event` or `member.dead`.
     pub(crate) what: String,
@@ -26,8 +27,13 @@ pub(crate) struct Event {
     pub(crate) address: Option<String>,
     #[serde(default)]
     pub(crate) tags: Tags,
-    /// Number of lines that are missing in a gap.
+    /// Number of lines that are missing in a gap, or of the events of `who` that the agent missed.
     pub(crate) missed: Option<u64>,
+    /// Lamport time of an event or query.
+    pub(crate) ltime: Option<u64>,
+    /// Whether a newer event of this name may replace it for handlers.
+    #[serde(default)]
+    pub(crate) coalesce: bool,
 }
 
 /// Bytes of an application: text, or Base64 if they are none.
@@ -54,10 +60,16 @@ impl Payload {
     }
 }
 
-/// Returns the body of a request with a payload and other fields.
+/// Returns the time on the scale of [`Event::at`].
+pub(crate) fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+/// Returns the body of a request with a payload and other fields. Null ones are left out: an older agent refuses
+/// fields that it does not know.
 pub(crate) fn body<const FIELDS: usize>(payload: &[u8], fields: [(&str, Value); FIELDS]) -> String {
     let mut body = json!(Payload::new(payload));
-    for (key, value) in fields {
+    for (key, value) in fields.into_iter().filter(|(_, value)| !value.is_null()) {
         body[key] = value;
     }
     body.to_string()
@@ -77,6 +89,7 @@ impl fmt::Display for Event {
         let time = format!("{:02}:{:02}:{:02}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
         let contents = match (&self.address, &self.name, self.missed) {
             _ if self.what == "gap" => match self.missed {
+                Some(missed) if !self.who.is_empty() => format!("{missed} of its events were missed"),
                 Some(missed) => format!("{missed} lines are missing"),
                 None => "the agent was restarted".to_owned(),
             },

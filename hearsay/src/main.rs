@@ -8,6 +8,7 @@ mod client;
 mod commands;
 mod error;
 mod event;
+mod handlers;
 mod output;
 mod socket;
 mod stored;

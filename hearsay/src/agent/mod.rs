@@ -1,8 +1,12 @@
 //! `hearsay agent`: an agent with its settings, log and signals.
 
+mod handlers;
 pub(crate) mod log;
+mod serf;
 mod settings;
+mod settings_file;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,15 +14,16 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use gossip_node::http::{self, Listen, Problem};
-use gossip_node::{Agent, Events, Reloaded, serf};
+use gossip_node::{Agent, Change, Event, EventKind, Events, Reloaded, Tags, serf as rpc};
 use sd_notify::NotifyState;
 use serde_json::{Value, json};
 use tokio::net::UnixStream;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::time::{Interval, interval};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
+use crate::agent::handlers::Handlers;
 use crate::agent::log::Log;
 pub(crate) use crate::agent::settings::Sources;
 use crate::agent::settings::{Own, Settings};
@@ -34,7 +39,10 @@ struct Program {
     sources: Sources,
     log: Arc<Log>,
     /// The settings that are in use.
-    settings: Arc<Mutex<Settings>>,
+    settings: watch::Sender<Settings>,
+    /// Held during a reload.
+    reloading: Arc<Mutex<()>>,
+    handlers: Arc<Handlers>,
 }
 
 /// The signals that an agent knows.
@@ -51,6 +59,7 @@ pub(crate) async fn run(sources: Sources) -> Result<(), Error> {
     let signals = Signals::new().map_err(Error::failed)?;
     let settings = sources.read()?;
     let log = Arc::new(Log::start(log::parse(&settings.own.log)?)?);
+    settings.warnings.iter().for_each(|warning| warn!("{warning}"));
     let result = start(sources, settings, &log, signals).await;
     log.flush();
     result
@@ -76,26 +85,21 @@ async fn start(sources: Sources, settings: Settings, log: &Arc<Log>, mut signals
         },
         None => (None, settings),
     };
+    let handlers = Arc::new(Handlers::new(socket.clone(), &settings));
     let (agent, events) = Agent::start(settings.config.clone()).await.map_err(explain)?;
-    let Own { http, serf_rpc, token, .. } = settings.own.clone();
-    let mut listen = Listen::new(&socket);
-    (listen.http, listen.token) = (http, token.clone());
-    let program =
-        Program { agent: agent.clone(), sources, log: Arc::clone(log), settings: Arc::new(Mutex::new(settings)) };
-    let routes = Router::new().route("/api/reload", post(reload)).with_state(program.clone());
-    let serve = async {
-        let api = http::serve(&agent, listen, routes).await?;
-        let serf = match serf_rpc {
-            Some(address) => Some(serf::serve(&agent, address, token.as_deref()).await?),
-            None => None,
-        };
-        Ok((api, serf))
+    let program = Program {
+        agent: agent.clone(),
+        sources,
+        log: Arc::clone(log),
+        settings: watch::Sender::new(settings),
+        reloading: Arc::default(),
+        handlers,
     };
-    let (api, serf) = match serve.await {
+    let (api, serf) = match program.listen(&socket).await {
         Ok(servers) => servers,
         Err(error) => {
             let _ = agent.leave().await;
-            return Err(explain(error));
+            return Err(error);
         }
     };
     info!(api = %socket.display(), "serving");
@@ -105,13 +109,31 @@ async fn start(sources: Sources, settings: Settings, log: &Arc<Log>, mut signals
     }
     // Without systemd there is nobody to notify.
     let _ = sd_notify::notify(&[NotifyState::Ready]);
-    program.serve(signals, events).await;
+    let goodbye = program.serve(signals, events).await;
     let _ = sd_notify::notify(&[NotifyState::Stopping]);
+    let ended = match goodbye {
+        Some(leaves) => program.end(leaves).await,
+        None => Ok(()),
+    };
+    program.handlers.end(goodbye != Some(false)).await;
     api.end().await;
     if let Some(serf) = serf {
         serf.end().await;
     }
-    Ok(())
+    ended
+}
+
+/// Logs joins, deaths and goodbyes.
+fn log_membership(event: &Event) {
+    let EventKind::Member { change, address, .. } = &event.what else { return };
+    let what = match change {
+        Change::Alive => "joined",
+        Change::Dead => "failed",
+        Change::Left => "left",
+        Change::Restarted => "restarted",
+        _ => return,
+    };
+    info!(name = event.who, %address, "member {what}");
 }
 
 /// `POST /api/reload`
@@ -142,23 +164,35 @@ impl Signals {
 }
 
 impl Program {
-    /// Follows signals until the agent has ended.
-    async fn serve(&self, mut signals: Signals, mut events: Events) {
+    /// Starts the servers and the handlers.
+    async fn listen(&self, socket: &Path) -> Result<(http::Server, Option<rpc::Server>), Error> {
+        let own = self.settings.borrow().own.clone();
+        let mut listen = Listen::new(socket);
+        (listen.http, listen.token) = (own.http, own.token.clone());
+        let routes = Router::new().route("/api/reload", post(reload)).with_state(self.clone());
+        let api = http::serve(&self.agent, listen, routes).await.map_err(explain)?;
+        let mut access = rpc::Access::default();
+        (access.token, access.keys_without_token) = (own.rpc_auth.or(own.token), own.serf_keys);
+        let serf = match own.serf_rpc {
+            Some(address) => Some(rpc::serve_with(&self.agent, address, access).await.map_err(explain)?),
+            None => None,
+        };
+        self.handlers.set(&own.event_handlers, true).await?;
+        Ok((api, serf))
+    }
+
+    /// Follows signals until one asks for the end, and returns whether to say goodbye. Returns `None` if the agent has
+    /// left at a client's request.
+    async fn serve(&self, mut signals: Signals, mut events: Events) -> Option<bool> {
         let mut watchdog = watchdog();
         loop {
             tokio::select! {
-                event = events.next() => if event.is_none() {
-                    return;
-                },
+                event = events.next() => log_membership(&event?),
                 // Beside this loop, since a disk or a name server may be slow.
                 _ = signals.hangup.recv() => drop(tokio::spawn(self.clone().reload_and_log())),
                 _ = signals.user.recv() => self.log_counters().await,
-                _ = signals.interrupt.recv() => return self.end(true).await,
-                _ = signals.terminate.recv() => {
-                    // A reload that hangs has the settings.
-                    let leaves = self.settings.try_lock().map_or(true, |settings| settings.own.leave_on_terminate);
-                    return self.end(leaves).await;
-                }
+                _ = signals.interrupt.recv() => return Some(!self.settings.borrow().own.skip_leave_on_interrupt),
+                _ = signals.terminate.recv() => return Some(self.settings.borrow().own.leave_on_terminate),
                 () = tick(&mut watchdog) => {
                     // Only an agent whose loop goes on is alive.
                     if self.agent.with(|_| ()).await.is_ok() {
@@ -169,31 +203,54 @@ impl Program {
         }
     }
 
-    async fn end(&self, leaves: bool) {
+    async fn end(&self, leaves: bool) -> Result<(), Error> {
         let agent = self.agent.clone();
         info!(goodbye = leaves, "ending");
-        // It may have ended by itself.
-        let _ = if leaves { agent.leave().await } else { agent.stop().await };
+        match if leaves { agent.leave().await } else { agent.stop().await } {
+            // It may have ended by itself.
+            Ok(()) | Err(gossip_node::Error::Ended) => Ok(()),
+            Err(reason) => {
+                error!("{reason}");
+                Err(Error::failed(reason))
+            }
+        }
     }
 
     /// Reads the settings again, and takes what has changed.
     async fn reload(&self) -> Result<Reloaded, Error> {
-        // One at a time.
-        let mut settings = self.settings.lock().await;
+        let _reloading = self.reloading.lock().await;
+        let settings = self.settings.borrow().clone();
         let sources = self.sources.clone();
         // A disk may be slow, and the members wait for this agent's answers.
         let new = tokio::task::spawn_blocking(move || sources.read()).await.map_err(Error::failed)??;
         let filter = log::parse(&new.own.log)?;
         let mut reloaded = self.agent.reload(new.config.clone()).await.map_err(explain)?;
         self.log.set_filter(filter)?;
+        self.handlers.set(&new.own.event_handlers, false).await?;
+        let resets_tags = !new.own.serf_config.is_empty() && new.config.serf.tags_file.is_none();
+        if resets_tags && self.restore_tags(&new.config.tags).await.map_err(explain)? {
+            reloaded.changed.push("tags");
+        }
+        new.warnings.iter().filter(|warning| !settings.warnings.contains(warning)).for_each(|new| warn!("{new}"));
         let (changed, restart) = new.own.differences(&settings.own);
         reloaded.changed.extend(changed);
         reloaded.restart.extend(restart);
         // Those that need a restart differ until then.
-        let Own { api, http, serf_rpc, token, .. } = std::mem::take(&mut settings.own);
-        *settings = Settings { own: Own { api, http, serf_rpc, token, ..new.own }, ..new };
+        let Own { api, http, serf_rpc, serf_keys, token, rpc_auth, .. } = settings.own;
+        let own = Own { api, http, serf_rpc, serf_keys, token, rpc_auth, ..new.own };
+        self.settings.send_replace(Settings { own, ..new });
         info!(changed = reloaded.changed.join(","), restart = reloaded.restart.join(","), "reloaded");
         Ok(reloaded)
+    }
+
+    /// Drops tag changes that were made at run time, as Serf does on reload. Returns whether there were any.
+    async fn restore_tags(&self, tags: &Tags) -> Result<bool, gossip_node::Error> {
+        let members = self.agent.members().await?;
+        let differ = members.iter().any(|member| member.address == self.agent.address() && member.tags != *tags);
+        if differ {
+            self.agent.set_tags(tags.clone()).await?;
+        }
+        Ok(differ)
     }
 
     async fn reload_and_log(self) {

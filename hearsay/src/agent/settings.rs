@@ -1,29 +1,36 @@
-//! The settings of `hearsay agent`: a file, over it the environment, over both the flags.
+//! The settings of `hearsay agent`: flags override the environment, that the file, and that Serf's configuration.
 
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::Read as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Command, FromArgMatches, value_parser};
+use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches, value_parser};
 use gossip_node::Config;
 use serde::Deserialize;
-use toml::de::{DeTable, Deserializer};
 
+use super::{serf, settings_file};
 use crate::error::Error;
+use crate::handlers::Handler;
 
 /// Longest file that is read, bytes.
 const FILE_MAX: u64 = 1 << 20;
 
 /// Keys that the program has beside those of the library, with their descriptions.
-const OWN: &[(&str, &str)] = &[
+pub(super) const OWN: &[(&str, &str)] = &[
     ("api", "File of the Unix socket at which commands and programs reach the agent."),
     (
         "http",
         "TCP address for the page, the API and metrics, such as 127.0.0.1:7402. Other machines get only the metrics.",
     ),
     ("serf_rpc", "TCP address for Serf's programs and clients, such as 127.0.0.1:7373."),
+    (
+        "serf_config",
+        "Serf's configuration: a JSON file, or a folder of them. May be repeated. Serf's defaults then apply, and \
+         Hearsay's own settings override it.",
+    ),
+    ("serf_keys", "If true, \"serf keys\" may change keys and list their secrets without a token. Default: false."),
     (
         "token",
         "Secret that callers on TCP need. Without one, \"hearsay page\" prints a new one after each start, and Serf's programs \
@@ -47,6 +54,10 @@ pub(crate) struct Settings {
     /// Those of the library.
     pub(crate) config: Config,
     pub(crate) own: Own,
+    /// The keys that the file, a variable or a flag has set.
+    pub(super) given: BTreeSet<&'static str>,
+    /// What the log should say about them.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Settings that the library does not have.
@@ -56,11 +67,22 @@ pub(crate) struct Own {
     pub(crate) api: Option<PathBuf>,
     pub(crate) http: Option<SocketAddr>,
     pub(crate) serf_rpc: Option<SocketAddr>,
+    pub(crate) serf_config: Vec<PathBuf>,
+    pub(crate) serf_keys: bool,
     pub(crate) token: Option<String>,
     pub(crate) log: String,
     pub(crate) leave_on_terminate: bool,
     #[cfg(feature = "tasks")]
     pub(crate) server: Option<String>,
+    // Only Serf's configuration has the following.
+    #[serde(skip)]
+    pub(crate) rpc_auth: Option<String>,
+    #[serde(skip)]
+    pub(crate) skip_leave_on_interrupt: bool,
+    #[serde(skip)]
+    pub(crate) replay_on_join: bool,
+    #[serde(skip)]
+    pub(crate) event_handlers: Vec<Handler>,
 }
 
 /// The places from which settings are read, now and at each reload.
@@ -74,11 +96,12 @@ pub(crate) struct Sources {
 #[derive(Debug, Clone)]
 struct Value {
     key: &'static str,
-    text: String,
+    /// Several, if the flag was repeated.
+    texts: Vec<String>,
     is_flag: bool,
 }
 
-fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(super) fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
     Config::KEYS.iter().map(|key| (key.name, key.about)).chain(OWN.iter().copied())
 }
 
@@ -97,7 +120,14 @@ impl clap::Args for Sources {
         // `--api` belongs to all commands.
         let keys = keys().filter(|(key, _)| *key != "api").map(|(key, about)| {
             let value = Arg::new(key).long(flag(key)).env(variable(key)).value_name("VALUE").hide_env_values(true);
-            value.help(about)
+            let value = value.help(about);
+            match key {
+                "join" => value.action(ArgAction::Append),
+                "tags" => value.action(ArgAction::Append).alias("tag"),
+                "serf_config" => value.action(ArgAction::Append).value_name("FILE_OR_DIR"),
+                "serf_keys" | "leave_on_terminate" => value.num_args(0..=1).default_missing_value("true"),
+                _ => value,
+            }
         });
         command.arg(file.env("HEARSAY_CONFIG")).args(keys)
     }
@@ -110,8 +140,8 @@ impl clap::Args for Sources {
 impl FromArgMatches for Sources {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let value = |key: &'static str| {
-            let text = matches.try_get_one::<String>(key).ok().flatten()?.clone();
-            Some(Value { key, text, is_flag: matches.value_source(key) == Some(ValueSource::CommandLine) })
+            let texts = matches.try_get_many::<String>(key).ok().flatten()?.cloned().collect();
+            Some(Value { key, texts, is_flag: matches.value_source(key) == Some(ValueSource::CommandLine) })
         };
         Ok(Self {
             file: matches.get_one("config").cloned(),
@@ -128,13 +158,23 @@ impl FromArgMatches for Sources {
 impl Sources {
     /// Reads the settings.
     pub(crate) fn read(&self) -> Result<Settings, Error> {
-        let mut settings = self.file.as_deref().map_or_else(|| Ok(Settings::default()), read_file)?;
+        let mut settings = self.file.as_deref().map_or_else(|| Ok(Settings::default()), settings_file::read)?;
         for value in &self.values {
-            settings.set(value.key, &value.text).map_err(|reason| {
+            settings.given.insert(value.key);
+            if value.key == "serf_config" {
+                settings.own.serf_config = value.texts.iter().map(PathBuf::from).collect();
+                continue;
+            }
+            settings.set(value.key, &value.texts.join(",")).map_err(|reason| {
                 let place = if value.is_flag { format!("--{}", flag(value.key)) } else { variable(value.key) };
                 Error::Usage(format!("{place}: {reason}"))
             })?;
         }
+        if !settings.own.serf_config.is_empty() {
+            serf::import(&mut settings)?;
+        }
+        let seeds = settings.config.join.iter().flat_map(|seeds| seeds.split(',')).flat_map(str::split_whitespace);
+        settings.config.join = seeds.map(str::to_owned).collect();
         if settings.config.name.is_none() {
             settings.config.name = rustix::system::uname().nodename().to_str().ok().map(str::to_owned);
         }
@@ -152,17 +192,24 @@ impl Default for Own {
             api: None,
             http: None,
             serf_rpc: None,
+            serf_config: Vec::new(),
+            serf_keys: false,
             token: None,
             log: "info".to_owned(),
             leave_on_terminate: true,
             #[cfg(feature = "tasks")]
             server: None,
+            rpc_auth: None,
+            skip_leave_on_interrupt: false,
+            replay_on_join: false,
+            event_handlers: Vec::new(),
         }
     }
 }
 
 impl Settings {
-    fn set(&mut self, key: &'static str, text: &str) -> Result<(), String> {
+    /// Sets a value from the text of its flag.
+    pub(super) fn set(&mut self, key: &'static str, text: &str) -> Result<(), String> {
         match key {
             "api" => self.own.api = Some(text.into()),
             "http" => self.own.http = Some(address(text)?),
@@ -171,10 +218,9 @@ impl Settings {
             "log" => text.clone_into(&mut self.own.log),
             #[cfg(feature = "tasks")]
             "server" => self.own.server = Some(text.to_owned()),
-            "leave_on_terminate" => {
-                self.own.leave_on_terminate =
-                    text.parse().map_err(|_| format!("{text:?} is neither true nor false"))?;
-            }
+            "serf_config" => self.own.serf_config = vec![text.into()],
+            "serf_keys" => self.own.serf_keys = switch(text)?,
+            "leave_on_terminate" => self.own.leave_on_terminate = switch(text)?,
             "protocol" if text.starts_with('{') => {
                 self.config.protocol = serde_json::from_str(text).map_err(|error| error.to_string())?;
             }
@@ -191,6 +237,10 @@ fn address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| format!("{text:?} is not IP:PORT"))
 }
 
+fn switch(text: &str) -> Result<bool, String> {
+    text.parse().map_err(|_| format!("{text:?} is neither true nor false"))
+}
+
 impl Own {
     /// Returns the names of the keys whose values differ: those that a running agent takes, and those that need a
     /// restart.
@@ -202,12 +252,16 @@ impl Own {
             names(&[
                 ("log", self.log != other.log),
                 ("leave_on_terminate", self.leave_on_terminate != other.leave_on_terminate),
+                ("skip_leave_on_interrupt", self.skip_leave_on_interrupt != other.skip_leave_on_interrupt),
+                ("event_handlers", self.event_handlers != other.event_handlers),
             ]),
             names(&[
                 ("api", self.api != other.api),
                 ("http", self.http != other.http),
                 ("serf_rpc", self.serf_rpc != other.serf_rpc),
                 ("token", self.token != other.token),
+                ("rpc_auth", self.rpc_auth != other.rpc_auth),
+                ("serf_keys", self.serf_keys != other.serf_keys),
                 #[cfg(feature = "tasks")]
                 ("server", self.server != other.server),
             ]),
@@ -215,36 +269,8 @@ impl Own {
     }
 }
 
-fn read_file(path: &Path) -> Result<Settings, Error> {
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(FILE_MAX).read_to_string(&mut text));
-    read.map_err(|error| Error::Usage(format!("cannot read {}: {error}", path.display())))?;
-    parse(&text).map_err(|(at, reason)| {
-        let line = at.map(|at| 1 + text[..at.min(text.len())].matches('\n').count());
-        let line = line.map(|line| format!(":{line}")).unwrap_or_default();
-        Error::Usage(format!("{}{line}: {}", path.display(), reason.replace('\n', " ")))
-    })
-}
-
-/// Reads the text of a file. An error has the place in the text, if it is known, and the reason.
-fn parse(text: &str) -> Result<Settings, (Option<usize>, String)> {
-    let wrong = |error: toml::de::Error| (error.span().map(|span| span.start), error.message().to_owned());
-    let table = DeTable::parse(text).map_err(wrong)?;
-    let span = table.span();
-    // The library knows only its own keys, and refuses all others.
-    let (mut own, mut rest) = (DeTable::new(), DeTable::new());
-    for (key, value) in table.into_inner() {
-        if !keys().any(|(known, _)| known == key.get_ref()) {
-            let reason = format!("there is no setting `{}`: \"hearsay agent --help\" lists them", key.get_ref());
-            return Err((Some(key.span().start), reason));
-        }
-        let is_own = OWN.iter().any(|(own, _)| own == key.get_ref());
-        let table = if is_own { &mut own } else { &mut rest };
-        table.insert(key, value);
-    }
-    let read = |table| Deserializer::from(toml::Spanned::new(span.clone(), table));
-    Ok(Settings {
-        own: Own::deserialize(read(own)).map_err(wrong)?,
-        config: Config::deserialize(read(rest)).map_err(wrong)?,
-    })
+/// Reads a file with settings. It may be a pipe.
+pub(super) fn read_text(path: &Path) -> Result<String, Error> {
+    let text = File::open(path).and_then(|file| gossip_node::read_text(file, FILE_MAX));
+    text.map_err(|error| Error::Usage(format!("cannot read {}: {error}", path.display())))
 }

@@ -12,11 +12,15 @@ pub(crate) struct Arguments {
     /// Text for the applications. With - it is read from standard input.
     #[arg(default_value = "", hide_default_value = true)]
     payload: String,
+    /// Let handlers and Serf's clients skip this event if a newer one of its name follows within a second.
+    #[arg(long)]
+    coalesce: bool,
 }
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let body = body(&super::payload(self.payload)?, [("name", json!(self.name))]);
+        let fields = [("name", json!(self.name)), ("coalesce", json!(self.coalesce.then_some(true)))];
+        let body = body(&super::payload(self.payload)?, fields);
         let answer = client.send("POST", "/api/events", &body).await?;
         if json { output::print_json(&answer) } else { Ok(()) }
     }

@@ -83,7 +83,7 @@ pub(crate) enum Command {
 impl Command {
     /// Runs the command with the agent at `api`.
     pub(crate) async fn run(self, api: Option<PathBuf>, json: bool) -> Result<(), Error> {
-        let client = Client::new(api);
+        let client = Client::new(api.clone());
         match self {
             Self::Agent(sources) => agent::run(sources).await,
             #[cfg(feature = "server")]
@@ -93,7 +93,7 @@ impl Command {
             Self::Query(arguments) => arguments.run(&client, json).await,
             Self::Send(arguments) => arguments.run(&client).await,
             Self::Watch(arguments) => arguments.run(&client, json).await,
-            Self::On(arguments) => arguments.run(&client).await,
+            Self::On(arguments) => arguments.run(api.as_deref()).await,
             Self::Tags(arguments) => arguments.run(&client, json).await,
             Self::Info => info::run(&client, json).await,
             Self::Counters => counters::run(&client, json).await,

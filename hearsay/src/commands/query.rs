@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use gossip_node::Tags;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -18,6 +19,9 @@ pub(crate) struct Arguments {
     /// Names or addresses of the members that shall answer, separated by commas. Default: all.
     #[arg(long, value_delimiter = ',', value_name = "MEMBERS")]
     to: Vec<String>,
+    /// Ask only members whose tag has exactly this value. If it is repeated, all must match.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = tag)]
+    tag: Vec<(String, String)>,
     /// Longest time to wait for answers.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "5s", value_name = "TIME")]
     timeout: Duration,
@@ -39,10 +43,18 @@ struct Answer {
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let timeout = humantime::format_duration(self.timeout).to_string();
-        let fields = [("name", json!(self.name)), ("to", json!(self.to)), ("timeout", json!(timeout))];
+        let tags: Tags = self.tag.iter().cloned().collect();
+        if let Some((key, _)) = self.tag.iter().find(|(key, value)| tags[key] != *value) {
+            return Err(Error::Usage(format!("--tag: no member has two values for {key:?}: send a query for each")));
+        }
+        let tags = json!((!tags.is_empty()).then_some(tags));
+        let fields = [("name", json!(self.name)), ("to", json!(self.to)), ("tags", tags), ("timeout", json!(timeout))];
         let body = body(&super::payload(self.payload)?, fields);
         let mut answers = client.stream("POST", "/api/queries", &body).await?;
         let Asked { members } = parse(&answers.next().await.unwrap_or_default())?;
+        if members == 0 {
+            return Err(Error::failed("no live member has these tags: \"hearsay members\" lists the exact values"));
+        }
         let mut count = 0;
         while let Some(line) = answers.next().await {
             count += 1;
@@ -62,4 +74,9 @@ impl Arguments {
         }
         Ok(())
     }
+}
+
+fn tag(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("a tag is KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
 }

@@ -67,6 +67,20 @@ fn sigterm_is_a_goodbye_unless_the_settings_say_otherwise() {
 }
 
 #[test]
+fn leaving_with_events_that_nobody_took_is_a_failure() {
+    let place = Place::new(180);
+    // Their seed does not run.
+    let [mut n2, n3] = [2, 3].map(|number| place.start(number, &[]));
+    for agent in [&n2, &n3] {
+        agent.print(&["members", "--wait", "1"]);
+        agent.print(&["event", "lost"]);
+    }
+    n2.process.signal(Signal::TERM);
+    assert_eq!(n3.run(&["leave"]).code, Some(1));
+    assert_eq!(n2.process.end(), Some(1));
+}
+
+#[test]
 fn a_log_that_cannot_be_written_ends_nothing() {
     let place = Place::new(54);
     let pipe = place.path("pipe");

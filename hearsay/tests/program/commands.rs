@@ -34,7 +34,7 @@ fn all_members_see_an_event() {
         assert_eq!(without_time(&line), ["n1  event  deploy v2"]);
     }
     let json = agents[1].print(&["watch", "--json", "--after", "0", "--count", "1", "event:deploy"]);
-    assert!(json.contains(r#""who":"n1","what":"event","name":"deploy","payload":"v2"}"#), "{json}");
+    assert!(json.contains(r#""who":"n1","what":"event","name":"deploy","payload":"v2""#), "{json}");
     let json = agents[1].print(&["members", "--json"]);
     assert_eq!(json.lines().count(), 3);
     assert!(json.starts_with(r#"{"name":"n1","address":"127.0.60.1:7400","state":"alive""#), "{json}");
@@ -97,7 +97,9 @@ fn members_join_leave_and_are_removed() {
 #[test]
 fn without_an_agent_a_command_says_how_to_start_one() {
     let place = Place::new(64);
-    for arguments in [&["members"][..], &["event", "x"], &["watch"], &["on", "event", "--", "true"], &["leave"]] {
+    for arguments in
+        [&["members"][..], &["event", "x"], &["watch"], &["on", "--wait=0s", "event", "--", "true"], &["leave"]]
+    {
         let ended = run(&[&["--api", "/none"], arguments].concat());
         let expected =
             "hearsay: no agent answers at /none: start one with \"hearsay agent\", or name its socket with --api\n";

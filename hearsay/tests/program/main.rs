@@ -14,6 +14,7 @@ mod page;
 mod readme;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod released;
+mod serf_config;
 mod settings;
 mod support;
 #[cfg(feature = "tasks")]

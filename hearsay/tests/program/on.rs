@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::support::{Agent, Ended, Place, Process, Signal, until, wait_for};
+use crate::support::{Agent, Ended, Place, Process, Signal, hearsay, until, wait_for};
 
 fn on(agent: &Agent, arguments: &[&str]) -> Process {
     Process(agent.command(&[&["on"], arguments].concat()).stderr(Stdio::null()).spawn().unwrap())
@@ -101,4 +101,55 @@ fn it_goes_on_after_a_restart_of_the_agent() {
     n1.print(&["event", "two", "2"]);
     wait_for(&out, "1\n2\n");
     child.terminate();
+}
+
+#[test]
+fn a_script_without_an_interpreter_line_responds_as_under_serf() {
+    let place = Place::new(175);
+    let n1 = place.start(1, &[]);
+    let script = place.write("script", "[ $SERF_QUERY_NAME = silent ] || { echo \"$1\"; echo error >&2; echo; }\n");
+    fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    let _child = on(&n1, &["query", "--", &script, "$HOME  *"]);
+    let ask = |name| n1.run(&["query", name, "--timeout", "1s"]);
+    until("a response", || ask("loud").code == Some(0));
+    assert_eq!(ask("loud").out, "n1  $HOME  *\\nerror\n");
+    assert_eq!(ask("silent").error, "hearsay: 0 of 1 members answered\n");
+}
+
+#[test]
+fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
+    let place = Place::new(176);
+    let out = place.path("out");
+    let script = format!("echo $SERF_EVENT $(cut -f1) >> {}", out.display());
+    let mut command =
+        hearsay(&["on", "--current", "member-join,member-leave,member-failed", "--", "sh", "-c", &script]);
+    let _child = Process(command.env("HEARSAY_API", place.path("n2.sock")).stderr(Stdio::null()).spawn().unwrap());
+    let [_n1, mut n2, mut n3] = place.three();
+    let lines = || fs::read_to_string(&out).unwrap_or_default().lines().map(str::to_owned).collect::<Vec<_>>();
+    until("three joins", || lines().len() == 3);
+    n2.process.terminate();
+    n3.process.terminate();
+    let _n2 = place.start(2, &[]);
+    until("the end of n3", || lines().len() > 3);
+    let mut lines = lines();
+    assert!(["member-leave n3", "member-failed n3"].contains(&&*lines.pop().unwrap()), "{lines:?}");
+    lines.sort();
+    assert_eq!(lines, ["member-join n1", "member-join n2", "member-join n3"]);
+}
+
+#[test]
+fn only_handlers_skip_coalesced_events_and_all_see_one_time() {
+    let place = Place::new(177);
+    let agents = place.three();
+    let script = format!("echo $SERF_USER_LTIME $(cut -f1) >> {}$SERF_SELF_NAME", place.path("").display());
+    let _children = agents.each_ref().map(|agent| on(agent, &["*", "--current", "--", "sh", "-c", &script]));
+    let files = ["n1", "n2", "n3"].map(|name| place.path(name));
+    files.iter().for_each(|file| wait_for(file, "n1\nn2\nn3\n"));
+    for version in ["v1", "v2"] {
+        agents[0].print(&["event", "--coalesce", "deploy", version]);
+    }
+    files.iter().for_each(|file| wait_for(file, " v2\n"));
+    let [a, b, c] = files.map(|file| fs::read_to_string(file).unwrap());
+    assert!(a == b && b == c && !a.contains("v1"), "{a}{b}{c}");
+    assert!(agents[1].print(&["watch", "--after", "0", "--count", "2", "event"]).contains("deploy v1"));
 }

@@ -54,3 +54,32 @@ fn a_flag_goes_before_a_variable_and_that_before_the_file() {
     let ended = command.env("HEARSAY_BIND", "elsewhere").output().unwrap();
     assert!(String::from_utf8_lossy(&ended.stderr).contains("elsewhere"));
 }
+
+#[test]
+fn settings_work_as_people_type_them() {
+    let place = Place::new(178);
+    let text = "\u{feff}protocol = \"wan\"\r\njoin = \"a,b\"\r\n[tags]\r\nrack = 7\r\nv = 1.10\r\nkeyring = \"k\"\r\n";
+    let n1 = place.start(1, &["--config", &place.write("a.toml", text)]);
+    n1.wait_for_log("a.toml:6: `keyring` is a tag here");
+    let (seed, nobody) = (place.address(1), place.address(9));
+    let n2 = place.start(2, &["--join", &seed, "--join", &nobody, "--tags", "a=1,b=2", "--tag", "c=3"]);
+    n2.print(&["members", "--wait", "2"]);
+    assert_eq!(n1.print(&["tags"]), "keyring=k\nrack=7\nv=1.10\n");
+    assert_eq!(n2.print(&["tags"]), "a=1\nb=2\nc=3\n");
+}
+
+#[test]
+fn a_file_of_the_wrong_kind_is_named_as_such() {
+    let place = Place::new(179);
+    for (text, expected) in [
+        ("{\"node_name\": \"n1\"}", "--serf-config"),
+        ("node_name = \"n1\"", "see `name`"),
+        ("serf-rpc = \"127.0.0.1:7373\"", "see `serf_rpc`"),
+        ("[protocol]\nkeyring = \"k\"", "a:2: `keyring` is part of [protocol]"),
+        ("name =\u{a0}\"n1\"", "U+00A0"),
+        ("n\0a\0m\0e\0", "UTF-16"),
+    ] {
+        let ended = run(&["agent", "--config", &place.write("a", text)]);
+        assert!(ended.code == Some(2) && ended.error.contains(expected), "{ended:?}");
+    }
+}

@@ -1,0 +1,82 @@
+//! The task that runs the handlers of the configuration. An agent without handlers has none.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::settings::Settings;
+use crate::client::Client;
+use crate::error::Error;
+use crate::event::now_ms;
+use crate::handlers::{Handler, Replay, Runner, Start};
+
+/// Time for the last handlers after the agent has ended.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(super) struct Handlers {
+    socket: PathBuf,
+    replay: Option<Replay>,
+    handlers: watch::Sender<Vec<Handler>>,
+    /// Changes when the agent has ended, to whether it has left.
+    has_left: watch::Sender<bool>,
+    task: Mutex<JoinSet<()>>,
+}
+
+impl Handlers {
+    /// Call this before the agent starts.
+    pub(super) fn new(socket: PathBuf, Settings { config, own, .. }: &Settings) -> Self {
+        // With a snapshot, the agent receives only the events that it has not seen.
+        let is_restart = config.data.as_ref().is_some_and(|data| data.join("snapshot").exists());
+        let replay = (!own.replay_on_join && !is_restart).then(|| Replay::before(now_ms()));
+        Self {
+            socket,
+            replay,
+            handlers: watch::Sender::default(),
+            has_left: watch::Sender::default(),
+            task: Mutex::default(),
+        }
+    }
+
+    /// Replaces the handlers. The API must be served already.
+    pub(super) async fn set(&self, handlers: &[Handler], is_agent_new: bool) -> Result<(), Error> {
+        let mut task = self.task.lock().await;
+        self.handlers.send_replace(handlers.to_vec());
+        if task.is_empty() && !handlers.is_empty() {
+            let replay = self.replay.clone().filter(|_| is_agent_new);
+            let start = Start { what: String::new(), with_members: true, is_agent_new, replay };
+            let (client, has_left) = (Client::Agent(self.socket.clone()), self.has_left.subscribe());
+            let runner = Runner::connect(client, start, self.handlers.subscribe(), |text| warn!("{text}")).await;
+            let runner = runner.map_err(|error| Error::Failed(format!("event_handlers cannot start: {error}")))?;
+            task.spawn(run(runner, has_left));
+        }
+        Ok(())
+    }
+
+    /// Lets the handlers finish after the agent has ended, and kills one that takes too long.
+    pub(super) async fn end(&self, has_left: bool) {
+        self.has_left.send_replace(has_left);
+        let mut task = self.task.lock().await;
+        if timeout(DRAIN_TIMEOUT, task.join_next()).await.is_err() {
+            warn!("handlers did not finish within {DRAIN_TIMEOUT:?}: the running one is killed, and the rest skipped");
+            task.shutdown().await;
+        }
+    }
+}
+
+async fn run(mut runner: Runner, mut has_left: watch::Receiver<bool>) {
+    loop {
+        runner.follow().await;
+        tokio::select! {
+            _ = has_left.changed() => break,
+            () = runner.reconnect() => {}
+        }
+    }
+    if *has_left.borrow() {
+        runner.announce_leave().await;
+    }
+}

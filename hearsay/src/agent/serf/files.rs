@@ -1,0 +1,127 @@
+//! Reads Serf's JSON files and merges them by Serf's rules.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use gossip_node::Tags;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use crate::agent::settings::read_text;
+use crate::error::Error;
+
+type Object = BTreeMap<String, Box<RawValue>>;
+
+/// The values of each key in the order of the files. Reading a key takes it, so those without effect remain.
+#[derive(Default)]
+pub(super) struct Files {
+    values: BTreeMap<String, Vec<(Place, Box<RawValue>)>>,
+}
+
+/// A file and a key in it.
+#[derive(Debug, Clone)]
+pub(super) struct Place(String);
+
+impl Place {
+    pub(super) fn error(&self, reason: impl Display) -> Error {
+        Error::Usage(format!("{}: {reason}", self.0))
+    }
+
+    pub(super) fn no_effect(&self, reason: impl Display) -> String {
+        format!("{} has no effect: {reason}", self.0)
+    }
+}
+
+impl Files {
+    /// Adds a file, or the files `*.json` of a folder in the order of their names. Returns their number.
+    pub(super) fn add(&mut self, path: &Path) -> Result<usize, Error> {
+        let paths = if path.is_dir() { json_files(path)? } else { vec![path.to_owned()] };
+        for path in &paths {
+            for (key, value) in read_object(path)?.into_iter().filter(|(_, value)| value.get() != "null") {
+                let place = Place(format!("{}: {}", path.display(), key.escape_debug()));
+                self.values.entry(key.to_lowercase()).or_default().push((place, value));
+            }
+        }
+        Ok(paths.len())
+    }
+
+    /// Returns the last text that is not empty.
+    pub(super) fn text(&mut self, key: &str) -> Result<Option<(Place, String)>, Error> {
+        Ok(self.take::<String>(key, "a string in quotes")?.into_iter().rfind(|(_, text)| !text.is_empty()))
+    }
+
+    /// Returns a place that sets a switch. A later file cannot clear it.
+    pub(super) fn switch(&mut self, key: &str) -> Result<Option<Place>, Error> {
+        Ok(self.take::<bool>(key, "true or false")?.into_iter().find_map(|(place, is_set)| is_set.then_some(place)))
+    }
+
+    /// Returns the elements of all lists.
+    pub(super) fn list(&mut self, key: &str) -> Result<Vec<(Place, String)>, Error> {
+        let lists = self.take::<Vec<String>>(key, "a list of strings, as in [\"a\", \"b\"]")?.into_iter();
+        Ok(lists.flat_map(|(place, list)| list.into_iter().map(move |text| (place.clone(), text))).collect())
+    }
+
+    /// Returns the last value of each tag.
+    pub(super) fn tags(&mut self) -> Result<Tags, Error> {
+        let mut tags = Tags::new();
+        for (place, object) in self.take("tags", "an object, as in {\"role\": \"web\"}")? {
+            tags.extend(to_tags(object).map_err(|reason| place.error(reason))?);
+        }
+        Ok(tags)
+    }
+
+    /// Returns the keys that were not read, each with its last place.
+    pub(super) fn rest(self) -> impl Iterator<Item = (String, Place)> {
+        self.values.into_iter().filter_map(|(key, mut values)| Some((key, values.pop()?.0)))
+    }
+
+    /// An error does not quote the value, which may be a secret.
+    fn take<T: DeserializeOwned>(&mut self, key: &str, expected: &str) -> Result<Vec<(Place, T)>, Error> {
+        let read = |(place, value): (Place, Box<RawValue>)| match serde_json::from_str(value.get()) {
+            Ok(value) => Ok((place, value)),
+            Err(_) => Err(place.error(format_args!("it must be {expected}"))),
+        };
+        self.values.remove(key).into_iter().flatten().map(read).collect()
+    }
+}
+
+/// Reads a `tags_file`. It need not exist yet.
+pub(super) fn read_tags(path: &Path) -> Result<Tags, Error> {
+    if crate::stored::is_missing(path) {
+        return Ok(Tags::new());
+    }
+    to_tags(read_object(path)?).map_err(|reason| Error::Usage(format!("{}: {reason}", path.display())))
+}
+
+/// Numbers and Booleans become the text that was typed.
+fn to_tags(object: Object) -> Result<Tags, String> {
+    let tag = |(key, value): (String, Box<RawValue>)| match serde_json::from_str::<Option<String>>(value.get()) {
+        Ok(text) => Ok((key, text.unwrap_or_default())),
+        Err(_) if value.get().starts_with(['[', '{', '"']) => Err(format!("the tag {key:?} must be a string")),
+        Err(_) => Ok((key, value.get().to_owned())),
+    };
+    object.into_iter().map(tag).collect()
+}
+
+fn json_files(folder: &Path) -> Result<Vec<PathBuf>, Error> {
+    let paths = fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let mut paths: Vec<PathBuf> =
+        paths.map_err(|error| Error::Usage(format!("cannot read {}: {error}", folder.display())))?;
+    paths.retain(|path| path.as_os_str().as_encoded_bytes().ends_with(b".json") && !path.is_dir());
+    paths.sort();
+    Ok(paths)
+}
+
+fn read_object(path: &Path) -> Result<Object, Error> {
+    let text = read_text(path)?;
+    serde_json::from_str::<Option<Object>>(&text).map(Option::unwrap_or_default).map_err(|error| {
+        let reason = match text.trim_start().chars().next() {
+            Some('{' | '/') => format!("{error}. Serf's files are plain JSON, without comments or trailing commas"),
+            None => "the file is empty: write {} into it, or remove it".to_owned(),
+            _ => "expected a JSON object in { }. TOML belongs to --config, a list of keys to keyring_file".to_owned(),
+        };
+        Error::Usage(format!("{}:{}: {reason}", path.display(), error.line()))
+    })
+}

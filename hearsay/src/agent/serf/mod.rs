@@ -1,0 +1,206 @@
+//! Serf's configuration as settings of the agent. It fills in what Hearsay's own file, variables and flags leave open.
+
+mod files;
+mod unused;
+
+use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs as _};
+use std::path::Path;
+use std::time::Duration;
+
+use self::files::{Files, Place};
+use super::settings::Settings;
+use crate::error::Error;
+use crate::handlers::Handler;
+
+const GOSSIP_PORT: &str = "7946";
+const RPC_PORT: u16 = 7373;
+
+/// Time for which Serf lists a member that failed or left. It is also the most that the protocol allows.
+const TOMBSTONE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+
+struct Import<'a> {
+    files: Files,
+    settings: &'a mut Settings,
+}
+
+/// Adds the files that `serf_config` names to the settings.
+pub(super) fn import(settings: &mut Settings) -> Result<(), Error> {
+    let mut files = Files::default();
+    for path in &settings.own.serf_config {
+        if files.add(path)? == 0 {
+            settings.warnings.push(format!("{} contains no file *.json: Serf's defaults apply", path.display()));
+        }
+    }
+    let mut import = Import { files, settings };
+    import.identity()?;
+    import.addresses()?;
+    import.keys()?;
+    import.protocol()?;
+    import.process()?;
+    for (key, place) in import.files.rest() {
+        let misspelled = || place.error("this key is not known: write encrypt_key, keyring_file or rpc_auth");
+        settings.warnings.push(place.no_effect(unused::reason(&key).ok_or_else(misspelled)?));
+    }
+    Ok(())
+}
+
+impl Import<'_> {
+    fn identity(&mut self) -> Result<(), Error> {
+        self.copy("node_name", "name")?;
+        let mut tags = self.files.tags()?;
+        if let Some(key) = ["encrypt_key", "keyring_file", "rpc_auth"].iter().find(|key| tags.contains_key(**key)) {
+            let reason = "is inside \"tags\", where it protects nothing and all members see it: move it out";
+            return Err(Error::Usage(format!("serf_config: {key} {reason}")));
+        }
+        tags.extend(self.files.text("role")?.map(|(_, role)| ("role".to_owned(), role)));
+        let config = &mut self.settings.config;
+        tags.append(&mut config.tags);
+        if let Some((place, path)) = self.files.text("tags_file")? {
+            if !tags.is_empty() {
+                return Err(place.error("tags or a role are set as well: move them into that file"));
+            }
+            tags = files::read_tags(Path::new(&path))?;
+            config.serf.tags_file = Some(path.into());
+        }
+        config.tags = tags;
+        Ok(())
+    }
+
+    fn addresses(&mut self) -> Result<(), Error> {
+        let bind = self.text("bind", "bind")?.map(|(_, bind)| bind).unwrap_or_default();
+        let (mut host, port) = split(&bind);
+        match self.text("interface", "bind")? {
+            Some((_, interface)) if host == "0.0.0.0" => host = interface,
+            Some((place, _)) => self.settings.warnings.push(place.no_effect("bind names an address")),
+            None => {}
+        }
+        // A flag without a port gets Serf's too, like the other members with this configuration.
+        let (host, port) = self.settings.config.bind.as_deref().map_or((host, port), split);
+        self.settings.config.bind = Some(format!("{host}:{}", port.unwrap_or(GOSSIP_PORT)));
+        self.copy("advertise", "advertise")?;
+        for (_, seed) in [self.files.list("start_join")?, self.files.list("retry_join")?].concat() {
+            // Serf allows NAME/ADDRESS.
+            let seed = seed.split_once('/').map_or(&*seed, |(_, address)| address).to_owned();
+            if !self.settings.config.join.contains(&seed) {
+                self.settings.config.join.push(seed);
+            }
+        }
+        self.rpc()
+    }
+
+    fn rpc(&mut self) -> Result<(), Error> {
+        let address = self.text("rpc_addr", "serf_rpc")?;
+        let own = &mut self.settings.own;
+        own.rpc_auth = self.files.text("rpc_auth")?.map(|(_, token)| token);
+        if let Some((place, text)) = address {
+            let address = resolve(&text).map_err(|error| place.error(format!("{text:?} is not HOST:PORT: {error}")))?;
+            if !address.ip().is_loopback() && own.rpc_auth.is_none() && own.token.is_none() {
+                return Err(place.error(format!("other machines reach {address}: set rpc_auth, or use 127.0.0.1")));
+            }
+            own.serf_rpc = Some(address);
+        }
+        own.serf_rpc.get_or_insert(([127, 0, 0, 1], RPC_PORT).into());
+        Ok(())
+    }
+
+    fn keys(&mut self) -> Result<(), Error> {
+        let config = &mut self.settings.config;
+        match (self.files.text("encrypt_key")?, self.files.text("keyring_file")?) {
+            (None, None) => {}
+            (Some((place, _)), Some(_)) => return Err(place.error("keyring_file is set as well: remove one of them")),
+            (Some((place, _)), _) | (_, Some((place, _))) if config.keyring.is_some() => {
+                return Err(place.error("Hearsay's setting keyring is set as well: remove one of them"));
+            }
+            (Some((place, key)), None) => config.serf.set_encrypt_key(&key).map_err(|reason| place.error(reason))?,
+            (None, Some((_, path))) => config.serf.keyring_file = Some(path.into()),
+        }
+        Ok(())
+    }
+
+    fn protocol(&mut self) -> Result<(), Error> {
+        self.copy("profile", "protocol")?;
+        let (failed, left) = (self.lifetime("reconnect_timeout")?, self.lifetime("tombstone_timeout")?);
+        let Settings { config, warnings, .. } = &mut *self.settings;
+        let wanted = failed.as_ref().or(left.as_ref()).map_or(TOMBSTONE_LIFETIME, |(_, time)| *time);
+        let lifetime = *config.protocol.tombstone_lifetime.get_or_insert(wanted.min(TOMBSTONE_LIFETIME));
+        for (place, _) in [failed, left].into_iter().flatten().filter(|(_, time)| *time != lifetime) {
+            let lifetime = humantime::format_duration(lifetime);
+            warnings.push(place.no_effect(format!("members that failed or left are all listed for {lifetime}")));
+        }
+        if let Some(place) = self.files.switch("disable_coordinates")?
+            && *config.protocol.coordinates_max.get_or_insert(0) != 0
+        {
+            warnings.push(overridden(&place, "protocol"));
+        }
+        Ok(())
+    }
+
+    fn process(&mut self) -> Result<(), Error> {
+        if let Some((place, level)) = self.text("log_level", "log")? {
+            self.settings.own.log = match level.to_lowercase().as_str() {
+                "err" => "error".to_owned(),
+                level @ ("trace" | "debug" | "info" | "warn" | "error") => level.to_owned(),
+                _ => return Err(place.error(format!("{level:?} is none of trace, debug, info, warn, err"))),
+            };
+        }
+        if let Some((_, path)) = self.text("snapshot_path", "data")? {
+            // Serf's own snapshot stays as it is, for a way back.
+            self.settings.config.data = Some(format!("{path}.hearsay").into());
+        }
+        let Settings { own, given, warnings, .. } = &mut *self.settings;
+        let leaves = self.files.switch("leave_on_terminate")?;
+        if !given.contains("leave_on_terminate") {
+            own.leave_on_terminate = leaves.is_some();
+        }
+        warnings.extend(leaves.filter(|_| !own.leave_on_terminate).map(|at| overridden(&at, "leave_on_terminate")));
+        own.replay_on_join = self.files.switch("replay_on_join")?.is_some();
+        own.skip_leave_on_interrupt = self.files.switch("skip_leave_on_interrupt")?.is_some();
+        for (place, text) in self.files.list("event_handlers")? {
+            own.event_handlers.extend(Handler::parse(&text).map_err(|reason| place.error(reason))?);
+        }
+        Ok(())
+    }
+
+    /// Returns the text of Serf's `key`, unless Hearsay's `setting` overrides it.
+    fn text(&mut self, key: &str, setting: &str) -> Result<Option<(Place, String)>, Error> {
+        let mut text = self.files.text(key)?;
+        if let Some((place, _)) = text.take_if(|_| self.settings.given.contains(setting)) {
+            self.settings.warnings.push(overridden(&place, setting));
+        }
+        Ok(text)
+    }
+
+    fn copy(&mut self, key: &str, setting: &'static str) -> Result<(), Error> {
+        let Some((place, text)) = self.text(key, setting)? else { return Ok(()) };
+        self.settings.set(setting, &text).map_err(|reason| place.error(reason))
+    }
+
+    /// Zero stands for the default.
+    fn lifetime(&mut self, key: &str) -> Result<Option<(Place, Duration)>, Error> {
+        let Some((place, text)) = self.files.text(key)? else { return Ok(None) };
+        let time = humantime::parse_duration(&text);
+        let time = time.map_err(|_| place.error(format!("{text:?} is no duration such as 30s or 24h")))?;
+        Ok((!time.is_zero()).then_some((place, time)))
+    }
+}
+
+fn overridden(place: &Place, setting: &str) -> String {
+    place.no_effect(format_args!("Hearsay's own setting {setting} overrides it"))
+}
+
+/// Splits HOST, HOST:PORT or :PORT. An IPv6 address gets brackets.
+fn split(address: &str) -> (String, Option<&str>) {
+    let (host, port) = match address.rsplit_once(':') {
+        _ if address.parse::<Ipv6Addr>().is_ok() => return (format!("[{address}]"), None),
+        Some((host, port)) if !port.contains([']', '/']) => (host, Some(port)),
+        _ => (address, None),
+    };
+    (if host.is_empty() { "0.0.0.0" } else { host }.to_owned(), port)
+}
+
+/// Prefers IPv4, as Serf does.
+fn resolve(address: &str) -> std::io::Result<SocketAddr> {
+    let (host, port) = split(address);
+    let found = format!("{host}:{}", port.unwrap_or(&RPC_PORT.to_string())).to_socket_addrs()?;
+    found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| std::io::Error::other("the name has no address"))
+}

@@ -1,0 +1,28 @@
+//! Keys of Serf's configuration that have no effect.
+
+/// Returns why a key has no effect, or `None` if it looks like a misspelled key that protects the agent.
+pub(super) fn reason(key: &str) -> Option<&'static str> {
+    Some(match key {
+        "discover" | "mdns" => "there is no mDNS. Name members or a DNS name in retry_join",
+        "retry_interval" | "retry_max_attempts" => "the agent tries its seeds at its own pace, and never gives up",
+        "reconnect_interval" => "the agent calls failed members at its own pace",
+        "rejoin_after_leave" => "an agent with a snapshot always rejoins",
+        "disable_name_resolution" => "a name conflict is logged, and never ends an agent",
+        "enable_syslog" | "syslog_facility" => "the log goes to standard error, which systemd collects",
+        "statsd_addr" | "statsite_addr" => "metrics are served for Prometheus, see --http",
+        "query_size_limit" | "query_response_size_limit" | "user_event_size_limit" => {
+            "the limit is one datagram, see datagram_max in --protocol"
+        }
+        "protocol" | "enable_compression" | "broadcast_timeout" | "msgpack_use_new_time_format" => {
+            "Hearsay has its own gossip protocol"
+        }
+        _ if is_protective(key) => return None,
+        _ => "this key is not known",
+    })
+}
+
+fn is_protective(key: &str) -> bool {
+    let letters: String = key.chars().filter(char::is_ascii_alphabetic).collect();
+    let is_comment = key.starts_with(['_', '#', '/']);
+    !is_comment && ["encr", "keyring", "rpcauth"].iter().any(|start| letters.starts_with(start))
+}

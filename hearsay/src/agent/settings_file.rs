@@ -1,0 +1,142 @@
+//! The agent's TOML file. A value may also be written as the text of its flag.
+
+use std::path::Path;
+
+use gossip_node::Config;
+use serde::Deserialize as _;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue, Deserializer};
+
+use super::settings::{OWN, Own, Settings, keys, read_text};
+use crate::error::Error;
+
+/// The offset in the text, if it is known, and the reason.
+type Mistake = (Option<usize>, String);
+
+/// Keys of Serf, and what takes their place.
+const OF_SERF: [(&str, &str); 11] = [
+    ("node_name", "name"),
+    ("start_join", "join"),
+    ("retry_join", "join"),
+    ("encrypt_key", "keyring"),
+    ("keyring_file", "keyring"),
+    ("rpc_addr", "serf_rpc"),
+    ("rpc_auth", "token"),
+    ("log_level", "log"),
+    ("profile", "protocol"),
+    ("snapshot_path", "data"),
+    ("event_handlers", "serf_config"),
+];
+
+pub(super) fn read(path: &Path) -> Result<Settings, Error> {
+    let name = path.display();
+    if path.is_dir() {
+        return Err(Error::Usage(format!("{name} is a folder: name a TOML file, or Serf's folder with --serf-config")));
+    }
+    let text = read_text(path)?;
+    if text.trim_start().starts_with('{') {
+        return Err(Error::Usage(format!("{name} is JSON, not TOML: pass Serf's configuration with --serf-config")));
+    }
+    let locate = |(at, reason): Mistake| {
+        let line = at.map(|at| format!(":{}", 1 + text.bytes().take(at).filter(|&byte| byte == b'\n').count()));
+        format!("{name}{}: {}", line.unwrap_or_default(), reason.replace('\n', " "))
+    };
+    let (mut settings, doubts) = parse(&text).map_err(|mistake| Error::Usage(locate(mistake)))?;
+    settings.warnings.extend(doubts.into_iter().map(locate));
+    Ok(settings)
+}
+
+/// Returns the settings, and what is valid but probably a mistake.
+fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
+    let wrong = |error: toml::de::Error| (error.span().map(|span| span.start), error.message().to_owned());
+    let table = DeTable::parse(text).map_err(|error| explain(wrong(error), text))?;
+    let span = table.span();
+    // The library knows only its own keys, and refuses all others.
+    let (mut own, mut rest) = (DeTable::new(), DeTable::new());
+    let (mut given, mut texts, mut doubts) = (Vec::new(), Vec::new(), Vec::new());
+    for (key, mut value) in table.into_inner() {
+        let at = Some(key.span().start);
+        let name = setting(key.get_ref()).ok_or_else(|| (at, unknown(key.get_ref())))?;
+        given.push(name);
+        match (name, value.get_mut()) {
+            ("tags", DeValue::Table(tags)) => {
+                doubts.extend(misplaced(tags, "a tag"));
+                tags.iter_mut().for_each(|(_, value)| quote(value, text));
+            }
+            ("protocol", DeValue::Table(table)) => misplaced(table, "part of [protocol]").next().map_or(Ok(()), Err)?,
+            ("name" | "network" | "token", _) => quote(&mut value, text),
+            _ => {}
+        }
+        if let Some(text) = as_flag(name, value.get_ref()) {
+            texts.push((at, name, text));
+        } else if OWN.iter().any(|(own, _)| *own == name) {
+            own.insert(key, value);
+        } else {
+            rest.insert(key, value);
+        }
+    }
+    let read = |table| Deserializer::from(Spanned::new(span.clone(), table));
+    let mut settings = Settings {
+        own: Own::deserialize(read(own)).map_err(wrong)?,
+        config: Config::deserialize(read(rest)).map_err(wrong)?,
+        given: given.into_iter().collect(),
+        warnings: Vec::new(),
+    };
+    for (at, name, text) in texts {
+        settings.set(name, &text).map_err(|reason| (at, format!("{name}: {reason}")))?;
+    }
+    Ok((settings, doubts))
+}
+
+/// Names a character near a syntax error that looks like a space or a quote, as in text copied from a web page.
+fn explain((at, reason): Mistake, text: &str) -> Mistake {
+    let rest_of_line = at.and_then(|at| text.get(at..)?.lines().next()).unwrap_or_default();
+    match rest_of_line.chars().find(|&c| !c.is_ascii() && (c.is_whitespace() || "‘’“”„\u{200b}".contains(c)))
+    {
+        Some(c) => (at, format!("{reason}: replace U+{:04X} with a plain space or quote", u32::from(c))),
+        None => (at, reason),
+    }
+}
+
+/// Returns the text of a value that is written as for its flag.
+fn as_flag(name: &str, value: &DeValue<'_>) -> Option<String> {
+    match value {
+        DeValue::String(text) => Some(text.to_string()),
+        DeValue::Array(tags) if name == "tags" => {
+            Some(tags.iter().map(|tag| tag.get_ref().as_str()).collect::<Option<Vec<_>>>()?.join(","))
+        }
+        _ => None,
+    }
+}
+
+/// Turns a number, Boolean or date into the text that was typed, so that `1.10` stays `1.10`.
+fn quote<'a>(value: &mut Spanned<DeValue<'a>>, text: &'a str) {
+    if !matches!(value.get_ref(), DeValue::String(_) | DeValue::Array(_) | DeValue::Table(_)) {
+        *value.get_mut() = DeValue::String(text[value.span()].into());
+    }
+}
+
+/// Finds settings inside a table. In TOML, a line that is appended to a file belongs to its last table.
+fn misplaced(table: &DeTable<'_>, role: &str) -> impl Iterator<Item = Mistake> {
+    table.keys().filter(|key| meant(key.get_ref()).is_some()).map(move |key| {
+        let reason = format!("`{}` is {role} here: if you mean the setting, move it above all tables", key.get_ref());
+        (Some(key.span().start), reason)
+    })
+}
+
+fn setting(key: &str) -> Option<&'static str> {
+    keys().map(|(name, _)| name).find(|name| *name == key)
+}
+
+/// Returns the setting that a key stands for in another spelling, or under Serf.
+fn meant(key: &str) -> Option<&'static str> {
+    let key = key.to_lowercase().replace('-', "_");
+    setting(&key).or_else(|| OF_SERF.iter().find(|(serf, _)| *serf == key).map(|(_, name)| *name))
+}
+
+fn unknown(key: &str) -> String {
+    match meant(key) {
+        Some(name) => format!("there is no setting `{key}`: see `{name}` in \"hearsay agent --help\""),
+        None => format!("there is no setting `{key}`: \"hearsay agent --help\" lists them, and tags go below [tags]"),
+    }
+}

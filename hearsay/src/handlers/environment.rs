@@ -1,0 +1,59 @@
+//! The variables and the standard input that Serf gives a handler.
+
+use std::net::SocketAddr;
+
+use gossip_node::Tags;
+use serde::Deserialize;
+
+use super::filter::serf_name;
+use crate::event::Event;
+use crate::output;
+
+/// The agent at which a handler runs.
+#[derive(Debug, Deserialize)]
+pub(super) struct Own {
+    pub(super) name: String,
+    pub(super) address: String,
+    pub(super) tags: Tags,
+}
+
+/// Returns the standard input of a command as Serf has it: the payload, or the member with its role and tags.
+pub(super) fn input(event: &Event) -> Vec<u8> {
+    let mut input = match &event.address {
+        Some(address) => {
+            let ip = address.parse().map_or_else(|_| address.clone(), |address: SocketAddr| address.ip().to_string());
+            let role = event.tags.get("role").map_or("", String::as_str);
+            let tags: Vec<_> = event.tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
+            let cells = [&event.who, &ip, role, &tags.join(",")].map(output::escape);
+            cells.join("\t").into_bytes()
+        }
+        None => event.payload.bytes(),
+    };
+    // Many shells read only whole lines.
+    if !input.is_empty() && !input.ends_with(b"\n") {
+        input.push(b'\n');
+    }
+    input
+}
+
+/// Returns the variables that Serf gives its event handlers.
+pub(super) fn variables(event: &Event, own: &Own) -> Vec<(String, String)> {
+    let kind = serf_name(&event.what);
+    let mut variables =
+        vec![("SERF_EVENT".to_owned(), kind.to_owned()), ("SERF_SELF_NAME".to_owned(), own.name.clone())];
+    variables.push(("SERF_SELF_ROLE".to_owned(), own.tags.get("role").cloned().unwrap_or_default()));
+    let named = match kind {
+        "user" => Some(("SERF_USER_EVENT", "SERF_USER_LTIME")),
+        "query" => Some(("SERF_QUERY_NAME", "SERF_QUERY_LTIME")),
+        _ => None,
+    };
+    if let Some((name, time)) = named {
+        variables.push((name.to_owned(), event.name.clone().unwrap_or_default()));
+        variables.push((time.to_owned(), event.ltime.unwrap_or(event.id).to_string()));
+    }
+    variables.extend(own.tags.iter().map(|(key, value)| {
+        let key = key.to_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+        (format!("SERF_TAG_{key}"), value.clone())
+    }));
+    variables
+}

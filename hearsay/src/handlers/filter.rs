@@ -1,0 +1,83 @@
+//! Selects entries of the history, by Hearsay's names for their kinds or by Serf's.
+
+use crate::event::Event;
+
+/// The kinds of entries that Serf has, each with Serf's name.
+const SERF_KINDS: [(&str, &str); 8] = [
+    ("member.alive", "member-join"),
+    ("member.dead", "member-failed"),
+    ("member.left", "member-leave"),
+    ("member.forgotten", "member-reap"),
+    ("member.tags", "member-update"),
+    ("member.restarted", "member-update"),
+    ("event", "user"),
+    ("query", "query"),
+];
+
+/// Kinds of entries, each with the name that an event or query must have. Empty: everything.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Filter(Vec<(&'static str, Option<String>)>);
+
+impl Filter {
+    /// Reads a list such as `member-join,user:deploy` or `member,event:deploy`.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let mut patterns = Vec::new();
+        for part in text.split(',').map(str::trim_start).filter(|part| !part.is_empty()) {
+            let (word, name) = match part.split_once(':') {
+                Some((word @ ("user" | "event" | "query"), name)) => (word, Some(name).filter(|name| !name.is_empty())),
+                _ => (part.trim_end(), None),
+            };
+            let is_meant = |&(kind, serf): &(&str, &str)| {
+                ["*", kind, serf].contains(&word) || kind.split('.').next() == Some(word)
+            };
+            let kinds = SERF_KINDS.into_iter().filter(is_meant).map(|(kind, _)| kind);
+            let kinds: Vec<_> = kinds.chain(["message", "gap"].into_iter().filter(|kind| *kind == word)).collect();
+            if kinds.is_empty() {
+                return Err(format!(
+                    "{part:?} is none of *, member-join, member-leave, member-failed, member-update, member-reap, \
+                     user, user:NAME, query, query:NAME, or the kinds of \"hearsay watch\""
+                ));
+            }
+            patterns.extend(kinds.into_iter().map(|kind| (kind, name.map(str::to_owned))));
+        }
+        Ok(Self(patterns))
+    }
+
+    pub(super) fn matches(&self, event: &Event) -> bool {
+        let fits =
+            |(kind, name): &(&str, Option<String>)| *kind == event.what && (name.is_none() || *name == event.name);
+        self.0.is_empty() || self.0.iter().any(fits)
+    }
+
+    /// Returns the API's filter for these entries and all membership changes, which a runner always follows.
+    pub(crate) fn for_api(&self) -> String {
+        let patterns = self.0.iter().map(|(kind, name)| match name {
+            Some(name) => format!(",{kind}:{name}"),
+            None => format!(",{kind}"),
+        });
+        if self.0.is_empty() { String::new() } else { format!("member{}", patterns.collect::<String>()) }
+    }
+}
+
+/// Returns Serf's name for a kind, or the kind itself if Serf has none.
+pub(super) fn serf_name(kind: &str) -> &str {
+    SERF_KINDS.iter().find(|(own, _)| *own == kind).map_or(kind, |(_, serf)| serf)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_vocabularies_select_the_same() {
+        for (serf, own) in [
+            ("*", "member,event,query"),
+            ("member-join, user:a:b", "member.alive,event:a:b"),
+            ("member-update,user:", "member.tags,member.restarted,event"),
+        ] {
+            assert_eq!(Filter::parse(serf).unwrap(), Filter::parse(own).unwrap());
+        }
+        assert_eq!(Filter::parse("user:a,message").unwrap().for_api(), "member,event:a,message");
+        assert!(["deploy", "member-join:n1", "*:a"].iter().all(|text| Filter::parse(text).is_err()));
+    }
+}

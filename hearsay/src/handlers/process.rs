@@ -1,0 +1,143 @@
+//! Runs one handler for one entry.
+
+use std::ffi::{OsStr, OsString};
+use std::io::{self, PipeWriter};
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::unix::pipe;
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
+use tracing::{debug, warn};
+
+use super::Action;
+use crate::output::escape;
+
+const SHELL: &str = "/bin/sh";
+
+/// Bytes kept of the end of the output. This is more than any response can hold.
+const OUTPUT_MAX: usize = 64 << 10;
+
+/// Bytes of the end of the output that a message shows.
+const EXCERPT_MAX: usize = 1 << 10;
+
+/// Time after which the log says that a script holds up the others.
+const SLOW_AFTER: Duration = Duration::from_secs(10);
+
+/// Variables of the agent that its scripts do not inherit: secrets, and its connection to systemd.
+const PRIVATE: [&str; 5] = ["HEARSAY_TOKEN", "HEARSAY_SERVER", "NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"];
+
+/// One run of a handler.
+pub(super) struct Invocation<'a> {
+    pub(super) action: &'a Action,
+    pub(super) variables: Vec<(String, OsString)>,
+    pub(super) input: Vec<u8>,
+    pub(super) is_query: bool,
+}
+
+/// A process with its group, which ends when this is dropped.
+struct Running {
+    child: Child,
+    /// Standard output and standard error in one pipe, if they are captured.
+    output: Option<pipe::Receiver>,
+}
+
+impl Invocation<'_> {
+    /// Runs the handler to its end. Returns the response, if this is a query and the handler printed anything.
+    pub(super) async fn run(self) -> Result<Option<Vec<u8>>, String> {
+        let running = self.start().map_err(|error| format!("cannot start: {error}"))?;
+        let mut finish = std::pin::pin!(running.finish(&self.input));
+        let finished = match *self.action {
+            Action::Program { timeout: limit, .. } => {
+                let killed = |_| format!("killed after {}", humantime::format_duration(limit));
+                timeout(limit, finish).await.map_err(killed)?
+            }
+            Action::Script(_) => match timeout(SLOW_AFTER, &mut finish).await {
+                Ok(finished) => finished,
+                Err(_) => {
+                    warn!("{} has run for {SLOW_AFTER:?}, and all other handlers wait for it", self.action);
+                    finish.await
+                }
+            },
+        };
+        let (status, mut output) = finished.map_err(|error| error.to_string())?;
+        if !status.success() {
+            return Err(format!("ended with {status}{}", excerpt(&output)));
+        }
+        debug!("{} succeeded{}", self.action, excerpt(&output));
+        if !self.is_query || output.is_empty() {
+            return Ok(None);
+        }
+        if matches!(self.action, Action::Program { .. }) {
+            output.truncate(output.iter().rposition(|&byte| byte != b'\n').map_or(0, |last| last + 1));
+        }
+        Ok(Some(output))
+    }
+
+    fn start(&self) -> io::Result<Running> {
+        let is_captured = self.is_query || matches!(self.action, Action::Script(_));
+        let (reader, writer) = is_captured.then(io::pipe).transpose()?.unzip();
+        let output = reader.map(|reader| pipe::Receiver::from_owned_fd(reader.into())).transpose()?;
+        let command = |program: &OsStr| self.command(program, writer.as_ref());
+        let child = match self.action {
+            Action::Script(script) => {
+                PRIVATE.iter().fold(command(SHELL.as_ref())?.args(["-c", script]), Command::env_remove).spawn()
+            }
+            Action::Program { arguments, .. } => match command(&arguments[0])?.args(&arguments[1..]).spawn() {
+                // A shell interprets a file without `#!` itself. It does not interpret the arguments.
+                Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => {
+                    command(SHELL.as_ref())?.args(["-c", r#"exec "$0" "$@""#]).args(arguments).spawn()
+                }
+                spawned => spawned,
+            },
+        };
+        Ok(Running { child: child?, output })
+    }
+
+    fn command(&self, program: &OsStr, output: Option<&PipeWriter>) -> io::Result<Command> {
+        let mut command = Command::new(program);
+        command.process_group(0).stdin(Stdio::piped()).envs(self.variables.iter().cloned());
+        if let Some(output) = output {
+            command.stdout(output.try_clone()?).stderr(output.try_clone()?);
+        }
+        Ok(command)
+    }
+}
+
+impl Running {
+    /// Gives the process its input, and waits until it has closed its output and ended.
+    async fn finish(mut self, input: &[u8]) -> io::Result<(ExitStatus, Vec<u8>)> {
+        let stdin = self.child.stdin.take();
+        // Not every handler reads its input.
+        let write = async { stdin?.write_all(input).await.ok() };
+        let (_, output) = tokio::join!(write, read_tail(self.output.take()));
+        Ok((self.child.wait().await?, output?))
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // A process that has ended has no number any more. It may have left others on purpose.
+        let group = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+        let _ = group.map(|group| kill_process_group(group, Signal::KILL));
+    }
+}
+
+async fn read_tail(pipe: Option<pipe::Receiver>) -> io::Result<Vec<u8>> {
+    let mut output = Vec::new();
+    if let Some(mut pipe) = pipe {
+        while pipe.read_buf(&mut output).await? > 0 {
+            output.drain(..output.len().saturating_sub(OUTPUT_MAX));
+        }
+    }
+    Ok(output)
+}
+
+/// Returns the end of the output as the end of a message.
+fn excerpt(output: &[u8]) -> String {
+    let tail = output[output.len().saturating_sub(EXCERPT_MAX)..].trim_ascii();
+    if tail.is_empty() { String::new() } else { format!("; it printed: {}", escape(&String::from_utf8_lossy(tail))) }
+}

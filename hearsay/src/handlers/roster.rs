@@ -1,0 +1,150 @@
+//! What handlers have been told about each member. As under Serf, a member is its name.
+
+use std::collections::BTreeMap;
+
+use gossip_node::Tags;
+use serde::Deserialize;
+
+use crate::event::Event;
+
+/// A row of the agent's member list.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+pub(super) struct Member {
+    pub(super) name: String,
+    pub(super) address: String,
+    pub(super) state: State,
+    pub(super) tags: Tags,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum State {
+    Alive,
+    Dead,
+    Left,
+}
+
+/// The members by name. It has at most one for each address that the agent lists.
+#[derive(Debug, Default)]
+pub(super) struct Roster(BTreeMap<String, Member>);
+
+impl Roster {
+    /// Takes a membership change, and returns what is new for the handlers.
+    pub(super) fn on_change(&mut self, event: Event) -> Vec<Event> {
+        let address = event.address.clone().unwrap_or_default();
+        let (state, is_update) = match event.what.as_str() {
+            "member.alive" => (State::Alive, false),
+            "member.dead" => (State::Dead, false),
+            "member.left" => (State::Left, false),
+            "member.forgotten" => {
+                self.0.retain(|_, known| known.address != address);
+                return if self.is_alive(&event.who) { Vec::new() } else { vec![event] };
+            }
+            _ => (self.0.get(&event.who).map_or(State::Alive, |known| known.state), true),
+        };
+        let mut news = self.set(Member { name: event.who.clone(), address, state, tags: event.tags.clone() });
+        if is_update && news.iter().all(|told| told.what != event.what) {
+            news.push(event);
+        }
+        news
+    }
+
+    /// Takes the agent's member list, and returns the changes that lead to it.
+    pub(super) fn reconcile(&mut self, mut members: Vec<Member>) -> Vec<Event> {
+        // Of several members with one name, a live one counts, and then the one that the handlers know.
+        let is_known = |member: &Member| self.0.get(&member.name).is_some_and(|known| known.address == member.address);
+        members.sort_by_key(|member| (member.state == State::Alive, is_known(member)));
+        let listed: BTreeMap<_, _> = members.into_iter().map(|member| (member.name.clone(), member)).collect();
+        let mut news = Vec::new();
+        for (_, gone) in self.0.extract_if(.., |name, _| !listed.contains_key(name)) {
+            news.extend((gone.state == State::Alive).then(|| gone.entry("member.dead")));
+            news.push(gone.entry("member.forgotten"));
+        }
+        for (name, member) in listed {
+            let is_of_interest = member.state == State::Alive || self.0.contains_key(&name);
+            let moved =
+                self.0.get(&name).filter(|known| known.state == State::Alive && known.address != member.address);
+            news.extend(moved.filter(|_| member.state == State::Alive).map(|known| known.entry("member.dead")));
+            news.extend(self.set(member).into_iter().filter(|told| is_of_interest || told.who != name));
+        }
+        news
+    }
+
+    /// Returns a join for each live member.
+    pub(super) fn joins(&self) -> Vec<Event> {
+        self.0.values().filter(|member| member.state == State::Alive).map(Member::state_entry).collect()
+    }
+
+    fn set(&mut self, member: Member) -> Vec<Event> {
+        // A name ends when its address gets another one.
+        let replaced = self.0.extract_if(.., |name, known| known.address == member.address && *name != member.name);
+        let replaced = replaced.filter(|(_, known)| known.state == State::Alive);
+        let mut news: Vec<_> = replaced.map(|(_, known)| known.entry("member.left")).collect();
+        match self.0.get(&member.name) {
+            Some(known) if (known.state, &known.address) == (member.state, &member.address) => {
+                let is_updated = member.state == State::Alive && known.tags != member.tags;
+                news.extend(is_updated.then(|| member.entry("member.tags")));
+            }
+            _ => news.push(member.state_entry()),
+        }
+        self.0.insert(member.name.clone(), member);
+        news
+    }
+
+    fn is_alive(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(|known| known.state == State::Alive)
+    }
+}
+
+impl Member {
+    /// Returns the entry that announces its state.
+    pub(super) fn state_entry(&self) -> Event {
+        self.entry(match self.state {
+            State::Alive => "member.alive",
+            State::Dead => "member.dead",
+            State::Left => "member.left",
+        })
+    }
+
+    fn entry(&self, what: &str) -> Event {
+        let Self { name, address, tags, .. } = self.clone();
+        Event { who: name, what: what.to_owned(), address: Some(address), tags, ..Event::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::State::{Alive, Dead, Left};
+    use super::*;
+
+    fn member(name: &str, address: u8, state: State) -> Member {
+        Member { name: name.to_owned(), address: address.to_string(), state, tags: Tags::new() }
+    }
+
+    fn words(news: Vec<Event>) -> String {
+        let word = |event: Event| format!("{}{}:{}", event.who, event.address.unwrap(), &event.what[7..]);
+        news.into_iter().map(word).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn after_a_gap_handlers_hear_only_the_differences() {
+        let mut roster = Roster::default();
+        let [a, b, c, d] = [("a", 1), ("b", 2), ("c", 3), ("d", 4)].map(|(name, at)| member(name, at, Alive));
+        let first = roster.reconcile(vec![a.clone(), b, c, d, member("e", 5, Dead)]);
+        assert_eq!(words(first), "a1:alive b2:alive c3:alive d4:alive");
+        assert_eq!(words(roster.on_change(a.state_entry())), "", "a restarted agent announces it again");
+        let tagged = Member { tags: Tags::from([("k".to_owned(), "v".to_owned())]), ..a };
+        let list = vec![tagged, member("b", 2, Left), member("d", 6, Alive), member("d", 4, Dead)];
+        let news = words(roster.reconcile(list.clone()));
+        assert_eq!(news, "c3:dead c3:forgotten e5:forgotten a1:tags b2:left d4:dead d6:alive");
+        assert_eq!(words(roster.reconcile(list)), "");
+        assert_eq!(words(roster.on_change(member("d", 4, Dead).entry("member.forgotten"))), "", "the name lives");
+    }
+
+    #[test]
+    fn a_renamed_member_leaves_and_joins() {
+        let mut roster = Roster::default();
+        roster.reconcile(vec![member("a", 1, Alive)]);
+        assert_eq!(words(roster.on_change(member("b", 1, Alive).entry("member.tags"))), "a1:left b1:alive b1:tags");
+    }
+}

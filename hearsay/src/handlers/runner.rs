@@ -1,0 +1,221 @@
+//! Follows an agent's history, and runs handlers for it.
+
+use std::fmt::Arguments;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::environment::{Own, input, variables};
+use super::process::Invocation;
+use super::roster::{Member, State};
+use super::schedule::Schedule;
+use super::{Handler, Replay};
+use crate::client::{Answer, Client, encode, parse};
+use crate::error::Error;
+use crate::event::{Event, body, now_ms};
+
+/// Time between two attempts to reach the agent.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Time for a restarted agent to find the others, before handlers hear that those it does not list have failed.
+const REJOIN_TIME: Duration = Duration::from_secs(5);
+
+/// Longest wait for the name of a new member, which the agent learns just after its address.
+const NAME_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Where a runner begins.
+#[derive(Debug, Clone)]
+pub(crate) struct Start {
+    /// The API's filter for the entries that any of the handlers may want.
+    pub(crate) what: String,
+    /// Handlers first get a join for each live member.
+    pub(crate) with_members: bool,
+    /// The agent has just started, so all of its history is new.
+    pub(crate) is_agent_new: bool,
+    /// Old events to skip.
+    pub(crate) replay: Option<Replay>,
+}
+
+pub(crate) struct Runner {
+    client: Client,
+    start: Start,
+    handlers: Vec<Handler>,
+    updates: watch::Receiver<Vec<Handler>>,
+    warn: fn(Arguments<'_>),
+    own: Own,
+    schedule: Schedule,
+    stream: Answer,
+    /// Number of the last entry that was read.
+    position: u64,
+    /// Time at which to compare the roster with the agent's member list.
+    reconcile_at: Option<Instant>,
+}
+
+impl Runner {
+    /// Connects to the agent. Nothing that happens from now on is missed without a warning.
+    pub(crate) async fn connect(
+        client: Client,
+        start: Start,
+        mut updates: watch::Receiver<Vec<Handler>>,
+        warn: fn(Arguments<'_>),
+    ) -> Result<Self, Error> {
+        let (mut members, now): (Vec<Member>, _) = client.read_with_position("/api/members").await?;
+        let own: Own = client.read("/api/self").await?;
+        let position = if start.is_agent_new { 0 } else { now };
+        let stream = open(&client, &start.what, position).await?;
+        let mut schedule = Schedule::default();
+        if !start.with_members {
+            members.retain(|member| if start.is_agent_new { member.address == own.address } else { has_name(member) });
+            schedule.assume(members);
+        }
+        let reconcile_at = start.with_members.then(Instant::now);
+        let handlers = updates.borrow_and_update().clone();
+        Ok(Self { client, start, handlers, updates, warn, own, schedule, stream, position, reconcile_at })
+    }
+
+    /// Runs handlers until the stream ends: the agent has ended, or has disconnected a slow reader.
+    pub(crate) async fn follow(&mut self) {
+        loop {
+            if self.reconcile_at.is_some_and(|due| due <= Instant::now()) {
+                self.reconcile().await;
+            }
+            self.run_ready().await;
+            tokio::select! {
+                biased;
+                Ok(()) = self.updates.changed() => self.update_handlers().await,
+                line = self.stream.next() => match line.and_then(|line| self.read(&line)) {
+                    Some(event) => self.on_entry(event),
+                    None => break,
+                },
+                () = wait(self.schedule.flush_after(now_ms())) => self.schedule.flush(),
+                () = wait(self.reconcile_at.map(|due| due - Instant::now())) => {}
+            }
+        }
+        self.schedule.flush();
+        self.run_ready().await;
+    }
+
+    /// Waits for the agent, and continues behind the last entry.
+    pub(crate) async fn reconnect(&mut self) {
+        let mut has_warned = false;
+        self.stream = loop {
+            sleep(RETRY_INTERVAL).await;
+            match open(&self.client, &self.start.what, self.position).await {
+                Ok(stream) => break stream,
+                Err(error) if !has_warned => (self.warn)(format_args!("{error}. Waiting for it")),
+                Err(_) => {}
+            }
+            has_warned = true;
+        };
+        self.reconcile_at = Some(Instant::now() + REJOIN_TIME);
+    }
+
+    /// Tells the handlers that the agent itself has left.
+    pub(crate) async fn announce_leave(mut self) {
+        let Own { name, address, tags } = &self.own;
+        let own = Member { name: name.clone(), address: address.clone(), state: State::Left, tags: tags.clone() };
+        self.schedule.on_member(&own);
+        self.run_ready().await;
+    }
+
+    fn read(&self, line: &str) -> Option<Event> {
+        parse(line).inspect_err(|error| (self.warn)(format_args!("{error}"))).ok()
+    }
+
+    fn on_entry(&mut self, event: Event) {
+        self.position = event.id;
+        if self.start.replay.as_mut().is_some_and(|replay| replay.is_old(&event)) {
+            let name = event.name.unwrap_or_default();
+            return (self.warn)(format_args!(
+                "handlers skip the event {name:?}: it was sent before this agent started"
+            ));
+        }
+        match (event.what.as_str(), event.missed) {
+            ("gap", Some(count)) if !event.who.is_empty() => {
+                return (self.warn)(format_args!("handlers missed {count} events of {}", event.who.escape_debug()));
+            }
+            ("gap", Some(count)) => {
+                (self.warn)(format_args!("handlers are too slow: {count} lines were missed"));
+                self.reconcile_at = Some(Instant::now());
+            }
+            ("gap", None) => (self.warn)(format_args!("the agent was restarted: events may have been missed")),
+            _ if event.address.as_ref() == Some(&self.own.address) => self.own.tags.clone_from(&event.tags),
+            _ => {}
+        }
+        self.schedule.on_entry(event);
+    }
+
+    async fn reconcile(&mut self) {
+        let until = Instant::now() + NAME_TIMEOUT;
+        while let Ok((members, position)) = self.client.read_with_position::<Vec<Member>>("/api/members").await {
+            if members.iter().all(has_name) || Instant::now() >= until {
+                self.reconcile_at = None;
+                return self.schedule.on_members(members, position);
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        self.reconcile_at = Some(Instant::now() + REJOIN_TIME);
+    }
+
+    /// Replaces the handlers. New ones begin with the current members.
+    async fn update_handlers(&mut self) {
+        let old = std::mem::replace(&mut self.handlers, self.updates.borrow_and_update().clone());
+        for event in self.schedule.joins() {
+            self.run_matching(&event, &old).await;
+        }
+    }
+
+    async fn run_ready(&mut self) {
+        while let Some(event) = self.schedule.poll() {
+            self.run_matching(&event, &[]).await;
+        }
+    }
+
+    async fn run_matching(&mut self, event: &Event, except: &[Handler]) {
+        for handler in &self.handlers {
+            if !handler.filter.matches(event) || except.contains(handler) {
+                continue;
+            }
+            // The last entries of an agent that has ended are handled with its last known tags.
+            if let Ok(own) = self.client.read("/api/self").await {
+                self.own = own;
+            }
+            if let Err(reason) = run(&self.client, &self.own, handler, event).await {
+                (self.warn)(format_args!("{}: {reason}", handler.action));
+            }
+        }
+    }
+}
+
+/// Runs a handler, and sends its response.
+async fn run(client: &Client, own: &Own, handler: &Handler, event: &Event) -> Result<(), String> {
+    let mut variables: Vec<_> = variables(event, own).into_iter().map(|(key, value)| (key, value.into())).collect();
+    if let Client::Agent(socket) = client {
+        variables.push(("HEARSAY_API".to_owned(), socket.into()));
+    }
+    let is_query = event.what == "query";
+    if let Some(response) =
+        (Invocation { action: &handler.action, variables, input: input(event), is_query }).run().await?
+    {
+        let sent = client.send("POST", &format!("/api/queries/{}/answer", event.id), &body(&response, [])).await;
+        sent.map_err(|error| format!("its response was not sent: {error}"))?;
+    }
+    Ok(())
+}
+
+async fn open(client: &Client, what: &str, after: u64) -> Result<Answer, Error> {
+    client.stream("GET", &format!("/api/events?what={}&after={after}", encode(what)), "").await
+}
+
+/// The list shows the address of a live member in place of a name that is not known.
+fn has_name(member: &Member) -> bool {
+    member.state != State::Alive || member.name != member.address
+}
+
+async fn wait(time: Option<Duration>) {
+    match time {
+        Some(time) => sleep(time).await,
+        None => std::future::pending().await,
+    }
+}
