@@ -11,6 +11,8 @@
 //! Ages are only as good as the clocks. The clock of a suspended machine stands still, and it takes old events for young ones. So the
 //! highest number that was forgotten is kept for each life of an origin. An event with a lower number is older than that one.
 
+#[cfg(any(test, fuzzing, feature = "check"))]
+mod check;
 mod floors;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -160,6 +162,13 @@ impl<A: Address> Rumors<A> {
     /// Returns true if the event is kept.
     pub(crate) fn holds(&self, id: &EventId<A>) -> bool {
         self.index.get(id).is_some_and(|&slot| self.event(slot).is_some())
+    }
+
+    /// Takes an event out of the backlog. It is still kept for anti-entropy.
+    pub(crate) fn stop_sending(&mut self, id: &EventId<A>) {
+        if let Some(&slot) = self.index.get(id) {
+            self.classes.iter_mut().for_each(|class| class.backlog.remove(slot));
+        }
     }
 
     /// Attaches a stamp (0: none) to a kept event.
@@ -485,35 +494,6 @@ impl<A: Address> Rumors<A> {
     fn event(&self, slot: u32) -> Option<(EventId<A>, &Kept)> {
         let record = self.records.get(slot as usize)?.as_ref()?;
         Some((record.id, record.event.as_ref()?))
-    }
-
-    /// Recomputes everything that is kept up to date beside the records, and checks the bounds.
-    ///
-    /// # Panics
-    /// If something does not agree.
-    #[cfg(any(test, fuzzing, feature = "check"))]
-    pub(crate) fn check(&self, config: &Config) {
-        let mut digests = Digests::default();
-        let mut totals = [(0, 0); Priority::COUNT];
-        for (slot, record) in (0..).zip(&self.records) {
-            let Some(record) = record else { continue };
-            assert_eq!(self.index.get(&record.id), Some(&slot), "{record:?}");
-            assert!(self.deadlines.contains(&(record.deadline(), slot)), "{record:?}");
-            assert_eq!(self.ids.contains_key(&record.serial), record.event.is_none(), "{record:?}");
-            let Some(event) = &record.event else { continue };
-            let priority = event.attributes.priority as usize;
-            totals[priority] = (totals[priority].0 + 1, totals[priority].1 + event.payload.len());
-            assert_eq!(self.classes[priority].slots.get(&record.serial), Some(&slot), "{record:?}");
-            digests.toggle(event_item(&record.id));
-        }
-        for (class, total) in self.classes.iter().zip(totals) {
-            assert_eq!((class.slots.len(), class.bytes), total, "events and bytes of a priority");
-            assert!(class.backlog.iter().all(|(slot, _)| self.event(slot).is_some()), "only kept events are sent");
-        }
-        assert_eq!((self.index.len(), self.records.len() - self.free.len()), (self.deadlines.len(), self.index.len()));
-        assert!(self.len() <= config.events_max && self.index.len() <= config.event_ids_max);
-        assert!(self.bytes() <= config.event_bytes_max || self.len() == 1, "{} bytes of events", self.bytes());
-        assert_eq!(self.digests, digests, "the digests are those of the kept events");
     }
 }
 

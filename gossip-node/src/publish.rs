@@ -107,6 +107,15 @@ impl Driver {
         }
         let framed = frame::write_event(&name, &payload)?;
         let overhead = framed.len() - payload.len();
+        // The core holds a window for the first member only once the names of the seeds are resolved.
+        let now = self.now();
+        if self.node.events_not_handed_over() >= self.node.config().events_max as u64
+            && self.node.seeds().is_empty()
+            && self.node.counters().updates_applied == 0
+            && self.awaits_seeds(now)
+        {
+            return Err(CommandError::NoRoom.into());
+        }
         let stamp = self.clock.tick(now_ms(), coalesce);
         let command = Command::StartEvent { payload: framed, options: EventOptions::default() };
         self.stamped(command, stamp).map_err(|error| without_frame(error, overhead))?;

@@ -49,6 +49,10 @@ fn plans_that_failed_once_break_no_promise() {
         include_str!("plans/newcomer-on-a-slow-path.toml"),
         // A restored node whose clock was set forward refused events that it had missed.
         include_str!("plans/clock-set-forward.toml"),
+        // On a slow path each exchange was replaced by a new one before it had enough symbols.
+        include_str!("plans/exchanges-on-a-slow-path.toml"),
+        // A seed that left and returned before it had admitted anybody seemed restarted.
+        include_str!("plans/seed-leaves-at-once.toml"),
     ] {
         let plan = Plan::parse(plan).unwrap();
         // After any change of the protocol, one run may pass by chance.

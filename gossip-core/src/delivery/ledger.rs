@@ -103,24 +103,19 @@ impl<A: Address> Ledgers<A> {
             return missed;
         }
         self.next_sweep = now + config.event_lifetime / 4;
+        let mut latest: BTreeMap<A, Instant> = BTreeMap::new();
         for (&(origin, _), ledger) in &mut self.ledgers {
+            latest.entry(origin).and_modify(|used| *used = ledger.used.max(*used)).or_insert(ledger.used);
             ledger.expire(now, config);
             if ledger.missed > 0 {
                 missed.push((origin, core::mem::take(&mut ledger.missed)));
             }
         }
-        let is_obsolete = |&(&(origin, _), ledger): &(&Stream<A>, &Ledger)| {
+        self.ledgers.retain(|(origin, _), ledger| {
             // The margin lets late copies from a former life pass without displacing the present one.
             let unused_from = ledger.used + 2 * config.event_lifetime;
-            let mut lives = self.ledgers.range((origin, 0)..=(origin, u32::MAX));
-            now > unused_from
-                && ledger.expiry.is_none()
-                && (!known(&origin) || lives.any(|(_, other)| other.used > unused_from))
-        };
-        let obsolete: Vec<Stream<A>> = self.ledgers.iter().filter(is_obsolete).map(|(&stream, _)| stream).collect();
-        for stream in obsolete {
-            self.ledgers.remove(&stream);
-        }
+            now <= unused_from || ledger.expiry.is_some() || (latest[origin] <= unused_from && known(origin))
+        });
         self.ranges = self.ledgers.values().map(Ledger::further_ranges).sum();
         missed
     }

@@ -57,6 +57,10 @@ impl Log {
         self.floor + self.entries.len() as u64
     }
 
+    pub(crate) fn sequence(&self, number: u64) -> u64 {
+        u64::from(self.life) << 32 | number
+    }
+
     /// Appends an event. Returns false if its number does not follow the last one: then the log begins anew.
     pub(crate) fn push(&mut self, sequence: u64, entry: Entry) -> bool {
         let (life, number) = split(sequence);
@@ -125,7 +129,7 @@ impl Log {
         let entry = self.entries.get(usize::try_from(number.checked_sub(self.floor)?).ok()?)?;
         let rumor = Rumor {
             origin,
-            sequence: u64::from(self.life) << 32 | number,
+            sequence: self.sequence(number),
             age_ms: u32::try_from(now.since(entry.started).as_millis()).unwrap_or(u32::MAX),
             hops: 1,
             attributes: entry.attributes,

@@ -88,6 +88,8 @@ struct Exchange<A> {
     /// Datagrams of symbols that arrived, and that are still expected.
     received: u8,
     expected: u8,
+    /// Time of the last of them.
+    heard: Option<Instant>,
 }
 
 impl<A> AntiEntropy<A> {
@@ -118,6 +120,11 @@ impl<A: Address> Node<A> {
     /// next, because it cannot repair the difference: this node may be at a bound. But a `difference` of the digests that was not tried
     /// yet waits for at most `sync_interval`, so that peers at a bound do not keep this node from the others.
     pub(super) fn maybe_open_exchange(&mut self, now: Instant, peer: A, difference: u32) {
+        // A large difference takes several round trips. On a slow path a new exchange would always cut them short.
+        let heard = self.anti_entropy.running.as_ref().and_then(|exchange| exchange.heard);
+        if self.has_extensions() && heard.is_some_and(|at| now.since(at) < self.config.probe_timeout) {
+            return;
+        }
         let learnt = self.learnt();
         let quiet = !self.has_news();
         let state = &mut self.anti_entropy;
@@ -149,6 +156,7 @@ impl<A: Address> Node<A> {
             early: Vec::new(),
             received: 0,
             expected: 1,
+            heard: None,
         };
         *state = AntiEntropy {
             opened: Some(now),
@@ -223,7 +231,15 @@ impl<A: Address> Node<A> {
     }
 
     /// Symbols of the requested sketch arrived. `digest` is the digest of the peer.
-    pub(super) fn on_sync_sketch(&mut self, from: A, digest: u32, bits: u8, buckets: u64, first: u32, symbols: &[u8]) {
+    pub(super) fn on_sync_sketch(
+        &mut self,
+        now: Instant,
+        from: A,
+        digest: u32,
+        (bits, buckets): (u8, u64),
+        first: u32,
+        symbols: &[u8],
+    ) {
         // Symbols that nobody requested leave the running exchange as it is.
         let few = symbols.len() <= SYMBOLS_PER_DATAGRAM_MAX as usize * SYMBOL_LEN;
         let requested = self.anti_entropy.running.take_if(|exchange| {
@@ -240,6 +256,7 @@ impl<A: Address> Node<A> {
         };
         exchange.received = exchange.received.saturating_add(1);
         exchange.expected -= 1;
+        exchange.heard = Some(now);
         if first == 0 {
             exchange.symbols.clear();
             exchange.early.clear();

@@ -40,6 +40,9 @@ impl<A: Address> Node<A> {
                 let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
                 self.skip_event_numbers(&id);
                 self.rumors.stamp(&id, stamp);
+                if is_repair {
+                    self.rumors.stop_sending(&id);
+                }
                 if self.enter(now, &rumor) {
                     self.deliver(now, arrival, (rumor, stamp), payload);
                 }

@@ -305,7 +305,7 @@ impl<A: Address> Node<A> {
             | Message::SyncSketch { .. }
             | Message::SyncMore { .. }
             | Message::SyncWant { .. } => {
-                self.on_exchange(from, message, sender, sender_is_live, corrections);
+                self.on_exchange(now, from, message, sender, sender_is_live, corrections);
                 return;
             }
         }
@@ -317,6 +317,7 @@ impl<A: Address> Node<A> {
     /// Handles a message of anti-entropy.
     fn on_exchange(
         &mut self,
+        now: Instant,
         from: A,
         message: &Message<'_, A>,
         sender: &Sender,
@@ -327,7 +328,7 @@ impl<A: Address> Node<A> {
             Message::SyncOpen { bits, digests } if sender_is_live => self.on_sync_open(from, bits, digests),
             Message::SyncList { bits, want, buckets } => self.on_sync_list(from, bits, want, buckets),
             Message::SyncSketch { bits, buckets, first, symbols } => {
-                self.on_sync_sketch(from, sender.digest, bits, buckets, first, symbols);
+                self.on_sync_sketch(now, from, sender.digest, (bits, buckets), first, symbols);
             }
             Message::SyncMore { bits, buckets, first, datagrams } => {
                 self.on_sync_more(from, bits, buckets, first, datagrams);

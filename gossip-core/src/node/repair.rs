@@ -80,7 +80,8 @@ impl<A: Address> Node<A> {
         }
         let now = entry.started;
         if !self.log.push(sequence, entry) {
-            self.polls = Polls::default();
+            self.polls =
+                Polls { evictions: self.polls.evictions, evicted_at: self.polls.evicted_at, ..Polls::default() };
         }
         if self.members.peers() == 0 {
             self.advance_window(now);
@@ -97,7 +98,10 @@ impl<A: Address> Node<A> {
             self.polls.evicted_at = Some(now);
         }
         let is_filling = !self.log.has_room(0, Priority::Low, self.shares() * POLL_FRACTION, &self.config);
-        if is_filling || (has_evicted && !self.store_holds(now, self.polls.target)) {
+        let oldest = self.log.get(now, (), self.polls.target.max(self.log.floor()));
+        let is_overdue = self.is_store_full(now)
+            && oldest.is_some_and(|(rumor, _)| Duration::from_millis(rumor.age_ms.into()) >= self.config.sync_interval);
+        if is_filling || is_overdue || (has_evicted && !self.store_holds(now, self.polls.target)) {
             self.polls.target = self.log.end();
         }
         self.poll_members(now);
@@ -106,9 +110,11 @@ impl<A: Address> Node<A> {
     /// Returns true if an anti-entropy message with so many datagrams of events is to end. Full stores differ in what
     /// they evicted, so more would mostly be duplicates and overflow the receiver's buffer. Origins repair the rest.
     pub(super) fn has_synced_enough(&self, now: Instant, datagrams: usize) -> bool {
-        datagrams >= BURST
-            && self.has_extensions()
-            && self.polls.evicted_at.is_some_and(|at| now.since(at) < self.config.event_lifetime)
+        datagrams >= BURST && self.has_extensions() && self.is_store_full(now)
+    }
+
+    fn is_store_full(&self, now: Instant) -> bool {
+        self.polls.evicted_at.is_some_and(|at| now.since(at) < self.config.event_lifetime)
     }
 
     /// Returns true if gossip still spreads all unexpired events of this node from a number on.
@@ -169,6 +175,12 @@ impl<A: Address> Node<A> {
             }
         }
         self.polls.behind = behind;
+        if self.members.peers() > 0 {
+            // Later events need not queue behind them.
+            for number in self.log.confirmed()..confirmed.min(self.log.handed_over()) {
+                self.rumors.stop_sending(&EventId { origin: self.local(), sequence: self.log.sequence(number) });
+            }
+        }
         self.log.confirm(confirmed);
     }
 

@@ -62,6 +62,16 @@ impl<A> Setup<'_, A> {
             keyring: None,
         }
     }
+
+    fn check(&self, config: &Config) -> Result<(), ConfigError> {
+        if self.incarnation > INCARNATION_MAX {
+            return Err(ConfigError { name: "incarnation", rule: "must be at most 2^30" });
+        }
+        if self.metadata.len() > config.metadata_max {
+            return Err(ConfigError { name: "metadata_max", rule: "must not be less than the node's own metadata" });
+        }
+        Ok(())
+    }
 }
 
 impl<A: Address> Node<A> {
@@ -105,12 +115,7 @@ impl<A: Address> Node<A> {
         table: Option<&MemberTable<A>>,
     ) -> Result<Self, ConfigError> {
         config.check()?;
-        if setup.incarnation > INCARNATION_MAX {
-            return Err(ConfigError { name: "incarnation", rule: "must be at most 2^30" });
-        }
-        if setup.metadata.len() > config.metadata_max {
-            return Err(ConfigError { name: "metadata_max", rule: "must not be less than the node's own metadata" });
-        }
+        setup.check(&config)?;
         let mut rng = Rng::new(setup.seed);
         let hash_seed = rng.next_u64();
         let local = setup.local.canonical();

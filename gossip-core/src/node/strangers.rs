@@ -146,7 +146,7 @@ impl<A: Address> Node<A> {
     pub(super) fn begin_life(&mut self, former: u32) {
         let me = self.members.me();
         let own = self.members.row(me).incarnation;
-        let is_this_life = self.has_greeted && former == own;
+        let is_this_life = self.has_greeted && former <= own;
         if !is_this_life && life_of(former) >= life_of(own) {
             let claim = Claim { incarnation: next_life(former), state: MemberState::Alive };
             self.members.set(me, claim, None);

@@ -74,7 +74,8 @@ async fn an_agent_that_was_away_tells_its_readers_how_many_events_it_missed_and_
 async fn leave_hands_events_over_even_right_after_the_start() {
     for count in [1, 200, 3_000] {
         let agents = cluster(2).await;
-        let (agent, _) = Agent::start(config("n3", &[&agents[0].0])).await.unwrap();
+        let (agent, _) =
+            Agent::start(config("n3", &[]).join(format!("localhost:{}", agents[0].0.address().port()))).await.unwrap();
         burst(agent.clone(), count).await;
         agent.leave().await.unwrap();
         for (agent, _) in &agents {

@@ -175,7 +175,7 @@ impl<A: Addresses + 'static> Suite<A> {
             Box::new(Incarnations::default()),
             Box::new(Limits::default()),
             Box::new(Idle::new(loss, round_trip)),
-            Box::new(Refusals { damaged }),
+            Box::new(refusals::WithinWindow::new(Refusals { damaged })),
             Box::new(Invariants),
         ])
     }

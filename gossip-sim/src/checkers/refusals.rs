@@ -3,12 +3,14 @@
 //! *Promised*: no datagram of a node is ever `Malformed`. None is refused as foreign, damaged, forged, or of another
 //! version or cluster, unless the network damages datagrams. Without faults none is refused at all. *Not promised*
 //! under faults: that a sealed datagram is accepted while keys are replaced, if it arrives twice, or after its sender
-//! began another life.
+//! began another life. Never promised: that one is accepted which more than 192 later ones of a burst have overtaken.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use gossip_core::InputError;
 use gossip_core::wire::DecodeError;
+use gossip_core::wire::sealed::Seal;
 
 use super::world::World;
 use super::{Checker, Verdict};
@@ -50,5 +52,40 @@ impl<A: Addresses> Checker<A> for Refusals {
             return Ok(());
         }
         Err(format!("node {to} refused a datagram: {error}"))
+    }
+}
+
+/// Counters behind the highest one that replay protection always accepts.
+const WINDOW: u64 = 192;
+
+/// [`Refusals`], except for encrypted datagrams from before the replay window.
+#[derive(Debug)]
+pub(super) struct WithinWindow {
+    refusals: Refusals,
+    /// Highest accepted counter, by receiver and session.
+    highest: BTreeMap<(NodeId, u64), u64>,
+}
+
+impl WithinWindow {
+    pub(super) const fn new(refusals: Refusals) -> Self {
+        Self { refusals, highest: BTreeMap::new() }
+    }
+}
+
+impl<A: Addresses> Checker<A> for WithinWindow {
+    fn name(&self) -> &'static str {
+        Checker::<A>::name(&self.refusals)
+    }
+
+    fn on_delivered(&mut self, world: &World, from: A, to: NodeId, bytes: &[u8], result: &Handled<A>) -> Verdict {
+        if let Some(seal) = world.bounds(to).and_then(|bounds| Seal::read(bytes, bounds.config.cluster).ok()) {
+            let highest = self.highest.entry((to, seal.session)).or_default();
+            match result {
+                Ok(_) => *highest = seal.counter.max(*highest),
+                Err(InputError::Datagram(DecodeError::Replayed)) if seal.counter + WINDOW < *highest => return Ok(()),
+                Err(_) => {}
+            }
+        }
+        self.refusals.on_delivered(world, from, to, bytes, result)
     }
 }

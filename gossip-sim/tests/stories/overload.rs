@@ -95,6 +95,17 @@ fn a_single_event_survives_the_flood_of_another_origin() {
 }
 
 #[test]
+fn events_after_a_flood_are_prompt_and_confirmed() {
+    let mut cluster = converged(12, &Config::lan(), 10);
+    flood(&mut cluster, 1..=1, 3_000, 400);
+    cluster.run_for(S(1));
+    let event = cluster.start_event(1, b"after");
+    assert!(cluster.run_until(MS(500), |cluster| cluster.informed(event) == 10).is_some());
+    cluster.run_for(S(3));
+    assert_eq!(cluster.node(1).events_unconfirmed(), 0);
+}
+
+#[test]
 fn a_full_window_refuses_events_but_not_more_urgent_ones() {
     let mut cluster = converged(5, &Config::lan(), 3);
     (0..1_024).for_each(|_| _ = cluster.start_event(1, b"event"));

@@ -1,0 +1,33 @@
+//! Invariants of the store.
+
+use super::{Address, Config, Digests, Priority, Rumors, event_item};
+
+impl<A: Address> Rumors<A> {
+    /// Recomputes everything that is kept up to date beside the records, and checks the bounds.
+    ///
+    /// # Panics
+    /// If something does not agree.
+    pub(crate) fn check(&self, config: &Config) {
+        let mut digests = Digests::default();
+        let mut totals = [(0, 0); Priority::COUNT];
+        for (slot, record) in (0..).zip(&self.records) {
+            let Some(record) = record else { continue };
+            assert_eq!(self.index.get(&record.id), Some(&slot), "{record:?}");
+            assert!(self.deadlines.contains(&(record.deadline(), slot)), "{record:?}");
+            assert_eq!(self.ids.contains_key(&record.serial), record.event.is_none(), "{record:?}");
+            let Some(event) = &record.event else { continue };
+            let priority = event.attributes.priority as usize;
+            totals[priority] = (totals[priority].0 + 1, totals[priority].1 + event.payload.len());
+            assert_eq!(self.classes[priority].slots.get(&record.serial), Some(&slot), "{record:?}");
+            digests.toggle(event_item(&record.id));
+        }
+        for (class, total) in self.classes.iter().zip(totals) {
+            assert_eq!((class.slots.len(), class.bytes), total, "events and bytes of a priority");
+            assert!(class.backlog.iter().all(|(slot, _)| self.event(slot).is_some()), "only kept events are sent");
+        }
+        assert_eq!((self.index.len(), self.records.len() - self.free.len()), (self.deadlines.len(), self.index.len()));
+        assert!(self.len() <= config.events_max && self.index.len() <= config.event_ids_max);
+        assert!(self.bytes() <= config.event_bytes_max || self.len() == 1, "{} bytes of events", self.bytes());
+        assert_eq!(self.digests, digests, "the digests are those of the kept events");
+    }
+}
