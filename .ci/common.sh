@@ -44,6 +44,17 @@ apt_install() {
     }
 }
 
+# Provides `serf`. The package is only unpacked, since installing it would start an agent.
+need_serf() {
+    command -v serf >/dev/null && return
+    apt-get update -qq || true
+    (cd "$work" && apt-get download -qq serf && dpkg -x serf_*.deb serf) || fail 'serf is missing: install it'
+    install -D "$work/serf/usr/bin/serf" "$work/bin/serf"
+    # Tests also run it as an unprivileged user.
+    chmod o+x "$work"
+    export PATH=$PATH:$work/bin
+}
+
 # Installs a crate's program without optimisation, which would take longer than it saves: cargo_install NAME VERSION
 cargo_install() {
     quietly cargo install --locked --debug --root "$tools" --target-dir "$work/install" "$1@$2" \
