@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossip_core::recording::{Birth, Reader, Recording, ReplayError};
-use gossip_core::{Command, Config, Input, Instant, Key, Keyring, Node, Setup};
+use gossip_core::{Command, Config, Input, Instant, Key, Keyring, Node, Request, Setup};
 use gossip_sim::inputs::replay::{End, Played, play};
 use gossip_sim::inputs::show::Trace;
 
@@ -135,4 +135,38 @@ fn a_sealed_recording_needs_its_keys_and_its_trace_shows_what_was_sealed() {
         assert!(text.contains(part), "{part} is missing in {text}");
     }
     assert!(!text.contains(" 0.498"), "only the time that was asked for");
+}
+
+/// `data/version-3.rec` is the recording of a node that stamps and flushes an event. The file never changes.
+#[test]
+fn the_stored_recording_of_version_3_is_read_with_its_requests() {
+    let mut recorded = Recorded::new(1, None);
+    let now = Instant::from_millis(2);
+    for request in [Request::Stamp { stamp: 7 }, Request::Flush] {
+        recorded.recording.request(now, &request).unwrap();
+        recorded.node.request(now, request).unwrap();
+        recorded.handle(now, Input::Command(Command::event(b"event")));
+    }
+    recorded.recording.end();
+    let fresh = recorded.recording.take();
+    for bytes in [std::fs::read("tests/data/version-3.rec").unwrap(), fresh] {
+        let (birth, reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
+        let mut trace = Trace { out: Vec::new(), born: birth.at, between: (Duration::ZERO, Duration::MAX), keys: &[] };
+        let played = play(&birth, reader, &[], &mut trace).unwrap();
+        assert_eq!((played.inputs, played.end), (4, End::Regular));
+        let text = String::from_utf8(trace.out).unwrap();
+        assert!(text.contains("#1 Stamp { stamp: 7 }") && text.contains("#3 Flush"), "{text}");
+    }
+}
+
+#[test]
+fn an_older_recording_whose_replay_differs_is_read_whole() {
+    let mut bytes = recorded(None);
+    let mut replay = |version| {
+        bytes[8] = version;
+        let (birth, reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
+        play(&birth, reader, &[], &mut ()).unwrap()
+    };
+    let (current, older) = (replay(3), replay(2));
+    assert_eq!((older.inputs, older.end), (current.inputs, End::Different));
 }

@@ -131,6 +131,6 @@ fn initiated(config: &Config, members: u32) -> f64 {
 fn factor(config: &Config, members: usize) -> f64 {
     let pings =
         config.probe_interval.as_secs_f64() * f64::from(config.probe_pings) / config.probe_timeout.as_secs_f64() + 4.0;
-    let table = (members * (config.metadata_max + 40)).min(1 << 20) + config.event_bytes_max.min(1 << 16);
+    let table = (members * (config.metadata_max + 40)).min(1 << 20) + config.event_bytes_max;
     pings.max(table as f64 / (config.datagram_max - 100) as f64 + 12.0)
 }
