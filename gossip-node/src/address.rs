@@ -78,6 +78,10 @@ async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result
     if host.is_empty() || literal(host).is_some() {
         return Ok((literal(host).map(|found| found.ip), port));
     }
+    // The system's resolver would read the number as an IPv4 address.
+    if host.parse::<u16>().is_ok() {
+        return Err(Error::config(key, format!("{host} is no address: for a port write :{host}")));
+    }
     let all = interfaces();
     let wrong = |problem: String| {
         let known: Vec<_> = all.iter().map(|interface| format!("{} ({})", interface.ip(), interface.name)).collect();

@@ -7,12 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use gossip_core::Command;
 use tokio::sync::{Mutex, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::compat::Overrides;
 use crate::driver::{Counters, Phase};
 use crate::handle::Handle;
 use crate::history::{EventKind, Events, Reader};
+use crate::news::INTRODUCTION_MAX;
 use crate::socket::receive_buffer_overflows;
 use crate::{Config, Driver, Error, Hook, Member, members, start};
 
@@ -74,12 +75,22 @@ impl Agent {
         self.reader.start(None) - 1
     }
 
-    /// Returns the members by name, then address. This one is among them.
+    /// Returns the members by name, then address. This one is among them. Waits up to a second for the long tags of
+    /// a new member.
     ///
     /// # Errors
     /// [`Error::Ended`].
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
-        self.with(|driver| driver.rows()).await.map(members::list)
+        let deadline = Instant::now() + INTRODUCTION_MAX;
+        loop {
+            let is_due = Instant::now() >= deadline;
+            if let Some(rows) =
+                self.with(move |driver| (is_due || !driver.awaits_tags()).then(|| driver.rows())).await?
+            {
+                return Ok(members::list(rows));
+            }
+            sleep(INTRODUCTION_MAX / 50).await;
+        }
     }
 
     /// Returns the counts of the protocol and of the socket.

@@ -56,7 +56,7 @@ pub enum Error {
     #[error("earlier events have not reached all members yet, so this one was not sent: try again later")]
     Overloaded,
     /// The agent has left, and no member has confirmed so many of its events.
-    #[error("the agent has left, but no member confirmed {0} of its events: send them again from another member")]
+    #[error("the agent has left, but no member confirmed {0} of its events: they may or may not arrive")]
     NotHandedOver(u64),
     /// The member with this name does not know the feature.
     #[error("{0} runs an older release that does not support this: upgrade it first")]

@@ -63,7 +63,7 @@ impl Metadata {
         Ok(bytes.freeze())
     }
 
-    /// Appends the shortest tags that fit, and the marker.
+    /// Appends Serf's role and the shortest tags that fit, and the marker.
     fn write_marked(&self, mut bytes: BytesMut) -> Result<Bytes, Error> {
         let len = tags_len(&self.tags);
         if len > TAGS_MAX {
@@ -76,7 +76,7 @@ impl Metadata {
         self.tags.hash(&mut hasher);
         let marker = format!("{MARKER_START}{:016x}", hasher.finish());
         let mut tags: Vec<_> = self.tags.iter().collect();
-        tags.sort_by_key(|&tag| tag_len(tag));
+        tags.sort_by_key(|&tag| (tag.0 != "role", tag_len(tag)));
         for (key, value) in tags {
             if bytes.len() + tag_len((key, value)) + marker.len() < METADATA_MAX {
                 put(&mut bytes, "tags", key)?;

@@ -15,7 +15,7 @@ use crate::warnings::Trouble;
 use crate::{Driver, Stamp};
 
 /// Time for which the line about a new member waits for its name and tags. They come with one of its first datagrams.
-const INTRODUCTION_MAX: Duration = Duration::from_secs(1);
+pub(crate) const INTRODUCTION_MAX: Duration = Duration::from_secs(1);
 
 /// Least time between two warnings about missed events.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
@@ -49,8 +49,9 @@ impl Driver {
         match event {
             Event::MemberChanged { addr, state, .. } => self.on_state(at, addr, state),
             Event::MemberRestarted { addr } if returned != Some(addr) => {
-                self.refresh_tags(addr);
-                self.tell_member(addr, Change::Restarted);
+                if !(self.refresh_tags(addr) && self.is_newcomer(addr)) {
+                    self.tell_member(addr, Change::Restarted);
+                }
             }
             Event::MetadataChanged { addr } => self.on_metadata(addr),
             Event::MemberForgotten { addr } => {
@@ -145,6 +146,11 @@ impl Driver {
         self.shown.newcomers.iter().any(|&(_, newcomer)| newcomer == address)
     }
 
+    /// Returns true if a member has just appeared, and its long tags are on their way.
+    pub(crate) fn awaits_tags(&self) -> bool {
+        self.shown.newcomers.iter().any(|&(_, newcomer)| self.missing_tags(newcomer).is_some())
+    }
+
     pub(crate) fn on_tags_fetched(&mut self, address: SocketAddr) {
         if self.is_newcomer(address) { self.introduce(address) } else { self.tell_member(address, Change::Tags) }
     }
@@ -188,7 +194,9 @@ impl Driver {
     }
 
     pub(crate) fn tell_stamped(&mut self, from: SocketAddr, what: EventKind, stamp: Stamp) -> u64 {
-        self.introduce(from);
+        if self.is_newcomer(from) && self.missing_tags(from).is_none() {
+            self.introduce(from);
+        }
         self.shown.lines_since_yield += 1;
         self.history.push(self.who(from), what, stamp)
     }

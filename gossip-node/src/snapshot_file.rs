@@ -93,12 +93,21 @@ impl SnapshotFile {
         let _ = tokio::task::spawn_blocking(write).await;
     }
 
-    /// Saves a snapshot now and then, until the agent ends.
+    /// Saves a snapshot now and then, until the agent ends. After an event it does so soon, since a crash would deliver
+    /// that event again.
     pub(crate) async fn keep_saving(self, agent: WeakHandle) {
-        let mut pause = PAUSE_MIN;
+        let (mut pause, mut waited, mut saved_events) = (PAUSE_MIN, Duration::ZERO, 0);
+        let count =
+            |driver: &mut Driver| driver.node.counters().events_received + driver.node.counters().events_started;
         loop {
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(self.interval);
+            let step = PAUSE_MIN.min(pause - waited);
+            tokio::time::sleep(step).await;
+            waited += step;
+            let Ok(events) = agent.with(count).await else { return };
+            if waited < pause && events == saved_events {
+                continue;
+            }
+            (pause, waited, saved_events) = ((pause * 2).min(self.interval), Duration::ZERO, events);
             let Ok(bytes) = agent.with(Driver::snapshot).await else { return };
             self.save(bytes).await;
         }

@@ -125,6 +125,9 @@ impl Client {
                 if status == 401 && matches!(self, Self::Server { token, .. } if !token.is_empty()) {
                     return Err(Error::Failed(format!("the login at {self} has ended: hearsay login")));
                 }
+                if status == 400 && matches!(self, Self::Agent(_)) && detail.starts_with("unknown field") {
+                    return Err(Error::Failed(format!("{self} runs an older release: upgrade it ({detail})")));
+                }
                 let reason = [detail, title].into_iter().find(|text| !text.is_empty());
                 Err(Error::Failed(reason.unwrap_or_else(|| format!("{method} {path}: {self} answers {status}"))))
             }

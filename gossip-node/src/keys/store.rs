@@ -67,6 +67,9 @@ impl Store {
 
     fn read(&self) -> Result<KeyFile, String> {
         let read = match self {
+            Self::File(path, _) if file::is_missing(path) && path.to_str().is_some_and(looks_like_key) => {
+                return Err("this looks like a key: save it in a file, and name that file".to_owned());
+            }
             Self::File(path, readers) => KeyFile::read(path, *readers),
             // Kubernetes opens the files of a data volume to the pod's group.
             Self::Setting(_, Some(path)) if !file::is_missing(path) => KeyFile::read(path, Readers::Anybody),
@@ -82,6 +85,15 @@ impl Store {
                 "it has nowhere to save keys: replace encrypt_key with keyring_file, or add snapshot_path or --data",
             ),
         }
+    }
+}
+
+/// Recognises hexadecimal and padded Base64 keys, which an error must not repeat.
+fn looks_like_key(text: &str) -> bool {
+    let last = text.rsplit(' ').next().unwrap_or(text);
+    match last.len() {
+        24 | 44 => last.ends_with('='),
+        len => len == 64 && last.bytes().all(|byte| byte.is_ascii_hexdigit()),
     }
 }
 

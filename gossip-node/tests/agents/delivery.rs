@@ -94,3 +94,18 @@ async fn leave_fails_if_nobody_takes_the_events_unless_there_is_nobody() {
     burst(single.clone(), 3).await;
     single.leave().await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_follows_an_event_within_a_second() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut stored = config("n1", &[]);
+    stored.data = Some(folder.path().into());
+    let (agent, _) = Agent::start(stored).await.unwrap();
+    let saved_after = async |millis| {
+        tokio::time::sleep(std::time::Duration::from_millis(millis)).await;
+        std::fs::read(folder.path().join("snapshot")).unwrap().len()
+    };
+    let before = saved_after(40_500).await;
+    agent.event("deploy", "").await.unwrap();
+    assert!(saved_after(1_000).await > before);
+}

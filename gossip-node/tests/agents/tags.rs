@@ -53,8 +53,11 @@ async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
     tagged.tags = long("a");
     let (two, _) = Agent::start(tagged).await.unwrap();
     shown(&mut events, &long("a")).await;
+    two.event("early", "").await.unwrap();
     let (three, mut late) = Agent::start(config("n3", &[&one])).await.unwrap();
-    shown(&mut late, &long("a")).await;
+    let listed = async || three.members().await.unwrap().into_iter().find(|member| member.name == "n2");
+    until("n3 lists n2", async || listed().await.inspect(|member| assert_eq!(member.tags, long("a"))).is_some()).await;
+    assert_eq!(shown(&mut late, &long("a")).await, Change::Alive);
     for tags in [long("b"), Tags::from([("role".to_owned(), "db".to_owned())])] {
         two.set_tags(tags.clone()).await.unwrap();
         assert_eq!([shown(&mut events, &tags).await, shown(&mut late, &tags).await], [Change::Tags; 2]);

@@ -140,3 +140,14 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
     assert!(error.contains("keyring") && error.contains("keys:1"), "{error}");
     knows("n3", &tags("8")).await;
 }
+
+#[tokio::test]
+async fn a_bare_port_and_a_key_in_place_of_a_file_are_named_as_such() {
+    let secret = "AAECAwQFBgcICQoLDA0ODw==";
+    for (key, text, remedy) in [("advertise", "7946", "write :7946"), ("keyring", secret, "save it in a file")] {
+        let mut wrong = config("n1", &[]);
+        wrong.set(key, text).unwrap();
+        let error = Agent::start(wrong).await.unwrap_err().to_string();
+        assert!(error.contains(remedy) && !error.contains(secret), "{error}");
+    }
+}

@@ -113,6 +113,12 @@ fn variable(key: &str) -> String {
     format!("HEARSAY_{}", key.to_uppercase())
 }
 
+/// Returns a warning for an environment variable that is one typo away from a setting.
+fn misspelled(name: &str) -> Option<String> {
+    let meant = keys().map(|(key, _)| variable(key)).find(|known| strsim::osa_distance(known, name) == 1)?;
+    Some(format!("{} has no effect: the setting is {meant}", name.escape_debug()))
+}
+
 impl clap::Args for Sources {
     fn augment_args(command: Command) -> Command {
         let file = Arg::new("config").long("config").value_name("FILE").value_parser(value_parser!(PathBuf));
@@ -170,6 +176,7 @@ impl Sources {
                 Error::Usage(format!("{place}: {reason}"))
             })?;
         }
+        settings.warnings.extend(std::env::vars_os().filter_map(|(name, _)| misspelled(name.to_str()?)));
         if !settings.own.serf_config.is_empty() {
             serf::import(&mut settings)?;
         }
@@ -273,4 +280,15 @@ impl Own {
 pub(super) fn read_text(path: &Path) -> Result<String, Error> {
     let text = File::open(path).and_then(|file| gossip_node::read_text(file, FILE_MAX));
     text.map_err(|error| Error::Usage(format!("cannot read {}: {error}", path.display())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelled_variable_gets_a_warning_and_a_right_one_none() {
+        assert!(misspelled("HEARSAY_KEYRNG").unwrap().ends_with("HEARSAY_KEYRING"));
+        assert!(keys().all(|(key, _)| misspelled(&variable(key)).is_none()));
+    }
 }

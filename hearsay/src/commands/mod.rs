@@ -52,7 +52,7 @@ pub(crate) enum Command {
     Watch(watch::Arguments),
     /// Run a command for each event, with the variables of Serf's event handlers.
     On(on::Arguments),
-    /// Print or change the tags of the agent, until its next start.
+    /// Print or change the tags of the agent, until its next start. Serf's tags_file keeps them.
     Tags(tags::Arguments),
     /// Print what the agent says about itself.
     Info,
