@@ -28,7 +28,7 @@ pub(crate) struct Ledgers<A> {
     next_sweep: Instant,
     /// Start of the running `sync_interval`, and the streams that had new events in it and in the one before.
     period: Instant,
-    active: [usize; 2],
+    active: [u32; 2],
 }
 
 /// The event numbers of one stream.
@@ -61,7 +61,7 @@ impl<A: Address> Ledgers<A> {
 
     /// Returns the number of other origins that have started events lately.
     pub(crate) fn active_origins(&self) -> usize {
-        self.active[0].max(self.active[1])
+        self.active[0].max(self.active[1]) as usize
     }
 
     /// Changes a ledger. Returns the result and the number of events that turned out to be missed, or `None` if there is
@@ -88,7 +88,7 @@ impl<A: Address> Ledgers<A> {
             ledger.give_up(hole);
         }
         self.ranges += ledger.further_ranges();
-        self.active[0] += usize::from(!was_active && ledger.last_event >= Some(self.period));
+        self.active[0] += u32::from(!was_active && ledger.last_event >= Some(self.period));
         Some((result, core::mem::take(&mut ledger.missed)))
     }
 

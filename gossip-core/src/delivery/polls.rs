@@ -12,7 +12,7 @@ pub(crate) struct Polls {
     /// Members are polled until they have all events below this number.
     pub(crate) target: u64,
     /// Members that have not reached the target and hold the window back.
-    pub(crate) behind: usize,
+    pub(crate) behind: u32,
     /// Where the next round continues, if the last one could not poll all members.
     pub(crate) cursor: Slot,
     /// Number of evicted events when the store was last checked for this node's own.

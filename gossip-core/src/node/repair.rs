@@ -171,7 +171,7 @@ impl<A: Address> Node<A> {
             if !peer.is_some_and(|peer| peer.is_out_of_contact(now, &self.config)) {
                 let has = peer.map_or(0, |peer| peer.has);
                 confirmed = confirmed.min(has);
-                behind += usize::from(has < self.polls.target);
+                behind += u32::from(has < self.polls.target);
             }
         }
         self.polls.behind = behind;

@@ -8,7 +8,8 @@
 //! *Not promised*: anything from or to a node that evicted events in its present life (`events_max`,
 //! `event_bytes_max`). Its digest differs from the others', and it asks ever more rarely for events that it cannot
 //! keep. Nor events that do not fit into a datagram of r, and those that r may have forgotten (`event_ids_max`, a
-//! longer `event_lifetime`, or the memory of its last life).
+//! longer `event_lifetime`, or the memory of its last life). Nor those that r has reported missing because their
+//! origin, with a smaller store or a shorter lifetime than h, no longer held them.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -127,6 +128,15 @@ impl<A: Addresses> Checker<A> for Spread<A> {
     }
 
     fn on_event(&mut self, world: &World, node: NodeId, event: &Event<A>) -> Verdict {
+        if let Event::EventsMissed { origin, count, .. } = *event {
+            let lacking = self
+                .events
+                .iter_mut()
+                .filter(|(id, record)| id.origin == origin && !record.query && !record.has.contains_key(&node));
+            for (_, record) in lacking.take(count as usize) {
+                record.has.insert(node, (world.now(), false));
+            }
+        }
         if let Event::UserEvent { id, .. } | Event::Query { id, .. } = event
             && let Some(record) = self.events.get_mut(id)
         {
