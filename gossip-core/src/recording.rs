@@ -3,10 +3,10 @@
 //! ```text
 //!  "hsinputs" | version u16 | frame | frame | …            a frame: length u32 | CRC-32 u32 | a value in bincode
 //! ```
-//! Numbers are little-endian. The first value is a [`Birth`], the others are [`Frame`]s. A frame is written when its entry happens, so the
-//! recording of a killed process is valid up to its last whole frame. Outputs are recorded as checksums: a replay shows the outputs
-//! themselves. Keyrings are recorded without their secrets. Payloads are recorded as they are, including those of
-//! service messages, in which agents exchange keys.
+//! Numbers are little-endian. The first value is a [`Birth`], the others are [`Frame`]s. A frame is written when its
+//! entry happens, so the recording of a killed process is valid up to its last whole frame. Outputs are recorded as
+//! checksums: a replay shows the outputs themselves. Keyrings are recorded without their secrets. Payloads are recorded
+//! as they are, including those of service messages, in which agents exchange keys.
 
 use alloc::string::String;
 use alloc::vec::Vec;

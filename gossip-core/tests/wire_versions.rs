@@ -1,8 +1,8 @@
 //! Later versions must still read the datagrams of versions 1 and 2.
 //!
-//! `tests/data/wire-N.txt` has every datagram that one node of a small cluster received, with the time and the sender, and the knowledge of
-//! the node at the end. The file never changes. For a new wire version, point `FILE` to a new name and run
-//! `cargo test -p gossip-core --test wire_versions -- --ignored`.
+//! `tests/data/wire-N.txt` has every datagram that one node of a small cluster received, with the time and the sender,
+//! and the knowledge of the node at the end. The file never changes. For a new wire version, point `FILE` to a new name
+//! and run `cargo test -p gossip-core --test wire_versions -- --ignored`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;

@@ -93,8 +93,8 @@ impl Driver {
 }
 
 impl Agent {
-    /// Calls a live member or this agent. Fails with [`Error::OldMember`] or [`Error::NoResponse`]; after the latter, the
-    /// request may have been served.
+    /// Calls a live member or this agent. Fails with [`Error::OldMember`] or [`Error::NoResponse`]; after the latter,
+    /// the request may have been served.
     pub(crate) async fn call(&self, to: SocketAddr, service: Service, payload: Bytes) -> Result<Bytes, Error> {
         self.handle.downgrade().call(to, service, payload).await
     }

@@ -20,8 +20,8 @@ impl Stamp {
     }
 }
 
-/// A hybrid logical clock: a Lamport clock that is at least the Unix time in microseconds. So it needs neither a file nor
-/// an exchange to continue after a restart.
+/// A hybrid logical clock: a Lamport clock that is at least the Unix time in microseconds. So it needs neither a file
+/// nor an exchange to continue after a restart.
 #[derive(Debug, Default)]
 pub(crate) struct Clock {
     time: u64,

@@ -69,8 +69,8 @@ impl Agent {
     /// Replaces the tags of this agent.
     ///
     /// # Errors
-    /// If they take more than 512 bytes, with two for each tag. Also if they take more than 256 bytes with the name, and
-    /// a live member is too old for that.
+    /// If they take more than 512 bytes, with two for each tag. Also if they take more than 256 bytes with the name,
+    /// and a live member is too old for that.
     pub async fn set_tags(&self, tags: Tags) -> Result<(), Error> {
         self.update_tags(move |own| own.clone_from(&tags), true).await
     }

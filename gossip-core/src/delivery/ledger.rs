@@ -64,8 +64,8 @@ impl<A: Address> Ledgers<A> {
         self.active[0].max(self.active[1]) as usize
     }
 
-    /// Changes a ledger. Returns the result and the number of events that turned out to be missed, or `None` if there is
-    /// no room for another ledger.
+    /// Changes a ledger. Returns the result and the number of events that turned out to be missed, or `None` if there
+    /// is no room for another ledger.
     pub(crate) fn update<R>(
         &mut self,
         now: Instant,
@@ -92,8 +92,8 @@ impl<A: Address> Ledgers<A> {
         Some((result, core::mem::take(&mut ledger.missed)))
     }
 
-    /// Gives up holes whose events have expired, and returns their origins and sizes. Drops the unused ledgers of former
-    /// lives and of origins that are not `known`.
+    /// Gives up holes whose events have expired, and returns their origins and sizes. Drops the unused ledgers of
+    /// former lives and of origins that are not `known`.
     pub(crate) fn sweep(&mut self, now: Instant, config: &Config, known: impl Fn(&A) -> bool) -> Vec<(A, u64)> {
         if now.since(self.period) >= config.sync_interval {
             (self.period, self.active) = (now, [0, self.active[0]]);

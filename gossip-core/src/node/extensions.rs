@@ -62,7 +62,8 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Handles the extensions in a datagram of a live member. Returns true if nothing else is to be done for the message.
+    /// Handles the extensions in a datagram of a live member. Returns true if nothing else is to be done for the
+    /// message.
     pub(super) fn on_extensions(
         &mut self,
         now: Instant,

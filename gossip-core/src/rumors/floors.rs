@@ -5,7 +5,8 @@ use alloc::collections::BTreeMap;
 use crate::model::address::Address;
 use crate::model::event::EventId;
 
-/// The highest event number that was forgotten, for each life of an origin. When half of the bound is reached, the older half is dropped.
+/// The highest event number that was forgotten, for each life of an origin. When half of the bound is reached, the
+/// older half is dropped.
 #[derive(Debug)]
 pub(super) struct Floors<A> {
     pub(super) newer: BTreeMap<(A, u32), u32>,

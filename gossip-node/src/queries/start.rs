@@ -36,8 +36,8 @@ impl Agent {
         self.ask(query, None, false).await
     }
 
-    /// Asks those of the query's members that `filter` accepts, for example by their tags. If there are none, nothing is
-    /// sent and [`Answers::members`] is 0.
+    /// Asks those of the query's members that `filter` accepts, for example by their tags. If there are none, nothing
+    /// is sent and [`Answers::members`] is 0.
     ///
     /// # Errors
     /// As [`query`](Self::query). Also if an accepted member has the same name as another live one.

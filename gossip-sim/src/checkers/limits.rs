@@ -6,8 +6,8 @@
 //!   I = (T′/T_g + 2)·(max(fanout, 3) + forwards_max + members) + 2·(64 + 8) + 3·(T′/T_g + 2) + 128
 //!   F = max(T′·probe_pings/probe_timeout + 4, (members·(metadata_max + 40) + event_bytes_max) / (datagram_max − 100) + 12)
 //! ```
-//! I counts the calls of rounds, forwarded events (only under `Eager`), polls, the pings of a probe and its helpers, calls
-//! of former members, and the effects of a new configuration. F: a helper pings for a period, and a `Join` is
+//! I counts the calls of rounds, forwarded events (only under `Eager`), polls, the pings of a probe and its helpers,
+//! calls of former members, and the effects of a new configuration. F: a helper pings for a period, and a `Join` is
 //! answered with everything that the node has. [`Invariants`](super::Invariants) checks the tables within a node.
 
 use core::time::Duration;

@@ -18,7 +18,8 @@ use gossip_sim::inputs::show::Trace;
 use netem::spec::Span;
 
 /// Gives the recorded inputs of a node (`hearsay-node --record`) to a new one, and compares the outputs. Ends with 0 if all are equal,
-/// else with 1. Recordings of format version 1 are only listed and counted. Those of version 2 may differ without failing.
+/// else with 1. Recordings of format version 1 are only listed and counted. Those of version 2 may differ without
+/// failing.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// A recording, a folder of recordings, or a result folder.
