@@ -49,7 +49,8 @@ impl Driver {
         match event {
             Event::MemberChanged { addr, state, .. } => self.on_state(at, addr, state),
             Event::MemberRestarted { addr } if returned != Some(addr) => {
-                if !(self.refresh_tags(addr) && self.is_newcomer(addr)) {
+                let is_announced_later = self.refresh_tags(addr) && self.is_newcomer(addr);
+                if !is_announced_later {
                     self.tell_member(addr, Change::Restarted);
                 }
             }
