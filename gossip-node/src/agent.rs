@@ -1,6 +1,7 @@
 //! The handle of an agent.
 
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,8 +28,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub struct Agent {
     pub(crate) handle: Handle,
-    /// Held by the caller whose event is next.
-    pub(crate) publishing: Arc<Mutex<()>>,
+    /// Held by the caller whose event is next. It guards no data, so a panic cannot leave any inconsistent.
+    pub(crate) publishing: Arc<AssertUnwindSafe<Mutex<()>>>,
     reader: Reader,
     address: SocketAddr,
     ended: watch::Receiver<()>,
