@@ -37,16 +37,25 @@ impl Agent {
     /// Joins through other members as well: HOST, HOST:PORT or dnssrv+NAME. The agent goes on trying after an error.
     ///
     /// # Errors
-    /// If none of them is a member after 5 s: [`Error::NotJoined`] with the causes, or [`Error::NoAnswer`] if all were
-    /// silent.
+    /// [`Error::NoAnswer`] if none of them is a member after 5 s. [`join_with_causes`](Self::join_with_causes) says why.
     pub async fn join(&self, seeds: &[String]) -> Result<(), Error> {
+        match self.join_with_causes(seeds).await {
+            Err(Error::NotJoined(_)) => Err(Error::NoAnswer),
+            result => result,
+        }
+    }
+
+    /// Like [`join`](Self::join), but an error names its causes.
+    ///
+    /// # Errors
+    /// If none of the seeds is a member after 5 s: [`Error::NotJoined`], or [`Error::NoAnswer`] if all were silent.
+    pub async fn join_with_causes(&self, seeds: &[String]) -> Result<(), Error> {
         let added = seeds.to_vec();
         self.with(|driver| driver.add_seeds(added)).await??;
         let until = Instant::now() + PATIENCE;
         loop {
             let asked = seeds.to_vec();
             let Err(causes) = self.with(move |driver| driver.progress(&asked)).await? else { return Ok(()) };
-            let has_no_address = |cause: &_| matches!(cause, Trouble::Unresolved { .. } | Trouble::OtherFamily(_));
             let is_hopeless = seeds.is_empty() || (!causes.is_empty() && causes.iter().all(has_no_address));
             if is_hopeless || Instant::now() >= until {
                 return Err(match &causes[..] {
@@ -59,6 +68,22 @@ impl Agent {
         }
     }
 
+    /// Like [`join_with_causes`](Self::join_with_causes), but waits for all seeds. Returns a cause for each host that
+    /// is no member at the end.
+    #[cfg(feature = "http")]
+    pub(crate) async fn join_all(&self, seeds: &[String]) -> Result<Vec<String>, Error> {
+        let until = Instant::now() + PATIENCE;
+        self.join_with_causes(seeds).await?;
+        loop {
+            let asked = seeds.to_vec();
+            let causes = self.with(move |driver| driver.causes(&asked)).await?;
+            if causes.iter().all(has_no_address) || Instant::now() >= until {
+                return Ok(causes.iter().map(Trouble::to_string).collect());
+            }
+            sleep(LOOK).await;
+        }
+    }
+
     /// Checks that the agent knows another live member, or has no seed other than itself.
     ///
     /// # Errors
@@ -66,6 +91,11 @@ impl Agent {
     pub async fn check_joined(&self) -> Result<(), Error> {
         self.with(Driver::check_joined).await?
     }
+}
+
+/// Returns true if waiting for a response is pointless.
+fn has_no_address(cause: &Trouble) -> bool {
+    matches!(cause, Trouble::Unresolved { .. } | Trouble::OtherFamily(_))
 }
 
 fn not_joined(mut causes: Vec<Trouble>) -> Error {
@@ -111,13 +141,17 @@ impl Driver {
 
     /// Succeeds if one of some seeds is a member, and otherwise returns the causes.
     fn progress(&mut self, texts: &[String]) -> Result<(), Vec<Trouble>> {
+        let (causes, now) = (self.causes(texts), self.now());
+        let (network, view) = self.network_at(now);
+        if network.book.named(texts).any(|seed| seed.is_joined(view, &network.paths)) { Ok(()) } else { Err(causes) }
+    }
+
+    /// Returns a cause for each host of some seeds that is neither a live member nor this agent.
+    fn causes(&mut self, texts: &[String]) -> Vec<Trouble> {
         self.serve_seeds();
         let now = self.now();
         let (network, view) = self.network_at(now);
-        if network.book.named(texts).any(|seed| seed.is_joined(view, &network.paths)) {
-            return Ok(());
-        }
-        Err(network.book.named(texts).flat_map(|seed| seed.causes(view, &network.paths)).collect())
+        network.book.named(texts).flat_map(|seed| seed.causes(view, &network.paths)).collect()
     }
 
     /// Starts the lookups, calls and handshakes that are due.

@@ -86,6 +86,12 @@ impl Client {
         answer.text().await.map_err(|error| self.lost(&error))
     }
 
+    /// Sends a request, and asks for details of the result. The response of an older agent is empty.
+    pub(crate) async fn send_for_details(&self, path: &str, body: &str) -> Result<String, Error> {
+        let headers = "Accept: application/json\r\nPrefer: return=representation\r\n";
+        self.open("POST", path, body, headers).await?.text().await.map_err(|error| self.lost(&error))
+    }
+
     /// Submits something that the server must not do twice, with a key that is the same when it is sent again.
     pub(crate) async fn send_with_key(&self, path: &str, body: &str, key: Option<&str>) -> Result<String, Error> {
         let key = key.map(|key| format!("Idempotency-Key: {key}\r\n")).unwrap_or_default();
@@ -209,12 +215,13 @@ impl Answer {
 
     /// Waits for the next event of a stream. Returns `None` when it has ended.
     pub(crate) async fn next(&mut self) -> Option<String> {
-        while let Ok(Some(line)) = self.line().await {
-            if let Some(data) = line.strip_prefix("data:") {
-                return Some(data.trim_start().to_owned());
+        loop {
+            // The connection of a slow reader may end within a line.
+            let line = self.bytes().await.ok().filter(|line| line.ends_with(b"\n"))?;
+            if let Some(data) = line.strip_prefix(b"data:") {
+                return Some(String::from_utf8_lossy(data.trim_ascii()).into_owned());
             }
         }
-        None
     }
 }
 
@@ -264,4 +271,16 @@ pub(crate) fn encode(text: &str) -> String {
         _ => format!("%{byte:02X}"),
     };
     text.bytes().map(encode).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_event_that_was_cut_off_ends_the_stream() {
+        let stream: Box<dyn Stream> = Box::new(std::io::Cursor::new(b"id: 1\ndata: {}\r\n\ndata: {\"id\":".to_vec()));
+        let mut answer = Answer { body: BufReader::new(stream), line: Vec::new(), position: None };
+        assert_eq!((answer.next().await.as_deref(), answer.next().await), (Some("{}"), None));
+    }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use axum::extract::{DefaultBodyLimit, State};
-use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
-use axum::response::IntoResponse;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post};
 use axum::{Json, Router};
 use gossip_core::{Keyring, SEEDS_MAX};
@@ -162,15 +162,29 @@ struct Seeds {
     seeds: Vec<String>,
 }
 
-async fn join(State(app): State<App>, Body(Seeds { seeds }): Body<Seeds>) -> Result<StatusCode, Problem> {
+#[derive(Serialize)]
+struct Joined {
+    not_joined: Vec<String>,
+}
+
+async fn join(
+    State(app): State<App>,
+    headers: HeaderMap,
+    Body(Seeds { seeds }): Body<Seeds>,
+) -> Result<Response, Problem> {
     if seeds.is_empty() {
         return Err(Problem::wrong("seeds", "name at least one member, as in [\"h1:7400\"]"));
     }
     if seeds.len() > SEEDS_MAX {
         return Err(CommandError::TooManySeeds { count: seeds.len(), max: SEEDS_MAX }.into());
     }
-    app.agent.join(&seeds).await?;
-    Ok(StatusCode::NO_CONTENT)
+    // RFC 7240. Older agents ignore this header, whereas they would refuse an unknown field.
+    let preferences = headers.get_all("prefer").into_iter().flat_map(HeaderValue::to_str);
+    if preferences.flat_map(|list| list.split(',')).any(|preference| preference.trim() == "return=representation") {
+        return Ok(Json(Joined { not_joined: app.agent.join_all(&seeds).await? }).into_response());
+    }
+    app.agent.join_with_causes(&seeds).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 async fn leave(State(app): State<App>) -> Result<StatusCode, Problem> {

@@ -99,6 +99,13 @@ impl Paths {
             (Kind::Hello, Some(kind)) => self.refuse(view, source, Handshake { kind, ..message }),
             (Kind::Hello, None) => self.on_hello(view, source, message, bytes.len() + code.len()),
             (Kind::Welcome | Kind::Seen, None) if is_own => self.on_response(view, source, message),
+            // For example after a key rotation: it accepts this agent's key, but responds with a newer one.
+            (Kind::Welcome | Kind::Seen, Some(reason)) if is_own => {
+                self.counts.handshakes_refused += 1;
+                if let Some(trouble) = trouble_of(reason, called) {
+                    self.fail(now, called, trouble);
+                }
+            }
             (Kind::Grant, None) if message.nonce == self.ticket_for(message.from) => self.take_ticket(view, &message),
             (kind, _) => match trouble_of(kind, called).filter(|_| is_own) {
                 Some(trouble) => self.fail(now, called, trouble),

@@ -1,5 +1,6 @@
 //! Requests about members and the agent itself.
 
+use std::collections::BTreeSet;
 use std::error::Error as StdError;
 
 use gossip_core::SEEDS_MAX;
@@ -29,13 +30,35 @@ pub(super) async fn members(agent: &Agent, filter: MembersFilter) -> Result<Memb
         };
         Member::new(member.name, member.address, member.tags, status)
     };
-    let mut members: Vec<Member> = agent.members().await?.into_iter().map(member).collect();
+    let mut members: Vec<Member> = without_former(agent.members().await?).into_iter().map(member).collect();
     retain(&mut members, &filter.name, |member| &member.name)?;
     retain(&mut members, &filter.status, |member| member.status)?;
     let tags = filter.tags.into_iter().flatten().map(|(key, expression)| (key, anchored(&expression)));
     let tags = TagFilter::new(tags.collect())?;
     members.retain(|member| tags.matches(&member.tags));
     Ok(Members { members })
+}
+
+/// Serf's clients go by names, so they must not see the former address of a live member as failed.
+fn without_former(mut members: Vec<crate::Member>) -> Vec<crate::Member> {
+    let live = members.iter().filter(|member| member.state == State::Alive);
+    let live: BTreeSet<String> = live.map(|member| member.name.clone()).collect();
+    members.retain(|member| member.state == State::Alive || !live.contains(&member.name));
+    members
+}
+
+/// Removes all dead members of a name. As under Serf, one that has left already is no error.
+pub(super) async fn force_leave(agent: &Agent, Node { node }: Node) -> Result<(), Error> {
+    let mut named = agent.members().await?;
+    named.retain(|member| member.name == node);
+    let dead: Vec<_> = named.iter().filter(|member| member.state == State::Dead).collect();
+    if dead.is_empty() && (named.is_empty() || named.iter().any(|member| member.state == State::Alive)) {
+        return agent.remove(&node).await;
+    }
+    for member in dead {
+        agent.remove(&member.address.to_string()).await?;
+    }
+    Ok(())
 }
 
 /// Keeps the members of which a part matches as a whole.
@@ -86,7 +109,7 @@ pub(super) async fn join(agent: &Agent, Join { existing }: Join) -> Result<Joine
     }
     let join = |seed: String| {
         let agent = agent.clone();
-        async move { agent.join(&[seed]).await }
+        async move { agent.join_with_causes(&[seed]).await }
     };
     let results = seeds.into_iter().map(join).collect::<JoinSet<_>>().join_all().await;
     match results.iter().filter(|result| result.is_ok()).count() {
@@ -140,4 +163,22 @@ pub(super) async fn coordinate(agent: &Agent, Node { node }: Node) -> Result<Coo
         ok: true,
     });
     Ok(answer.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_former_address_of_a_live_name_is_not_listed() {
+        let members = [("a", 1, State::Dead), ("a", 2, State::Alive), ("a", 3, State::Left), ("b", 4, State::Dead)];
+        let members = members.map(|(name, port, state)| crate::Member {
+            name: name.to_owned(),
+            address: ([10, 0, 0, 1], port).into(),
+            state,
+            tags: Tags::new(),
+            rtt: None,
+        });
+        assert!(without_former(members.into()).iter().map(|member| member.address.port()).eq([2, 4]));
+    }
 }

@@ -205,7 +205,7 @@ async fn execute(agent: Agent, seq: u64, request: Request, may_manage_keys: bool
         Request::Leave => confirm(seq, agent.leave().await),
         Request::Stats => answer(seq, commands::stats(&agent).await),
         Request::Coordinate(node) => answer(seq, commands::coordinate(&agent, node).await),
-        Request::ForceLeave(node) => confirm(seq, agent.remove(&node.node).await),
+        Request::ForceLeave(node) => confirm(seq, commands::force_leave(&agent, node).await),
         Request::ListKeys => keys::list(&agent, seq, may_manage_keys).await,
         Request::InstallKey(key) => change_keys(Action::Install, key).await,
         Request::UseKey(key) => change_keys(Action::Use, key).await,

@@ -105,7 +105,7 @@ impl Trouble {
             Self::OtherFamily(_) => "all members need IPv4 or all IPv6: change --bind or the seed",
             Self::SendFailed { .. } => "check --bind, and the routes and firewall of this machine",
             Self::OtherNetwork(_) => "give both the same --network",
-            Self::OtherKeys(_) => "both need the same --keyring",
+            Self::OtherKeys(_) => "both need the same --keyring; a member that missed a rotation needs the new one",
             Self::SameAddress(_) => "give each its own --advertise",
             Self::NotReached { seen, .. } => {
                 &format!("set --advertise to an address and UDP port that lead here (it is seen at {})", seen.ip())
@@ -115,7 +115,7 @@ impl Trouble {
             Self::OldBehind { .. } => "it cannot follow address translation: upgrade it, or join it at that address",
             Self::OldUndecryptable(_) => "upgrade it if addresses are translated on the way, or else compare the keys",
             Self::Open(_) => "use --keyring",
-            Self::SameName { .. } => "give each its own --name",
+            Self::SameName { .. } => "give each its own --name, unless one has just replaced the other",
             Self::FullBuffer => "sysctl -w net.core.rmem_max=8388608, and restart the agent",
             Self::LongLost => &format!("set datagram_max = {} under [protocol] on all hosts", gossip_core::SHORT_LEN),
         };

@@ -131,11 +131,17 @@ async fn a_failure_to_join_names_its_cause() {
     let keys = Some(&keys);
     let seed = start(with("seed", keys, &[])).await;
     let _hidden = start(with("hidden", keys, &[("bind", &hidden), ("advertise", "127.0.25.7:9")])).await;
+    let mut rotated = key_file("7c");
+    writeln!(rotated, "2 {}", "8d".repeat(32)).unwrap();
+    let mut behind = NamedTempFile::new().unwrap();
+    writeln!(behind, "2 {}", "8d".repeat(32)).unwrap();
+    let ahead = start(with("ahead", Some(&rotated), &[])).await;
     let address = &seed.address().to_string()[..];
     let mut checks = tokio::task::JoinSet::new();
     for (config, seed, cause) in [
         (with("n", None, &[]), address, "has other keys"),
         (with("n", Some(&others), &[]), address, "has other keys"),
+        (with("n", Some(&behind), &[]), &ahead.address().to_string(), "has other keys"),
         (with("n", keys, &[("network", "blue")]), address, "is in another network"),
         (with("n", keys, &[("advertise", "127.0.25.8:9")]), address, "at its advertised address 127.0.25.8:9"),
         (with("n", keys, &[]), &hidden, "advertises 127.0.25.7:9, which does not respond"),
@@ -147,7 +153,9 @@ async fn a_failure_to_join_names_its_cause() {
         let (agent, seeds) = (start(config).await, [seed.to_owned()]);
         checks.spawn(async move {
             agent.check_joined().await.unwrap();
-            for error in [agent.join(&seeds).await.unwrap_err(), agent.check_joined().await.unwrap_err()] {
+            let (plain, explained) = tokio::join!(agent.join(&seeds), agent.join_with_causes(&seeds));
+            assert!(matches!(plain, Err(Error::NoAnswer)), "programs retry after this error: {plain:?}");
+            for error in [explained.unwrap_err(), agent.check_joined().await.unwrap_err()] {
                 assert!(error.to_string().contains(cause), "{cause}: {error}");
             }
         });

@@ -380,6 +380,7 @@ fn the_program_serf_works() {
     cluster.kill_last();
     assert!(serf("members -status=failed").starts_with("n3 "));
     assert_eq!(serf("force-leave n3"), "");
+    assert_eq!(serf("force-leave n3"), "", "scripts repeat it");
     assert!(serf("members -status=left").starts_with("n3 "));
     assert!(serf("leave").contains("Graceful leave complete"));
 }

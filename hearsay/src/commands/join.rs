@@ -1,17 +1,30 @@
+use serde::Deserialize;
 use serde_json::json;
 
-use crate::client::Client;
+use crate::client::{Client, parse};
 use crate::error::Error;
+use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// Members to join through. dnssrv+NAME stands for the targets of SRV records.
+    /// Members to join through. dnssrv+NAME stands for the targets of SRV records. One that responds is enough; the
+    /// others get a warning after at most 5 s.
     #[arg(value_name = "HOST[:PORT]", required = true)]
     seeds: Vec<String>,
 }
 
+#[derive(Debug, Default, Deserialize)]
+struct Joined {
+    not_joined: Vec<String>,
+}
+
 impl Arguments {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Error> {
-        client.send("POST", "/api/join", &json!({ "seeds": self.seeds }).to_string()).await.map(drop)
+        let response = client.send_for_details("/api/join", &json!({ "seeds": self.seeds }).to_string()).await?;
+        let Joined { not_joined } = if response.is_empty() { Joined::default() } else { parse(&response)? };
+        for cause in not_joined {
+            output::complain(format_args!("joined, but not through all seeds: {}", output::escape(&cause)));
+        }
+        Ok(())
     }
 }

@@ -95,6 +95,18 @@ fn members_join_leave_and_are_removed() {
 }
 
 #[test]
+fn a_join_names_the_seeds_that_it_did_not_reach() {
+    let place = Place::new(182);
+    let [n1, n2] = [1, 2].map(|number| place.start(number, &["--join", ""]));
+    n1.print(&["members", "--wait", "1"]);
+    n2.print(&["members", "--wait", "1"]);
+    let ended = n2.run(&["join", &place.address(1), &place.address(2), &place.address(9)]);
+    assert_eq!((ended.code, ended.error.lines().count()), (Some(0), 1), "{ended:?}");
+    assert!(ended.error.contains(&format!("not through all seeds: no answer from {}", place.address(9))), "{ended:?}");
+    assert_eq!(n2.print(&["join", &place.address(1), &place.address(2)]), "");
+}
+
+#[test]
 fn without_an_agent_a_command_says_how_to_start_one() {
     let place = Place::new(64);
     for arguments in
