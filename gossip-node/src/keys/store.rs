@@ -67,6 +67,9 @@ impl Store {
 
     fn read(&self) -> Result<KeyFile, String> {
         let read = match self {
+            Self::File(path, _) if path.as_os_str().is_empty() => {
+                return Err("the value is empty: name a key file, or remove the setting".to_owned());
+            }
             Self::File(path, _) if file::is_missing(path) && path.to_str().is_some_and(looks_like_key) => {
                 return Err("this looks like a key: save it in a file, and name that file".to_owned());
             }

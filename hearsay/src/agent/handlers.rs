@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::sleep;
 use tracing::warn;
 
 use super::settings::Settings;
 use crate::client::Client;
 use crate::error::Error;
 use crate::event::now_ms;
-use crate::handlers::{Handler, Replay, Runner, Start};
+use crate::handlers::{Handler, Marker, Replay, Runner, Start};
 
 /// Time for the last handlers after the agent has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,6 +21,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Handlers {
     socket: PathBuf,
     replay: Option<Replay>,
+    marker: Marker,
     handlers: watch::Sender<Vec<Handler>>,
     /// Changes when the agent has ended, to whether it has left.
     has_left: watch::Sender<bool>,
@@ -33,9 +34,16 @@ impl Handlers {
         // With a snapshot, the agent receives only the events that it has not seen.
         let is_restart = config.data.as_ref().is_some_and(|data| data.join("snapshot").exists());
         let replay = (!own.replay_on_join && !is_restart).then(|| Replay::before(now_ms()));
+        let (marker, was_busy) = Marker::take(config.data.clone());
+        if was_busy {
+            warn!(
+                "the agent was killed while its handlers had work: they may never run for the last events before that"
+            );
+        }
         Self {
             socket,
             replay,
+            marker,
             handlers: watch::Sender::default(),
             has_left: watch::Sender::default(),
             task: Mutex::default(),
@@ -48,7 +56,8 @@ impl Handlers {
         self.handlers.send_replace(handlers.to_vec());
         if task.is_empty() && !handlers.is_empty() {
             let replay = self.replay.clone().filter(|_| is_agent_new);
-            let start = Start { what: String::new(), with_members: true, is_agent_new, replay };
+            let start =
+                Start { what: String::new(), with_members: true, is_agent_new, replay, marker: self.marker.clone() };
             let (client, has_left) = (Client::Agent(self.socket.clone()), self.has_left.subscribe());
             let runner = Runner::connect(client, start, self.handlers.subscribe(), |text| warn!("{text}")).await;
             let runner = runner.map_err(|error| Error::Failed(format!("event_handlers cannot start: {error}")))?;
@@ -60,15 +69,28 @@ impl Handlers {
     /// Lets the handlers finish after the agent has ended, and kills one that takes too long.
     pub(super) async fn end(&self, has_left: bool) {
         self.has_left.send_replace(has_left);
-        let mut task = self.task.lock().await;
-        if timeout(DRAIN_TIMEOUT, task.join_next()).await.is_err() {
-            warn!("handlers did not finish within {DRAIN_TIMEOUT:?}: the running one is killed, and the rest skipped");
-            task.shutdown().await;
-        }
+        self.task.lock().await.join_next().await;
     }
 }
 
-async fn run(mut runner: Runner, mut has_left: watch::Receiver<bool>) {
+async fn run(mut runner: Runner, has_left: watch::Receiver<bool>) {
+    let mut ended = has_left.clone();
+    let deadline = async {
+        let _ = ended.changed().await;
+        sleep(DRAIN_TIMEOUT).await;
+    };
+    tokio::select! {
+        () = follow(&mut runner, has_left) => return,
+        () = deadline => {}
+    }
+    let skipped = runner.skip_rest().await;
+    warn!(
+        "handlers did not finish within {DRAIN_TIMEOUT:?}: the running one is killed, and {skipped} further entries \
+         are skipped"
+    );
+}
+
+async fn follow(runner: &mut Runner, mut has_left: watch::Receiver<bool>) {
     loop {
         runner.follow().await;
         tokio::select! {

@@ -61,6 +61,10 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
         match (name, value.get_mut()) {
             ("tags", DeValue::Table(tags)) => {
                 doubts.extend(misplaced(tags, "a tag"));
+                if let Some((key, _)) = tags.iter().find(|(_, value)| value.get_ref().is_table()) {
+                    let reason = "a tag is text, not a table: put a name with dots in quotes, as in \"a.b\" = \"c\"";
+                    return Err((Some(key.span().start), reason.to_owned()));
+                }
                 tags.iter_mut().for_each(|(_, value)| quote(value, text));
             }
             ("protocol", DeValue::Table(table)) => misplaced(table, "part of [protocol]").next().map_or(Ok(()), Err)?,
@@ -88,12 +92,16 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
     Ok((settings, doubts))
 }
 
-/// Names a character near a syntax error that looks like a space or a quote, as in text copied from a web page.
+/// Adds the likely cause to a syntax error, such as a character from a web page that looks like a space or a quote.
 fn explain((at, reason): Mistake, text: &str) -> Mistake {
     let rest_of_line = at.and_then(|at| text.get(at..)?.lines().next()).unwrap_or_default();
     match rest_of_line.chars().find(|&c| !c.is_ascii() && (c.is_whitespace() || "‘’“”„\u{200b}".contains(c)))
     {
         Some(c) => (at, format!("{reason}: replace U+{:04X} with a plain space or quote", u32::from(c))),
+        None if reason.contains("leading zero") => (at, format!("{reason}: put the value in quotes")),
+        None if text.lines().any(|line| line.starts_with("```")) => {
+            (at, format!("{reason}: remove the lines with ```, which belong to Markdown"))
+        }
         None => (at, reason),
     }
 }

@@ -65,7 +65,7 @@ impl Arguments {
 
     async fn connect(&self, api: Option<&Path>) -> Result<Runner, Error> {
         let filter = Filter::parse(&self.what).map_err(Error::Failed)?;
-        let mut start = Start { what: filter.for_api(), with_members: self.current, is_agent_new: false, replay: None };
+        let mut start = Start { what: filter.for_api(), with_members: self.current, ..Start::default() };
         let action = Action::Program { arguments: self.command.clone(), timeout: self.timeout };
         let (_, handlers) = watch::channel(vec![Handler { filter, action }]);
         let begin = Instant::now();

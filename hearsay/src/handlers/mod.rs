@@ -5,6 +5,7 @@
 
 mod environment;
 mod filter;
+mod marker;
 mod process;
 mod replay;
 mod roster;
@@ -16,6 +17,7 @@ use std::fmt;
 use std::time::Duration;
 
 pub(crate) use self::filter::Filter;
+pub(crate) use self::marker::Marker;
 pub(crate) use self::replay::Replay;
 pub(crate) use self::runner::{Runner, Start};
 

@@ -1,7 +1,8 @@
 //! Runs one handler for one entry.
 
 use std::ffi::{OsStr, OsString};
-use std::io::{self, PipeWriter};
+use std::fs::File;
+use std::io::{self, PipeWriter, Read as _};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -23,6 +24,9 @@ const OUTPUT_MAX: usize = 64 << 10;
 
 /// Bytes of the end of the output that a message shows.
 const EXCERPT_MAX: usize = 1 << 10;
+
+/// Bytes that Linux reads of the first line of a script.
+const SHEBANG_MAX: u64 = 256;
 
 /// Time after which the log says that a script holds up the others.
 const SLOW_AFTER: Duration = Duration::from_secs(10);
@@ -48,7 +52,7 @@ struct Running {
 impl Invocation<'_> {
     /// Runs the handler to its end. Returns the response, if this is a query and the handler printed anything.
     pub(super) async fn run(self) -> Result<Option<Vec<u8>>, String> {
-        let running = self.start().map_err(|error| format!("cannot start: {error}"))?;
+        let running = self.start().map_err(|error| format!("cannot start: {}", self.explain(&error)))?;
         let mut finish = std::pin::pin!(running.finish(&self.input));
         let finished = match *self.action {
             Action::Program { timeout: limit, .. } => {
@@ -95,6 +99,19 @@ impl Invocation<'_> {
             },
         };
         Ok(Running { child: child?, output })
+    }
+
+    /// The system reports a missing interpreter as if the script were missing.
+    fn explain(&self, error: &io::Error) -> String {
+        let mut head = Vec::new();
+        if let (Action::Program { arguments, .. }, io::ErrorKind::NotFound) = (self.action, error.kind()) {
+            let _ = File::open(&arguments[0]).and_then(|file| file.take(SHEBANG_MAX).read_to_end(&mut head));
+        }
+        match String::from_utf8_lossy(&head).split('\n').next().and_then(|line| line.strip_prefix("#!")) {
+            Some(line) if line.ends_with('\r') => "it has Windows line endings (CRLF): save it with LF".to_owned(),
+            Some(line) => format!("its interpreter {:?} does not exist", line.trim()),
+            None => error.to_string(),
+        }
     }
 
     fn command(&self, program: &OsStr, output: Option<&PipeWriter>) -> io::Result<Command> {

@@ -4,13 +4,13 @@ use std::fmt::Arguments;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::environment::{Own, input, variables};
 use super::process::Invocation;
 use super::roster::{Member, State};
 use super::schedule::Schedule;
-use super::{Handler, Replay};
+use super::{Handler, Marker, Replay};
 use crate::client::{Answer, Client, encode, parse};
 use crate::error::Error;
 use crate::event::{Event, body, now_ms};
@@ -24,8 +24,11 @@ const REJOIN_TIME: Duration = Duration::from_secs(5);
 /// Longest wait for the name of a new member, which the agent learns just after its address.
 const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Longest time for counting the entries that remain at the end.
+const SKIP_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Where a runner begins.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Start {
     /// The API's filter for the entries that any of the handlers may want.
     pub(crate) what: String,
@@ -35,6 +38,7 @@ pub(crate) struct Start {
     pub(crate) is_agent_new: bool,
     /// Old events to skip.
     pub(crate) replay: Option<Replay>,
+    pub(crate) marker: Marker,
 }
 
 pub(crate) struct Runner {
@@ -112,11 +116,26 @@ impl Runner {
     }
 
     /// Tells the handlers that the agent itself has left.
-    pub(crate) async fn announce_leave(mut self) {
+    pub(crate) async fn announce_leave(&mut self) {
         let Own { name, address, tags } = &self.own;
         let own = Member { name: name.clone(), address: address.clone(), state: State::Left, tags: tags.clone() };
         self.schedule.on_member(&own);
         self.run_ready().await;
+    }
+
+    /// Reads the rest of the history of an agent that has ended. Returns the number of entries that had a handler.
+    pub(crate) async fn skip_rest(&mut self) -> usize {
+        // An agent closes its streams when it ends, so the limit is only a safeguard.
+        let until = Instant::now() + SKIP_TIMEOUT;
+        while let Ok(Some(line)) = timeout_at(until, self.stream.next()).await {
+            if let Some(event) = self.read(&line) {
+                self.on_entry(event);
+            }
+        }
+        self.schedule.flush();
+        self.start.marker.set(false).await;
+        let has_handler = |event: &Event| self.handlers.iter().any(|handler| handler.filter.matches(event));
+        std::iter::from_fn(|| self.schedule.poll()).filter(has_handler).count()
     }
 
     fn read(&self, line: &str) -> Option<Event> {
@@ -170,6 +189,8 @@ impl Runner {
         while let Some(event) = self.schedule.poll() {
             self.run_matching(&event, &[]).await;
         }
+        let is_waiting = self.schedule.flush_after(now_ms()).is_some();
+        self.start.marker.set(is_waiting).await;
     }
 
     async fn run_matching(&mut self, event: &Event, except: &[Handler]) {
@@ -177,6 +198,7 @@ impl Runner {
             if !handler.filter.matches(event) || except.contains(handler) {
                 continue;
             }
+            self.start.marker.set(true).await;
             // The last entries of an agent that has ended are handled with its last known tags.
             if let Ok(own) = self.client.read("/api/self").await {
                 self.own = own;

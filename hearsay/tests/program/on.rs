@@ -153,3 +153,21 @@ fn only_handlers_skip_coalesced_events_and_all_see_one_time() {
     assert!(a == b && b == c && !a.contains("v1"), "{a}{b}{c}");
     assert!(agents[1].print(&["watch", "--after", "0", "--count", "2", "event"]).contains("deploy v1"));
 }
+
+#[test]
+fn a_script_without_its_interpreter_is_not_called_missing() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let place = Place::new(184);
+    let n1 = place.start(1, &[]);
+    for (name, text, expected) in [
+        ("windows", "#!/bin/sh\r\ntrue\r\n", "Windows line endings"),
+        ("other", "#!/no/shell\ntrue\n", "its interpreter \"/no/shell\" does not exist"),
+    ] {
+        let (script, log) = (place.write(name, text), place.path("log"));
+        fs::set_permissions(&script, fs::Permissions::from_mode(0o700)).unwrap();
+        let mut command = n1.command(&["on", "--current", "member-join", "--", &script]);
+        let _child = Process(command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
+        wait_for(&log, expected);
+    }
+}

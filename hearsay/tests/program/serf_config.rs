@@ -80,10 +80,28 @@ fn a_handler_that_hangs_does_not_outlive_the_agent() {
     let place = Place::new(173);
     let mut n1 = start(&place, 1, &json!({ "event_handlers": ["sleep 1000 & echo $! > pid"] }), &[]);
     wait_for(&place.path("pid"), "\n");
+    for name in ["a", "b", "c"] {
+        n1.print(&["event", name]);
+    }
     n1.process.terminate();
-    n1.wait_for_log("handlers did not finish");
+    n1.wait_for_log("the running one is killed, and 3 further entries are skipped");
     let stat = format!("/proc/{}/stat", fs::read_to_string(place.path("pid")).unwrap().trim());
     until("the end of the handler", || fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z ")));
+}
+
+#[test]
+fn a_crash_with_waiting_handlers_is_reported_at_the_next_start() {
+    let place = Place::new(183);
+    let config = json!({ "snapshot_path": "snapshot", "event_handlers": ["user:crash=kill -9 $PPID"] });
+    let mut n1 = start(&place, 1, &config, &[]);
+    n1.run(&["event", "crash"]);
+    assert_eq!(n1.process.end(), None);
+    let mut n1 = start(&place, 1, &config, &[]);
+    n1.wait_for_log("killed while its handlers had work");
+    n1.process.terminate();
+    let n1 = start(&place, 1, &config, &[]);
+    n1.wait_for_log("serving");
+    assert!(!fs::read_to_string(&n1.log).unwrap().contains("killed"));
 }
 
 #[test]

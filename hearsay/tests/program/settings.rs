@@ -77,6 +77,10 @@ fn a_file_of_the_wrong_kind_is_named_as_such() {
         ("serf-rpc = \"127.0.0.1:7373\"", "see `serf_rpc`"),
         ("[protocol]\nkeyring = \"k\"", "a:2: `keyring` is part of [protocol]"),
         ("name =\u{a0}\"n1\"", "U+00A0"),
+        ("[tags]\nzone.name = \"a\"", "a:2: a tag is text, not a table: put a name with dots in quotes"),
+        ("[tags]\nrack = 007", "put the value in quotes"),
+        ("```toml\nname = \"n1\"\n```", "Markdown"),
+        ("keyring = \"\"", "keyring: the value is empty"),
         ("n\0a\0m\0e\0", "UTF-16"),
     ] {
         let ended = run(&["agent", "--config", &place.write("a", text)]);

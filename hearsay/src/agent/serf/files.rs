@@ -29,6 +29,10 @@ impl Place {
         Error::Usage(format!("{}: {reason}", self.0))
     }
 
+    pub(super) fn differs(&self, actual: impl Display) -> String {
+        format!("{} is not used as given: {actual}", self.0)
+    }
+
     pub(super) fn no_effect(&self, reason: impl Display) -> String {
         format!("{} has no effect: {reason}", self.0)
     }

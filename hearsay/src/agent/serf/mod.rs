@@ -54,10 +54,11 @@ impl Import<'_> {
         }
         tags.extend(self.files.text("role")?.map(|(_, role)| ("role".to_owned(), role)));
         let config = &mut self.settings.config;
+        let source = if tags.is_empty() { "Hearsay's setting tags is" } else { "tags or a role are" };
         tags.append(&mut config.tags);
         if let Some((place, path)) = self.files.text("tags_file")? {
             if !tags.is_empty() {
-                return Err(place.error("tags or a role are set as well: move them into that file"));
+                return Err(place.error(format!("{source} set as well: move the tags into that file")));
             }
             tags = files::read_tags(Path::new(&path))?;
             config.serf.tags_file = Some(path.into());
@@ -125,7 +126,7 @@ impl Import<'_> {
         let lifetime = *config.protocol.tombstone_lifetime.get_or_insert(wanted.min(TOMBSTONE_LIFETIME));
         for (place, _) in [failed, left].into_iter().flatten().filter(|(_, time)| *time != lifetime) {
             let lifetime = humantime::format_duration(lifetime);
-            warnings.push(place.no_effect(format!("members that failed or left are all listed for {lifetime}")));
+            warnings.push(place.differs(format!("members that failed or left are all listed for {lifetime}")));
         }
         if let Some(place) = self.files.switch("disable_coordinates")?
             && *config.protocol.coordinates_max.get_or_insert(0) != 0
