@@ -159,6 +159,11 @@ pub enum Request<A> {
         /// At most [`event_payload_max`](crate::event_payload_max) bytes.
         payload: Bytes,
     },
+    /// Keeps more queries of other members than `queries_max`. That many can come from each of them at once.
+    KeepQueries {
+        /// The new bound. It has no effect while `queries_max` is higher.
+        max: u16,
+    },
 }
 
 /// Result of an accepted input.

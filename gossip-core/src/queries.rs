@@ -76,11 +76,13 @@ pub(crate) struct Queries<A> {
     received: BTreeMap<EventId<A>, ReceivedQuery>,
     /// Time of the next action for each query.
     wakes: BTreeSet<(Instant, EventId<A>)>,
+    /// So many queries of others are kept, even if the configured bound is lower.
+    kept: u16,
 }
 
 impl<A> Default for Queries<A> {
     fn default() -> Self {
-        Self { own: BTreeMap::new(), received: BTreeMap::new(), wakes: BTreeSet::new() }
+        Self { own: BTreeMap::new(), received: BTreeMap::new(), wakes: BTreeSet::new(), kept: 0 }
     }
 }
 
@@ -128,10 +130,14 @@ impl<A: Address> Queries<A> {
         }
     }
 
+    pub(crate) fn keep(&mut self, count: u16) {
+        self.kept = count;
+    }
+
     /// Drops the queries of others that end first beyond `max`, and returns their number.
     pub(crate) fn shrink(&mut self, max: usize) -> u64 {
         let mut dropped = 0;
-        while self.received.len() > max {
+        while self.received.len() > max.max(self.kept.into()) {
             let first = self.received.iter().min_by_key(|(id, query)| (query.deadline, **id)).map(|(&id, _)| id);
             let Some((first, query)) = first.and_then(|id| self.received.remove_entry(&id)) else { break };
             self.wakes.remove(&(query.wake(), first));

@@ -1,16 +1,21 @@
 //! The agent's own addresses: from the settings `bind` and `advertise` to a socket.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
 
 use if_addrs::Interface;
+use tokio::time::sleep;
 
 use crate::seeds::{Found, literal, resolve, split_port};
 use crate::socket::Socket;
-use crate::{Config, Error, PORT};
+use crate::{Agent, Config, Driver, Error, PORT};
 
 /// Addresses outside of this network. Nothing is sent to them: the kernel only tells from which address it would.
 const ELSEWHERE: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
+
+/// Time between two checks of the address of an agent that is alone.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The addresses of an agent.
 #[derive(Debug, Clone, Copy)]
@@ -21,6 +26,8 @@ pub(crate) struct Own {
     pub(crate) source: Option<IpAddr>,
     /// Port at which a seed without one is tried beside [`PORT`].
     pub(crate) seed_port: u16,
+    /// The address was derived while the machine had no route to a seed, and no default route.
+    pub(crate) is_guess: bool,
 }
 
 impl Own {
@@ -30,31 +37,73 @@ impl Own {
     }
 }
 
+/// What the settings mean on this machine at one time.
+struct Choice {
+    /// Address to bind.
+    address: SocketAddr,
+    /// Address of this machine that leads to the socket, and the advertised one.
+    here: IpAddr,
+    public: IpAddr,
+    public_port: Option<u16>,
+    is_guess: bool,
+}
+
+impl Agent {
+    /// Waits until this agent is alone, and a new one would advertise another address. That happens if it started
+    /// before the network was up, or if the machine's address has changed. Returns that address.
+    ///
+    /// An agent keeps its address. To follow the change, end it and start another.
+    ///
+    /// # Errors
+    /// [`Error::Ended`].
+    pub async fn address_outdated(&self) -> Result<IpAddr, Error> {
+        let config = self.with(|driver| driver.config.clone()).await?;
+        loop {
+            sleep(RECHECK_INTERVAL).await;
+            let alone = |driver: &mut Driver| (driver.node.live_members() < 2).then(|| driver.network.book.own());
+            if let Some(own) = self.with(alone).await?
+                && (own.is_guess || own.source.is_some_and(|source| !is_local(source)))
+                && let Ok(choice) = choose(&config).await
+                && !choice.public.is_loopback()
+                && choice.public != own.advertised.ip()
+                && is_local(choice.here)
+            {
+                return Ok(choice.public);
+            }
+        }
+    }
+}
+
 /// Binds the socket.
 pub(crate) async fn bind(config: &Config) -> Result<(Socket, Own), Error> {
+    let Choice { address, here, public, public_port, is_guess } = choose(config).await?;
+    let source = Some(here).filter(|&here| here == address.ip() || is_local(here));
+    let failed = |source| Error::Bind { address, source };
+    let socket = Socket::bind(address, source).map_err(failed)?;
+    let bound = socket.address().map_err(failed)?;
+    let advertised = SocketAddr::new(public, public_port.unwrap_or(bound.port()));
+    let seed_port = if address.port() == 0 { PORT } else { address.port() };
+    Ok((socket, Own { bound, advertised, source, seed_port, is_guess }))
+}
+
+async fn choose(config: &Config) -> Result<Choice, Error> {
     let (listed, port) = read("bind", config.bind.as_deref(), &config.join).await?;
-    let (named, named_port) = read("advertise", config.advertise.as_deref(), &config.join).await?;
-    if named.is_some_and(|ip| ip.is_unspecified() || ip.is_multicast()) || named_port == Some(0) {
+    let (named, public_port) = read("advertise", config.advertise.as_deref(), &config.join).await?;
+    if named.is_some_and(|ip| ip.is_unspecified() || ip.is_multicast()) || public_port == Some(0) {
         let text = config.advertise.as_deref().unwrap_or_default();
         return Err(Error::config("advertise", format!("others cannot reach {text}: name an address, or omit it")));
     }
     let is_port_only = config.bind.as_deref().is_some_and(|text| split_port(text).0.is_empty());
-    let here = match (listed, named) {
-        (Some(ip), _) if !ip.is_unspecified() => ip,
-        (_, Some(ip)) if listed.is_some() || is_port_only || is_local(ip) => ip,
+    let (here, is_guess) = match (listed, named) {
+        (Some(ip), _) if !ip.is_unspecified() => (ip, false),
+        (_, Some(ip)) if listed.is_some() || is_port_only || is_local(ip) => (ip, false),
         // A socket at [::] serves both families.
         _ => derive(&config.join, named.or(listed.filter(IpAddr::is_ipv4))).await,
     };
     let ip = listed.unwrap_or(if is_port_only { unspecified(here) } else { here });
     let (address, public) = (SocketAddr::new(ip, port.unwrap_or(PORT)), named.unwrap_or(here));
     check_families(ip, public, &config.join)?;
-
-    let source = Some(here).filter(|&here| here == ip || is_local(here));
-    let failed = |source| Error::Bind { address, source };
-    let socket = Socket::bind(address, source).map_err(failed)?;
-    let bound = socket.address().map_err(failed)?;
-    let advertised = SocketAddr::new(public, named_port.unwrap_or(bound.port()));
-    Ok((socket, Own { bound, advertised, source, seed_port: port.filter(|&port| port != 0).unwrap_or(PORT) }))
+    Ok(Choice { address, here, public, public_port, is_guess })
 }
 
 fn check_families(bound: IpAddr, advertised: IpAddr, seeds: &[String]) -> Result<(), Error> {
@@ -114,14 +163,15 @@ fn is_in_subnet(ip: IpAddr, subnet: &str) -> Option<bool> {
 }
 
 /// Returns the address towards the seeds, or else that of the default route, of any interface, or of loopback. It has
-/// the family of `like`, if that is given.
-async fn derive(seeds: &[String], like: Option<IpAddr>) -> IpAddr {
+/// the family of `like`, if that is given. The flag says that no route supports the choice.
+async fn derive(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool) {
     let routed = || ELSEWHERE.into_iter().filter(|&ip| is_like(ip, like)).find_map(towards);
     let any = || {
         let usable = interfaces().into_iter().filter(|interface| is_like(interface.ip(), like));
         usable.min_by_key(|it| (it.is_loopback(), !it.is_oper_up(), it.ip().is_ipv6())).map(|it| it.ip())
     };
-    towards_seeds(seeds, like).await.or_else(routed).or_else(any).unwrap_or(Ipv4Addr::LOCALHOST.into())
+    let supported = towards_seeds(seeds, like).await.or_else(routed);
+    (supported.or_else(any).unwrap_or(Ipv4Addr::LOCALHOST.into()), supported.is_none())
 }
 
 /// Returns the address from which the first seed is reached. Loopback counts only if all seeds are there.

@@ -14,6 +14,7 @@ mod calls;
 #[doc(hidden)]
 pub mod compat;
 mod config;
+mod departed;
 mod driver;
 mod error;
 mod file;

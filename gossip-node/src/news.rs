@@ -7,6 +7,7 @@ use std::time::Duration;
 use gossip_core::{Event, EventId, Instant, MemberState};
 use tracing::warn;
 
+use crate::departed::Departed;
 use crate::driver::Phase;
 use crate::frame::{self, Metadata};
 use crate::history::{Change, EventKind, now_ms};
@@ -29,6 +30,7 @@ pub(crate) struct Shown {
     newcomers: VecDeque<(Instant, SocketAddr)>,
     /// The member that the last event brought back.
     returned: Option<SocketAddr>,
+    departed: Departed,
     /// Events and queries that no agent has written.
     pub(crate) refused: u64,
     /// Missed events by origin since the last warning, and its time.
@@ -177,6 +179,9 @@ impl Driver {
         let metadata = self.shown.members.get(&address).map(|member| &*member.metadata).unwrap_or_default();
         let Metadata { name, tags } = Metadata::read(metadata).with(self.long_tags.of(address));
         self.history.push(label(address, metadata), EventKind::Member { change, address, tags }, Stamp::default());
+        if let Some(name) = &name {
+            self.warn_of_reuse(address, change, name);
+        }
         // A name that has moved to another address: for readers that go by names, its last line must say alive.
         if let (Change::Dead | Change::Left | Change::Forgotten, Some(name)) = (change, name) {
             let is_heir = |member: &gossip_core::Member<'_, SocketAddr>| {
@@ -186,6 +191,20 @@ impl Driver {
             if let Some(heir) = heir {
                 self.tell_member(heir, Change::Alive);
             }
+        }
+    }
+
+    /// Keys or a network name keep other clusters out, so only an agent without both warns.
+    fn warn_of_reuse(&mut self, address: SocketAddr, change: Change, name: &str) {
+        match change {
+            _ if self.keyring.is_some() || self.config.network.is_some() => {}
+            Change::Dead | Change::Left => self.shown.departed.on_departure(address, name),
+            Change::Alive => {
+                if let Some(old) = self.shown.departed.take(address).filter(|old| old != name) {
+                    self.warnings.note(Trouble::AddressReused { address, names: [old, name.to_owned()] });
+                }
+            }
+            _ => {}
         }
     }
 
@@ -215,8 +234,9 @@ impl Driver {
         self.shown.warned = Some(now);
         for (origin, count) in std::mem::take(&mut self.shown.missed) {
             warn!(
-                "missed {count} events from {}: they were gone before this agent could receive them; to outlast longer \
-                 outages, raise events_max and event_lifetime under [protocol] on all hosts",
+                "missed {count} events from {}: they were gone before this agent could receive them. If it was away, \
+                 raise events_max and event_lifetime under [protocol] on all hosts; if not, check the path between the \
+                 two, also for datagrams of datagram_max bytes",
                 self.who(origin).escape_debug()
             );
         }

@@ -10,8 +10,10 @@ use tokio::time::{sleep, timeout_at};
 use tracing::warn;
 
 use crate::agent::check_name;
+use crate::handle::WeakHandle;
 use crate::history::{EventKind, now_ms};
 use crate::queries::without_frame;
+use crate::warnings::Trouble;
 use crate::{Agent, Driver, Error, Stamp, frame};
 
 /// Time between two attempts of the first waiting event.
@@ -24,6 +26,12 @@ const OFFER_TIMEOUT: Duration = Duration::from_millis(4_900);
 /// Longest time that a leaving agent waits for any member to confirm its events, and for all members.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Most members that a warning names.
+const NAMES_MAX: usize = 8;
+
+/// Time between two checks for members that are out of contact.
+const CONTACT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The time between the wish to leave and the goodbye.
 #[derive(Debug)]
@@ -154,6 +162,12 @@ impl Driver {
         if now.since(handover.began) >= timeout {
             if lost > 0 {
                 warn!("{}", Error::NotHandedOver(lost));
+            } else {
+                let behind = self.node.members_unconfirmed().take(NAMES_MAX);
+                let names: Vec<_> = behind.map(|member| self.who(member).escape_debug().to_string()).collect();
+                if !names.is_empty() {
+                    warn!("leaving, although {} did not confirm all events, and may miss some", names.join(", "));
+                }
             }
             handover.lost.send_replace(Some(lost));
             let _ = self.command(Command::Leave);
@@ -167,5 +181,18 @@ impl Driver {
             return self.awaits_seeds(now);
         }
         others.any(|member| member.state != MemberState::Left)
+    }
+}
+
+/// Warns of members that are alive for others, but do not get the events of this agent.
+pub(crate) async fn watch_contact(agent: WeakHandle) {
+    let check = |driver: &mut Driver| {
+        let now = driver.now();
+        for member in driver.node.members_out_of_contact(now).take(NAMES_MAX) {
+            driver.warnings.note(Trouble::OutOfContact(driver.who(member)));
+        }
+    };
+    while agent.with(check).await.is_ok() {
+        sleep(CONTACT_INTERVAL).await;
     }
 }

@@ -11,13 +11,14 @@ use gossip_core::{Command, CommandError, EventId, Request};
 use tokio::sync::mpsc;
 
 use crate::history::{EventKind, now_ms};
+use crate::warnings::Trouble;
 use crate::{Driver, Error, frame};
 
 /// Most answers that wait for a reader. Further ones are lost and counted.
 const ANSWERS_MAX: usize = 1024;
 
-/// Most queries of others that wait for an answer. The oldest goes first.
-const ASKED_MAX: usize = 1024;
+/// Most queries of others that wait for an answer. The one that ends first goes first.
+pub(crate) const ASKED_MAX: u16 = 1024;
 
 /// Name of the query with which Serf's `reachability` counts the members that it reaches. Each agent answers it by itself.
 pub(crate) const PING: &str = "_serf_ping";
@@ -124,14 +125,17 @@ pub(crate) struct Asked {
 }
 
 impl Queries {
-    /// Remembers a query that may be answered.
-    pub(crate) fn asked(&mut self, line: u64, query: Asked) {
+    /// Remembers a query that may be answered. Returns true if that displaces one without an answer.
+    fn asked(&mut self, line: u64, query: Asked) -> bool {
         let now = now_ms();
         self.asked.retain(|_, query| query.ends_at > now);
-        if self.asked.len() >= ASKED_MAX {
-            self.asked.pop_first();
-        }
         self.asked.insert(line, query);
+        if self.asked.len() <= ASKED_MAX.into() {
+            return false;
+        }
+        let first = self.asked.iter().min_by_key(|(_, query)| (!query.is_answered, query.ends_at));
+        let dropped = first.map(|(&line, _)| line).and_then(|line| self.asked.remove(&line));
+        dropped.is_some_and(|query| !query.is_answered)
     }
 
     /// Passes a receipt on, if it is the first sign of a member that was asked.
@@ -172,7 +176,9 @@ impl Driver {
             Some((name, _, payload)) => {
                 let ends_at = now_ms() + respond_within.as_millis() as u64;
                 let line = self.tell_stamped(id.origin, EventKind::Query { name, payload, ends_at }, stamp);
-                self.queries.asked(line, Asked { id, ends_at, is_answered: false });
+                if self.queries.asked(line, Asked { id, ends_at, is_answered: false }) {
+                    self.warnings.note(Trouble::QueriesDropped);
+                }
             }
             None => self.queries.finished.push(id),
         }

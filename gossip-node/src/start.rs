@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use gossip_core::{Instant, Node, RestoreError, Setup, Snapshot};
+use gossip_core::{Instant, Node, Request, RestoreError, Setup, Snapshot};
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use tokio::sync::{mpsc, watch};
@@ -21,9 +21,10 @@ use crate::hook::{Hook, Step};
 use crate::keys::read_keyring;
 use crate::network::Network;
 use crate::paths::Paths;
+use crate::queries::ASKED_MAX;
 use crate::snapshot_file::SnapshotFile;
 use crate::timer::{Timer, clock};
-use crate::warnings::{Warnings, watch_losses};
+use crate::warnings::{Trouble, Warnings, watch_losses};
 use crate::{Agent, Config, Error, address, seeds};
 
 /// Longest time to wait for a slow disk at the end.
@@ -61,11 +62,15 @@ pub(crate) async fn start(
     if keyring.is_none() {
         warnings.on_unprotected(local);
     }
+    if own.is_guess && config.advertise.is_none() && !config.join.is_empty() {
+        warnings.note(Trouble::GuessedAddress(local));
+    }
     let mut tasks = JoinSet::new();
     tasks.spawn(write_warnings);
     tasks.spawn(crate::calls::run(handle.downgrade()));
     tasks.spawn(seeds::keep_joining(handle.downgrade()));
     tasks.spawn(watch_losses(handle.downgrade(), warnings.clone()));
+    tasks.spawn(crate::publish::watch_contact(handle.downgrade()));
     if let Some(file) = &file {
         tasks.spawn(file.clone().keep_saving(handle.downgrade()));
     }
@@ -79,6 +84,7 @@ pub(crate) async fn start(
         agent: handle.downgrade(),
     };
     let mut driver = Driver::new(node, network, hook, config, keyring, warnings, tasks);
+    driver.request(Request::KeepQueries { max: ASKED_MAX })?;
     driver.serve_seeds();
     let reader = driver.history.reader();
     let events = Events::new(reader.clone(), None, handle.clone());

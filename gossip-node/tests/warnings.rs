@@ -1,10 +1,12 @@
-//! An agent that is alone says why, in its log.
+//! An agent names its troubles in its log.
 
 use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use gossip_node::{Agent, Config};
+use gossip_node::{Agent, Config, Hook, Way};
+use tracing::subscriber::DefaultGuard;
 
 /// A log in memory.
 #[derive(Clone, Default)]
@@ -19,11 +21,82 @@ impl Write for Log {
     }
 }
 
+impl Log {
+    /// Collects the log of this thread, which runs all tasks of a test.
+    fn start() -> (Self, DefaultGuard) {
+        let log = Self::default();
+        let writer = log.clone();
+        let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
+        (log, tracing::subscriber::set_default(subscriber))
+    }
+
+    async fn wait_for(&self, part: &str) {
+        let text = || String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
+        for _ in 0..400 {
+            if text().contains(part) {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        panic!("no {part:?} in: {}", text());
+    }
+}
+
+fn named(name: &str, bind: &str, seeds: &[&Agent]) -> Config {
+    let mut config = seeds.iter().fold(Config::new(bind), |config, seed| config.join(seed.address().to_string()));
+    config.name = Some(name.to_owned());
+    config.set("protocol", "local").unwrap();
+    config
+}
+
+async fn wait_for_member(agent: &Agent, name: &str) {
+    let waiting = async {
+        while agent.members().await.unwrap().iter().all(|member| member.name != name) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), waiting).await.unwrap();
+}
+
+/// Drops all datagrams from and to one address.
+struct Blocked(SocketAddr);
+
+impl Hook for Blocked {
+    fn intercept(&mut self, _: gossip_core::Instant, _: Way, peer: SocketAddr, _: &[u8]) -> bool {
+        peer == self.0
+    }
+}
+
+#[tokio::test]
+async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
+    let (log, _guard) = Log::start();
+    let (n1, _) = Agent::start(named("n1", "127.0.0.1:0", &[])).await.unwrap();
+    let (n2, _) = Agent::start(named("n2", "127.0.0.1:0", &[&n1])).await.unwrap();
+    let (_n3, _) = Agent::start_with(named("n3", "127.0.0.1:0", &[&n2]), Blocked(n1.address())).await.unwrap();
+    wait_for_member(&n1, "n3").await;
+    for _ in 0..500 {
+        n1.event("e", "").await.unwrap();
+    }
+    log.wait_for("n3 confirms no events").await;
+    n1.leave().await.unwrap();
+    log.wait_for("leaving, although n3 did not confirm").await;
+}
+
+#[tokio::test]
+async fn another_name_at_the_address_of_a_former_member_gets_a_warning() {
+    let (log, _guard) = Log::start();
+    let (a1, _) = Agent::start(named("a1", "127.0.0.1:0", &[])).await.unwrap();
+    let (a2, _) = Agent::start(named("a2", "127.0.26.2:0", &[&a1])).await.unwrap();
+    wait_for_member(&a1, "a2").await;
+    let address = a2.address().to_string();
+    a2.leave().await.unwrap();
+    let _b1 = Agent::start(named("b1", &address, &[])).await.unwrap();
+    log.wait_for(&format!("b1 has joined at {address}, the address of a2: if it is of another cluster")).await;
+}
+
 #[tokio::test]
 async fn an_agent_that_is_alone_says_why() {
-    let log = Log::default();
-    let writer = log.clone();
-    tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).init();
+    let (log, _guard) = Log::start();
     let folder = tempfile::tempdir().unwrap();
     let keys = folder.path().join("keys");
     std::fs::write(&keys, format!("1 {}\n", "5a".repeat(32))).unwrap();

@@ -28,6 +28,7 @@ impl<A: Address> Node<A> {
                 self.serve_queries(now);
             }
             Request::CloseQuery { id } => self.queries.forget(id),
+            Request::KeepQueries { max } => self.queries.keep(max),
             Request::SendService { to, payload } => self.send_payload(to, payload, Content::Service)?,
         }
         Ok(())

@@ -18,7 +18,7 @@ use super::transmit::{Content, Outgoing};
 use super::{Node, Phase};
 use crate::base::time::Instant;
 use crate::delivery::log::Entry;
-use crate::delivery::polls::{Pending, Polls};
+use crate::delivery::polls::{Peer, Pending, Polls};
 use crate::members::Slot;
 use crate::model::address::Address;
 use crate::model::event::{EventId, Priority};
@@ -57,6 +57,23 @@ impl<A: Address> Node<A> {
     #[must_use]
     pub fn events_not_handed_over(&self) -> u64 {
         self.log.end() - self.log.handed_over()
+    }
+
+    /// Returns the live members that were asked to confirm events of this node, and have not done so yet.
+    pub fn members_unconfirmed(&self) -> impl Iterator<Item = A> + '_ {
+        self.peers_behind().map(|(addr, _)| addr)
+    }
+
+    /// Returns those of the [`members_unconfirmed`](Self::members_unconfirmed) for which this node no longer waits,
+    /// because they make no progress. They may miss events.
+    pub fn members_out_of_contact(&self, now: Instant) -> impl Iterator<Item = A> + '_ {
+        self.peers_behind().filter(move |(_, peer)| peer.is_out_of_contact(now, &self.config)).map(|(addr, _)| addr)
+    }
+
+    fn peers_behind(&self) -> impl Iterator<Item = (A, &Peer)> + '_ {
+        let behind = self.polls.peers.iter().filter(|(_, peer)| peer.has < self.polls.target);
+        let rows = behind.map(|(&slot, peer)| (self.members.row(slot), peer));
+        rows.filter(|(row, _)| row.state.is_live()).map(|(row, peer)| (row.addr, peer))
     }
 
     /// Returns the number of events and queries that this node still has to gossip.

@@ -78,7 +78,9 @@ impl From<CommandError> for Problem {
                 Self::new(429, "too many queries", format!("{error}: wait until one of them ends"))
             }
             CommandError::NoRoom | CommandError::Busy => Self::new(429, "no room", format!("{error}: try again later")),
-            CommandError::NoSuchQuery => Self::new(404, "no such query", "it is unknown or over: answer sooner"),
+            CommandError::NoSuchQuery => {
+                Self::new(404, "no such query", "it is unknown, over, or was displaced by a flood of queries")
+            }
             CommandError::NotAMember => Self::new(404, "no such member", "it is not alive: wait until it is"),
             CommandError::NotDead => Self::new(409, "not dead", error),
             CommandError::Left => Self::new(503, "the agent is leaving", "start another one"),

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::json::{Parameters, line};
-use super::{App, Problem};
+use super::{App, Problem, STREAMS_MAX};
 use crate::{Event, EventKind};
 
 /// Most lines of a list.
@@ -87,8 +87,13 @@ fn follow(app: &App, after: Option<u64>, filter: Filter) -> Result<Response, Pro
 impl App {
     /// Returns the right to open a stream.
     pub(super) fn permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        let too_many =
-            |_| Problem::new(503, "too many streams", "close one of the streams, or use one for several purposes");
+        let too_many = |_| {
+            let detail = format!(
+                "{STREAMS_MAX} streams of events or query responses are open: wait for a query to end, or close one of \
+                 the streams"
+            );
+            Problem::new(503, "too many streams", detail)
+        };
         Arc::clone(&self.streams).try_acquire_owned().map_err(too_many)
     }
 

@@ -55,6 +55,10 @@ impl Book {
         }
     }
 
+    pub(crate) const fn own(&self) -> Own {
+        self.own
+    }
+
     /// Replaces the seeds. Those that stay keep their addresses.
     pub(super) fn set(&mut self, now: Instant, texts: &[String]) {
         self.seeds.retain(|seed| texts.contains(&seed.text));
@@ -161,7 +165,7 @@ impl Book {
     /// Returns the causes that are worth a warning. A silent seed is none while the agent has members.
     pub(super) fn warnings(&self, view: View<'_>, paths: &Paths) -> Vec<Trouble> {
         let of = |seed: &Seed| {
-            let is_late = view.now.since(seed.added.max(self.joined_at)) >= PATIENCE;
+            let is_late = view.now.since(seed.changed.max(self.joined_at)) >= PATIENCE;
             let is_settled = view.now.since(seed.added) >= PATIENCE;
             let is_due = move |cause: &Trouble| match cause {
                 Trouble::OldBehind { .. } => is_settled,

@@ -47,6 +47,10 @@ pub(crate) async fn resolve(seed: &str) -> io::Result<Vec<Found>> {
         Some(_) => Err(io::Error::other("this program was built without the feature dns-srv of gossip-node")),
         None => {
             let (host, port) = split_port(seed);
+            // The system's resolver would read a number as an IPv4 address, and calls the rest an unknown name.
+            if host.bytes().all(|byte| byte.is_ascii_digit()) || (host.contains([':', '/']) && !host.contains('%')) {
+                return Err(io::Error::other("a seed is HOST or HOST:PORT, with a port up to 65535"));
+            }
             resolve_host(host, port).await
         }
     }

@@ -19,6 +19,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Seed {
     pub(super) text: String,
     pub(super) added: Instant,
+    /// Time at which it last got a new host.
+    pub(super) changed: Instant,
     /// Time of the next lookup. `None` for an IP address, and during a lookup.
     pub(super) lookup_at: Option<Instant>,
     pause: Duration,
@@ -29,7 +31,7 @@ pub(super) struct Seed {
 impl Seed {
     pub(super) fn new(now: Instant, text: String) -> Self {
         let hosts = Err(Trouble::Resolving(text.clone()));
-        Self { text, added: now, lookup_at: Some(now), pause: PAUSE_MIN, hosts }
+        Self { text, added: now, changed: now, lookup_at: Some(now), pause: PAUSE_MIN, hosts }
     }
 
     /// Takes the result of a lookup. Returns the number of hosts beyond the bound.
@@ -42,6 +44,9 @@ impl Seed {
         hosts.dedup();
         let surplus = hosts.len().saturating_sub(SEEDS_MAX);
         hosts.truncate(SEEDS_MAX);
+        if hosts.iter().any(|host| !self.hosts.as_ref().is_ok_and(|known| known.contains(host))) {
+            self.changed = now;
+        }
         self.hosts = match result {
             Err(reason) => Err(Trouble::Unresolved { host, pause, reason }),
             Ok(_) if hosts.is_empty() => Err(Trouble::OtherFamily(host)),

@@ -14,7 +14,10 @@ fn at(host: u8, port: u16) -> SocketAddr {
 
 fn book(seeds: &[&str], restored: &[SocketAddr]) -> Book {
     let bound = at(1, 7946);
-    let mut book = Book::new(Own { bound, advertised: bound, source: Some(bound.ip()), seed_port: 7946 }, restored);
+    let mut book = Book::new(
+        Own { bound, advertised: bound, source: Some(bound.ip()), seed_port: 7946, is_guess: false },
+        restored,
+    );
     book.set(Instant::ZERO, &seeds.iter().map(ToString::to_string).collect::<Vec<_>>());
     book
 }

@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::queries::ASKED_MAX;
+
 /// Something that keeps an agent from its members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Trouble {
@@ -49,6 +51,16 @@ pub(crate) enum Trouble {
         name: String,
         members: [SocketAddr; 2],
     },
+    /// A live member confirms no events.
+    OutOfContact(String),
+    QueriesDropped,
+    /// Without keys and a network name, the address of a former member has answered with another name.
+    AddressReused {
+        address: SocketAddr,
+        names: [String; 2],
+    },
+    /// The machine had no route when the agent derived its address.
+    GuessedAddress(SocketAddr),
     /// The kernel dropped datagrams.
     FullBuffer,
     /// Members exchange their lists only with short datagrams.
@@ -88,6 +100,12 @@ impl Trouble {
             Self::OldUndecryptable(from) => format!("cannot decrypt datagrams of {from}, which runs an older release"),
             Self::Open(here) => format!("anybody who reaches {here} can join"),
             Self::SameName { name, members: [one, other] } => format!("{one} and {other} are both called {name}"),
+            Self::OutOfContact(name) => format!("{} confirms no events, and may miss some", name.escape_debug()),
+            Self::QueriesDropped => "queries of others were dropped without a response".to_owned(),
+            Self::AddressReused { address, names: [old, new] } => {
+                format!("{} has joined at {address}, the address of {}", new.escape_debug(), old.escape_debug())
+            }
+            Self::GuessedAddress(own) => format!("this machine has no route to a seed, so {own} is a guess"),
             Self::FullBuffer => "datagrams get lost since the receive buffer is full".to_owned(),
             Self::LongLost => "long datagrams get lost on the way to members".to_owned(),
         }
@@ -103,7 +121,7 @@ impl Trouble {
             Self::Resolving(_) => "waiting for the name server",
             Self::Unresolved { pause, reason, .. } => &format!("trying again in {} s ({reason})", pause.as_secs()),
             Self::OtherFamily(_) => "all members need IPv4 or all IPv6: change --bind or the seed",
-            Self::SendFailed { .. } => "check --bind, and the routes and firewall of this machine",
+            Self::SendFailed { .. } => "check --bind, and the addresses, routes and firewall of this machine",
             Self::OtherNetwork(_) => "give both the same --network",
             Self::OtherKeys(_) => "both need the same --keyring; a member that missed a rotation needs the new one",
             Self::SameAddress(_) => "give each its own --advertise",
@@ -116,6 +134,12 @@ impl Trouble {
             Self::OldUndecryptable(_) => "upgrade it if addresses are translated on the way, or else compare the keys",
             Self::Open(_) => "use --keyring",
             Self::SameName { .. } => "give each its own --name, unless one has just replaced the other",
+            Self::OutOfContact(_) => "check the direct path to it, also for datagrams of datagram_max bytes",
+            Self::QueriesDropped => &format!("at most {ASKED_MAX} can be open: send fewer, or with a shorter timeout"),
+            Self::AddressReused { .. } => {
+                "if it is of another cluster, the two have merged. Give each its own --network or --keyring"
+            }
+            Self::GuessedAddress(_) => "set --bind if the others cannot reach that address",
             Self::FullBuffer => "sysctl -w net.core.rmem_max=8388608, and restart the agent",
             Self::LongLost => &format!("set datagram_max = {} under [protocol] on all hosts", gossip_core::SHORT_LEN),
         };

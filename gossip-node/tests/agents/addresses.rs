@@ -148,6 +148,9 @@ async fn a_failure_to_join_names_its_cause() {
         (with("n", keys, &[("advertise", "127.0.25.7:9")]), &hidden, "advertises the same address"),
         (with("n", keys, &[]), "::1", "another address family"),
         (with("n", keys, &[]), "127.255.255.255", "cannot send from"),
+        (with("n", keys, &[]), "h1:74000", "a seed is HOST or HOST:PORT"),
+        (with("n", keys, &[]), "udp://h1:7400", "a seed is HOST or HOST:PORT"),
+        (with("n", keys, &[]), "7946", "a seed is HOST or HOST:PORT"),
         (with("n", keys, &[]), "no such host", "cannot resolve"),
     ] {
         let (agent, seeds) = (start(config).await, [seed.to_owned()]);

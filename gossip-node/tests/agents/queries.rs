@@ -125,3 +125,23 @@ async fn a_filtered_query_reaches_only_its_members_even_if_their_names_need_seve
     agents[0].0.event("end", "").await.unwrap();
     assert_eq!(crate::next_news(&mut agents[3].1).await, "n1  event  end");
 }
+
+#[tokio::test]
+async fn open_queries_of_several_origins_and_many_finished_ones_displace_none() {
+    let mut agents = cluster(4).await;
+    let query = |seconds| Query { to: vec!["n4".to_owned()], timeout: Duration::from_secs(seconds), ..Query::new("q") };
+    let mut open = Vec::new();
+    for origin in (0..3).cycle().take(180) {
+        open.push((agents[origin].0.query(query(50)).await.unwrap(), asked(&mut agents[3].1).await));
+    }
+    for _ in 0..1_100 {
+        let answers = agents[0].0.query(query(60)).await.unwrap();
+        let line = asked(&mut agents[3].1).await;
+        agents[3].0.answer(line, "quick").await.unwrap();
+        assert_eq!(collect(answers).await, ["n4 quick"]);
+    }
+    for (answers, line) in open {
+        agents[3].0.answer(line, "late").await.unwrap();
+        assert_eq!(collect(answers).await, ["n4 late"]);
+    }
+}

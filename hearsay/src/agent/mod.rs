@@ -53,19 +53,44 @@ struct Signals {
     user: Signal,
 }
 
+/// How an agent ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum End {
+    /// With a goodbye.
+    Leave,
+    /// Without one.
+    Stop,
+    /// It has left at a client's request.
+    Left,
+    /// It starts again, since its address is out of date.
+    Restart,
+}
+
 /// Runs an agent until it has left.
 pub(crate) async fn run(sources: Sources) -> Result<(), Error> {
     // They end a process that does not know them.
-    let signals = Signals::new().map_err(Error::failed)?;
-    let settings = sources.read()?;
+    let mut signals = Signals::new().map_err(Error::failed)?;
+    let mut settings = sources.read()?;
     let log = Arc::new(Log::start(log::parse(&settings.own.log)?)?);
     settings.warnings.iter().for_each(|warning| warn!("{warning}"));
-    let result = start(sources, settings, &log, signals).await;
-    log.flush();
-    result
+    loop {
+        match start(&sources, settings, &log, &mut signals).await {
+            Ok(Some(current)) => settings = current,
+            result => {
+                log.flush();
+                return result.map(drop);
+            }
+        }
+    }
 }
 
-async fn start(sources: Sources, settings: Settings, log: &Arc<Log>, mut signals: Signals) -> Result<(), Error> {
+/// Runs an agent to its end. Returns its settings if it is to start again.
+async fn start(
+    sources: &Sources,
+    settings: Settings,
+    log: &Arc<Log>,
+    signals: &mut Signals,
+) -> Result<Option<Settings>, Error> {
     let socket = settings.own.api.clone().map_or_else(socket::place, Ok)?;
     // Before the agent joins: the others need not see one that ends at once.
     if let Ok(other) = UnixStream::connect(&socket).await {
@@ -80,8 +105,8 @@ async fn start(sources: Sources, settings: Settings, log: &Arc<Log>, mut signals
         Some(token) => tokio::select! {
             // The server may not be there yet. It may say how to join its gossip network.
             tasks = Tasks::prepare(token, &settings.config) => (Some(tasks?), sources.read()?),
-            _ = signals.interrupt.recv() => return Ok(()),
-            _ = signals.terminate.recv() => return Ok(()),
+            _ = signals.interrupt.recv() => return Ok(None),
+            _ = signals.terminate.recv() => return Ok(None),
         },
         None => (None, settings),
     };
@@ -89,7 +114,7 @@ async fn start(sources: Sources, settings: Settings, log: &Arc<Log>, mut signals
     let (agent, events) = Agent::start(settings.config.clone()).await.map_err(explain)?;
     let program = Program {
         agent: agent.clone(),
-        sources,
+        sources: sources.clone(),
         log: Arc::clone(log),
         settings: watch::Sender::new(settings),
         reloading: Arc::default(),
@@ -109,18 +134,22 @@ async fn start(sources: Sources, settings: Settings, log: &Arc<Log>, mut signals
     }
     // Without systemd there is nobody to notify.
     let _ = sd_notify::notify(&[NotifyState::Ready]);
-    let goodbye = program.serve(signals, events).await;
-    let _ = sd_notify::notify(&[NotifyState::Stopping]);
-    let ended = match goodbye {
-        Some(leaves) => program.end(leaves).await,
-        None => Ok(()),
+    let end = program.serve(signals, events).await;
+    if end != End::Restart {
+        let _ = sd_notify::notify(&[NotifyState::Stopping]);
+    }
+    let ended = match end {
+        End::Leave | End::Stop => program.end(end == End::Leave).await,
+        // The log names events that nobody took.
+        End::Restart => program.end(true).await.or(Ok(())),
+        End::Left => Ok(()),
     };
-    program.handlers.end(goodbye != Some(false)).await;
+    program.handlers.end(matches!(end, End::Leave | End::Left)).await;
     api.end().await;
     if let Some(serf) = serf {
         serf.end().await;
     }
-    ended
+    ended.map(|()| (end == End::Restart).then(|| program.settings.borrow().clone()))
 }
 
 /// Logs joins, deaths and goodbyes.
@@ -181,18 +210,23 @@ impl Program {
         Ok((api, serf))
     }
 
-    /// Follows signals until one asks for the end, and returns whether to say goodbye. Returns `None` if the agent has
-    /// left at a client's request.
-    async fn serve(&self, mut signals: Signals, mut events: Events) -> Option<bool> {
+    /// Follows signals and events until the agent is to end.
+    async fn serve(&self, signals: &mut Signals, mut events: Events) -> End {
         let mut watchdog = watchdog();
+        let mut outdated = std::pin::pin!(self.address_outdated());
+        let end = |leaves| if leaves { End::Leave } else { End::Stop };
         loop {
             tokio::select! {
-                event = events.next() => log_membership(&event?),
+                event = events.next() => match event {
+                    Some(event) => log_membership(&event),
+                    None => return End::Left,
+                },
+                () = &mut outdated => return End::Restart,
                 // Beside this loop, since a disk or a name server may be slow.
                 _ = signals.hangup.recv() => drop(tokio::spawn(self.clone().reload_and_log())),
                 _ = signals.user.recv() => self.log_counters().await,
-                _ = signals.interrupt.recv() => return Some(!self.settings.borrow().own.skip_leave_on_interrupt),
-                _ = signals.terminate.recv() => return Some(self.settings.borrow().own.leave_on_terminate),
+                _ = signals.interrupt.recv() => return end(!self.settings.borrow().own.skip_leave_on_interrupt),
+                _ = signals.terminate.recv() => return end(self.settings.borrow().own.leave_on_terminate),
                 () = tick(&mut watchdog) => {
                     // Only an agent whose loop goes on is alive.
                     if self.agent.with(|_| ()).await.is_ok() {
@@ -200,6 +234,19 @@ impl Program {
                     }
                 }
             }
+        }
+    }
+
+    /// Waits until only a restart can let the agent join.
+    async fn address_outdated(&self) {
+        // A host's session with its server lasts as long as the process.
+        #[cfg(feature = "tasks")]
+        if self.settings.borrow().own.server.is_some() {
+            return std::future::pending().await;
+        }
+        match self.agent.address_outdated().await {
+            Ok(new) => warn!("{} is out of date: restarting at {new}", self.agent.address().ip()),
+            Err(_) => std::future::pending().await,
         }
     }
 

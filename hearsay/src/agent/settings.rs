@@ -240,8 +240,14 @@ impl Settings {
     }
 }
 
+/// Reads IP:PORT, localhost:PORT, or :PORT for all addresses.
 fn address(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| format!("{text:?} is not IP:PORT"))
+    let numeric = match text.split_once(':') {
+        Some(("", port)) => format!("0.0.0.0:{port}"),
+        Some(("localhost", port)) => format!("127.0.0.1:{port}"),
+        _ => text.to_owned(),
+    };
+    numeric.parse().map_err(|_| format!("{text:?} is not IP:PORT"))
 }
 
 fn switch(text: &str) -> Result<bool, String> {
@@ -285,6 +291,13 @@ pub(super) fn read_text(path: &Path) -> Result<String, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tcp_address_may_omit_its_ip() {
+        let read = |text| address(text).ok().map(|address| address.to_string());
+        assert_eq!([":7", "localhost:7"].map(read).map(Option::unwrap), ["0.0.0.0:7", "127.0.0.1:7"]);
+        assert_eq!(["7", "::1", "h1:7"].map(read), [None, None, None]);
+    }
 
     #[test]
     fn a_misspelled_variable_gets_a_warning_and_a_right_one_none() {

@@ -180,3 +180,27 @@ fn an_agent_without_a_named_socket_is_found() {
 fn mkfifo(path: &Path) {
     assert!(Command::new("mkfifo").arg(path).status().unwrap().success());
 }
+
+#[test]
+fn an_agent_that_started_before_the_network_follows_it() {
+    let isolated = |script: &str| {
+        let mut command = crate::support::clean("unshare");
+        command.args(["--map-root-user", "--net", "sh", "-c", &format!("ip link set lo up && {script}")]);
+        command
+    };
+    if !isolated("true").output().is_ok_and(|output| output.status.success()) {
+        eprintln!("not done: this needs network namespaces, unshare and ip");
+        return;
+    }
+    let place = Place::new(185);
+    let script = r#"(until [ -s log ] || [ ! -e log ]; do sleep 0.1; done; ip address add 10.9.0.1/24 dev lo) &
+        exec "$0" agent --api socket --join 10.9.0.1:9"#;
+    let log = place.write("log", "");
+    let mut command = isolated(&format!("{{ {script}; }}"));
+    command.arg(env!("CARGO_BIN_EXE_hearsay")).current_dir(place.path(""));
+    let mut agent = Process(command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
+    for text in ["127.0.0.1:7400 is a guess", "restarting at 10.9.0.1", "address=10.9.0.1:7400"] {
+        crate::support::wait_for(Path::new(&log), text);
+    }
+    agent.terminate();
+}
