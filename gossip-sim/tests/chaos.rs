@@ -43,6 +43,8 @@ fn plans_that_failed_once_break_no_promise() {
     for plan in [
         // Others at a bound used up the exchanges that would have brought an event.
         include_str!("plans/others-at-a-bound.toml"),
+        // Events that had expired at only some members caused exchanges while the cluster counted as idle.
+        include_str!("plans/unequal-lifetimes.toml"),
         // An event that a process received right after a pause counted as older by that pause.
         include_str!("plans/received-after-a-pause.toml"),
         // A newcomer heard of itself after seconds, took that for a former life, and seemed restarted.

@@ -261,7 +261,10 @@ impl<'a> Run<'a> {
         let configs = || world.members().filter_map(|id| world.node(id)?.config.as_ref());
         let period = configs().map(|config| config.probe_interval).max().unwrap_or_default();
         let spreading = world.members().filter_map(|id| Some(world.bounds(id)?.spreading())).max().unwrap_or_default();
-        self.run_for(spreading);
+        // An event that has expired at only some members is a difference, for which they open exchanges.
+        let lifetimes = || configs().map(|config| config.event_lifetime);
+        let expiry = lifetimes().max().filter(|&longest| lifetimes().any(|other| other < longest)).unwrap_or_default();
+        self.run_for(spreading + expiry);
         let now = self.now();
         self.suite().world_mut(now).set_idle(true);
         self.run_for(period * (PERIODS + 1) + self.tick);
