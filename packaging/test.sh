@@ -23,7 +23,7 @@ run() {
     section "$repository/docs/operations.md" "$1"
     . ./section.sh
 }
-hearsay() { "${CARGO_TARGET_DIR:-$repository/target}/package/release/hearsay" "$@"; }
+hearsay() { "${CARGO_TARGET_DIR:-$repository/target}/release/hearsay" "$@"; }
 # The lines of `hearsay watch` since the agent's start, with a text.
 history() { ssh "$1" "timeout 1 hearsay watch --after 0 member" | grep "$2" || true; }
 nobody_died() {
@@ -82,6 +82,27 @@ for h in h1 h2; do
     history $h member.dead | tee dead
     [ "$(wc -l <dead)" = 1 ] || fail "$h did not print member.dead once"
 done
+
+# The steps of docs/from-serf.md. The folder of the key file is root's, so the agent can only write the file itself.
+printf "\n--- Serf's configuration\n"
+apt-get download -qq serf
+dpkg -x serf_*.deb serf
+old=$(serf/usr/bin/serf keygen) new=$(serf/usr/bin/serf keygen)
+for h in h1 h2; do
+    scp serf/usr/bin/serf $h:/usr/bin/serf
+    ssh $h 'mkdir /etc/serf && cat >/etc/serf/agent.json' <<END
+{"retry_join": ["h1", "h2"], "keyring_file": "/etc/serf/keys", "rpc_auth": "secret",
+ "event_handlers": ["user:deploy=cat >>/var/lib/hearsay/agent/deployed", "query:user=id -un"]}
+END
+    echo "[\"$old\"]" | ssh $h 'umask 077; cat >/etc/serf/keys && chown hearsay /etc/serf/keys'
+    printf 'serf_config = "/etc/serf"\nleave_on_terminate = true\n' | ssh $h 'cat >/etc/hearsay/agent.toml'
+    ssh $h systemctl restart hearsay-agent
+done
+ssh h1 "hearsay members --wait 2 && export SERF_RPC_AUTH=secret &&
+    serf keys -install $new && serf keys -use $new && serf keys -remove $old && serf event -coalesce=false deploy v2"
+ssh h2 "timeout 10 sh -c 'until grep -sx v2 /var/lib/hearsay/agent/deployed; do sleep 0.2; done'"
+ssh h2 "systemctl restart hearsay-agent && hearsay members --wait 2 && grep -F $new /etc/serf/keys"
+[ "$(ssh h2 'serf query -rpc-auth=secret user' | grep -c "': hearsay")" = 2 ] || fail 'not both handlers responded'
 
 printf '\n--- The image\n'
 packaging/image.sh "$name-image"

@@ -49,8 +49,8 @@ struct Choice {
 }
 
 impl Agent {
-    /// Waits until this agent is alone, and a new one would advertise another address. That happens if it started
-    /// before the network was up, or if the machine's address has changed. Returns that address.
+    /// Waits until this agent is alone, and a new one would use another address of this machine. That happens if it
+    /// started before the network was up, or if the machine's address has changed. Returns that address.
     ///
     /// An agent keeps its address. To follow the change, end it and start another.
     ///
@@ -63,12 +63,12 @@ impl Agent {
             let alone = |driver: &mut Driver| (driver.node.live_members() < 2).then(|| driver.network.book.own());
             if let Some(own) = self.with(alone).await?
                 && (own.is_guess || own.source.is_some_and(|source| !is_local(source)))
-                && let Ok(choice) = choose(&config).await
-                && !choice.public.is_loopback()
-                && choice.public != own.advertised.ip()
-                && is_local(choice.here)
+                && let Ok(Choice { here, .. }) = choose(&config).await
+                && Some(here) != own.source
+                && !here.is_loopback()
+                && is_local(here)
             {
-                return Ok(choice.public);
+                return Ok(here);
             }
         }
     }

@@ -37,7 +37,8 @@ impl Agent {
     /// Joins through other members as well: HOST, HOST:PORT or dnssrv+NAME. The agent goes on trying after an error.
     ///
     /// # Errors
-    /// [`Error::NoAnswer`] if none of them is a member after 5 s. [`join_with_causes`](Self::join_with_causes) says why.
+    /// [`Error::NoAnswer`] if none of them is a member after 5 s. [`join_with_causes`](Self::join_with_causes) says
+    /// why.
     pub async fn join(&self, seeds: &[String]) -> Result<(), Error> {
         match self.join_with_causes(seeds).await {
             Err(Error::NotJoined(_)) => Err(Error::NoAnswer),

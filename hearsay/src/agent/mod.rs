@@ -245,7 +245,7 @@ impl Program {
             return std::future::pending().await;
         }
         match self.agent.address_outdated().await {
-            Ok(new) => warn!("{} is out of date: restarting at {new}", self.agent.address().ip()),
+            Ok(new) => warn!("the addresses of this machine have changed: restarting at {new}"),
             Err(_) => std::future::pending().await,
         }
     }

@@ -1,0 +1,32 @@
+//! Linker options that reduce the resident memory of an agent. `docs/decisions/0018-code-layout.md` has the reasons.
+
+use std::env;
+use std::path::Path;
+use std::process::Command;
+
+fn main() {
+    println!("cargo::rerun-if-changed=layout.ld");
+    let variable = |name| env::var(name).unwrap_or_default();
+    if variable("PROFILE") != "release" || variable("HOST") != variable("TARGET") {
+        return;
+    }
+    let layout = Path::new(&variable("CARGO_MANIFEST_DIR")).join("layout.ld");
+    for option in [format!("-T{}", layout.display()), "-Wl,-z,pack-relative-relocs".to_owned()] {
+        if is_supported(&option).unwrap_or(false) {
+            println!("cargo::rustc-link-arg-bins={option}");
+        }
+    }
+}
+
+/// Links an empty program with an option, and runs it. Only LLD reads the script, and glibc before 2.36 cannot
+/// load packed relocations.
+fn is_supported(option: &str) -> Result<bool, Box<dyn std::error::Error>> {
+    let program = Path::new(&env::var("OUT_DIR")?).join("probe");
+    let source = program.with_extension("rs");
+    std::fs::write(&source, "fn main() {}")?;
+    let mut rustc = Command::new(env::var("RUSTC")?);
+    rustc.args(env::var("CARGO_ENCODED_RUSTFLAGS")?.split('\x1f').filter(|flag| !flag.is_empty()));
+    rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
+    rustc.arg(format!("-Clink-arg={option}")).arg(&source).arg("-o").arg(&program);
+    Ok(rustc.output()?.status.success() && Command::new(&program).output()?.status.success())
+}
