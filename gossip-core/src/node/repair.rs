@@ -251,7 +251,9 @@ impl<A: Address> Node<A> {
         };
         self.is_short |= attempts % ATTEMPTS == ATTEMPTS - 1;
         if !holes.is_empty() {
-            self.enqueue(from, Content::Repair(Box::new(Repair { holes, datagrams: BURST / self.shares() })));
+            // Each round without progress halves the burst, since the path may drop these events whenever they come.
+            let datagrams = (BURST / self.shares()).unbounded_shr((attempts / ATTEMPTS).into()).max(1);
+            self.enqueue(from, Content::Repair(Box::new(Repair { holes, datagrams })));
         }
         self.poll(now, slot);
     }

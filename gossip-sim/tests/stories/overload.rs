@@ -84,6 +84,19 @@ fn a_burst_arrives_whole_on_bad_networks() {
 }
 
 #[test]
+fn repairs_back_off_on_a_path_that_drops_them_and_resume_when_it_is_mended() {
+    let mut cluster = converged(13, &Config::lan(), 2);
+    cluster.set_network(Network { mtu: 600, ..Network::default() });
+    flood(&mut cluster, 1..=1, 1_000, 1_000);
+    cluster.run_for(S(20));
+    assert_eq!(cluster.node(1).counters().events_resent, 458, "soon each repair has one datagram, not 48");
+    assert!(cluster.node(1).members_unconfirmed().eq([2]));
+    cluster.set_network(Network::default());
+    cluster.run_for(S(1));
+    assert_all_delivered(&cluster, 1..=1, 1_000);
+}
+
+#[test]
 fn a_single_event_survives_the_flood_of_another_origin() {
     let mut cluster = converged(4, &Config::lan(), 12);
     for _ in 0..5 {
