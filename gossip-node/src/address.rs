@@ -14,6 +14,9 @@ use crate::{Agent, Config, Driver, Error, PORT};
 const ELSEWHERE: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
 
+/// Prefixes of the names of bridges that lead only to the containers and virtual machines of this host.
+const INTERNAL_BRIDGES: [&str; 6] = ["docker", "br-", "podman", "cni", "virbr", "lxc"];
+
 /// Time between two checks of the address of an agent that is alone.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -168,7 +171,9 @@ async fn derive(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool) {
     let routed = || ELSEWHERE.into_iter().filter(|&ip| is_like(ip, like)).find_map(towards);
     let any = || {
         let usable = interfaces().into_iter().filter(|interface| is_like(interface.ip(), like));
-        usable.min_by_key(|it| (it.is_loopback(), !it.is_oper_up(), it.ip().is_ipv6())).map(|it| it.ip())
+        let is_internal = |name: &str| INTERNAL_BRIDGES.iter().any(|prefix| name.starts_with(prefix));
+        let rank = |it: &Interface| (it.is_loopback(), !it.is_oper_up(), is_internal(&it.name), it.ip().is_ipv6());
+        usable.min_by_key(rank).map(|it| it.ip())
     };
     let supported = towards_seeds(seeds, like).await.or_else(routed);
     (supported.or_else(any).unwrap_or(Ipv4Addr::LOCALHOST.into()), supported.is_none())

@@ -5,7 +5,7 @@ import { DataTable, SendForm, call, read } from './parts.js'
 const EVENTS_MAX = 200
 const columns = { name: 'Name', address: 'Address', state: 'State', rtt: 'Round trip', tags: 'Tags' }
 // Counts of things that should not happen.
-const trouble = /foreign|other_|damaged|malformed|sealed|plain|unknown_key|forged|refused|overflow|errors|lost|stalls/
+const trouble = /foreign|other_|damaged|malformed|sealed|plain|unknown_key|forged|refused|overflow|errors|lost|missed|stalls/
 
 const [me, members, events, troubles, answers, problem] = [ref(), ref([]), ref([]), ref([]), ref(), ref('')]
 
