@@ -114,6 +114,11 @@ def pattern(section: str) -> str:
     return whole if len(whole) <= PATTERN_MAX else whole[:PATTERN_MAX].rstrip("*") + "*"
 
 
+def files(crate: str) -> str:
+    """The length of the hash keeps a folder such as hearsay-main from matching."""
+    return f"*/{crate}-{'?' * 16}.*"
+
+
 def script(program: str, folder: Path) -> str:
     sections = SECTION.findall((folder / "map").read_text())
     starts = [int(address, 16) for address, _, _ in sections]
@@ -129,10 +134,10 @@ def script(program: str, folder: Path) -> str:
         rules.append(f"/* {setup} */")
         for crate, patterns in sorted(called.items()):
             if new := sorted(patterns - listed[crate]):
-                rules += [f"*/{crate}-*(", *new, ")"]
+                rules += [f"{files(crate)}(", *new, ")"]
             listed[crate] |= patterns
     # The server only lends instances of generic functions, and its constants include its web UI.
-    constants = [f"*/{crate}-*(.rodata .rodata.*)" for crate in listed if crate != "libserver"]
+    constants = [f"{files(crate)}(.rodata .rodata.*)" for crate in listed if crate != "libserver"]
     return TEMPLATE.format(constants="\n".join(constants), functions="\n".join(rules))
 
 

@@ -40,7 +40,7 @@ impl Own {
     }
 }
 
-/// What the settings mean on this machine at one time.
+/// The meaning of the settings on this machine at one time.
 struct Choice {
     /// Address to bind.
     address: SocketAddr,

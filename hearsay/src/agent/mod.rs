@@ -53,7 +53,7 @@ struct Signals {
     user: Signal,
 }
 
-/// How an agent ends.
+/// The way in which an agent ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     /// With a goodbye.
