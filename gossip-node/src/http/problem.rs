@@ -79,7 +79,7 @@ impl From<CommandError> for Problem {
             }
             CommandError::NoRoom | CommandError::Busy => Self::new(429, "no room", format!("{error}: try again later")),
             CommandError::NoSuchQuery => {
-                Self::new(404, "no such query", "it is unknown, over, or was displaced by a flood of queries")
+                Self::new(404, "no such query", "it is unknown or over, or a flood displaced it: answer sooner")
             }
             CommandError::NotAMember => Self::new(404, "no such member", "it is not alive: wait until it is"),
             CommandError::NotDead => Self::new(409, "not dead", error),
