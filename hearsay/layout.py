@@ -28,7 +28,8 @@ HERE = Path(__file__).resolve().parent
 SETUPS = ["plain", "package", "serf"]
 # Long enough for probes, anti-entropy, a snapshot and the end of idle threads.
 IDLE_SECONDS = 40
-RSS_MAX_MB = 7
+# The last setup has also run handlers.
+RSS_MAX_MB = {"plain": 7, "package": 7, "serf": 7.5}
 # Parts of mangled names that change from build to build: hashes, crate ids and back references.
 UNSTABLE = re.compile(r"17h[0-9a-f]{16}E.*|\.llvm\..*|(?<=Cs)[0-9A-Za-z]{9,11}(?=_)|(?<=B)[0-9A-Za-z]{1,2}(?=_)")
 # Longer patterns select hardly fewer functions.
@@ -157,13 +158,14 @@ def check(program: str, folder: Path) -> None:
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     with idle_agents(program, folder, profiles=False) as agents:
         statuses = [(setup, Path(f"/proc/{pid}/status").read_text()) for setup, pid in agents]
-    largest = 0.0
+    too_large = set()
     for setup, status in statuses:
         rss, private = (int(status.split(field)[1].split()[0]) * 1024 / 1e6 for field in ("VmRSS:", "RssAnon:"))
         print(f"{setup:8} RSS {rss:.1f} MB, of which {private:.1f} MB are private")
-        largest = max(largest, rss)
-    if largest > RSS_MAX_MB:
-        sys.exit(f"an idle agent takes more than {RSS_MAX_MB} MB: run hearsay/layout.py, and build again")
+        if rss > RSS_MAX_MB[setup]:
+            too_large.add(f"{setup} takes more than {RSS_MAX_MB[setup]} MB")
+    if too_large:
+        sys.exit(f"{', '.join(sorted(too_large))}: run hearsay/layout.py, and build again")
 
 
 def main() -> None:
