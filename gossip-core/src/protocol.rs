@@ -91,6 +91,7 @@ pub struct Protocol {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub awareness_max: Option<u8>,
     /// Least time between two anti-entropy exchanges that a node starts while rumors are still spreading.
+    /// `"0s"` switches anti-entropy off.
     #[serde(with = "time", skip_serializing_if = "Option::is_none")]
     pub sync_interval: Option<Duration>,
     /// Time for which an event is kept for nodes that missed it.

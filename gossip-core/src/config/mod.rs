@@ -82,6 +82,9 @@ pub struct Config {
 
     /// Least time between two anti-entropy exchanges that this node starts while it has news to send. Without news, `gossip_interval` takes
     /// its place. Exchanges that bring nothing new double it.
+    ///
+    /// Zero switches anti-entropy off, for experiments: the node starts no exchange, so what gossip misses stays
+    /// missed. It still answers the exchanges of others.
     pub sync_interval: Duration,
     /// Time for which an event is kept and sent to nodes that missed it. Its identity is remembered for half as long again. Larger: nodes
     /// may be away for longer, at the cost of memory.
@@ -237,7 +240,6 @@ impl Config {
             ("probe_timeout", self.probe_timeout),
             ("probe_timeout_min", self.probe_timeout_min),
             ("suspicion_min", self.suspicion_min),
-            ("sync_interval", self.sync_interval),
             ("event_lifetime", self.event_lifetime),
             ("tombstone_lifetime", self.tombstone_lifetime),
         ] {
@@ -247,6 +249,8 @@ impl Config {
                 "must be 1 ms to 1 day",
             )?;
         }
+        let sync = (Duration::from_millis(1)..=Duration::from_secs(86_400)).contains(&self.sync_interval);
+        rule(sync || self.sync_interval.is_zero(), "sync_interval", "must be 1 ms to 1 day, or 0 for no anti-entropy")?;
         rule(self.probe_timeout < self.probe_interval, "probe_timeout", "must be less than probe_interval")?;
         rule(self.probe_timeout_min <= self.probe_timeout, "probe_timeout_min", "must be at most probe_timeout")?;
         rule(self.fanout.is_valid(), "fanout", "must be 1 to 64, or the exponent of a heavy tail 1.5 to 10")?;
@@ -261,6 +265,11 @@ impl Config {
         rule((1..=16).contains(&self.probe_pings), "probe_pings", "must be 1 to 16")?;
         rule(usize::from(self.suspicion_confirmations) < ACCUSERS_MAX, "suspicion_confirmations", "must be 0 to 8")?;
         self.check_bounds()
+    }
+
+    /// Returns the time for which an event counts as recent: `sync_interval`, or ten rounds without anti-entropy.
+    pub(crate) fn recent_span(&self) -> Duration {
+        if self.sync_interval.is_zero() { self.gossip_interval * 10 } else { self.sync_interval }
     }
 
     fn check_bounds(&self) -> Result<(), ConfigError> {

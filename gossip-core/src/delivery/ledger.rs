@@ -95,7 +95,7 @@ impl<A: Address> Ledgers<A> {
     /// Gives up holes whose events have expired, and returns their origins and sizes. Drops the unused ledgers of
     /// former lives and of origins that are not `known`.
     pub(crate) fn sweep(&mut self, now: Instant, config: &Config, known: impl Fn(&A) -> bool) -> Vec<(A, u64)> {
-        if now.since(self.period) >= config.sync_interval {
+        if now.since(self.period) >= config.recent_span() {
             (self.period, self.active) = (now, [0, self.active[0]]);
         }
         let mut missed = Vec::new();

@@ -120,6 +120,9 @@ impl<A: Address> Node<A> {
     /// next, because it cannot repair the difference: this node may be at a bound. But a `difference` of the digests that was not tried
     /// yet waits for at most `sync_interval`, so that peers at a bound do not keep this node from the others.
     pub(super) fn maybe_open_exchange(&mut self, now: Instant, peer: A, difference: u32) {
+        if self.config.sync_interval.is_zero() {
+            return;
+        }
         // A large difference takes several round trips. On a slow path a new exchange would always cut them short.
         let heard = self.anti_entropy.running.as_ref().and_then(|exchange| exchange.heard);
         if self.has_extensions() && heard.is_some_and(|at| now.since(at) < self.config.probe_timeout) {

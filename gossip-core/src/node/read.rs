@@ -75,6 +75,13 @@ impl<A: Address> Node<A> {
         self.members.find(&addr.canonical()).map(|slot| self.member_at(slot))
     }
 
+    /// Returns the number of members about which this node still spreads an update. It is 0 once the news of joins,
+    /// suspicions and departures has been sent often enough.
+    #[must_use]
+    pub fn member_updates_pending(&self) -> usize {
+        self.updates.len()
+    }
+
     /// Returns the counts of everything that was dropped, refused, bounded or repaired.
     #[must_use]
     pub fn counters(&self) -> Counters {

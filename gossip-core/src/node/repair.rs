@@ -117,7 +117,7 @@ impl<A: Address> Node<A> {
         let is_filling = !self.log.has_room(0, Priority::Low, self.shares() * POLL_FRACTION, &self.config);
         let oldest = self.log.get(now, (), self.polls.target.max(self.log.floor()));
         let is_overdue = self.is_store_full(now)
-            && oldest.is_some_and(|(rumor, _)| Duration::from_millis(rumor.age_ms.into()) >= self.config.sync_interval);
+            && oldest.is_some_and(|(rumor, _)| Duration::from_millis(rumor.age_ms.into()) >= self.config.recent_span());
         if is_filling || is_overdue || (has_evicted && !self.store_holds(now, self.polls.target)) {
             self.polls.target = self.log.end();
         }

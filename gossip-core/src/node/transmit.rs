@@ -222,7 +222,7 @@ impl<A: Address> Node<A> {
         if matches!(message, Message::Answer) {
             // The caller lacks something, likely one of the newest events. Anti-entropy finds the others.
             let mut skips = 0;
-            for rumor in self.rumors.recent(now, now - self.config.sync_interval) {
+            for rumor in self.rumors.recent(now, now - self.config.recent_span()) {
                 if encoder.room() < ITEM_MIN || skips > SKIPS_MAX {
                     break;
                 }

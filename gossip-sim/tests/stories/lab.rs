@@ -58,3 +58,28 @@ fn the_rounds_are_those_of_synchronous_push_pull() {
         assert!(theory - ours < 1.2, "{size} nodes: {ours} rounds, in theory {theory}");
     }
 }
+
+#[test]
+fn a_sync_interval_of_zero_switches_anti_entropy_off() {
+    let exchanges = |sync_interval| {
+        let config = Config { strategy: gossip_core::Strategy::Push, sync_interval, ..Config::lab() };
+        let mut cluster = with_members(1, &config, 64);
+        // A caller that has only one of two events shows the called node a difference.
+        let events = [1, 2].map(|origin| cluster.start_event(origin, b"x"));
+        cluster.run_for(Duration::from_secs(40));
+        assert_eq!(events.map(|event| cluster.informed(event)), [64, 64]);
+        cluster.ids().map(|id| cluster.node(id).counters().syncs_opened).sum::<u64>()
+    };
+    assert!(exchanges(Config::lab().sync_interval) > 0);
+    assert_eq!(exchanges(Duration::ZERO), 0);
+}
+
+#[test]
+fn the_news_of_joins_ends() {
+    let mut cluster = crate::converged(1, &Config::lan(), 32);
+    let pending = |cluster: &crate::Cluster| cluster.ids().any(|id| cluster.node(id).member_updates_pending() > 0);
+    assert!(pending(&cluster));
+    assert!(cluster.run_until(Duration::from_secs(30), |cluster| !pending(cluster)).is_some());
+    cluster.leave(7);
+    assert!(pending(&cluster));
+}
