@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Version;
-use crate::plan::{Backend, Plan};
+use crate::plan::{Backend, ExtendedPlan, Extensions, Part, Plan, Run};
 
 /// Everything that is needed to understand a log and to repeat the run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -42,6 +42,48 @@ pub struct Manifest {
     /// Cost of the simulation, once it is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub simulation: Option<Simulation>,
+}
+
+/// The whole first line of a log: a [`Manifest`], and the keys that it has no field for.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct ExtendedManifest {
+    /// The keys of all versions.
+    #[serde(flatten)]
+    pub manifest: Manifest,
+    /// The rest of the plan. Logs before schema 1.4 have the defaults.
+    pub extensions: Extensions,
+    /// Set if the log has only some of the plan's runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part: Option<Part>,
+}
+
+impl ExtendedManifest {
+    /// Combines the parts of a first line.
+    #[must_use]
+    pub fn new(manifest: Manifest, extensions: Extensions, part: Option<Part>) -> Self {
+        Self { manifest, extensions, part }
+    }
+
+    /// Returns the whole plan.
+    #[must_use]
+    pub fn plan(&self) -> ExtendedPlan {
+        ExtendedPlan::new(self.manifest.plan.clone(), self.extensions.clone())
+    }
+
+    /// Returns the runs that belong into this log.
+    #[must_use]
+    pub fn runs(&self) -> Vec<Run> {
+        let mut runs = self.plan().runs();
+        runs.retain(|run| self.part.is_none_or(|part| part.takes(run.index)));
+        runs
+    }
+}
+
+impl From<Manifest> for ExtendedManifest {
+    fn from(manifest: Manifest) -> Self {
+        Self::new(manifest, Extensions::default(), None)
+    }
 }
 
 /// Cost of a simulation. It has no influence on the results.

@@ -3,9 +3,11 @@
 //! A plan is a TOML file. Unknown keys are refused and every value is checked. An error names the file, the line,
 //! the value, and what would be valid. This module has the types. `parse` reads a file and words its errors;
 //! `check` has the rules that involve several values. [`schedule`] and [`origins`] draw from the seed which nodes
-//! suffer a fault and which ones start events.
+//! suffer a fault and which ones start events. [`ExtendedPlan`] is a plan with the keys that [`Plan`] has no field for.
 
+#[macro_use]
 mod check;
+mod extended;
 pub mod network;
 pub mod origins;
 mod parse;
@@ -17,6 +19,7 @@ use netem::spec::{Delay, DropNext, Loss, Sleep, Span};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+pub use extended::{ExtendedPlan, Extensions, FaultExtensions, Part, Place, Run, SettingExtensions};
 pub use network::Network;
 pub use parse::PlanError;
 

@@ -6,7 +6,8 @@ use std::path::Path;
 use serde::Deserialize;
 use thiserror::Error;
 
-use crate::manifest::Manifest;
+use crate::manifest::{ExtendedManifest, Manifest};
+use crate::plan::{Extensions, Part};
 use crate::record::Line;
 use crate::{SCHEMA, Version, compat, file};
 
@@ -132,6 +133,37 @@ pub fn manifest_of(path: &Path) -> Result<Manifest, ReadError> {
     let open = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
     let mut lines = Lines { file: &file, input: BufReader::new(open), buffer: Vec::new() };
     lines.first()
+}
+
+/// Reads only the first line of the log at `path`, with all its keys.
+///
+/// # Errors
+/// [`ReadError`].
+pub fn extended_manifest_of(path: &Path) -> Result<ExtendedManifest, ReadError> {
+    let file = path.display().to_string();
+    let open = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
+    extended_manifest_from(&file, BufReader::new(open))
+}
+
+/// Reads the first line of the log in `input`, with all its keys. `file` is used only in error texts.
+///
+/// # Errors
+/// [`ReadError`].
+pub fn extended_manifest_from(file: &str, input: impl BufRead) -> Result<ExtendedManifest, ReadError> {
+    #[derive(Deserialize)]
+    struct Rest {
+        #[serde(default)]
+        extensions: Extensions,
+        part: Option<Part>,
+    }
+    let mut lines = Lines { file, input, buffer: Vec::new() };
+    let manifest = lines.first()?;
+    let Rest { extensions, part } = serde_json::from_slice(&lines.buffer).map_err(|error| ReadError::Line {
+        file: file.to_owned(),
+        line: 1,
+        message: format!("not a log's manifest: {error}"),
+    })?;
+    Ok(ExtendedManifest::new(manifest, extensions, part))
 }
 
 /// Passes the lines of the log at `path` to `visitor`.

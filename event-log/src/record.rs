@@ -38,6 +38,19 @@ pub struct Line {
 /// Name that the master's own records have in place of a node's.
 pub const MASTER: &str = "master";
 
+/// Name that the reflector's own records have in place of a node's. Its records about the faults of one node have the
+/// name `network/NODE`.
+pub const NETWORK: &str = "network";
+
+/// Returns the node that the reflector's records with this name are about.
+#[must_use]
+pub fn network_victim(name: &str) -> Option<&str> {
+    name.strip_prefix(NETWORK)?.strip_prefix('/')
+}
+
+/// Least index of a fault that an application ordered. The plan's faults have lower ones.
+pub const APPLICATION_FAULTS: u32 = 1 << 31;
+
 /// Something that happened.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Record {

@@ -12,7 +12,7 @@ use std::path::Path;
 use sha2::{Digest, Sha256};
 
 use crate::file;
-use crate::manifest::Manifest;
+use crate::manifest::{ExtendedManifest, Manifest};
 use crate::read::LINE_LENGTH_MAX;
 use crate::record::Line;
 
@@ -44,7 +44,18 @@ impl Assembly {
     /// # Errors
     /// If the file exists already or cannot be written.
     pub fn create(path: &Path, manifest: &Manifest) -> io::Result<Self> {
-        let mut head = serde_json::to_vec(manifest)?;
+        Self::with_head(path, serde_json::to_vec(manifest)?)
+    }
+
+    /// Same as [`Self::create`], with the whole first line.
+    ///
+    /// # Errors
+    /// If the file exists already or cannot be written.
+    pub fn create_extended(path: &Path, manifest: &ExtendedManifest) -> io::Result<Self> {
+        Self::with_head(path, serde_json::to_vec(manifest)?)
+    }
+
+    fn with_head(path: &Path, mut head: Vec<u8>) -> io::Result<Self> {
         head.resize(head.len() + ROOM, b' ');
         head.push(b'\n');
         let mut out = BufWriter::new(File::create_new(path)?);
@@ -88,8 +99,19 @@ impl Assembly {
     ///
     /// # Errors
     /// If it does not fit into the reserved space, or cannot be written.
-    pub fn finish(mut self, manifest: &Manifest) -> io::Result<()> {
-        let mut head = serde_json::to_vec(manifest)?;
+    pub fn finish(self, manifest: &Manifest) -> io::Result<()> {
+        self.replace_head(serde_json::to_vec(manifest)?)
+    }
+
+    /// Same as [`Self::finish`], with the whole first line.
+    ///
+    /// # Errors
+    /// If it does not fit into the reserved space, or cannot be written.
+    pub fn finish_extended(self, manifest: &ExtendedManifest) -> io::Result<()> {
+        self.replace_head(serde_json::to_vec(manifest)?)
+    }
+
+    fn replace_head(mut self, mut head: Vec<u8>) -> io::Result<()> {
         if head.len() >= self.head {
             return Err(io::Error::other("the final manifest does not fit into the reserved space"));
         }

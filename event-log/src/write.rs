@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use crate::manifest::Manifest;
+use crate::manifest::{ExtendedManifest, Manifest};
 use crate::record::Line;
 
 /// Writes one log.
@@ -24,6 +24,25 @@ impl Writer {
     /// If the file exists already or cannot be written.
     pub fn create(path: &Path, manifest: &Manifest) -> io::Result<Self> {
         Self::new(BufWriter::new(File::create_new(path)?), manifest)
+    }
+
+    /// Same as [`Self::create`], with the whole first line.
+    ///
+    /// # Errors
+    /// If the file exists already or cannot be written.
+    pub fn create_extended(path: &Path, manifest: &ExtendedManifest) -> io::Result<Self> {
+        let mut writer = Self { out: BufWriter::new(File::create_new(path)?), next: BTreeMap::new(), lines: 0 };
+        writer.put(manifest)?;
+        writer.flush()?;
+        Ok(writer)
+    }
+
+    /// Continues a log that ends with a complete line. All nodes begin a new life.
+    ///
+    /// # Errors
+    /// If the file cannot be opened.
+    pub fn append(path: &Path) -> io::Result<Self> {
+        Ok(Self { out: BufWriter::new(File::options().append(true).open(path)?), next: BTreeMap::new(), lines: 0 })
     }
 }
 

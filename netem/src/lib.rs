@@ -40,6 +40,7 @@ pub mod partition;
 pub mod seed;
 pub mod spec;
 
+mod burst;
 mod counts;
 mod fate;
 mod loss;
@@ -52,6 +53,7 @@ use core::time::Duration;
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
+pub use crate::burst::{Burst, BurstError};
 pub use crate::counts::Counts;
 pub use crate::fate::{Cause, Endpoint, Fate};
 pub use crate::schedule::Impairment;
@@ -69,6 +71,8 @@ use crate::streams::Streams;
 /// The delays come last.
 #[derive(Debug, Clone)]
 pub struct Netem {
+    /// Parent of the seeds of bursts.
+    burst_seed: u64,
     schedule: Schedule,
     loss: Streams,
     delay: Streams,
@@ -80,6 +84,7 @@ impl Netem {
     #[must_use]
     pub fn new(seed: u64, local: Endpoint) -> Self {
         Self {
+            burst_seed: seed::child(seed, &format!("bursts/{}", local.0)),
             schedule: Schedule::default(),
             loss: Streams::new(seed, local, "loss"),
             delay: Streams::new(seed, local, "delay"),
@@ -91,6 +96,15 @@ impl Netem {
     /// fault with the same id is replaced.
     pub fn impair(&mut self, now: Duration, id: u32, impairment: Impairment) {
         self.schedule.start(now, id, impairment);
+    }
+
+    /// Starts a loss that comes in bursts. The bursts affect all links of the node in the direction of the loss.
+    /// [`Burst::check`] says whether the loss can reach its probability.
+    pub fn impair_in_bursts(&mut self, now: Duration, id: u32, loss: spec::Loss, burst: Burst) {
+        // A later fault with the same id must not repeat the draws.
+        self.burst_seed = seed::child(self.burst_seed, "next");
+        self.schedule.start(now, id, Impairment::Loss(loss));
+        self.schedule.set_chain(id, burst::Chain::new(self.burst_seed, loss.probability, burst));
     }
 
     /// Ends a fault at `end`, unless it ends before. [`Netem::poll_ended`] reports it.
@@ -131,7 +145,10 @@ impl Netem {
             return None;
         }
         self.counts.on_loss_trial(probability);
-        loss::strikes(probability, self.loss.of(peer, direction)).then_some(Cause::Loss)
+        let in_burst = self.schedule.step_chains(direction);
+        let independent = loss::combined(self.schedule.independent_losses(direction).map(|loss| loss.probability));
+        let struck = independent > 0.0 && loss::strikes(independent, self.loss.of(peer, direction));
+        (in_burst || struck).then_some(Cause::Loss)
     }
 
     fn delays(&mut self, direction: Direction, peer: Endpoint) -> Duration {

@@ -1,6 +1,4 @@
 //! Bernoulli loss: each datagram is lost with the same probability, independently of all others.
-//!
-//! Loss in bursts (Gilbert-Elliott) is left out on purpose, since it would need a state per link.
 
 use rand_core::Rng;
 

@@ -8,6 +8,7 @@
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
+use crate::burst::Chain;
 use crate::fate::Endpoint;
 use crate::spec::{Delay, Direction, DropNext, Loss, Sleep};
 
@@ -37,6 +38,8 @@ struct Active {
     /// First instant at which it is no longer active. `None` if it does not end by time.
     end: Option<Duration>,
     impairment: Impairment,
+    /// Set for a loss in bursts.
+    chain: Option<Chain>,
 }
 
 /// The active faults, in the order of their start, and those that ended by themselves.
@@ -58,7 +61,7 @@ impl Schedule {
             Impairment::DropNext(DropNext { count: 0, .. }) => Some(now),
             Impairment::DropNext(_) | Impairment::Loss(_) | Impairment::Delay(_) => None,
         };
-        self.active.push(Active { id, end, impairment });
+        self.active.push(Active { id, end, impairment, chain: None });
         self.expire(now);
     }
 
@@ -126,6 +129,31 @@ impl Schedule {
             Impairment::Loss(loss) if loss.direction == direction => Some(loss),
             _ => None,
         })
+    }
+
+    pub(crate) fn independent_losses(&self, direction: Direction) -> impl Iterator<Item = &Loss> {
+        self.active.iter().filter_map(move |active| match &active.impairment {
+            Impairment::Loss(loss) if loss.direction == direction && active.chain.is_none() => Some(loss),
+            _ => None,
+        })
+    }
+
+    /// Turns the loss `id` into a loss in bursts.
+    pub(crate) fn set_chain(&mut self, id: u32, chain: Chain) {
+        if let Some(active) = self.active.iter_mut().find(|active| active.id == id) {
+            active.chain = Some(chain);
+        }
+    }
+
+    /// Advances all chains of this direction by one datagram. Returns true if one of them loses it.
+    pub(crate) fn step_chains(&mut self, direction: Direction) -> bool {
+        let mut lost = false;
+        for active in &mut self.active {
+            if let (Impairment::Loss(loss), Some(chain)) = (&active.impairment, &mut active.chain) {
+                lost |= loss.direction == direction && chain.step();
+            }
+        }
+        lost
     }
 
     pub(crate) fn delays(&self, direction: Direction) -> impl Iterator<Item = &Delay> {

@@ -13,12 +13,16 @@ use super::Retired;
 /// # Errors
 /// Those of `toml::from_str`.
 pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
-    let mut document = DeTable::parse(text)?;
-    strip(document.get_mut());
-    T::deserialize(Deserializer::from(document)).map_err(|mut error| {
+    from_document(DeTable::parse(text)?).map_err(|mut error| {
         error.set_input(Some(text));
         error
     })
+}
+
+/// Same as [`from_str`], for a document that is parsed already.
+pub(crate) fn from_document<T: DeserializeOwned>(mut document: toml::Spanned<DeTable<'_>>) -> Result<T, Error> {
+    strip(document.get_mut());
+    T::deserialize(Deserializer::from(document))
 }
 
 /// Returns the retired settings of a plan with their line numbers, in order. Invalid TOML has none.

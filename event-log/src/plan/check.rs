@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use netem::spec::{Distribution, DropNext};
 
 use super::{
-    Action, Backend, Churn, Crash, EVENTS_MAX, Fault, Nodes, Plan, SIM_SIZE_MAX, SIZE_MAX, Setting, Start, node_name,
+    Action, Backend, Churn, Crash, EVENTS_MAX, Extensions, Fault, Nodes, Plan, SIM_SIZE_MAX, SIZE_MAX, Setting, Start,
+    node_name,
 };
 
 /// A violated rule, and the value that violates it.
@@ -42,12 +43,12 @@ macro_rules! path {
     ($($step:expr),+) => { vec![$(Step::from($step)),+] };
 }
 
-fn fail<T>(path: Vec<Step>, message: impl Into<String>) -> Result<T, Fail> {
+pub(super) fn fail<T>(path: Vec<Step>, message: impl Into<String>) -> Result<T, Fail> {
     Err(Fail { path, message: message.into() })
 }
 
 /// Checks the whole plan.
-pub(super) fn check(plan: &Plan) -> Result<(), Fail> {
+pub(super) fn check(plan: &Plan, extensions: &Extensions) -> Result<(), Fail> {
     if !is_name(&plan.name) {
         return fail(path!["name"], format!("name = {:?} must be 1 to 40 letters, digits, '-' or '_'", plan.name));
     }
@@ -74,7 +75,8 @@ pub(super) fn check(plan: &Plan) -> Result<(), Fail> {
             let message = format!("name = {name:?} appears twice: settings need distinct names");
             return fail(path!["setting", index, "name"], message);
         }
-        faults(index, setting, smallest)?;
+        let own = extensions.settings.get(index).and_then(|setting| setting.sizes.as_ref()?.iter().min());
+        faults(index, setting, own.copied().unwrap_or(smallest))?;
         if let Some(network) = &setting.network {
             network.check().or_else(|(key, message)| {
                 fail(path!["setting", index, "network", key], format!("setting {name:?}: network: {message}"))
@@ -85,11 +87,12 @@ pub(super) fn check(plan: &Plan) -> Result<(), Fail> {
 }
 
 /// Checks that `backend` can run everything in the plan, since a plan must never run without one of its parts.
-pub(super) fn check_backend(plan: &Plan, backend: Backend) -> Result<(), Fail> {
-    if !plan.application.is_empty() && matches!(backend, Backend::Sim | Backend::Docker) {
+pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backend) -> Result<(), Fail> {
+    let lacks_image = backend == Backend::Docker && extensions.image.is_none();
+    if !plan.application.is_empty() && (backend == Backend::Sim || lacks_image) {
         let reason = match backend {
             Backend::Sim => "a program cannot run in virtual time",
-            _ => "the containers hold nothing but the agent",
+            _ => "the containers hold nothing but the agent, unless image = \"NAME\" names an image with the program",
         };
         return fail(path!["application"], format!("application: {reason}: choose --backend local or netns"));
     }

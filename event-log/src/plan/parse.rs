@@ -9,7 +9,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::check::{Fail, Step, check, check_backend};
-use super::{Backend, Network, Plan};
+use super::{Backend, ExtendedPlan, Extensions, Network, Plan, extended};
 use crate::compat;
 
 /// Reason why a plan cannot be used. The text names the place.
@@ -36,20 +36,12 @@ pub enum PlanError {
 }
 
 impl Plan {
-    /// Reads a plan file.
+    /// Reads a plan file. Refuses the keys of [`Extensions`], for which [`ExtendedPlan::load`] is needed.
     ///
     /// # Errors
     /// [`PlanError`] with file and line.
     pub fn load(path: &Path) -> Result<Self, PlanError> {
-        let file = path.display().to_string();
-        let bytes = crate::file::read(path).map_err(|source| PlanError::Io { file: file.clone(), source })?;
-        match std::str::from_utf8(&bytes) {
-            Ok(text) => Self::parse(&file, text),
-            Err(error) => {
-                let line = line_of(&bytes, error.valid_up_to());
-                Err(PlanError::Invalid { file, line, message: "this is not text (UTF-8)".to_owned() })
-            }
-        }
+        Self::parse(&path.display().to_string(), &read_text(path)?)
     }
 
     /// Reads a plan from `text`. `file` is used only in error texts.
@@ -57,20 +49,7 @@ impl Plan {
     /// # Errors
     /// [`PlanError::Invalid`].
     pub fn parse(file: &str, text: &str) -> Result<Self, PlanError> {
-        let invalid = |line, message| PlanError::Invalid { file: file.to_owned(), line, message };
-        if let Some((line, setting)) = compat::plan::first_removed(text) {
-            return Err(invalid(line, setting.message()));
-        }
-        let mut plan: Self = compat::plan::from_str(text).map_err(|error| {
-            let line = error.span().map_or(1, |span| line_of(text.as_bytes(), span.start));
-            let written = error.span().map_or("", |_| without_comment(text.lines().nth(line - 1).unwrap_or("")));
-            invalid(line, worded(written, error.message()))
-        })?;
-        let folder = Path::new(file).parent().unwrap_or(Path::new(""));
-        let refused = |fail: Fail| invalid(locate(text, &fail.path), fail.message);
-        resolve(&mut plan, folder).map_err(refused)?;
-        check(&plan).map_err(refused)?;
-        Ok(plan)
+        parse(file, text, Keys::Basic).map(|extended| extended.plan)
     }
 
     /// Checks that `backend` can run everything in this plan, which was read from `path`.
@@ -78,12 +57,84 @@ impl Plan {
     /// # Errors
     /// The first thing that it cannot do, with its line.
     pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
-        check_backend(self, backend).map_err(|fail| {
-            let text = crate::file::read_to_string(path).unwrap_or_default();
-            let (file, line) = (path.display().to_string(), locate(&text, &fail.path));
-            PlanError::Invalid { file, line, message: fail.message }
-        })
+        check_backend(self, &Extensions::default(), backend).map_err(|fail| located(path, fail))
     }
+}
+
+impl ExtendedPlan {
+    /// Reads a plan file.
+    ///
+    /// # Errors
+    /// [`PlanError`] with file and line.
+    pub fn load(path: &Path) -> Result<Self, PlanError> {
+        Self::parse(&path.display().to_string(), &read_text(path)?)
+    }
+
+    /// Reads a plan from `text`. `file` is used in error texts, and to find the files that the plan names.
+    ///
+    /// # Errors
+    /// [`PlanError::Invalid`].
+    pub fn parse(file: &str, text: &str) -> Result<Self, PlanError> {
+        parse(file, text, Keys::Extended)
+    }
+
+    /// Checks that `backend` can run everything in this plan, which was read from `path`.
+    ///
+    /// # Errors
+    /// The first thing that it cannot do, with its line.
+    pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
+        check_backend(&self.plan, &self.extensions, backend)
+            .and_then(|()| extended::rules::check_backend(self, backend))
+            .map_err(|fail| located(path, fail))
+    }
+}
+
+fn read_text(path: &Path) -> Result<String, PlanError> {
+    let file = path.display().to_string();
+    let bytes = crate::file::read(path).map_err(|source| PlanError::Io { file: file.clone(), source })?;
+    String::from_utf8(bytes).map_err(|error| {
+        let line = line_of(error.as_bytes(), error.utf8_error().valid_up_to());
+        PlanError::Invalid { file, line, message: "this is not text (UTF-8)".to_owned() }
+    })
+}
+
+/// The keys that a plan may have.
+#[derive(Clone, Copy, PartialEq)]
+enum Keys {
+    Basic,
+    Extended,
+}
+
+fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> {
+    let invalid = |line, message| PlanError::Invalid { file: file.to_owned(), line, message };
+    if let Some((line, setting)) = compat::plan::first_removed(text) {
+        return Err(invalid(line, setting.message()));
+    }
+    let unreadable = |error: toml::de::Error| {
+        let line = error.span().map_or(1, |span| line_of(text.as_bytes(), span.start));
+        let written = error.span().map_or("", |_| without_comment(text.lines().nth(line - 1).unwrap_or("")));
+        let further = if keys == Keys::Extended { extended::keys::further(error.message()) } else { "" };
+        invalid(line, worded(written, error.message()) + further)
+    };
+    let mut document = DeTable::parse(text).map_err(unreadable)?;
+    let extensions = match keys {
+        Keys::Basic => Extensions::default(),
+        Keys::Extended => extended::keys::take(document.get_mut()).map_err(unreadable)?,
+    };
+    let plan = compat::plan::from_document(document).map_err(unreadable)?;
+    let mut extended = ExtendedPlan::new(plan, extensions);
+    let folder = Path::new(file).parent().unwrap_or(Path::new(""));
+    let refused = |fail: Fail| invalid(locate(text, &fail.path), fail.message);
+    resolve(&mut extended.plan, folder).map_err(refused)?;
+    extended::rules::check_sizes(&extended).map_err(refused)?;
+    check(&extended.plan, &extended.extensions).map_err(refused)?;
+    extended::rules::check(&extended).map_err(refused)?;
+    Ok(extended)
+}
+
+fn located(path: &Path, fail: Fail) -> PlanError {
+    let text = crate::file::read_to_string(path).unwrap_or_default();
+    PlanError::Invalid { file: path.display().to_string(), line: locate(&text, &fail.path), message: fail.message }
 }
 
 /// Reads the files that the plan refers to.

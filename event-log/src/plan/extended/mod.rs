@@ -1,0 +1,242 @@
+//! Plans with the keys that [`Plan`], an exhaustive public type, has no field for.
+
+pub(super) mod keys;
+mod part;
+pub(super) mod rules;
+
+use std::fmt;
+use std::time::Duration;
+
+use netem::Burst;
+use netem::seed::child;
+use netem::spec::Span;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+pub use self::part::Part;
+use super::schedule::{self, ScheduleError, Strike};
+use super::{Plan, RunKey};
+
+/// Everything that a plan file says.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct ExtendedPlan {
+    /// The keys of all versions.
+    pub plan: Plan,
+    /// The other keys.
+    pub extensions: Extensions,
+}
+
+/// The keys of a plan that [`Plan`] has no field for.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Extensions {
+    /// Number of clusters for each size and setting, each with its own seed.
+    pub repeat: u32,
+    /// `[events] idle`: time before a run's first event in which the idle traffic is measured.
+    pub idle: Span,
+    /// Place of the faults that name none.
+    pub place: Place,
+    /// Docker image that contains the plan's application.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+    /// `[network] time_per_byte`: time that each byte adds to the latency of a simulated datagram.
+    pub time_per_byte: Span,
+    /// The keys of the settings, in the plan's order. Missing entries have the defaults.
+    pub settings: Vec<SettingExtensions>,
+}
+
+impl Default for Extensions {
+    fn default() -> Self {
+        Self {
+            repeat: 1,
+            idle: Span::from_millis(5_000),
+            place: Place::Node,
+            image: None,
+            time_per_byte: Span::default(),
+            settings: Vec::new(),
+        }
+    }
+}
+
+/// The keys of a setting that [`super::Setting`] has no field for.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct SettingExtensions {
+    /// The sizes at which the setting is run, if not at all of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sizes: Option<Vec<u32>>,
+    /// See [`Extensions::time_per_byte`]. Applies if the setting has a network of its own.
+    pub time_per_byte: Span,
+    /// The keys of the faults, in the setting's order. Missing entries have the defaults.
+    pub faults: Vec<FaultExtensions>,
+}
+
+/// The keys of a fault that [`super::Fault`] has no field for.
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct FaultExtensions {
+    /// Place of the fault, if it is not [`Extensions::place`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub place: Option<Place>,
+    /// `loss = { burst }`: mean number of consecutive datagrams that are lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub burst: Option<Burst>,
+}
+
+/// The part of the system that carries out a fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Place {
+    /// The node, on the master's order.
+    #[default]
+    Node,
+    /// The reflector, which all datagrams pass.
+    Network,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Node => "node",
+            Self::Network => "network",
+        })
+    }
+}
+
+impl std::str::FromStr for Place {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = [Self::Node, Self::Network].into_iter().find(|place| place.to_string().eq_ignore_ascii_case(text));
+        found.ok_or_else(|| format!("{text:?} is not a place of faults: expected node or network"))
+    }
+}
+
+/// One run of a plan: one cluster of one size under one setting.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Run {
+    /// Position among all runs of the plan, from 0. The lines of the log have it as `run`.
+    pub index: u32,
+    /// Size and setting.
+    pub key: RunKey,
+    /// Number of earlier runs with the same key.
+    pub repetition: u32,
+    /// Seed that replaces the plan's. The first repetition has the plan's.
+    pub seed: u64,
+}
+
+impl From<Plan> for ExtendedPlan {
+    fn from(plan: Plan) -> Self {
+        Self::new(plan, Extensions::default())
+    }
+}
+
+impl ExtendedPlan {
+    /// Combines the two parts of a plan, without checking them.
+    #[must_use]
+    pub fn new(plan: Plan, extensions: Extensions) -> Self {
+        Self { plan, extensions }
+    }
+
+    /// Returns all runs in order. Each repetition has the runs of [`Plan::runs`] whose setting applies to their size.
+    #[must_use]
+    pub fn runs(&self) -> Vec<Run> {
+        let mut keys = self.plan.runs();
+        keys.retain(|key| {
+            let sizes = self.setting(&key.setting).and_then(|setting| setting.sizes.as_ref());
+            sizes.is_none_or(|sizes| sizes.contains(&key.size))
+        });
+        let all = (0..self.extensions.repeat).flat_map(|repetition| keys.iter().map(move |key| (repetition, key)));
+        let run = |(index, (repetition, key)): (u32, (u32, &RunKey))| Run {
+            index,
+            key: key.clone(),
+            repetition,
+            seed: self.seed(repetition),
+        };
+        (0..).zip(all).map(run).collect()
+    }
+
+    /// Returns the seed of a repetition.
+    #[must_use]
+    pub fn seed(&self, repetition: u32) -> u64 {
+        if repetition == 0 { self.plan.seed } else { child(self.plan.seed, &format!("repetition/{repetition}")) }
+    }
+
+    /// Returns the place of fault `index` of the setting called `setting`.
+    #[must_use]
+    pub fn place(&self, setting: &str, index: u32) -> Place {
+        self.fault(setting, index).place.unwrap_or(self.extensions.place)
+    }
+
+    /// Returns the mean length of the bursts of fault `index` of the setting called `setting`.
+    #[must_use]
+    pub fn burst(&self, setting: &str, index: u32) -> Option<Burst> {
+        self.fault(setting, index).burst
+    }
+
+    /// Returns the time per byte in the network of the setting called `setting`.
+    #[must_use]
+    pub fn time_per_byte(&self, setting: &str) -> Duration {
+        if self.plan.setting(setting).is_some_and(|setting| setting.network.is_some()) {
+            return self.setting(setting).map_or(Duration::ZERO, |setting| setting.time_per_byte.get());
+        }
+        self.extensions.time_per_byte.get()
+    }
+
+    /// Returns true if the datagrams of all runs pass the reflector.
+    #[must_use]
+    pub fn uses_reflector(&self) -> bool {
+        let mut faults = self.extensions.settings.iter().flat_map(|setting| &setting.faults);
+        self.extensions.place == Place::Network || faults.any(|fault| fault.place == Some(Place::Network))
+    }
+
+    /// Describes the faults of the setting called `setting`, as in reports: `loss 10 % at all nodes, in bursts of 5`.
+    #[must_use]
+    pub fn describe_faults(&self, setting: &str) -> Vec<String> {
+        let faults = self.plan.setting(setting).into_iter().flat_map(|setting| &setting.faults);
+        let describe = |(index, fault): (u32, &super::Fault)| {
+            let burst = self.burst(setting, index).map(|burst| format!(", in bursts of {}", burst.length()));
+            let place = if self.place(setting, index) == Place::Network { ", in the network" } else { "" };
+            format!("{fault}{}{place}", burst.unwrap_or_default())
+        };
+        (0..).zip(faults).map(describe).collect()
+    }
+
+    /// Draws the faults of a run as [`schedule::draw`] does, with the texts of [`Self::describe_faults`].
+    ///
+    /// # Errors
+    /// [`ScheduleError`].
+    pub fn strikes(&self, run: &Run, names: &[String]) -> Result<Vec<Strike>, ScheduleError> {
+        let Some(setting) = self.plan.setting(&run.key.setting) else {
+            let reason = "the plan has no such setting".to_owned();
+            return Err(ScheduleError::Fault { setting: run.key.setting.clone(), reason });
+        };
+        let texts = self.describe_faults(&setting.name);
+        let mut strikes = schedule::draw(run.seed, &run.key, setting, names)?;
+        for strike in &mut strikes {
+            strike.text.clone_from(&texts[strike.fault as usize]);
+        }
+        Ok(strikes)
+    }
+
+    /// Returns the SHA-256 of the canonical JSON of plan and extensions, hexadecimal.
+    #[must_use]
+    pub fn sha256(&self) -> String {
+        let json = serde_json::to_vec(self).expect("a plan is plain data, which JSON can hold");
+        crate::trace::hexadecimal(&Sha256::digest(&json))
+    }
+
+    fn setting(&self, name: &str) -> Option<&SettingExtensions> {
+        self.extensions.settings.get(self.plan.settings.iter().position(|setting| setting.name == name)?)
+    }
+
+    fn fault(&self, setting: &str, index: u32) -> FaultExtensions {
+        self.setting(setting).and_then(|setting| setting.faults.get(index as usize)).copied().unwrap_or_default()
+    }
+}

@@ -1,0 +1,90 @@
+//! Rules for the keys of [`Extensions`](super::Extensions).
+
+use std::time::Duration;
+
+use super::{ExtendedPlan, Place};
+use crate::plan::Backend;
+use crate::plan::check::{Fail, Step, fail};
+
+/// Most repetitions of a plan.
+const REPEAT_MAX: u32 = 10_000;
+
+/// Most runs of a plan with repetitions.
+const RUNS_MAX: usize = 100_000;
+
+/// Longest time per byte. A full datagram then takes more than a second.
+const TIME_PER_BYTE_MAX: Duration = Duration::from_millis(1);
+
+/// Checks the sizes of the settings, on which the rules for their faults depend.
+pub(in crate::plan) fn check_sizes(extended: &ExtendedPlan) -> Result<(), Fail> {
+    let all = &extended.plan.cluster.sizes;
+    for (index, setting) in extended.extensions.settings.iter().enumerate() {
+        let Some(sizes) = &setting.sizes else { continue };
+        if sizes.is_empty() {
+            return fail(path!["setting", index, "sizes"], "sizes = [] never runs this setting: name a size");
+        }
+        if let Some(size) = sizes.iter().find(|size| !all.contains(size)) {
+            let message = format!("sizes: {size} is not among the sizes of [cluster], which are {all:?}");
+            return fail(path!["setting", index, "sizes"], message);
+        }
+    }
+    Ok(())
+}
+
+/// Checks the rest, after the rules of the plan itself.
+pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
+    let ExtendedPlan { plan, extensions } = extended;
+    let repeat = extensions.repeat;
+    if !(1..=REPEAT_MAX).contains(&repeat) {
+        return fail(path!["repeat"], format!("repeat = {repeat} must be 1 to {REPEAT_MAX}"));
+    }
+    let runs = (plan.cluster.sizes.len() * plan.settings.len()).saturating_mul(repeat as usize);
+    if repeat > 1 && runs > RUNS_MAX {
+        return fail(path!["repeat"], format!("repeat = {repeat} makes {runs} runs; a plan has at most {RUNS_MAX}"));
+    }
+    if let Some(image) = &extensions.image {
+        let valid = |c: char| c.is_ascii_alphanumeric() || "._-/:@".contains(c);
+        if !image.starts_with(|c: char| c.is_ascii_alphanumeric()) || !image.chars().all(valid) {
+            return fail(path!["image"], format!("image = {image:?} is not the name of an image, such as \"app:1.0\""));
+        }
+    }
+    let too_slow = "time_per_byte is more than 1ms: it is the time for one byte, such as \"8ns\" at 1 Gbit/s";
+    if extensions.time_per_byte.get() > TIME_PER_BYTE_MAX {
+        return fail(path!["network", "time_per_byte"], too_slow);
+    }
+    for (index, (setting, more)) in plan.settings.iter().zip(&extensions.settings).enumerate() {
+        if more.time_per_byte.get() > TIME_PER_BYTE_MAX {
+            return fail(path!["setting", index, "network", "time_per_byte"], too_slow);
+        }
+        for (number, (fault, more)) in setting.faults.iter().zip(&more.faults).enumerate() {
+            if let (Some(loss), Some(burst)) = (fault.loss, more.burst) {
+                burst.check(loss.probability).or_else(|error| {
+                    let place = path!["setting", index, "fault", number, "loss"];
+                    fail(place, format!("setting {:?}: {error}", setting.name))
+                })?;
+            }
+        }
+    }
+    let runs = extended.runs();
+    match plan.cluster.sizes.iter().position(|size| runs.iter().all(|run| run.key.size != *size)) {
+        Some(index) => {
+            let message = format!("sizes: no setting is run with {} nodes", plan.cluster.sizes[index]);
+            fail(path!["cluster", "sizes", index], message)
+        }
+        None => Ok(()),
+    }
+}
+
+/// Checks that `backend` can carry out the extensions.
+pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) -> Result<(), Fail> {
+    if backend != Backend::Local || !extended.uses_reflector() {
+        return Ok(());
+    }
+    let mut faults = extended.extensions.settings.iter().enumerate().flat_map(|(index, setting)| {
+        let in_network = setting.faults.iter().enumerate().filter(|(_, fault)| fault.place == Some(Place::Network));
+        in_network.map(move |(number, _)| path!["setting", index, "fault", number, "place"])
+    });
+    let message = "place = \"network\": the processes of the backend local share the loopback interface, so no \
+                   reflector can stand between them: choose --backend docker, netns or sim";
+    fail(faults.next().unwrap_or_else(|| path!["place"]), message)
+}
