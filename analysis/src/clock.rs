@@ -8,7 +8,7 @@ use crate::load::Nanos;
 
 /// Greatest stamp that is accepted, ± 73 years. Later ones are clamped, so that differences of stamps cannot
 /// overflow.
-const STAMP_MAX: Nanos = Nanos::MAX / 4;
+pub(crate) const STAMP_MAX: Nanos = Nanos::MAX / 4;
 
 /// All measured clock offsets of a log, by node, each with its place in the log.
 #[derive(Debug, Clone, Default)]

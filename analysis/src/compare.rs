@@ -1,6 +1,6 @@
 //! Compares results run by run: the same plan on two backends, above all a real cluster and the simulator.
 //!
-//! Each side may have several results (the same plan with other seeds). Then the permutation test exchanges whole
+//! Each side may have several clusters: results of other seeds, or repetitions within a result. Then the permutation test exchanges whole
 //! clusters. Clusters of one kind differ by their phases and seeds, and the events of a single cluster do not show
 //! that difference.
 
@@ -100,9 +100,6 @@ impl Comparison {
         } else {
             firsts.map(|manifest| manifest.backend.to_string())
         };
-        for (name, side) in names.iter_mut().zip(sides).filter(|(_, side)| side.len() > 1) {
-            *name = format!("{name} ({} clusters)", side.len());
-        }
         let all = || sides.into_iter().flatten();
         let mut notes = Vec::new();
         let protocol =
@@ -127,17 +124,21 @@ impl Comparison {
                 keys.push(&run.key);
             }
         }
-        let mut runs = Vec::new();
+        let mut runs: Vec<RunComparison> = Vec::new();
         for key in keys {
-            let of =
-                |result| Some(Cluster { result, run: result.runs.iter().filter(usable).find(|run| run.key == *key)? });
-            let found = sides.map(|side| side.iter().filter_map(of).collect::<Vec<Cluster<'_>>>());
-            if found[0].len() + found[1].len() == all().count() {
+            let has = all().filter(|result| Cluster::all(result, key).next().is_some());
+            let has: Vec<&str> = has.map(|result| result.manifest.name.as_str()).collect();
+            if has.len() == all().count() {
+                let found = sides.map(|side| side.iter().flat_map(|result| Cluster::all(result, key)).collect());
                 runs.extend(RunComparison::of(&found));
             } else {
-                let has: Vec<&str> =
-                    found.iter().flatten().map(|cluster| cluster.result.manifest.name.as_str()).collect();
                 notes.push(format!("N = {}, {}: only in {}.", key.size, key.setting, has.join(", ")));
+            }
+        }
+        for (side, name) in names.iter_mut().enumerate() {
+            let clusters = runs.iter().map(|run| run.clusters[side]).max().unwrap_or(sides[side].len());
+            if clusters > 1 {
+                *name = format!("{name} ({clusters} clusters)");
             }
         }
         Self { names, runs, notes }
@@ -157,6 +158,17 @@ fn circumstances(result: &Experiment) -> String {
 struct Cluster<'a> {
     result: &'a Experiment,
     run: &'a Run,
+}
+
+impl<'a> Cluster<'a> {
+    /// Returns the runs of `result` that have this size and setting, and events.
+    fn all(result: &'a Experiment, key: &RunKey) -> impl Iterator<Item = Self> {
+        result
+            .runs
+            .iter()
+            .filter(move |run| run.key == *key && !run.events.is_empty())
+            .map(move |run| Self { result, run })
+    }
 }
 
 impl RunComparison {

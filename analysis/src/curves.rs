@@ -75,6 +75,17 @@ impl Curve {
         Self::build(experiment, run, event, |id| if *id == event.origin { Some(event.t0) } else { received(id) })
     }
 
+    /// Builds the curve of `event` up to the end of the wait for it. A node that the master missed then is late, even
+    /// if it received the event while the master wrote that down.
+    pub(crate) fn in_time(experiment: &Experiment, run: &Run, event: &Event) -> Self {
+        let until = waited_until(run, event).saturating_add_unsigned(experiment.clock_error_ns);
+        let missed =
+            |id: &StayId| event.settled.as_ref().is_some_and(|end| end.missing.contains(&experiment.stays[*id].name));
+        let received =
+            |id: &StayId| event.learnt.get(id).map(|learning| learning.at).filter(|at| *at <= until && !missed(id));
+        Self::build(experiment, run, event, |id| if *id == event.origin { Some(event.t0) } else { received(id) })
+    }
+
     /// Builds the curve of the applications: each is informed at its first note between `event` and the next one.
     #[must_use]
     pub fn of_notes(experiment: &Experiment, run: &Run, event: &Event) -> Self {

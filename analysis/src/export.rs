@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use crate::curves::audience;
+use crate::metrics::timely::Timely;
 use crate::metrics::times::SHARE_NAMES;
 use crate::study::Study;
 
@@ -31,7 +32,8 @@ pub fn curves(study: &Study, path: &Path) -> Result<(), csv::Error> {
     out.flush().map_err(csv::Error::from)
 }
 
-/// Writes `times.csv`: one row per event. The cell of a time that was never reached is empty.
+/// Writes `times.csv`: one row per event. The cell of a time that was never reached is empty. `in_time` and
+/// `late` divide `informed` at the end of the wait for the event, and `all_in_time_s` is `t100_s` without the late.
 ///
 /// # Errors
 /// Fails if the file cannot be written.
@@ -42,9 +44,13 @@ pub fn times(study: &Study, path: &Path) -> Result<(), csv::Error> {
             .map(str::to_owned)
             .to_vec();
     head.extend(SHARE_NAMES.iter().map(|name| format!("{name}_s")));
+    head.extend(["in_time", "late", "all_in_time_s"].map(str::to_owned));
     out.write_record(&head)?;
+    let seconds = |ms: f64| if ms.is_finite() { format!("{:.9}", ms / 1e3) } else { String::new() };
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
-        for ((event, curve), times) in run.events.iter().zip(&metrics.curves).zip(&metrics.times.events) {
+        let timely = Timely::of(&study.experiment, run);
+        let curves = metrics.curves.iter().zip(&timely.curves);
+        for ((event, (curve, in_time)), times) in run.events.iter().zip(curves).zip(&metrics.times.events) {
             let mut row = vec![
                 run.index.to_string(),
                 run.key.size.to_string(),
@@ -57,7 +63,9 @@ pub fn times(study: &Study, path: &Path) -> Result<(), csv::Error> {
                 audience(&study.experiment, run, event).asleep.len().to_string(),
                 event.duplicates.to_string(),
             ];
-            row.extend(times.iter().map(|ms| if ms.is_finite() { format!("{:.9}", ms / 1e3) } else { String::new() }));
+            row.extend(times.map(seconds));
+            let made = in_time.reached_ms.len();
+            row.extend([made.to_string(), (curve.reached_ms.len() - made).to_string(), seconds(in_time.time_to(1.0))]);
             out.write_record(&row)?;
         }
     }

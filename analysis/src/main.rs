@@ -7,10 +7,11 @@ use std::process::ExitCode;
 use analysis::compare::Comparison;
 use analysis::goodness::{self, Goodness};
 use analysis::laws;
-use analysis::load::{Experiment, load, log_path};
+use analysis::load::{Experiment, load};
 use analysis::peers::Peers;
-use analysis::report::{comparison, terminal, write};
-use analysis::study::Study;
+use analysis::report::comparison;
+use analysis::result::{Analysis, folder_of};
+use analysis::slower::{Side, Tolerance, Verdict, judge};
 use clap::{Parser, Subcommand};
 
 /// Reads the log of an experiment and writes its report: report.html, report.md, plots/*.svg and *.png, curves.csv,
@@ -30,25 +31,24 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Fits laws of growth to the runs of `gossip-sim kernel sweep`: laws.html, laws.md, plots.
-    Laws {
-        /// The runs, one JSON object per line.
-        runs: PathBuf,
-        /// Output folder.
-        #[arg(long, value_name = "DIR")]
-        out: PathBuf,
-        /// Seed of the bootstrap.
-        #[arg(long, default_value_t = 1)]
-        seed: u64,
-    },
-    /// Compares clusters with the model without fitted parameters, by strategy: goodness.html, goodness.md, plots.
-    Goodness {
-        /// Result folders or logs.
+    /// Compares results run by run: comparison.html, comparison.md, plots.
+    Compare {
+        /// A result folder or a log.
+        a: PathBuf,
+        /// Results to compare it with. Several results with different seeds show how much clusters of one kind
+        /// differ.
         #[arg(required = true)]
-        results: Vec<PathBuf>,
-        /// Output folder.
+        b: Vec<PathBuf>,
+        /// More results of the first kind.
+        #[arg(long, value_name = "RESULT")]
+        beside: Vec<PathBuf>,
+        /// Output folder [default: `comparison` in the folder of the last result]
         #[arg(long, value_name = "DIR")]
-        out: PathBuf,
+        out: Option<PathBuf>,
+        /// Exit with 1 if B is slower than A: the whole 95 % interval of the ratio of their times is beyond this, such
+        /// as 10%. Needs three clusters on each side. Any error then exits with 2.
+        #[arg(long, value_name = "PERCENT", allow_hyphen_values = true)]
+        fail_if_slower: Option<Tolerance>,
     },
     /// Compares this agent with another one under the same plans: peers.html, peers.md, a plot.
     Peers {
@@ -65,20 +65,33 @@ enum Task {
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
-    /// Compares results run by run: comparison.html, comparison.md, plots.
-    Compare {
-        /// A result folder or a log.
-        a: PathBuf,
-        /// Results to compare it with. Several results with different seeds show how much clusters of one kind
-        /// differ.
-        #[arg(required = true)]
-        b: Vec<PathBuf>,
-        /// More results of the first kind.
-        #[arg(long, value_name = "RESULT")]
-        beside: Vec<PathBuf>,
-        /// Output folder [default: `comparison` in the folder of the last result]
+    /// Draws the figures of FINDINGS.md: informed.svg, rounds.svg, cost.svg.
+    Answer {
+        /// Folder with containers.csv, rounds.csv and cost.csv.
+        tables: PathBuf,
+        /// Output folder.
         #[arg(long, value_name = "DIR")]
-        out: Option<PathBuf>,
+        out: PathBuf,
+    },
+    /// Frozen study. Fits laws of growth to the runs of `gossip-sim kernel sweep`: laws.html, laws.md, plots.
+    Laws {
+        /// The runs, one JSON object per line.
+        runs: PathBuf,
+        /// Output folder.
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+        /// Seed of the bootstrap.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+    },
+    /// Frozen study. Compares clusters with the model without fitted parameters: goodness.html, goodness.md, plots.
+    Goodness {
+        /// Result folders or logs.
+        #[arg(required = true)]
+        results: Vec<PathBuf>,
+        /// Output folder.
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
     },
 }
 
@@ -88,44 +101,48 @@ fn main() -> ExitCode {
         (Some(Task::Laws { runs, out, seed }), _) => laws(runs, out, *seed),
         (Some(Task::Goodness { results, out }), _) => goodness(results, out),
         (Some(Task::Peers { ours, theirs, name, out }), _) => peers(ours, theirs, name, out),
-        (Some(Task::Compare { a, b, beside, out }), _) => compare(a, beside, b, out.as_deref()),
+        (Some(Task::Compare { a, b, beside, out, fail_if_slower }), _) => {
+            match compare(a, beside, b, out.as_deref(), *fail_if_slower) {
+                Ok(true) => Err("the second side is slower than --fail-if-slower allows".to_owned()),
+                Ok(false) => Ok(()),
+                Err(message) if fail_if_slower.is_some() => return fail(&message, 2),
+                Err(message) => Err(message),
+            }
+        }
+        (Some(Task::Answer { tables, out }), _) => answer(tables, out),
         (None, Some(result)) => run(result, arguments.out.as_deref()),
         (None, None) => unreachable!("one of the two is required"),
     };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(message) => {
-            let _ = writeln!(std::io::stderr(), "gossip-analysis: {message}");
-            ExitCode::FAILURE
-        }
-    }
+    done.map_or_else(|message| fail(&message, 1), |()| ExitCode::SUCCESS)
 }
 
-fn say(study: &Study, page: &Path) -> std::io::Result<()> {
-    let mut out = std::io::stdout().lock();
-    write!(out, "{}", terminal::render(study))?;
+fn fail(message: &str, code: u8) -> ExitCode {
+    let _ = writeln!(std::io::stderr(), "gossip-analysis: {message}");
+    ExitCode::from(code)
+}
+
+fn say(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
+    let (mut out, study) = (std::io::stdout().lock(), analysis.study());
+    write!(out, "{}", analysis.terminal())?;
     for setting in event_log::compat::manifest::split_question(&study.experiment.manifest.plan).1 {
         writeln!(out, "This result was made with {setting}, which is retired: see docs/compatibility.md.")?;
-    }
-    if study.experiment.truncated {
-        writeln!(out, "The log's last line is cut off; the report has everything before it.")?;
     }
     writeln!(out, "report: {}", page.display())
 }
 
-/// Returns the folder of a result's log.
-fn folder_of(result: &Path) -> PathBuf {
-    let log = log_path(result);
-    log.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_path_buf()
+fn run(result: &Path, out: Option<&Path>) -> Result<(), String> {
+    let analysis = Analysis::read(result).map_err(|error| error.to_string())?;
+    let folder = out.map_or_else(|| folder_of(result), Path::to_path_buf);
+    let page = analysis.write(&folder).map_err(|error| error.to_string())?;
+    // The report is written already, so a closed terminal is no failure.
+    let _ = say(&analysis, &page);
+    Ok(())
 }
 
-fn run(result: &Path, out: Option<&Path>) -> Result<(), String> {
-    let experiment = load(result).map_err(|error| error.to_string())?;
-    let folder = out.map_or_else(|| folder_of(result), Path::to_path_buf);
-    let study = Study::of(experiment);
-    let page = write(&study, &folder).map_err(|error| error.to_string())?;
-    // The report is written already, so a closed terminal is no failure.
-    let _ = say(&study, &page);
+fn answer(tables: &Path, out: &Path) -> Result<(), String> {
+    for path in analysis::answer::write(tables, out)? {
+        let _ = writeln!(std::io::stdout(), "{}", path.display());
+    }
     Ok(())
 }
 
@@ -183,26 +200,38 @@ fn read_all(results: &[PathBuf]) -> Result<Vec<Experiment>, String> {
     results.iter().map(|path| load(path).map_err(|error| error.to_string())).collect()
 }
 
-fn compare(a: &Path, beside: &[PathBuf], b: &[PathBuf], out: Option<&Path>) -> Result<(), String> {
-    let read = |path: &Path| load(path).map_err(|error| error.to_string());
-    let first = std::iter::once(a).chain(beside.iter().map(PathBuf::as_path));
-    let first = first.map(read).collect::<Result<Vec<_>, _>>()?;
-    let second = b.iter().map(|path| read(path)).collect::<Result<Vec<_>, _>>()?;
-    let compared = Comparison::of([&first, &second]);
+/// Writes the comparison. Returns true if `b` is slower than `tolerance` allows.
+fn compare(
+    a: &Path,
+    beside: &[PathBuf],
+    b: &[PathBuf],
+    out: Option<&Path>,
+    tolerance: Option<Tolerance>,
+) -> Result<bool, String> {
+    let read = |paths: &[PathBuf]| Side::read(paths).map_err(|error| error.to_string());
+    let (first, second) = (read(&[&[a.to_path_buf()], beside].concat())?, read(b)?);
+    let verdicts = tolerance.map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))?;
+    let compared = Comparison::of([first.experiments(), second.experiments()]);
     let last = b.last().expect("one is required");
     let folder = out.map_or_else(|| folder_of(last).join("comparison"), Path::to_path_buf);
-    let page = comparison::write(&compared, &folder).map_err(|error| error.to_string())?;
-    let _ = say_comparison(&compared, &page);
-    if compared.runs.is_empty() { Err("there is no run with events that all results have".to_owned()) } else { Ok(()) }
+    let page = comparison::write_judged(&compared, &verdicts, &folder).map_err(|error| error.to_string())?;
+    let _ = say_comparison(&compared, &verdicts, &page);
+    if compared.runs.is_empty() && verdicts.is_empty() {
+        return Err("there is no run with events that all results have".to_owned());
+    }
+    Ok(verdicts.iter().any(Verdict::is_slower))
 }
 
-fn say_comparison(compared: &Comparison, page: &Path) -> std::io::Result<()> {
+fn say_comparison(compared: &Comparison, verdicts: &[Verdict], page: &Path) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     for note in &compared.notes {
         writeln!(out, "{note}")?;
     }
     for run in &compared.runs {
         writeln!(out, "{}: {}", run.title, comparison::verdict(compared, run))?;
+    }
+    for verdict in verdicts {
+        writeln!(out, "{verdict}")?;
     }
     writeln!(out, "comparison: {}", page.display())
 }

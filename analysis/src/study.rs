@@ -29,7 +29,8 @@ pub struct SettingStudy {
     pub name: String,
     /// The name as a part of file names, different for each setting.
     pub slug: String,
-    /// Indices of its runs in [`Experiment::runs`], the smallest size first. Only runs with events.
+    /// Indices of its runs in [`Experiment::runs`], the smallest size first. Only runs with events. A plan with
+    /// repetitions has several runs of each size.
     pub runs: Vec<usize>,
     /// The comparison of the laws for each share, or the reason why there is none.
     pub fits: Vec<Result<Comparison, String>>,
@@ -106,9 +107,8 @@ impl SettingStudy {
         places.sort_by_key(|place| runs[*place].key.size);
         let seed = experiment.manifest.seed;
         let times = |share: usize| -> Vec<SizeTimes> {
-            places
-                .iter()
-                .map(|place| SizeTimes { size: runs[*place].key.size, times_ms: metrics[*place].times.column(share) })
+            by_size(experiment, &places)
+                .map(|(size, places)| SizeTimes { size, times_ms: pooled(metrics, places, share) })
                 .collect()
         };
         let fits = (0..SHARES.len())
@@ -123,12 +123,21 @@ impl SettingStudy {
     }
 }
 
+/// Divides the runs at `places`, which are sorted by size, into those of each size.
+pub(crate) fn by_size<'a>(experiment: &'a Experiment, places: &'a [usize]) -> impl Iterator<Item = (u32, &'a [usize])> {
+    let size = |place: &usize| experiment.runs[*place].key.size;
+    places.chunk_by(move |a, b| size(a) == size(b)).map(move |places| (size(&places[0]), places))
+}
+
+/// Returns the times to one share (an index into [`SHARES`]) of all events of the runs at `places`.
+pub(crate) fn pooled(metrics: &[RunMetrics], places: &[usize], share: usize) -> Vec<f64> {
+    places.iter().flat_map(|place| metrics[*place].times.column(share)).collect()
+}
+
 fn predict(model: Model, places: &[usize], experiment: &Experiment, metrics: &[RunMetrics], name: &str) -> Prediction {
-    let sizes = places
-        .iter()
-        .map(|place| {
-            let size = experiment.runs[*place].key.size;
-            let run = &experiment.runs[*place];
+    let sizes = by_size(experiment, places)
+        .map(|(size, places)| {
+            let run = &experiment.runs[places[0]];
             let simulated = simulate(&model, &calls(&model, experiment, run), experiment.manifest.seed, name);
             let column = |share: usize| simulated.iter().map(|times| times[share]).collect::<Vec<f64>>();
             let each: [usize; 4] = [0, 1, 2, 3];
@@ -136,7 +145,7 @@ fn predict(model: Model, places: &[usize], experiment: &Experiment, metrics: &[R
                 size,
                 medians_ms: each.map(|share| median(&column(share)).unwrap_or(f64::INFINITY)),
                 tests: each.map(|share| {
-                    kolmogorov_smirnov(&metrics[*place].times.column(share), &column(share)).unwrap_or((0.0, 1.0))
+                    kolmogorov_smirnov(&pooled(metrics, places, share), &column(share)).unwrap_or((0.0, 1.0))
                 }),
             }
         })

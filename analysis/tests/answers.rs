@@ -293,7 +293,7 @@ fn an_event_that_misses_a_node_is_named_and_not_dropped() {
     has(&words, "19 of 20 deliveries were made, 1 were missed");
     write(&study, &folder).expect("a report");
     let times = fs::read_to_string(folder.join("times.csv")).expect("times");
-    assert!(times.lines().nth(2).is_some_and(|row| row.ends_with("0.040000000,0.080000000,,")), "{times}");
+    assert!(times.lines().nth(2).is_some_and(|row| row.ends_with("0.040000000,0.080000000,,,9,0,")), "{times}");
 }
 
 #[test]

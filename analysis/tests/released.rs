@@ -21,7 +21,16 @@ fn results_give_the_same_tables_and_name_their_retired_settings() {
             let screen = run(PROGRAM, &result, ". --out new", 0);
             let read = |name: &str| read_to_string(result.join(name)).unwrap();
             for table in ["curves.csv", "times.csv"] {
-                assert_eq!(read(&format!("new/{table}")), read(table), "{}: {table}", result.display());
+                // New columns come last.
+                let (old, new) = (read(table), read(&format!("new/{table}")));
+                assert_eq!(new.lines().count(), old.lines().count(), "{}: {table}", result.display());
+                for (old, new) in old.lines().zip(new.lines()) {
+                    assert!(
+                        format!("{new},").starts_with(&format!("{old},")),
+                        "{}: {old} became {new}",
+                        result.display()
+                    );
+                }
             }
             let report = read("new/report.md");
             assert_eq!(screen.contains("buddy_system = true"), result.ends_with("retired-key"), "{screen}");

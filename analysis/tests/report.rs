@@ -77,7 +77,10 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
     let output = analyse(&[&folder]);
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert!(said.contains("report.html") && said.lines().count() == 1 + 6 + 2, "{said}");
+    let lines: Vec<&str> = said.lines().collect();
+    let heads = "N setting events delivered once t50 t90 t99 t100 dg/s B/s dg/event B/event crashes false in_time late";
+    assert_eq!(lines[0].split_whitespace().collect::<Vec<_>>().join(" "), heads);
+    assert!(lines[1 + 6].starts_with("times: ") && lines[lines.len() - 1].ends_with("report.html"), "{said}");
 
     let (html, md) = (text(&folder.join("report.html")), text(&folder.join("report.md")));
     for report in [&html, &md] {
@@ -99,15 +102,15 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
     }
     assert_eq!(
         html.matches("<svg").count(),
-        2 + 2 + 2 + 6 + 3 + 2,
-        "scaling, settings, spread, runs, side by side, hops"
+        2 + 2 + 2 + 2 + 6 + 3 + 2,
+        "first screen, scaling, settings, spread, runs, side by side, hops"
     );
     let mut pictures: Vec<String> = fs::read_dir(folder.join("plots"))
         .expect("plots")
         .map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned())
         .collect();
     pictures.sort();
-    assert_eq!(pictures.len(), 2 * 17, "{pictures:?}");
+    assert_eq!(pictures.len(), 2 * 19, "{pictures:?}");
     for picture in pictures.iter().filter(|name| name.ends_with(".svg")) {
         assert!(md.contains(&format!("plots/{picture}")), "{picture} is not in report.md");
         let png = fs::read(folder.join("plots").join(picture.replace(".svg", ".png"))).expect("its PNG");

@@ -3,8 +3,10 @@
 //!
 //! This module does not judge; the metrics do. Times are nanoseconds on the master's clock: the stamp of a node
 //! plus its latest `ClockOffset` above that line. If there is none above, the first one below counts; if there is
-//! none at all, the offset is zero.
+//! none at all, the offset is zero. If the master's clock goes back between two runs, as in a resumed or merged log,
+//! the later runs are moved behind the earlier ones.
 
+mod extended;
 mod reader;
 
 use std::collections::BTreeMap;
@@ -12,10 +14,12 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use event_log::manifest::Manifest;
-use event_log::plan::{Action, RunKey, Setting};
+use event_log::plan::{Action, Crash, RunKey, Setting};
 use event_log::read::ReadError;
-use event_log::record::{EventKey, FaultCounts, MemberState, Via};
+use event_log::record::{APPLICATION_FAULTS, EventKey, FaultCounts, MemberState, Via};
+use netem::spec::Sleep;
 
+pub(crate) use self::extended::{Extras, Reflected};
 pub use self::reader::understand;
 
 /// Nanoseconds on the master's clock.
@@ -269,11 +273,43 @@ pub struct Nap {
     pub asked: Nanos,
 }
 
+impl Order {
+    /// Returns the sleep, leave or crash that an application ordered. Only the text of the order names it.
+    fn of_application(&self) -> Option<Action> {
+        let mut words = self.text.split([' ', ',']);
+        match words.next().filter(|_| self.fault >= APPLICATION_FAULTS)? {
+            "sleep" => {
+                let duration = words.find_map(|word| word.parse().ok()).unwrap_or_default();
+                Some(Action::Sleep(Sleep { duration }))
+            }
+            "leave" => Some(Action::Leave),
+            "crash" => Some(Action::Crash(Crash::default())),
+            _ => None,
+        }
+    }
+}
+
 impl Run {
-    /// Returns the action of the setting's fault number `fault`.
+    /// Returns the action of fault number `fault`: one of the setting, or a sleep, leave or crash that an application
+    /// ordered.
     #[must_use]
     pub fn action(&self, fault: u32) -> Option<Action> {
-        self.setting.as_ref()?.faults.get(fault as usize)?.action().ok()
+        self.action_near(fault, self.from)
+    }
+
+    /// Same as [`action`](Self::action). All sleeps of applications have one number, so the order nearest to `at`
+    /// counts.
+    fn action_near(&self, fault: u32, at: Nanos) -> Option<Action> {
+        if fault < APPLICATION_FAULTS {
+            return self.setting.as_ref()?.faults.get(fault as usize)?.action().ok();
+        }
+        let orders = self.orders.iter().filter(|order| order.fault == fault);
+        orders.min_by_key(|order| order.at.abs_diff(at))?.of_application()
+    }
+
+    /// Returns true if all nodes of this run were started for it.
+    pub(crate) fn has_fresh_cluster(&self) -> bool {
+        self.converged.first().is_some_and(|converged| converged.joined == converged.size)
     }
 
     /// Returns the sleeps that took effect in this run.
@@ -281,7 +317,7 @@ impl Run {
     pub fn naps(&self) -> Vec<Nap> {
         let mut naps: Vec<Nap> = Vec::new();
         for applied in &self.applied {
-            let Some(Action::Sleep(sleep)) = self.action(applied.fault) else { continue };
+            let Some(Action::Sleep(sleep)) = self.action_near(applied.fault, applied.at) else { continue };
             if applied.active {
                 let asked = Nanos::try_from(sleep.duration.get().as_nanos()).unwrap_or(Nanos::MAX);
                 naps.push(Nap { node: applied.node, from: applied.at, to: None, asked });
@@ -319,6 +355,11 @@ pub fn log_path(given: &Path) -> PathBuf {
 /// # Errors
 /// [`ReadError`] when the log cannot be read.
 pub fn load(path: &Path) -> Result<Experiment, ReadError> {
+    load_extended(path).map(|(experiment, _)| experiment)
+}
+
+/// Same as [`load`], with the rest of the log.
+pub(crate) fn load_extended(path: &Path) -> Result<(Experiment, Extras), ReadError> {
     reader::load(&log_path(path))
 }
 

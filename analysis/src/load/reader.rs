@@ -6,31 +6,42 @@ use std::path::Path;
 
 use event_log::manifest::Manifest;
 use event_log::plan::{Action, RunKey};
-use event_log::read::{Log, ReadError, Summary, Visit, visit};
-use event_log::record::{EventKey, Line, MASTER, RecordBody};
+use event_log::read::{Log, ReadError, Summary, Visit, extended_manifest_of, visit};
+use event_log::record::{EventKey, Line, MASTER, NETWORK, RecordBody, network_victim};
 
 use super::{
-    Applied, Change, Convergence, Event, Experiment, Gone, Learning, Nanos, Order, Outcome, Run, Settled, Snapshot,
-    Stay, StayId, Traffic,
+    Applied, Change, Convergence, Event, Experiment, Extras, Gone, Learning, Nanos, Order, Outcome, Run, Settled,
+    Snapshot, Stay, StayId, Traffic,
 };
-use crate::clock::Offsets;
+use crate::clock::{Offsets, STAMP_MAX};
+
+/// First minor version of the schema with idle time before a run, and with several real clusters in one log.
+const SWEEPS_MINOR: u32 = 4;
+
+/// Time between two runs whose stamps had to be moved apart.
+const GAP: Nanos = 1_000_000_000;
+
+/// Identifies an event in a log: the number of its cluster, and its key. Fresh clusters may use a key again.
+type EventId = (u32, EventKey);
 
 /// Turns the lines of `log` into an experiment.
 #[must_use]
 pub fn understand(log: Log) -> Experiment {
     let mut offsets = Offsets::default();
     log.lines.iter().for_each(|line| offsets.add(line));
-    let mut loader = Loader::new(log.manifest, offsets);
+    let mut loader = Loader::new(Extras::plain(&log.manifest), log.manifest, offsets);
     log.lines.into_iter().for_each(|line| loader.line(&line));
-    loader.finish(log.truncated, log.unknown)
+    loader.finish(log.truncated, log.unknown).0
 }
 
 /// Reads the log at `path` twice, first for the clocks and then for the rest, so that it is never in memory as a
 /// whole.
-pub(super) fn load(path: &Path) -> Result<Experiment, ReadError> {
+pub(super) fn load(path: &Path) -> Result<(Experiment, Extras), ReadError> {
+    let extended = extended_manifest_of(path)?;
+    let extras = Extras::new(extended.plan(), extended.part);
     let mut clocks = Clocks(Offsets::default());
     let Summary { manifest, .. } = visit(path, &mut clocks)?;
-    let mut loader = Loader::new(manifest, clocks.0);
+    let mut loader = Loader::new(extras, manifest, clocks.0);
     let Summary { truncated, unknown, .. } = visit(path, &mut loader)?;
     Ok(loader.finish(truncated, unknown))
 }
@@ -56,35 +67,52 @@ struct Current {
     life: u32,
     /// Least number of the next record of this life.
     next: u64,
+    /// The run in which the stay began.
+    since: u32,
 }
 
 struct Loader {
     manifest: Manifest,
-    planned: Vec<RunKey>,
+    extras: Extras,
     offsets: Offsets,
     /// Number of lines read so far.
     position: usize,
+    /// Time that is added to all stamps, so that the runs follow each other.
+    shift: Nanos,
+    /// Run and time of the master's latest line.
+    master: Option<(u32, Nanos)>,
+    /// Latest time of any line before the master's latest run.
+    before: Nanos,
+    /// Latest time of any line.
+    latest: Nanos,
+    /// Number of the cluster, and the run in which it was started.
+    cluster: (u32, u32),
     stays: Vec<Stay>,
     current: BTreeMap<String, Current>,
     runs: BTreeMap<u32, Run>,
     /// Run and index of each event that has a start.
-    events: BTreeMap<EventKey, (u32, usize)>,
+    events: BTreeMap<EventId, (u32, usize)>,
     /// Deliveries seen: node, life, event.
     delivered: BTreeSet<(StayId, u32, EventKey)>,
     /// Receipts, kept until all starts are known. The lines of several nodes have no particular order.
-    pending: Vec<(u32, StayId, u32, EventKey, Learning)>,
+    pending: Vec<(u32, StayId, u32, EventId, Learning)>,
     /// The master's records about the end of waiting, kept for the same reason.
-    settled: Vec<(EventKey, Settled)>,
+    settled: Vec<(EventId, Settled)>,
     notes: Vec<String>,
 }
 
 impl Loader {
-    fn new(manifest: Manifest, offsets: Offsets) -> Self {
+    fn new(extras: Extras, manifest: Manifest, offsets: Offsets) -> Self {
         Self {
-            planned: manifest.plan.runs(),
+            extras,
             manifest,
             offsets,
             position: 0,
+            shift: 0,
+            master: None,
+            before: 0,
+            latest: 0,
+            cluster: (0, 0),
             stays: Vec::new(),
             current: BTreeMap::new(),
             runs: BTreeMap::new(),
@@ -96,7 +124,7 @@ impl Loader {
         }
     }
 
-    fn finish(mut self, truncated: bool, unknown: u64) -> Experiment {
+    fn finish(mut self, truncated: bool, unknown: u64) -> (Experiment, Extras) {
         if unknown > 0 {
             let text = format!(
                 "{unknown} records are of kinds that this version does not know, and are ignored: a newer version wrote the log."
@@ -105,7 +133,7 @@ impl Loader {
         }
         self.place_settled();
         self.place_learnings();
-        Experiment {
+        let experiment = Experiment {
             clock_error_ns: self.offsets.pair_error_ns().max(self.manifest.clock_error_ns),
             foreign_clocks: self.offsets.foreign(),
             manifest: self.manifest,
@@ -113,24 +141,63 @@ impl Loader {
             stays: self.stays,
             runs: self.runs.into_values().collect(),
             notes: self.notes,
-        }
+        };
+        (experiment, self.extras)
     }
 
     fn line(&mut self, line: &Line) {
-        let at = self.offsets.correct(self.position, &line.node, line.record.at_ns);
+        let at = self.time_of(line);
         self.position += 1;
         self.run(line.run, at);
         if line.node == MASTER {
             self.master_line(line, at);
+        } else if line.node == NETWORK || network_victim(&line.node).is_some() {
+            self.network_line(line, at);
         } else {
             let current = self.follow(line, at);
             self.node_line(line, at, current);
         }
     }
 
+    /// Returns the time of a line. The master's first line of a run shows whether its clock went back.
+    fn time_of(&mut self, line: &Line) -> Nanos {
+        let stamp = self.offsets.correct(self.position, &line.node, line.record.at_ns);
+        let moved = |shift: Nanos| stamp.saturating_add(shift).clamp(-STAMP_MAX, STAMP_MAX);
+        if line.node == MASTER {
+            if let Some((_, last)) = self.master.filter(|(run, _)| *run != line.run) {
+                self.before = self.latest;
+                if moved(self.shift) < last {
+                    self.shift = self.latest + GAP - stamp;
+                }
+            }
+            self.master = Some((line.run, moved(self.shift)));
+        }
+        self.latest = self.latest.max(moved(self.shift));
+        moved(self.shift)
+    }
+
+    /// Notes that `run` has a fresh cluster. Nodes of earlier runs end before it, even if the log lacks their end.
+    fn fresh_cluster(&mut self, run: u32) {
+        if self.cluster.1 != run {
+            self.cluster = (self.cluster.0 + 1, run);
+            for current in self.current.values().filter(|current| current.since != run) {
+                self.stays[current.stay].gone.get_or_insert((self.before, Gone::Stopped));
+            }
+        }
+    }
+
+    /// Returns true if `run` is being prepared, in a log that can have idle time and fresh clusters.
+    fn prepares(&self, run: u32) -> bool {
+        self.manifest.schema.minor >= SWEEPS_MINOR && self.runs.get(&run).is_some_and(|run| !run.begun)
+    }
+
+    fn id(&self, event: &EventKey) -> EventId {
+        (self.cluster.0, event.clone())
+    }
+
     /// Returns the run with this index. Adds it if it is new.
     fn run(&mut self, index: u32, at: Nanos) -> &mut Run {
-        let planned = self.planned.get(index as usize);
+        let planned = self.extras.planned.get(index as usize).map(|run| &run.key);
         let manifest = &self.manifest;
         let run = self.runs.entry(index).or_insert_with(|| {
             let key = planned.cloned().unwrap_or(RunKey { size: 0, setting: "unknown".to_owned() });
@@ -162,14 +229,13 @@ impl Loader {
 
     fn master_line(&mut self, line: &Line, at: Nanos) {
         match &line.record.what {
-            RecordBody::NodeAdded { name, addr } => self.added(name, *addr, at),
+            RecordBody::NodeAdded { name, addr } => self.added(line.run, name, *addr, at),
             RecordBody::NodeKilled { name } => self.gone(name, at, Gone::Killed),
             RecordBody::FaultOrdered { fault, text, target } => {
                 let order = Order { fault: *fault, text: text.clone(), target: target.clone(), at };
                 let run = self.run(line.run, at);
-                let leaves = matches!(run.action(*fault), Some(Action::Leave | Action::Churn(_)));
                 run.orders.push(order);
-                if leaves {
+                if matches!(run.action(*fault), Some(Action::Leave | Action::Churn(_))) {
                     self.gone(target, at, Gone::Left);
                 }
             }
@@ -185,6 +251,9 @@ impl Loader {
             RecordBody::Converged { size, took_ns, joined } => {
                 let converged = Convergence { size: *size, joined: *joined, took_ns: *took_ns };
                 self.run(line.run, at).converged.push(converged);
+                if joined == size {
+                    self.fresh_cluster(line.run);
+                }
             }
             RecordBody::RunEnded { complete } => {
                 let run = self.run(line.run, at);
@@ -194,10 +263,26 @@ impl Loader {
             RecordBody::Warning { text } => self.run(line.run, at).warnings.push(text.clone()),
             RecordBody::EventCompleted { event, expected, informed, missing } => {
                 let settled = Settled { at, expected: *expected, informed: *informed, missing: missing.clone() };
-                self.settled.push((event.clone(), settled));
+                self.settled.push((self.id(event), settled));
             }
             RecordBody::ClockOffset { .. } => {}
             _ => self.notes.push(format!("Record {} of the master is one that only nodes write.", line.record.number)),
+        }
+    }
+
+    /// Takes a record of the reflector. A fault that it applies for a node counts as that node's.
+    fn network_line(&mut self, line: &Line, at: Nanos) {
+        let reflected = self.extras.reflected.entry(line.run).or_default();
+        match (&line.record.what, network_victim(&line.node)) {
+            (RecordBody::Counters { counts }, None) => reflected.counters.clone_from(counts),
+            (RecordBody::Faults(counts), Some(victim)) => {
+                reflected.faults.entry(victim.to_owned()).or_insert([*counts; 2])[1] = *counts;
+            }
+            (RecordBody::FaultApplied { fault, active }, Some(victim)) if self.current.contains_key(victim) => {
+                let applied = Applied { fault: *fault, node: self.current[victim].stay, active: *active, at };
+                self.run(line.run, at).applied.push(applied);
+            }
+            _ => self.notes.push(format!("Record {} of {} is not one of a reflector.", line.record.number, line.node)),
         }
     }
 
@@ -214,8 +299,9 @@ impl Loader {
             }
             RecordBody::EventStarted { event, index, payload_bytes } => {
                 self.delivered.insert((stay, life, event.clone()));
+                let id = self.id(event);
                 let events = &mut self.runs.get_mut(&run).expect("a line's run is in the table").events;
-                if self.events.insert(event.clone(), (run, events.len())).is_some() {
+                if self.events.insert(id, (run, events.len())).is_some() {
                     self.notes.push(format!("Event {} starts twice in the log.", event.0));
                 }
                 events.push(Event {
@@ -231,7 +317,7 @@ impl Loader {
             }
             RecordBody::EventReceived { event, hops, via, .. } => {
                 let learning = Learning { at, hops: u32::from(*hops), via: *via };
-                self.pending.push((run, stay, life, event.clone(), learning));
+                self.pending.push((run, stay, life, self.id(event), learning));
             }
             RecordBody::MemberChanged { member, state, incarnation, .. } => {
                 let (member, state, incarnation) = (*member, *state, *incarnation);
@@ -253,7 +339,8 @@ impl Loader {
 
     /// Adds counts to the node that reported them.
     fn counted(&mut self, line: &Line, at: Nanos, Current { stay, life, .. }: Current) {
-        let (run, stay) = (line.run, &mut self.stays[stay]);
+        let (run, id, is_idle) = (line.run, stay, self.prepares(line.run));
+        let stay = &mut self.stays[id];
         match &line.record.what {
             RecordBody::Traffic {
                 datagrams_sent,
@@ -273,7 +360,12 @@ impl Loader {
                     cpu_ns: *cpu_ns,
                     resident_bytes: *resident_bytes,
                 };
-                stay.traffic.push(Snapshot { run, at, life, counts });
+                let snapshot = Snapshot { run, at, life, counts };
+                if is_idle {
+                    self.extras.idle.insert((run, id), snapshot);
+                } else {
+                    stay.traffic.push(snapshot);
+                }
             }
             RecordBody::Faults(counts) => stay.faults.push(Snapshot { run, at, life, counts: *counts }),
             RecordBody::Counters { counts } => {
@@ -289,11 +381,11 @@ impl Loader {
         let number = line.record.number;
         let (mut current, known) = match self.current.get(&line.node) {
             Some(current) => (*current, true),
-            None => (self.open(&line.node, None, at), false),
+            None => (self.open(line.run, &line.node, None, at), false),
         };
         if known && number < current.next {
             if self.stays[current.stay].gone.is_some() {
-                current = self.open(&line.node, None, at);
+                current = self.open(line.run, &line.node, None, at);
             } else {
                 current.life += 1;
                 self.notes.push(format!(
@@ -307,16 +399,21 @@ impl Loader {
         current
     }
 
-    fn added(&mut self, name: &str, addr: SocketAddr, at: Nanos) {
+    fn added(&mut self, run: u32, name: &str, addr: SocketAddr, at: Nanos) {
+        let lives_on = |current: &Current| current.since != run && self.stays[current.stay].gone.is_none();
+        let is_repeated = self.current.get(name).is_some_and(lives_on);
+        if is_repeated && self.prepares(run) {
+            self.fresh_cluster(run);
+        }
         let stay = match self.current.get(name) {
             Some(current) if self.stays[current.stay].gone.is_none() => current.stay,
-            _ => self.open(name, Some(addr), at).stay,
+            _ => self.open(run, name, Some(addr), at).stay,
         };
         self.stays[stay].addr = Some(addr);
         self.stays[stay].from = self.stays[stay].from.min(at);
     }
 
-    fn open(&mut self, name: &str, addr: Option<SocketAddr>, at: Nanos) -> Current {
+    fn open(&mut self, run: u32, name: &str, addr: Option<SocketAddr>, at: Nanos) -> Current {
         let stay = self.stays.len();
         self.stays.push(Stay {
             name: name.to_owned(),
@@ -328,16 +425,20 @@ impl Loader {
             faults: Vec::new(),
             counters: Vec::new(),
         });
-        let current = Current { stay, life: 0, next: 0 };
+        let current = Current { stay, life: 0, next: 0, since: run };
         self.current.insert(name.to_owned(), current);
         current
     }
 
-    /// Records the end of a stay. The first record counts, since the process of a node that left also stops.
+    /// Records the end of a stay. The first record counts, since the process of a node that left also stops. But
+    /// the master may learn of an application's order only after the node has stopped.
     fn gone(&mut self, name: &str, at: Nanos, how: Gone) {
         match self.current.get(name) {
             Some(current) => {
-                self.stays[current.stay].gone.get_or_insert((at, how));
+                let (_, cause) = self.stays[current.stay].gone.get_or_insert((at, how));
+                if *cause == Gone::Stopped {
+                    *cause = how;
+                }
             }
             None => self.notes.push(format!("Node {name} ended ({how:?}) but was never added.")),
         }
@@ -352,7 +453,7 @@ impl Loader {
                 }
                 None => self.notes.push(format!(
                     "The master waited for event {}, but the log has no record of its start: it is left out.",
-                    key.0
+                    key.1.0
                 )),
             }
         }
@@ -361,10 +462,10 @@ impl Loader {
     fn place_learnings(&mut self) {
         for (run, stay, life, key, learning) in std::mem::take(&mut self.pending) {
             let Some(&(home, place)) = self.events.get(&key) else {
-                *self.runs.get_mut(&run).expect("a line's run is in the table").orphans.entry(key).or_default() += 1;
+                *self.runs.get_mut(&run).expect("a line's run is in the table").orphans.entry(key.1).or_default() += 1;
                 continue;
             };
-            let first = self.delivered.insert((stay, life, key));
+            let first = self.delivered.insert((stay, life, key.1));
             let event = &mut self.runs.get_mut(&home).expect("an event's run is in the table").events[place];
             if first && stay != event.origin {
                 event.learnt.entry(stay).or_insert(learning);

@@ -174,10 +174,10 @@ impl<'a> Stays<'a> {
     fn is_old_news(&self, id: StayId, change: &Change) -> bool {
         let stays = &self.experiment.stays;
         let stay = &stays[id];
-        // Each simulated run has a cluster of its own, so no node can have heard of a node of another run.
+        // No node can have heard of a node of an earlier cluster. Each simulated run has a cluster of its own.
         let alone = self.experiment.manifest.backend == Backend::Sim;
-        let begins = |run: &&Run| run.index == self.run;
-        let since = self.experiment.runs.iter().find(begins).filter(|_| alone).map_or(Nanos::MIN, |run| run.first);
+        let begins = |run: &&Run| run.index <= self.run && (alone || run.has_fresh_cluster());
+        let since = self.experiment.runs.iter().rfind(begins).map_or(Nanos::MIN, |run| run.first);
         let before = self.of[&change.member].iter().any(|other| (since..stay.from).contains(&stays[*other].from));
         let known = || {
             let changes = self.experiment.runs.iter().flat_map(|run| &run.changes);

@@ -8,7 +8,7 @@ use event_log::plan::Action;
 use event_log::record::{FaultCounts, MemberState};
 use netem::spec::{Delay, Distribution};
 
-use crate::load::{Experiment, Gone, Run, Stay};
+use crate::load::{Experiment, Extras, Gone, Reflected, Run, Stay};
 use crate::metrics::times::ms;
 use crate::stats::{Interval, binomial_z, wilson};
 
@@ -78,15 +78,34 @@ impl FaultEvidence {
     /// Collects the evidence of `run`.
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
-        let spent: Vec<FaultCounts> = experiment.stays.iter().filter_map(|stay| spent(stay, run.index)).collect();
-        let counts = spent.iter().fold(FaultCounts::default(), |sum, counts| combine(sum, *counts, 1.0));
-        let loss = wilson(counts.loss_dropped, counts.loss_trials).map(|interval| LossCheck {
-            trials: counts.loss_trials,
-            expected: counts.loss_expected,
-            dropped: counts.loss_dropped,
-            z: binomial_z(counts.loss_dropped, counts.loss_trials, counts.loss_expected),
-            interval,
+        Self::collect(experiment, run, None, 1.0)
+    }
+
+    /// Same as [`of`](Self::of), with the counts of the reflector and with allowance for bursts.
+    pub(crate) fn with(experiment: &Experiment, extras: &Extras, run: &Run) -> Self {
+        let faults = (0..).zip(run.setting.iter().flat_map(|setting| &setting.faults));
+        let inflations = faults.filter_map(|(index, fault)| {
+            Some(burst_inflation(fault.loss?.probability.value(), extras.plan.burst(&run.key.setting, index)?.length()))
         });
+        Self::collect(experiment, run, extras.reflected.get(&run.index), inflations.fold(1.0, f64::max))
+    }
+
+    /// Bursts multiply the variance of the number of losses by `inflation`.
+    fn collect(experiment: &Experiment, run: &Run, reflected: Option<&Reflected>, inflation: f64) -> Self {
+        let spent: Vec<FaultCounts> = experiment.stays.iter().filter_map(|stay| spent(stay, run.index)).collect();
+        let in_network = reflected.into_iter().flat_map(|reflected| reflected.faults.values());
+        let all = in_network.map(|[first, last]| combine(*last, *first, -1.0)).chain(spent.iter().copied());
+        let counts = all.fold(FaultCounts::default(), |sum, counts| combine(sum, counts, 1.0));
+        let independent = |count: u64| (count as f64 / inflation).ceil() as u64;
+        let loss =
+            wilson(independent(counts.loss_dropped), independent(counts.loss_trials)).map(|interval| LossCheck {
+                trials: counts.loss_trials,
+                expected: counts.loss_expected,
+                dropped: counts.loss_dropped,
+                z: binomial_z(counts.loss_dropped, counts.loss_trials, counts.loss_expected)
+                    .map(|z| z / inflation.sqrt()),
+                interval,
+            });
         let faults = run.setting.as_ref().map_or(&[][..], |setting| &setting.faults);
         let delays: Vec<Delay> = faults.iter().filter_map(|fault| fault.delay).collect();
         let asked_ms = if let [delay] = delays.as_slice() { Some(asked(delay)) } else { None };
@@ -197,6 +216,13 @@ impl FaultEvidence {
             None => ("the plan's fault cannot be understood".to_owned(), false),
         }
     }
+}
+
+/// Returns the factor by which bursts of mean length `burst` multiply the variance of the number of losses, at least 1.
+/// In the chain of two states, successive datagrams have the correlation ρ = 1 − 1 / (burst · (1 − p)), and the factor
+/// is (1 + ρ) / (1 − ρ).
+fn burst_inflation(probability: f64, burst: f64) -> f64 {
+    (2.0 * burst * (1.0 - probability) - 1.0).max(1.0)
 }
 
 /// Returns how many of the nodes `targets` left in `run`: their process ended regularly, or another node received

@@ -4,6 +4,7 @@ pub mod delivery;
 pub mod detection;
 pub mod faults;
 pub mod paths;
+pub(crate) mod timely;
 pub mod times;
 pub mod traffic;
 

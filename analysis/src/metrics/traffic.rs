@@ -4,7 +4,7 @@
 //! snapshot in the run. With only one snapshot it is the difference to the last one before the run, or to the
 //! node's start. All traffic counts, including failure detection and idle rounds.
 
-use crate::load::{Experiment, Nanos, Run, Snapshot, Stay, Traffic};
+use crate::load::{Experiment, Extras, Nanos, Run, Snapshot, Stay, Traffic};
 use crate::stats::quantile_sorted;
 
 /// Cost of one run.
@@ -103,6 +103,40 @@ impl TrafficSummary {
             cpu_share: cpu_share(&spent),
             resident_median: quantile_sorted(&resident, 0.5),
             resident_max: resident.last().copied(),
+        })
+    }
+}
+
+/// Traffic of a cluster without events, just before a run: means over the nodes.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Idle {
+    /// Datagrams sent per node and second.
+    pub datagrams_per_second: f64,
+    /// Bytes of UDP payload sent per node and second.
+    pub bytes_per_second: f64,
+}
+
+/// Least idle time that gives a rate. Two counts that follow each other at once do not.
+const IDLE_MIN: Nanos = 100_000_000;
+
+impl Idle {
+    /// Measures the idle time before `run`. `None` if the log has none.
+    pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run) -> Option<Self> {
+        let begins = extras.idle.range((run.index, 0)..=(run.index, usize::MAX));
+        let spent: Vec<Spent> = begins
+            .filter_map(|((_, id), begin)| {
+                let end = experiment.stays[*id].traffic.iter().find(|end| end.run == run.index)?;
+                let took = end.at - begin.at;
+                (end.life == begin.life && took >= IDLE_MIN)
+                    .then(|| Spent { counts: since(end.counts, begin.counts), took })
+            })
+            .collect();
+        let rate = |of: fn(&Traffic) -> u64| {
+            spent.iter().map(|node| of(&node.counts) as f64 * 1e9 / node.took as f64).sum::<f64>() / spent.len() as f64
+        };
+        (!spent.is_empty()).then(|| Self {
+            datagrams_per_second: rate(|counts| counts.datagrams_sent),
+            bytes_per_second: rate(|counts| counts.bytes_sent),
         })
     }
 }

@@ -2,10 +2,13 @@
 //!
 //! Canvases are twice as large as they are shown, because the SVG backend rounds to whole pixels.
 
+pub(crate) mod answer;
 pub mod hops;
+pub(crate) mod overview;
 pub mod peers;
 pub mod raster;
 pub mod scaling;
+pub(crate) mod small;
 pub mod spread;
 pub mod style;
 

@@ -177,7 +177,7 @@ fn draw_median(chart: &mut Chart<'_, '_>, band: &Band, color: RGBColor, thick: u
 
 /// Returns the corners of a step curve that rises by `height` at each of `times`, up to `end`. Times that fall on one pixel of the
 /// canvas make one step.
-fn steps(times: &[f64], end: f64, height: f64) -> Vec<(f64, f64)> {
+pub(super) fn steps(times: &[f64], end: f64, height: f64) -> Vec<(f64, f64)> {
     let pixel = end / f64::from(SIZE.0);
     let mut corners: Vec<(f64, f64)> = vec![(0.0, 0.0)];
     let mut level = 0.0;

@@ -9,6 +9,7 @@ use crate::plot::spread::Overlay;
 use crate::plot::style::qualitative;
 use crate::report::format::{interval, ms, or_none, significant};
 use crate::report::{Block, Report, ReportError, Table, write_pages};
+use crate::slower::Verdict;
 use crate::twosample::{Distance, Unit, ways};
 
 /// Writes `comparison.html`, `comparison.md` and `plots/` into `folder`. Returns the path of the HTML page.
@@ -17,6 +18,20 @@ use crate::twosample::{Distance, Unit, ways};
 /// [`ReportError`].
 pub fn write(comparison: &Comparison, folder: &Path) -> Result<PathBuf, ReportError> {
     write_pages(&report(comparison)?, folder, "comparison")
+}
+
+/// Same as [`write`], beginning with the verdicts on whether the second side is slower.
+///
+/// # Errors
+/// [`ReportError`].
+pub fn write_judged(comparison: &Comparison, verdicts: &[Verdict], folder: &Path) -> Result<PathBuf, ReportError> {
+    let mut report = report(comparison)?;
+    if !verdicts.is_empty() {
+        let [a, b] = &comparison.names;
+        let head = Block::Text(format!("Time until all know, {b} divided by {a}, without late deliveries:"));
+        report.blocks.splice(0..0, [head, Block::List(verdicts.iter().map(ToString::to_string).collect())]);
+    }
+    write_pages(&report, folder, "comparison")
 }
 
 /// Builds the report.

@@ -1,10 +1,12 @@
 //! The sections of the report on faults and on failure detection.
 
-use crate::load::Run;
+use event_log::record::APPLICATION_FAULTS;
+
+use crate::load::{Extras, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::detection::FalseDeath;
 use crate::report::format::{NONE, count, interval, or_none, percent, significant};
-use crate::report::sections::run_name;
+use crate::report::sections::run_label;
 use crate::report::{Block, Table};
 use crate::study::Study;
 
@@ -17,17 +19,24 @@ fn runs(study: &Study) -> impl Iterator<Item = (&Run, &RunMetrics)> {
 
 /// Adds the section on faults: what was configured, and what happened.
 pub fn faults(study: &Study, blocks: &mut Vec<Block>) {
+    with_places(study, &Extras::plain(&study.experiment.manifest), blocks);
+}
+
+/// Same as [`faults`], with the place of each fault and the reflector's own numbers.
+pub(super) fn with_places(study: &Study, extras: &Extras, blocks: &mut Vec<Block>) {
     blocks.push(Block::Heading(2, "Configured faults and what happened".to_owned()));
-    let mut table = Table::new(&["run", "fault", "ordered to", "took effect at", "evidence", "happened"]);
+    let mut table = Table::new(&["run", "fault", "ordered to", "took effect at", "evidence", "happened", "place"]);
     for (run, metrics) in runs(study) {
-        for fault in &metrics.faults.faults {
+        for (index, fault) in (0..).zip(&metrics.faults.faults) {
+            let burst = extras.plan.burst(&run.key.setting, index).map(netem::Burst::length);
             table.row(vec![
-                run_name(run),
-                fault.text.clone(),
+                run_label(study, run),
+                burst.map_or_else(|| fault.text.clone(), |burst| format!("{}, in bursts of {burst}", fault.text)),
                 fault.ordered.to_string(),
                 or_none(fault.applied, |applied| applied.to_string()),
                 fault.evidence.clone(),
                 if fault.happened { "yes" } else { "NO" }.to_owned(),
+                extras.plan.place(&run.key.setting, index).to_string(),
             ]);
         }
     }
@@ -35,7 +44,7 @@ pub fn faults(study: &Study, blocks: &mut Vec<Block>) {
         blocks.push(Block::Text("The plan has no faults.".to_owned()));
     } else {
         blocks.push(Block::Text(
-            "The configured faults and the evidence that they happened. Counts are those of the nodes' fault shims over the whole run; faults of one \
+            "The configured faults and the evidence that they happened. Counts are those of the nodes' fault shims and the reflector over the whole run; faults of one \
              kind share them. A node cannot report its own goodbye or crash as taking effect."
                 .to_owned(),
         ));
@@ -43,7 +52,48 @@ pub fn faults(study: &Study, blocks: &mut Vec<Block>) {
     }
     losses(study, blocks);
     delays(study, blocks);
+    reflector(study, extras, blocks);
+    applications(study, blocks);
     drops(study, blocks);
+}
+
+fn reflector(study: &Study, extras: &Extras, blocks: &mut Vec<Block>) {
+    let mut table = Table::new(&["run", "frames", "lost by the reflector", "late, median µs", "late, 99 % µs"]);
+    for (run, _) in runs(study) {
+        let Some(reflected) = extras.reflected.get(&run.index) else { continue };
+        let counter = |name: &str| reflected.counters.get(name).copied();
+        let micros = |name: &str| or_none(counter(name), |ns| significant(ns as f64 / 1e3));
+        table.row(vec![
+            run_label(study, run),
+            or_none(counter("frames"), count),
+            or_none(counter("frames_dropped"), count),
+            micros("lateness_median_ns"),
+            micros("lateness_p99_ns"),
+        ]);
+    }
+    if !table.rows.is_empty() {
+        blocks.push(Block::Heading(3, "The reflector".to_owned()));
+        blocks.push(Block::Text(
+            "Every frame of these runs passed the reflector, also without a fault. Lateness is the time that it added to \
+             the delay that was asked for."
+                .to_owned(),
+        ));
+        blocks.push(Block::Table(table));
+    }
+}
+
+fn applications(study: &Study, blocks: &mut Vec<Block>) {
+    let mut table = Table::new(&["run", "node", "fault", "ms after the run's start"]);
+    for (run, _) in runs(study) {
+        for order in run.orders.iter().filter(|order| order.fault >= APPLICATION_FAULTS) {
+            let at = significant((order.at - run.from) as f64 / 1e6);
+            table.row(vec![run_label(study, run), order.target.clone(), order.text.clone(), at]);
+        }
+    }
+    if !table.rows.is_empty() {
+        blocks.push(Block::Heading(3, "Ordered by applications".to_owned()));
+        blocks.push(Block::Table(table));
+    }
 }
 
 fn losses(study: &Study, blocks: &mut Vec<Block>) {
@@ -52,7 +102,7 @@ fn losses(study: &Study, blocks: &mut Vec<Block>) {
         let Some(loss) = metrics.faults.loss else { continue };
         let bound = |share: f64| share * 100.0;
         table.row(vec![
-            run_name(run),
+            run_label(study, run),
             count(loss.trials),
             format!("{:.1}", loss.expected),
             count(loss.dropped),
@@ -65,7 +115,8 @@ fn losses(study: &Study, blocks: &mut Vec<Block>) {
     if !table.rows.is_empty() {
         blocks.push(Block::Heading(3, "Loss".to_owned()));
         blocks.push(Block::Text(
-            "z is the number of standard deviations between lost and expected; beyond ±3 the shim does not do what was configured.".to_owned(),
+            "z is the number of standard deviations between lost and expected; beyond ±3 the shim does not do what was configured. \
+             Losses in bursts scatter more, and z and the interval allow for that.".to_owned(),
         ));
         blocks.push(Block::Table(table));
     }
@@ -85,7 +136,7 @@ fn delays(study: &Study, blocks: &mut Vec<Block>) {
     for (run, metrics) in runs(study) {
         let Some(delay) = metrics.faults.delay else { continue };
         table.row(vec![
-            run_name(run),
+            run_label(study, run),
             count(delay.delayed),
             or_none(delay.asked_ms, |(mean, _)| significant(mean)),
             significant(delay.mean_ms),
@@ -120,7 +171,7 @@ fn drops(study: &Study, blocks: &mut Vec<Block>) {
     for (run, metrics) in runs(study).filter(|(_, metrics)| metrics.faults.nodes > 0) {
         let counts = &metrics.faults.counts;
         table.row(vec![
-            run_name(run),
+            run_label(study, run),
             count(counts.judged_out),
             count(counts.judged_in),
             count(counts.loss_dropped),
@@ -185,7 +236,7 @@ fn crashes(study: &Study) -> Table {
     for (run, metrics) in runs(study) {
         for crash in &metrics.detection.crashes {
             table.row(vec![
-                run_name(run),
+                run_label(study, run),
                 crash.name.clone(),
                 crash.survivors.to_string(),
                 crash.declared_dead.to_string(),
@@ -204,7 +255,7 @@ fn goodbyes(study: &Study) -> Table {
     for (run, metrics) in runs(study) {
         for goodbye in &metrics.detection.goodbyes {
             table.row(vec![
-                run_name(run),
+                run_label(study, run),
                 goodbye.name.clone(),
                 goodbye.survivors.to_string(),
                 goodbye.heard_left.to_string(),
@@ -233,7 +284,7 @@ fn suspicions(study: &Study) -> Table {
         let awake = detection.false_deaths_awake();
         let (suspected, slept) = detection.sleepers_suspected;
         table.row(vec![
-            run_name(run),
+            run_label(study, run),
             count(detection.suspicions),
             count(detection.false_suspicions),
             count(detection.refutations),
@@ -255,7 +306,7 @@ fn false_deaths(study: &Study) -> Vec<String> {
         let side = if death.at_ms < 0 { "before" } else { "after" };
         format!(
             "Run {}, {} ms {side} its start: {} declared {} dead, which was alive and {state}.",
-            run_name(run),
+            run_label(study, run),
             death.at_ms.abs(),
             death.observer,
             death.member

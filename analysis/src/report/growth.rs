@@ -3,25 +3,33 @@
 use event_log::protocol::FanoutLaw;
 
 use crate::fit::{CAVEAT, Conclusion};
-use crate::metrics::times::{SHARE_NAMES, Summary};
+use crate::metrics::times::{SHARE_NAMES, Summary, summarise};
 use crate::plot::PlotError;
 use crate::plot::scaling::{Panel, Scaling, SettingLine, settings};
 use crate::plot::spread::events_in_words;
 use crate::report::format::{NONE, interval, ms, or_none, significant};
 use crate::report::{Block, Table};
-use crate::study::{SettingStudy, Study};
+use crate::study::{SettingStudy, Study, by_size, pooled};
 
 /// Names of the four shares in a sentence.
 const SHARE_WORDS: [&str; 4] = ["50 %", "90 %", "99 %", "100 %"];
 
 fn points(study: &Study, setting: &SettingStudy, share: usize) -> Vec<(u32, Summary)> {
-    setting
-        .runs
-        .iter()
-        .filter_map(|place| {
-            Some((study.experiment.runs[*place].key.size, *study.metrics[*place].times.summary.get(share)?))
-        })
-        .collect()
+    let sizes = by_size(&study.experiment, &setting.runs);
+    sizes.filter_map(|(size, places)| Some((size, summary(study, places, share)?))).collect()
+}
+
+/// Summarises the times to one share over the events of all runs at `places`.
+fn summary(study: &Study, places: &[usize], share: usize) -> Option<Summary> {
+    if let [place] = places {
+        return study.metrics[*place].times.summary.get(share).copied();
+    }
+    let label = format!("analysis/pooled/{}/{}", places.first()?, SHARE_NAMES[share]);
+    summarise(&pooled(&study.metrics, places, share), study.experiment.manifest.seed, &label)
+}
+
+fn events(study: &Study, places: &[usize]) -> usize {
+    places.iter().map(|place| study.metrics[*place].curves.len()).sum()
 }
 
 /// Adds the section to the report.
@@ -34,11 +42,16 @@ pub fn growth(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
         blocks.push(Block::Text("There are no events in the log, so there are no times.".to_owned()));
         return Ok(());
     }
-    blocks.push(Block::Text(format!("How to read the fits. {CAVEAT}")));
+    blocks.push(Block::Text(format!(
+        "How to read the fits. {CAVEAT} Intervals and p-values here take the events as independent, although those of one \
+         cluster share its phases, so they are too narrow and too small. Late deliveries count."
+    )));
     for setting in &study.settings {
         blocks.push(Block::Heading(3, format!("Growth, setting \"{}\"", setting.name)));
         let note = prediction_note(setting);
-        if setting.runs.len() > 1 {
+        let counts: Vec<usize> =
+            by_size(&study.experiment, &setting.runs).map(|(_, places)| events(study, places)).collect();
+        if counts.len() > 1 {
             let panels: Vec<Panel> = (0..4)
                 .map(|share| Panel {
                     title: format!("time to inform {} ({})", SHARE_WORDS[share], SHARE_NAMES[share]),
@@ -51,7 +64,7 @@ pub fn growth(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
                 })
                 .collect();
             let name = format!("scaling-{}", setting.slug);
-            let events = events_in_words(setting.runs.iter().map(|place| study.metrics[*place].curves.len()));
+            let events = events_in_words(counts.iter().copied());
             let figure =
                 Scaling { name: &name, setting: &setting.name, panels: &panels, events: &events, theory_note: &note }
                     .figure()?;
@@ -80,13 +93,13 @@ fn times_table(study: &Study, setting: &SettingStudy) -> Table {
     }
     head.push("never reached 100 %".to_owned());
     let mut table = Table { head, rows: Vec::new() };
-    for place in &setting.runs {
-        let (run, times) = (&study.experiment.runs[*place], &study.metrics[*place].times);
-        let mut row = vec![run.key.size.to_string(), times.events.len().to_string()];
-        for summary in &times.summary {
+    for (size, places) in by_size(&study.experiment, &setting.runs) {
+        let summaries: Vec<Summary> = (0..4).filter_map(|share| summary(study, places, share)).collect();
+        let mut row = vec![size.to_string(), events(study, places).to_string()];
+        for summary in &summaries {
             row.extend([ms(summary.median), interval(summary.interval)]);
         }
-        row.push(or_none(times.summary.last(), |summary| summary.censored.to_string()));
+        row.push(or_none(summaries.last(), |summary| summary.censored.to_string()));
         table.row(row);
     }
     table

@@ -1,13 +1,33 @@
 //! Writes the report as one self-contained HTML page without scripts, with the figures inside.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use crate::plot::slug;
 use crate::report::{Block, Report, Table};
 
+/// Blocks that are shown in a special way, by their index.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Layout {
+    /// The sentence of result, which stands out.
+    pub result: Option<usize>,
+    /// Figures that stand side by side on a wide screen.
+    pub beside: Range<usize>,
+    /// First block of the appendix, which is folded.
+    pub appendix: Option<usize>,
+}
+
+/// Warnings in a row beyond this number are folded, so that they do not push the figures off the first screen.
+const WARNINGS_SHOWN: usize = 3;
+
 /// Writes `report` as an HTML page.
 #[must_use]
 pub fn render(report: &Report) -> String {
+    laid_out(report, &Layout::default())
+}
+
+/// Same as [`render`] with a layout.
+pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
     let mut out = String::new();
     let _ = write!(
         out,
@@ -19,11 +39,34 @@ pub fn render(report: &Report) -> String {
     );
     let anchors = anchors(report);
     let first = report.blocks.iter().position(|block| matches!(block, Block::Heading(2, _))).unwrap_or(0);
+    let warnings = layout.result.map_or(0..0, |result| (result + 1 + WARNINGS_SHOWN)..layout.beside.start);
+    let appendix = layout.appendix.unwrap_or(report.blocks.len())..report.blocks.len();
+    let groups = [
+        (
+            &warnings,
+            format!("<details class=\"more\"><summary>More warnings: {}</summary>", warnings.len()),
+            "</details>",
+        ),
+        (&layout.beside, "<div class=\"beside\">".to_owned(), "</div>"),
+        (&appendix, format!("<details class=\"appendix\"><summary>{APPENDIX}</summary>"), "</details>"),
+    ];
     for (place, block) in report.blocks.iter().enumerate() {
         if place == first {
             contents(&mut out, report, &anchors);
         }
-        render_block(&mut out, block, anchors[place].as_deref());
+        let group = groups.iter().find(|(range, _, _)| range.contains(&place));
+        if let Some((_, open, _)) = group.filter(|(range, _, _)| range.start == place) {
+            let _ = writeln!(out, "{open}");
+        }
+        match block {
+            Block::Text(text) if layout.result == Some(place) => {
+                let _ = writeln!(out, "<p class=\"result\">{}</p>", escape(text));
+            }
+            _ => render_block(&mut out, block, anchors[place].as_deref()),
+        }
+        if let Some((_, _, close)) = group.filter(|(range, _, _)| range.end == place + 1) {
+            let _ = writeln!(out, "{close}");
+        }
     }
     out.push_str("</main>\n</body>\n</html>\n");
     out
@@ -119,16 +162,19 @@ fn escape(text: &str) -> String {
     out
 }
 
+const APPENDIX: &str = "Appendix: each run, fits, p-values, curves, hops, method and manifest";
+
 /// Columns in which no cell is longer than this have no line breaks.
 const SHORT: usize = 24;
 
 const STYLE: &str = "
 :root { color-scheme: light; }
 body { margin: 0; background: #fff; color: #222; font: 17px/1.55 Georgia, 'Times New Roman', serif; }
-main { max-width: 62rem; margin: 0 auto; padding: 2.5rem 1.5rem 5rem; }
-p, li, figcaption { max-width: 44rem; }
-h1, h2, h3, table, nav, figcaption { font-family: 'DejaVu Sans', Verdana, Arial, sans-serif; }
-h1 { font-size: 1.7rem; line-height: 1.25; margin: 0 0 .5rem; }
+main { max-width: 72rem; margin: 0 auto; padding: 1.25rem 1.5rem 5rem; overflow-wrap: break-word; }
+p, li, figcaption { max-width: 52rem; }
+h1 + p { max-width: none; margin: 0; }
+h1, h2, h3, table, nav, figcaption, summary { font-family: 'DejaVu Sans', Verdana, Arial, sans-serif; }
+h1 { font-size: 1.4rem; line-height: 1.25; margin: 0 0 .5rem; }
 h2 { font-size: 1.25rem; margin: 3rem 0 .75rem; padding-top: .75rem; border-top: 1px solid #ddd; }
 h3 { font-size: 1rem; margin: 2rem 0 .5rem; }
 nav { font-size: .85rem; margin: 2rem 0 0; }
@@ -143,10 +189,25 @@ th.n, td.n { text-align: right; }
 td.n, td.s { white-space: nowrap; }
 th { max-width: 6.5rem; }
 tbody tr:hover { background: #f6f8fa; }
-figure { margin: 1.5rem 0 2.5rem; }
+figure { margin: 1.5rem 0 2.5rem; max-width: 62rem; }
 figure svg { display: block; width: 100%; height: auto; }
 figcaption { font-size: .8rem; color: #555; margin-top: .5rem; }
-.warning { border-left: 4px solid #d55e00; background: #fdf3ec; padding: .6rem 1rem; }
+.warning { border-left: 4px solid #d55e00; background: #fdf3ec; padding: .3rem .8rem; margin: .4rem 0; }
+.warning { max-width: none; font-size: .9rem; }
+.result { max-width: none; margin: .5rem 0; font-size: 1.15rem; line-height: 1.4; font-weight: 700; }
+.beside { display: grid; grid-template-columns: 1fr 1fr; gap: 0 2rem; margin-top: .75rem; }
+.beside figure { margin: 0; min-width: 0; }
+.beside figcaption { font-size: .72rem; line-height: 1.4; margin-top: .1rem; }
+summary { cursor: pointer; color: #0072b2; font-size: .85rem; }
+.appendix > summary { margin-top: 3rem; padding-top: .75rem; border-top: 1px solid #ddd; font-size: 1.1rem; }
+@media (max-width: 44rem) {
+  body { font-size: 15px; }
+  main { padding: 1rem .75rem 3rem; }
+  h1 { font-size: 1.15rem; }
+  .result { font-size: 1rem; }
+  .beside { grid-template-columns: 1fr; gap: 1rem; }
+  th, td { padding: .3rem .35rem; }
+}
 @media print { nav { display: none; } figure, table { break-inside: avoid; } }
 ";
 

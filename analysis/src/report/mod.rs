@@ -1,13 +1,19 @@
 //! The report: a list of blocks that is written as a self-contained HTML page and as Markdown.
 
 pub mod comparison;
+mod cost;
+mod delivery;
 pub mod faults;
 pub mod format;
 pub mod growth;
 pub mod html;
 pub mod markdown;
+mod method;
+mod overview;
 pub mod sections;
+mod spread;
 pub mod terminal;
+mod warnings;
 
 use std::fs;
 use std::io;
@@ -17,6 +23,7 @@ use thiserror::Error;
 
 use crate::export;
 use crate::plot::{Figure, PlotError};
+use crate::result::Supplement;
 use crate::study::Study;
 
 /// A report.
@@ -113,7 +120,13 @@ pub enum ReportError {
 /// # Errors
 /// [`ReportError`].
 pub fn write(study: &Study, folder: &Path) -> Result<PathBuf, ReportError> {
-    let page = write_pages(&sections::report(study)?, folder, "report")?;
+    write_with(study, &Supplement::plain(study), folder)
+}
+
+/// Same as [`write`], with everything that is known of the result.
+pub(crate) fn write_with(study: &Study, supplement: &Supplement, folder: &Path) -> Result<PathBuf, ReportError> {
+    let (report, layout) = sections::laid_out(study, supplement)?;
+    let page = write_laid_out(&report, &layout, folder, "report")?;
     for (name, export) in
         [("curves.csv", export::curves as fn(&Study, &Path) -> Result<(), csv::Error>), ("times.csv", export::times)]
     {
@@ -125,6 +138,10 @@ pub fn write(study: &Study, folder: &Path) -> Result<PathBuf, ReportError> {
 
 /// Writes `report` as `STEM.html` and `STEM.md` with its figures in `plots/`. Older figures are removed.
 pub(crate) fn write_pages(report: &Report, folder: &Path, stem: &str) -> Result<PathBuf, ReportError> {
+    write_laid_out(report, &html::Layout::default(), folder, stem)
+}
+
+fn write_laid_out(report: &Report, layout: &html::Layout, folder: &Path, stem: &str) -> Result<PathBuf, ReportError> {
     let plots = folder.join("plots");
     let io = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
     fs::create_dir_all(&plots).map_err(|source| io(&plots, source))?;
@@ -139,7 +156,7 @@ pub(crate) fn write_pages(report: &Report, folder: &Path, stem: &str) -> Result<
         fs::write(&path, text).map_err(|source| io(&path, source)).map(|()| path)
     };
     put("md", markdown::render(report))?;
-    put("html", html::render(report))
+    put("html", html::laid_out(report, layout))
 }
 
 /// Removes the figures of an earlier analysis, and nothing else.

@@ -1,11 +1,12 @@
 //! Prints the headline numbers on the terminal.
 
-use crate::report::Table;
 use crate::report::sections::headline;
+use crate::report::{Table, overview, warnings};
+use crate::result::Supplement;
 use crate::study::Study;
 
 /// Short column names for narrow terminals, in the order of the headline table.
-const HEADS: [&str; 15] = [
+const HEADS: [&str; 17] = [
     "N",
     "setting",
     "events",
@@ -21,7 +22,12 @@ const HEADS: [&str; 15] = [
     "B/event",
     "crashes",
     "false",
+    "in_time",
+    "late",
 ];
+
+/// Most warnings on the terminal.
+const WARNINGS_SHOWN: usize = 10;
 
 /// Formats the headline table as text, with a line that explains the units.
 #[must_use]
@@ -30,13 +36,30 @@ pub fn render(study: &Study) -> String {
     table.head = HEADS.map(str::to_owned).to_vec();
     format!(
         "{}times: median over events, ms; dg, B: datagrams and bytes sent per node; crashes: detected by every survivor; \
-         false: living nodes declared dead\n",
+         false: living nodes declared dead; in_time, late: deliveries before and after the end of the wait\n",
         columns(&table)
     )
 }
 
+/// Formats what the report's first screen says: the times by size and setting, the result, and the warnings.
+pub(crate) fn first_screen(study: &Study, supplement: &Supplement) -> String {
+    let mut out = String::from("\n");
+    if !supplement.groups.is_empty() {
+        out.push_str(&format!("{}\n", columns(&overview::table(supplement))));
+    }
+    out.push_str(&format!("{}\n", overview::sentence(supplement)));
+    let warnings = warnings::warnings(study, supplement);
+    for warning in warnings.iter().take(WARNINGS_SHOWN) {
+        out.push_str(&format!("warning: {warning}\n"));
+    }
+    if warnings.len() > WARNINGS_SHOWN {
+        out.push_str(&format!("warning: the report has {} more\n", warnings.len() - WARNINGS_SHOWN));
+    }
+    out
+}
+
 /// Formats the table with aligned columns.
-fn columns(table: &Table) -> String {
+pub(crate) fn columns(table: &Table) -> String {
     let wide = |text: &str| text.chars().count();
     let widths: Vec<usize> = (0..table.head.len())
         .map(|place| {

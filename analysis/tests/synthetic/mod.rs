@@ -69,7 +69,7 @@ impl Script {
         self.tell(run, &node_name(index), at_ns, what);
     }
 
-    fn tell(&mut self, run: u32, node: &str, at_ns: u64, what: RecordBody) {
+    pub fn tell(&mut self, run: u32, node: &str, at_ns: u64, what: RecordBody) {
         let number = self.numbers.entry(node.to_owned()).or_default();
         let record = Record { number: *number, at_ns, what };
         *number += 1;

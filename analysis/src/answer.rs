@@ -1,0 +1,66 @@
+//! The three figures of `experiments/FINDINGS.md`, from the tables in `experiments/answer/`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::curves::Curve;
+use crate::input::{self, Row};
+use crate::plot::answer::{self, Point};
+use crate::stats::Interval;
+
+/// Reads `containers.csv`, `rounds.csv` and `cost.csv` in `folder`, and writes `informed.svg`, `rounds.svg` and
+/// `cost.svg` into `out`. Returns their paths. Nothing is written unless all tables are valid.
+///
+/// # Errors
+/// The problem in words, with file and line.
+pub fn write(folder: &Path, out: &Path) -> Result<Vec<PathBuf>, String> {
+    let containers = containers(&folder.join("containers.csv"))?;
+    let rounds =
+        input::read(&folder.join("rounds.csv"), &["strategy", "loss", "nodes", "rounds", "low", "high"], |row| {
+            let point = point(row, ["nodes", "rounds", "low", "high"])?;
+            if point.x < 2.0 { Err(format!("nodes = {}: a cluster has at least 2", point.x)) } else { Ok(point) }
+        })?;
+    let columns = ["strategy", "loss", "datagrams", "all_know_ms", "low_ms", "high_ms"];
+    let cost = input::read(&folder.join("cost.csv"), &columns, |row| {
+        point(row, ["datagrams", "all_know_ms", "low_ms", "high_ms"])
+    })?;
+    fs::create_dir_all(out).map_err(|error| format!("{}: {error}", out.display()))?;
+    let mut paths = Vec::new();
+    for figure in [answer::informed(&containers), answer::rounds(&rounds), answer::cost(&cost)] {
+        let figure = figure.map_err(|error| error.to_string())?;
+        let path = out.join(format!("{}.svg", figure.name));
+        fs::write(&path, figure.svg).map_err(|error| format!("{}: {error}", path.display()))?;
+        paths.push(path);
+    }
+    Ok(paths)
+}
+
+fn point(row: &Row<'_>, [x, y, low, high]: [&str; 4]) -> Result<Point, String> {
+    let loss = row.finite("loss")?;
+    if loss > 1.0 {
+        return Err(format!("loss = {loss} is not a probability (0 to 1)"));
+    }
+    let interval = Interval { low: row.finite(low)?, high: row.finite(high)? };
+    Ok(Point { strategy: row.text("strategy").to_owned(), loss, x: row.finite(x)?, y: row.finite(y)?, interval })
+}
+
+/// Reads the `curves.csv` of a result. Returns the curves of its first setting by size.
+fn containers(path: &Path) -> Result<BTreeMap<u32, Vec<Curve>>, String> {
+    let mut events: BTreeMap<(u32, u32, u32), Vec<f64>> = BTreeMap::new();
+    let mut first = None;
+    input::read(path, &["run", "size", "setting", "event", "time_s"], |row| {
+        if *first.get_or_insert_with(|| row.text("setting").to_owned()) == row.text("setting") {
+            let event = (row.whole("size")?, row.whole("run")?, row.whole("event")?);
+            events.entry(event).or_default().push(row.finite("time_s")? * 1e3);
+        }
+        Ok(())
+    })?;
+    let mut sizes: BTreeMap<u32, Vec<Curve>> = BTreeMap::new();
+    for ((size, _, event), mut reached_ms) in events {
+        reached_ms.sort_unstable_by(f64::total_cmp);
+        let expected = reached_ms.len().max(size as usize);
+        sizes.entry(size).or_default().push(Curve { event, expected, reached_ms, all_ms: Vec::new() });
+    }
+    Ok(sizes)
+}

@@ -1,0 +1,174 @@
+//! Statistics whose unit is the cluster.
+//!
+//! The events of one cluster share its phases, so they are not independent. A cluster's value is the median of its
+//! events' times until all knew, where an unfinished event is infinite. Clusters with different seeds are independent.
+
+use std::f64::consts::FRAC_PI_2;
+
+use event_log::plan::RunKey;
+
+use crate::curves::Curve;
+use crate::metrics::timely::Timely;
+use crate::stats::{Interval, mean_sd, median, quantile};
+use crate::study::{Study, by_size};
+
+/// Least number of clusters for an interval.
+pub(crate) const CLUSTERS_MIN: usize = 3;
+
+/// Least number of events for a 99 % value. Of fewer, the slowest is given.
+pub(crate) const TAIL_EVENTS: usize = 100;
+
+/// All clusters of one size under one setting.
+#[derive(Debug, Clone)]
+pub(crate) struct Group {
+    /// Size and setting.
+    pub key: RunKey,
+    /// Index of the setting in [`Study::settings`].
+    pub setting: usize,
+    /// The value of each cluster, milliseconds.
+    pub clusters: Vec<f64>,
+    /// The events of all clusters.
+    pub events: Timely,
+}
+
+impl Group {
+    /// Returns the groups of `study` by setting and size. `timely` has an entry for each run.
+    pub(crate) fn all(study: &Study, timely: &[Timely]) -> Vec<Self> {
+        let mut groups = Vec::new();
+        for (index, setting) in study.settings.iter().enumerate() {
+            for (size, places) in by_size(&study.experiment, &setting.runs) {
+                let runs = || places.iter().map(|place| &timely[*place]);
+                let curves: Vec<Curve> = runs().flat_map(|run| run.curves.iter().cloned()).collect();
+                let sum = |of: fn(&Timely) -> u64| runs().map(of).sum();
+                groups.push(Self {
+                    key: RunKey { size, setting: setting.name.clone() },
+                    setting: index,
+                    clusters: runs().filter_map(|run| median(&run.all_know_ms())).collect(),
+                    events: Timely {
+                        curves,
+                        due: sum(|run| run.due),
+                        in_time: sum(|run| run.in_time),
+                        late: sum(|run| run.late),
+                    },
+                });
+            }
+        }
+        groups
+    }
+
+    /// Returns the mean of the clusters' values, milliseconds.
+    pub(crate) fn all_know_ms(&self) -> f64 {
+        self.clusters.iter().sum::<f64>() / self.clusters.len() as f64
+    }
+
+    /// Returns the 95 % interval of that mean. `None` with too few clusters, or if one is infinite.
+    pub(crate) fn interval(&self) -> Option<Interval> {
+        mean_interval(&self.clusters)
+    }
+
+    /// Returns true if there are enough events for a 99 % value.
+    pub(crate) fn has_percentile(&self) -> bool {
+        self.events.curves.len() >= TAIL_EVENTS
+    }
+
+    /// Returns the 99 % value of all events, or the slowest of fewer than [`TAIL_EVENTS`], milliseconds.
+    pub(crate) fn tail_ms(&self) -> f64 {
+        let share = if self.has_percentile() { 0.99 } else { 1.0 };
+        quantile(&mut self.events.all_know_ms(), share).unwrap_or(f64::INFINITY)
+    }
+}
+
+/// Returns mean and squared standard error of enough finite values.
+fn moments(values: &[f64]) -> Option<(f64, f64)> {
+    let is_usable = values.len() >= CLUSTERS_MIN && values.iter().all(|value| value.is_finite());
+    mean_sd(values).filter(|_| is_usable).map(|(mean, sd)| (mean, sd * sd / values.len() as f64))
+}
+
+/// Returns mean ± t · s / √C.
+fn mean_interval(values: &[f64]) -> Option<Interval> {
+    let (mean, variance) = moments(values)?;
+    let half = student(values.len() - 1) * variance.sqrt();
+    Some(Interval { low: mean - half, high: mean + half })
+}
+
+/// Returns the ratio of the geometric means of `b` and `a`, with its 95 % interval: Welch's interval of the
+/// logarithms. `None` if a side has too few values, or one that is not positive and finite.
+pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
+    let logarithms = |values: &[f64]| moments(&values.iter().map(|value| value.ln()).collect::<Vec<f64>>());
+    let ((mean_a, variance_a), (mean_b, variance_b)) = (logarithms(a)?, logarithms(b)?);
+    let variance = variance_a + variance_b;
+    let part = |variance: f64, values: &[f64]| variance * variance / (values.len() - 1) as f64;
+    // Rounding down widens the interval. The tolerance keeps a whole number whole.
+    let freedom = (variance * variance / (part(variance_a, a) + part(variance_b, b)) + 1e-9) as usize;
+    let (difference, half) = (mean_b - mean_a, student(freedom.max(1)) * variance.sqrt());
+    Some((difference.exp(), Interval { low: (difference - half).exp(), high: (difference + half).exp() }))
+}
+
+/// Returns the 97.5 % quantile of Student's t with `freedom` ≥ 1 degrees of freedom.
+fn student(freedom: usize) -> f64 {
+    // With t = √freedom · tan θ, the density of θ is proportional to cos^(freedom − 1) θ. Integration by parts gives
+    // its integral from that of the power two below.
+    let integral = |angle: f64| {
+        let (sin, cos) = angle.sin_cos();
+        let (first, start) = if freedom % 2 == 1 { (2, angle) } else { (3, sin) };
+        (first..freedom)
+            .step_by(2)
+            .map(|power| power as f64)
+            .fold(start, |lower, power| (cos.powf(power - 1.0) * sin + (power - 1.0) * lower) / power)
+    };
+    let (wanted, mut low, mut high) = (0.95 * integral(FRAC_PI_2), 0.0, FRAC_PI_2);
+    for _ in 0..60 {
+        let middle = (low + high) / 2.0;
+        *(if integral(middle) < wanted { &mut low } else { &mut high }) = middle;
+    }
+    (freedom as f64).sqrt() * low.tan()
+}
+
+#[cfg(test)]
+mod tests {
+    use rand_distr::{Distribution, LogNormal};
+
+    use super::*;
+    use crate::stats::rng;
+
+    #[test]
+    fn students_quantiles_are_those_of_the_tables() {
+        for (freedom, expected) in
+            [(1, 12.706), (2, 4.303), (3, 3.182), (4, 2.776), (9, 2.262), (39, 2.023), (1000, 1.962)]
+        {
+            assert!((student(freedom) - expected).abs() < 6e-4, "{freedom}: {}", student(freedom));
+        }
+    }
+
+    #[test]
+    fn an_interval_needs_three_finished_clusters() {
+        let interval = mean_interval(&[90.0, 100.0, 110.0]).expect("three clusters");
+        assert!((interval.high - 124.84).abs() < 0.01 && (interval.low - 75.16).abs() < 0.01, "{interval:?}");
+        assert_eq!(mean_interval(&[90.0, 100.0]), None);
+        assert_eq!(mean_interval(&[90.0, 100.0, f64::INFINITY]), None);
+    }
+
+    #[test]
+    fn the_interval_of_a_ratio_covers_the_truth_in_about_95_of_100_cases() {
+        let mut rng = rng(1, "coverage");
+        let mut draw = |median: f64, sigma, count| -> Vec<f64> {
+            LogNormal::new(median.ln(), sigma).expect("a distribution").sample_iter(&mut rng).take(count).collect()
+        };
+        let covered = (0..2000).filter(|_| {
+            let (_, interval) = ratio(&draw(500.0, 0.05, 5), &draw(600.0, 0.1, 8)).expect("enough clusters");
+            (interval.low..interval.high).contains(&1.2)
+        });
+        let covered = covered.count();
+        assert!((1870..1950).contains(&covered), "{covered}");
+    }
+
+    #[test]
+    fn the_tail_is_the_slowest_event_until_there_are_a_hundred() {
+        let group = |events: u32| {
+            let curve = |ms| Curve { event: 0, expected: 2, reached_ms: vec![0.0, f64::from(ms)], all_ms: Vec::new() };
+            let events = Timely { curves: (0..events).map(curve).collect(), due: 0, in_time: 0, late: 0 };
+            Group { key: RunKey { size: 2, setting: String::new() }, setting: 0, clusters: Vec::new(), events }
+        };
+        assert_eq!((group(99).tail_ms(), group(201).tail_ms()), (98.0, 198.0));
+    }
+}

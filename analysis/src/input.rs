@@ -1,0 +1,57 @@
+//! Reads CSV files by the names of their columns. Errors name file and line.
+
+use std::path::Path;
+use std::str::FromStr;
+
+use csv::{ReaderBuilder, StringRecord, Trim};
+
+/// One line of a table.
+pub(crate) struct Row<'a> {
+    head: &'a StringRecord,
+    cells: StringRecord,
+}
+
+impl Row<'_> {
+    /// Returns the cell of `column`, which is one of those given to [`read`].
+    pub(crate) fn text(&self, column: &str) -> &str {
+        self.head.iter().position(|name| name == column).and_then(|place| self.cells.get(place)).unwrap_or_default()
+    }
+
+    /// Returns a whole number.
+    pub(crate) fn whole<T: FromStr>(&self, column: &str) -> Result<T, String> {
+        self.text(column).parse().map_err(|_| format!("{column} = {:?} is not a whole number", self.text(column)))
+    }
+
+    /// Returns a number that is not negative. It may be infinite.
+    pub(crate) fn amount(&self, column: &str) -> Result<f64, String> {
+        let value = self.text(column).parse::<f64>().ok().filter(|value| *value >= 0.0);
+        value.ok_or_else(|| format!("{column} = {:?} is not a number from 0 on", self.text(column)))
+    }
+
+    /// Returns a finite number that is not negative.
+    pub(crate) fn finite(&self, column: &str) -> Result<f64, String> {
+        Some(self.amount(column)?).filter(|value| value.is_finite()).ok_or_else(|| format!("{column} is infinite"))
+    }
+}
+
+/// Turns each row of the table at `path` into a value. The table must have `columns` and a row, and may have more.
+pub(crate) fn read<T>(
+    path: &Path,
+    columns: &[&str],
+    mut convert: impl FnMut(&Row<'_>) -> Result<T, String>,
+) -> Result<Vec<T>, String> {
+    let file = path.display();
+    let fail = |error: csv::Error| format!("{file}: {error}");
+    let mut reader = ReaderBuilder::new().trim(Trim::Headers).from_path(path).map_err(fail)?;
+    let head = reader.headers().map_err(fail)?.clone();
+    if let Some(lacking) = columns.iter().find(|column| !head.iter().any(|name| name == **column)) {
+        return Err(format!("{file}:1: there is no column {lacking}; the columns must be {}", columns.join(",")));
+    }
+    let mut values = Vec::new();
+    for cells in reader.records() {
+        let cells = cells.map_err(fail)?;
+        let line = cells.position().map_or(0, csv::Position::line);
+        values.push(convert(&Row { head: &head, cells }).map_err(|what| format!("{file}:{line}: {what}"))?);
+    }
+    if values.is_empty() { Err(format!("{file}: the table has no rows")) } else { Ok(values) }
+}

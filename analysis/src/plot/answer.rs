@@ -1,0 +1,202 @@
+//! The figures of the findings: informed containers against time, rounds against N, and time against datagrams.
+
+use std::collections::BTreeMap;
+
+use plotters::element::{Circle, PathElement, Text};
+use plotters::prelude::{DashedLineSeries, LineSeries};
+use plotters::style::{Color, RGBColor, WHITE};
+
+use crate::curves::{Curve, axis_end};
+use crate::plot::overview::median_curve;
+use crate::plot::small::{self, log_log};
+use crate::plot::spread::{events_in_words, steps};
+use crate::plot::style::{
+    Area, Axis, Drawn, GREY, INK, MIDDLE_LEFT, Mark, chart, legend, plain, qualitative, sequential, stroke, text_style,
+    titled,
+};
+use crate::plot::{Figure, PlotError};
+use crate::stats::Interval;
+
+const SIZE: (u32, u32) = (1400, 860);
+
+/// One measurement of a strategy.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Point {
+    /// Name of the strategy.
+    pub strategy: String,
+    /// Probability that a datagram is lost.
+    pub loss: f64,
+    /// Nodes or datagrams.
+    pub x: f64,
+    /// Rounds or milliseconds.
+    pub y: f64,
+    /// Interval of `y`.
+    pub interval: Interval,
+}
+
+/// Draws the curves of each size.
+pub(crate) fn informed(sizes: &BTreeMap<u32, Vec<Curve>>) -> Result<Figure, PlotError> {
+    let title = "Informed containers against time";
+    let end = sizes.values().map(|curves| axis_end(curves).0).fold(1.0, f64::max);
+    let top = sizes.values().flatten().map(|curve| curve.expected).max().unwrap_or(1) as f64;
+    Figure::draw("informed".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
+        let events = events_in_words(sizes.values().map(Vec::len));
+        let rest =
+            titled(area, title, &format!("thin lines: {events} events for each size; thick lines: their median"))?;
+        let mut chart = chart(
+            &rest,
+            &Axis { range: 0.0..end, title: "time since the event's start (ms)", label: &plain, labels: 10 },
+            &Axis { range: 0.0..top * 1.08, title: "containers that know the event", label: &plain, labels: 9 },
+        )?;
+        let mut labels = Vec::new();
+        for (rank, (size, curves)) in sizes.iter().enumerate().rev() {
+            // One more colour than sizes leaves out the lightest.
+            let color = sequential(rank, sizes.len() + 1);
+            for curve in curves {
+                chart.draw_series(LineSeries::new(
+                    steps(&curve.reached_ms, end, 1.0),
+                    color.mix(0.22).stroke_width(2),
+                ))?;
+            }
+            let line = median_curve(curves, end);
+            labels.extend(line.last().map(|last| (format!("{size} containers"), *last)));
+            chart.draw_series(LineSeries::new(line, stroke(color, 6)))?;
+        }
+        labels.reverse();
+        small::label_ends(&rest, &chart, &labels)
+    })
+}
+
+/// Returns the strategies with their colours, in the order of their first points.
+fn strategies(points: &[Point]) -> Vec<(&str, RGBColor)> {
+    let mut names: Vec<(&str, RGBColor)> = Vec::new();
+    for point in points {
+        if !names.iter().any(|(name, _)| *name == point.strategy) {
+            names.push((&point.strategy, qualitative(names.len())));
+        }
+    }
+    names
+}
+
+fn losses(points: &[Point]) -> Vec<f64> {
+    let mut losses: Vec<f64> = points.iter().map(|point| point.loss).collect();
+    losses.sort_unstable_by(f64::total_cmp);
+    losses.dedup();
+    losses
+}
+
+/// Returns the legend's entry for all points with loss, if there are any.
+fn loss_entry(points: &[Point], mark: Mark) -> Option<(String, RGBColor, Mark)> {
+    let percents: Vec<String> =
+        losses(points).iter().filter(|loss| **loss > 0.0).map(|loss| plain(&(loss * 100.0))).collect();
+    (!percents.is_empty()).then(|| (format!("with {} % loss", percents.join(", ")), GREY, mark))
+}
+
+/// Draws rounds against N on a log log N axis: all strategies, and beside them the fastest on a larger scale.
+pub(crate) fn rounds(points: &[Point]) -> Result<Figure, PlotError> {
+    let title = "Rounds until all nodes know, against N";
+    let most = points.iter().map(|point| point.y).fold(1.0, f64::max);
+    let largest = points.iter().map(|point| point.x).fold(0.0, f64::max);
+    let fastest = points.iter().filter(|point| point.x == largest).map(|point| point.y).fold(most, f64::min);
+    Figure::draw("rounds".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
+        let rest =
+            titled(area, title, "each step on the axis squares N: log log N is a straight line, log N bends upwards")?;
+        let entries = strategies(points).into_iter().map(|(name, color)| (name.to_owned(), color, Mark::Line(5)));
+        let rest = legend(&rest, &entries.chain(loss_entry(points, Mark::Dashed)).collect::<Vec<_>>())?;
+        let (left, right) = rest.split_horizontally(SIZE.0 / 2);
+        rounds_panel(&left, points, "rounds", most * 1.05)?;
+        rounds_panel(&right, points, "rounds, enlarged", (fastest * 2.3).clamp(1.0, most * 1.05))
+    })
+}
+
+fn rounds_panel(area: &Area<'_>, points: &[Point], title: &str, top: f64) -> Drawn {
+    let places = || points.iter().map(|point| log_log(point.x));
+    let (low, high) = (places().fold(f64::INFINITY, f64::min) - 0.1, places().fold(f64::NEG_INFINITY, f64::max) + 0.1);
+    let mut chart = chart(
+        area,
+        &Axis { range: low..high, title: "nodes N (log log scale)", label: &plain, labels: 0 },
+        &Axis { range: 0.0..top, title, label: &plain, labels: 10 },
+    )?;
+    let ticks = [(1, "10"), (2, "10²"), (4, "10⁴"), (8, "10⁸"), (16, "10¹⁶"), (32, "10³²")];
+    let ticks = ticks.map(|(exponent, label)| (log_log(10f64.powi(exponent)), label.to_owned()));
+    small::ticks(
+        area,
+        &chart,
+        &ticks.into_iter().filter(|(place, _)| (low..high).contains(place)).collect::<Vec<_>>(),
+    )?;
+    for (name, color) in strategies(points) {
+        for loss in losses(points) {
+            let own = points.iter().filter(|point| point.strategy == name && point.loss == loss);
+            let mut line: Vec<(f64, f64)> = own.map(|point| (log_log(point.x), point.y)).collect();
+            line.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
+            if loss > 0.0 {
+                chart.draw_series(DashedLineSeries::new(below(&line, top), 10, 7, stroke(color, 3)))?;
+            } else {
+                chart.draw_series(LineSeries::new(below(&line, top), stroke(color, 4)))?;
+                chart.draw_series(
+                    line.iter().filter(|(_, y)| *y <= top).map(|at| Circle::new(*at, 5, color.filled())),
+                )?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns `line` up to the point at which it first rises above `top`.
+fn below(line: &[(f64, f64)], top: f64) -> Vec<(f64, f64)> {
+    let mut kept: Vec<(f64, f64)> = line.iter().copied().take_while(|(_, y)| *y <= top).collect();
+    if let (Some(&(x, y)), Some(&(next_x, next_y))) = (kept.last(), line.get(kept.len())) {
+        kept.push((x + (next_x - x) * (top - y) / (next_y - y), top));
+    }
+    kept
+}
+
+/// Draws the time until all know against the datagrams that it costs.
+pub(crate) fn cost(points: &[Point]) -> Result<Figure, PlotError> {
+    let title = "Time against datagrams";
+    let right = points.iter().map(|point| point.x).fold(1.0, f64::max) * 1.25;
+    let top = points.iter().map(|point| point.interval.high.max(point.y)).fold(1.0, f64::max) * 1.06;
+    Figure::draw("cost".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
+        let rest = titled(area, title, "lower left is better; bars: 95 % intervals over clusters")?;
+        let entries =
+            [("without loss".to_owned(), GREY, Mark::Point)].into_iter().chain(loss_entry(points, Mark::Ring));
+        let rest = legend(&rest, &entries.collect::<Vec<_>>())?;
+        let mut chart = chart(
+            &rest,
+            &Axis { range: 0.0..right, title: "datagrams sent per node and second", label: &plain, labels: 10 },
+            &Axis { range: 0.0..top, title: "median time until all know (ms)", label: &plain, labels: 9 },
+        )?;
+        for (name, color) in strategies(points) {
+            let mut own: Vec<&Point> = points.iter().filter(|point| point.strategy == name).collect();
+            own.sort_by(|a, b| a.loss.total_cmp(&b.loss));
+            chart.draw_series(LineSeries::new(
+                own.iter().map(|point| (point.x, point.y)),
+                color.mix(0.5).stroke_width(2),
+            ))?;
+            for Point { loss, x, y, interval, .. } in &own {
+                let fill = if *loss > 0.0 { WHITE } else { color };
+                chart.draw_series([
+                    Circle::new((*x, *y), 9, fill.filled()),
+                    Circle::new((*x, *y), 9, stroke(color, 3)),
+                ])?;
+                chart
+                    .draw_series([PathElement::new(vec![(*x, interval.low), (*x, interval.high)], stroke(color, 3))])?;
+            }
+            let last = own[own.len() - 1];
+            let (x, y) = small::pixel(&rest, &chart, (last.x, last.y));
+            rest.draw(&Text::new(name.to_owned(), (x + 18, y - 6), text_style(23.0, INK, false, MIDDLE_LEFT)))?;
+        }
+        Ok(())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_that_leaves_the_panel_ends_at_its_edge() {
+        assert_eq!(below(&[(0.0, 2.0), (1.0, 6.0), (2.0, 14.0)], 10.0), [(0.0, 2.0), (1.0, 6.0), (1.5, 10.0)]);
+        assert_eq!(below(&[(0.0, 12.0), (1.0, 16.0)], 10.0), []);
+    }
+}

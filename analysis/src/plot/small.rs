@@ -1,0 +1,75 @@
+//! Elements of figures that stay readable at the width of a phone: a small canvas, a short head, a log log N axis.
+
+use plotters::drawing::DrawingAreaErrorKind;
+use plotters::element::{PathElement, Text};
+use plotters::style::RGBColor;
+use plotters::style::text_anchor::{HPos, Pos, VPos};
+
+use crate::plot::style::{
+    Area, Chart, Drawn, GREY, INK, Mark, SvgError, TOP_CENTER, TOP_LEFT, legend, stroke, text_style, width,
+};
+
+/// Size of the canvas.
+pub(crate) const SIZE: (u32, u32) = (880, 620);
+
+/// Height of labels, pixels.
+const TYPE: f64 = 22.0;
+
+/// Longest name in a legend, characters.
+const NAME_MAX: usize = 50;
+
+/// Returns the place of `nodes` on a log log N axis.
+pub(crate) fn log_log(nodes: f64) -> f64 {
+    nodes.max(1.5).log2().log2()
+}
+
+/// Writes a title and a legend. Returns the rest of the area.
+pub(crate) fn head<'a>(
+    area: &Area<'a>,
+    title: &str,
+    entries: &[(String, RGBColor, Mark)],
+) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
+    area.draw(&Text::new(title.to_owned(), (30, 8), text_style(27.0, INK, true, TOP_LEFT)))?;
+    let short = |name: &str| match name.char_indices().nth(NAME_MAX) {
+        Some((end, _)) => format!("{}…", &name[..end]),
+        None => name.to_owned(),
+    };
+    let entries: Vec<_> = entries.iter().map(|(name, color, mark)| (short(name), *color, *mark)).collect();
+    let rest = legend(&area.split_vertically(48).1, &entries)?;
+    Ok(rest.margin(-20, 0, 0, 0))
+}
+
+/// Returns the pixel of `area` at which `chart` has `point`.
+pub(crate) fn pixel(area: &Area<'_>, chart: &Chart<'_, '_>, point: (f64, f64)) -> (i32, i32) {
+    let ((left, top), (x, y)) = (area.get_base_pixel(), chart.backend_coord(&point));
+    (x - left, y - top)
+}
+
+/// Marks places on the horizontal axis, in ascending order. Leaves out labels that would touch, but never the last.
+pub(crate) fn ticks(area: &Area<'_>, chart: &Chart<'_, '_>, ticks: &[(f64, String)]) -> Drawn {
+    let mut free = i32::MAX;
+    for (place, label) in ticks.iter().rev() {
+        let (x, y) = pixel(area, chart, (*place, chart.y_range().start));
+        area.draw(&PathElement::new(vec![(x, y), (x, y + 8)], stroke(GREY, 2)))?;
+        let half = width(label, TYPE) / 2;
+        if x + half < free {
+            area.draw(&Text::new(label.clone(), (x, y + 12), text_style(TYPE, INK, false, TOP_CENTER)))?;
+            free = x - half - 8;
+        }
+    }
+    Ok(())
+}
+
+/// Writes labels above the right ends of lines, which are in ascending order. Leaves out those that would touch.
+pub(crate) fn label_ends(area: &Area<'_>, chart: &Chart<'_, '_>, labels: &[(String, (f64, f64))]) -> Drawn {
+    let style = text_style(TYPE, INK, false, Pos { h_pos: HPos::Right, v_pos: VPos::Bottom });
+    let mut free = i32::MIN;
+    for (label, end) in labels.iter().rev() {
+        let (x, y) = pixel(area, chart, *end);
+        if y > free {
+            area.draw(&Text::new(label.clone(), (x, y - 2), style.clone()))?;
+            free = y + TYPE as i32;
+        }
+    }
+    Ok(())
+}

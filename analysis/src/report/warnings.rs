@@ -1,0 +1,135 @@
+//! The warnings at the head of the report and on the terminal.
+
+use crate::load::{Outcome, Run};
+use crate::metrics::RunMetrics;
+use crate::report::format::{count, significant};
+use crate::report::sections::run_label;
+use crate::result::Supplement;
+use crate::simulated::Absent;
+use crate::study::Study;
+
+/// Suspicions flood if each node hears of more false ones than this per second, and of [`FLOOD_COUNT`] in all.
+const FLOOD_RATE: f64 = 1.0;
+const FLOOD_COUNT: f64 = 10.0;
+
+/// Standard deviations between lost and expected datagrams that chance exceeds once in 16,000 runs.
+const LOSS_Z_MAX: f64 = 4.0;
+
+/// Returns all warnings: those about the whole log first, then those of each run.
+pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
+    let experiment = &study.experiment;
+    let mut warnings = Vec::new();
+    if experiment.truncated {
+        warnings.push(
+            "The last line of the log is cut off: its writer was killed. All earlier lines are analysed; later records are lost.".to_owned(),
+        );
+    }
+    let planned = supplement.extras.planned.len();
+    if let Some(part) = supplement.extras.part {
+        warnings.push(format!(
+            "This is part {part}, with {} of the plan's {planned} runs. Join all parts with gossip-analysis merge.",
+            experiment.runs.len()
+        ));
+    } else if experiment.runs.len() < planned {
+        warnings.push(format!("The log has {} runs, the plan has {planned}.", experiment.runs.len()));
+    }
+    if let Err(Absent::Unusable(reason)) = &supplement.simulated {
+        warnings.push(reason.clone());
+    }
+    for (place, (run, metrics)) in experiment.runs.iter().zip(&study.metrics).enumerate() {
+        warnings.extend(run_warnings(study, run, metrics));
+        warnings.extend(doubts(study, supplement, place));
+    }
+    warnings.extend(experiment.notes.iter().cloned());
+    warnings
+}
+
+fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let name = run_label(study, run);
+    if !run.begun {
+        warnings.push(format!("Run {name} never began: its cluster was not complete when the log ends."));
+    } else {
+        match run.outcome {
+            Outcome::Complete => {}
+            Outcome::BrokenOff => {
+                warnings.push(format!("Run {name} was broken off; what it recorded is analysed."));
+            }
+            Outcome::Unfinished => {
+                warnings.push(format!("Run {name} has no end in the log; what it recorded is analysed."));
+            }
+        }
+    }
+    let delivery = &metrics.delivery;
+    if run.begun && delivery.events < delivery.planned {
+        warnings.push(format!(
+            "Run {name} has {} events in the log, the plan asks for {}.",
+            delivery.events, delivery.planned
+        ));
+    }
+    if delivery.orphans > 0 {
+        warnings.push(format!(
+            "Run {name}: {} deliveries are of events whose start is not in the log (the origin's records were lost). They are left out.",
+            delivery.orphans
+        ));
+    }
+    if delivery.disagreements > 0 {
+        warnings.push(format!(
+            "Run {name}: for {} events the master waited for another number of nodes than this log accounts for.",
+            delivery.disagreements
+        ));
+    }
+    for fault in metrics.faults.without_evidence() {
+        warnings.push(format!(
+            "Run {name}: nothing shows that the fault \"{}\" happened ({}).",
+            fault.text, fault.evidence
+        ));
+    }
+    if metrics.times.before_start > 0 {
+        warnings.push(format!(
+            "Run {name}: {} stamps lie before their event's start, by the error of the clocks. They are kept as they are.",
+            metrics.times.before_start
+        ));
+    }
+    warnings.extend(run.warnings.iter().map(|text| format!("Run {name}, from the master: {text}")));
+    warnings
+}
+
+/// Warns of measurements that are complete, but may not mean what they seem to.
+fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
+    let (run, metrics, timely) = (&study.experiment.runs[place], &study.metrics[place], &supplement.timely[place]);
+    let name = run_label(study, run);
+    let mut warnings = Vec::new();
+    if timely.in_time < timely.due {
+        warnings.push(format!(
+            "Run {name}: only {} of {} deliveries were in time; {} came after the wait for their event (limit {}), and {} never.",
+            count(timely.in_time),
+            count(timely.due),
+            count(timely.late),
+            study.experiment.manifest.plan.events.limit,
+            count(timely.due - timely.in_time - timely.late)
+        ));
+    }
+    let each = metrics.detection.false_suspicions as f64 / f64::from(run.key.size.max(1));
+    let rate = each / ((run.to - run.first).max(1) as f64 / 1e9);
+    if each >= FLOOD_COUNT && rate > FLOOD_RATE {
+        warnings.push(format!(
+            "Run {name}: suspicions flood the cluster. Each node suspected living nodes {} times a second; this news takes \
+             room in the datagrams, so times and cost are not those of the events alone.",
+            significant(rate)
+        ));
+    }
+    if let Some(loss) = metrics.faults.loss.filter(|loss| loss.z.is_some_and(|z| z.abs() > LOSS_Z_MAX)) {
+        warnings.push(format!(
+            "Run {name}: {} datagrams were lost where {:.0} were expected. Chance does not explain that.",
+            count(loss.dropped),
+            loss.expected
+        ));
+    }
+    let reflected = supplement.extras.reflected.get(&run.index);
+    if let Some(dropped) = reflected.and_then(|it| it.counters.get("frames_dropped")).filter(|dropped| **dropped > 0) {
+        warnings
+            .push(format!("Run {name}: the reflector lost {} frames that no fault asked it to drop.", count(*dropped)));
+    }
+    warnings
+}

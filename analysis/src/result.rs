@@ -1,0 +1,95 @@
+//! Analyses a result folder: its log and the simulated clusters beside it.
+
+use std::path::{Path, PathBuf};
+
+use event_log::plan::RunKey;
+use event_log::read::ReadError;
+
+use crate::clusters::Group;
+use crate::load::{Extras, load_extended, log_path};
+use crate::metrics::faults::FaultEvidence;
+use crate::metrics::timely::Timely;
+use crate::report::{self, ReportError, terminal};
+use crate::simulated::{self, Absent, Band, Simulated};
+use crate::study::Study;
+
+/// Everything that is known of a result.
+#[derive(Debug, Clone)]
+pub struct Analysis {
+    study: Study,
+    supplement: Supplement,
+}
+
+impl Analysis {
+    /// Reads and measures the result at `path`, which is a result folder or its log.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the log cannot be read. An unusable `simulated.csv` becomes a warning.
+    pub fn read(path: &Path) -> Result<Self, ReadError> {
+        let (experiment, extras) = load_extended(path)?;
+        let simulated = simulated::read(&folder_of(path), &experiment.manifest);
+        let mut study = Study::of(experiment);
+        for (run, metrics) in study.experiment.runs.iter().zip(&mut study.metrics) {
+            metrics.faults = FaultEvidence::with(&study.experiment, &extras, run);
+        }
+        Ok(Self { supplement: Supplement::of(&study, extras, simulated), study })
+    }
+
+    /// Returns the measurements of each run and setting.
+    #[must_use]
+    pub fn study(&self) -> &Study {
+        &self.study
+    }
+
+    /// Writes the report into `folder`, with the same files as [`report::write`]. Returns the path of the HTML page.
+    ///
+    /// # Errors
+    /// [`ReportError`].
+    pub fn write(&self, folder: &Path) -> Result<PathBuf, ReportError> {
+        report::write_with(&self.study, &self.supplement, folder)
+    }
+
+    /// Formats the tables, the result and the warnings for a terminal.
+    #[must_use]
+    pub fn terminal(&self) -> String {
+        terminal::render(&self.study) + &terminal::first_screen(&self.study, &self.supplement)
+    }
+}
+
+/// Returns the folder of a result, given that folder or its log.
+#[must_use]
+pub fn folder_of(result: &Path) -> PathBuf {
+    let log = log_path(result);
+    log.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_path_buf()
+}
+
+/// What the report shows beyond a [`Study`].
+#[derive(Debug, Clone)]
+pub(crate) struct Supplement {
+    /// The rest of the log.
+    pub extras: Extras,
+    /// The simulated bands, or the reason why there are none.
+    pub simulated: Result<Simulated, Absent>,
+    /// The deliveries in time of each run.
+    pub timely: Vec<Timely>,
+    /// The clusters by setting and size.
+    pub groups: Vec<Group>,
+}
+
+impl Supplement {
+    fn of(study: &Study, extras: Extras, simulated: Result<Simulated, Absent>) -> Self {
+        let timely: Vec<Timely> = study.experiment.runs.iter().map(|run| Timely::of(&study.experiment, run)).collect();
+        Self { extras, simulated, groups: Group::all(study, &timely), timely }
+    }
+
+    /// Returns what can be known from `study` alone.
+    pub(crate) fn plain(study: &Study) -> Self {
+        let manifest = &study.experiment.manifest;
+        Self::of(study, Extras::plain(manifest), Err(Absent::of(manifest)))
+    }
+
+    /// Returns the simulated band of a size and setting.
+    pub(crate) fn band(&self, key: &RunKey) -> Option<&Band> {
+        self.simulated.as_ref().ok()?.get(key)
+    }
+}

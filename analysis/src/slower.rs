@@ -1,0 +1,152 @@
+//! Decides whether results are slower than their baseline by more than a tolerance, for use in CI.
+//!
+//! The unit is the cluster, and its value is the median time until all knew. A size and setting is slower only if the
+//! whole 95 % interval of the ratio is beyond the tolerance, so that chance alone seldom fails a check.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use event_log::plan::RunKey;
+use event_log::read::ReadError;
+
+use crate::clusters::{CLUSTERS_MIN, ratio};
+use crate::load::{Experiment, Extras, Outcome, load_extended};
+use crate::metrics::timely::Timely;
+use crate::stats::{Interval, median};
+
+/// The share by which results may be slower than their baseline, written `10%`.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Tolerance(f64);
+
+impl FromStr for Tolerance {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let percent = text.trim().strip_suffix('%').and_then(|number| number.trim().parse::<f64>().ok());
+        let percent = percent.filter(|percent| percent.is_finite() && *percent >= 0.0);
+        percent
+            .map(|percent| Self(percent / 100.0))
+            .ok_or_else(|| "expected a percentage from 0 on, such as 10%".to_owned())
+    }
+}
+
+/// The results of one side of a comparison.
+#[derive(Debug, Clone)]
+pub struct Side {
+    experiments: Vec<Experiment>,
+    extras: Vec<Extras>,
+}
+
+impl Side {
+    /// Reads the results at `paths`.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn read(paths: &[PathBuf]) -> Result<Self, ReadError> {
+        let (experiments, extras) = paths.iter().map(|path| load_extended(path)).collect::<Result<_, _>>()?;
+        Ok(Self { experiments, extras })
+    }
+
+    /// Returns the results.
+    #[must_use]
+    pub fn experiments(&self) -> &[Experiment] {
+        &self.experiments
+    }
+
+    /// Returns seed and value of each complete cluster. Every planned size and setting has an entry.
+    fn clusters(&self) -> BTreeMap<&RunKey, Vec<(u64, f64)>> {
+        let planned = self.extras.iter().flat_map(|extras| &extras.planned);
+        let mut clusters: BTreeMap<_, _> = planned.map(|run| (&run.key, Vec::new())).collect();
+        for (experiment, extras) in self.experiments.iter().zip(&self.extras) {
+            for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
+                let value = median(&Timely::of(experiment, run).all_know_ms());
+                clusters.entry(&run.key).or_default().extend(value.map(|ms| (extras.seed(experiment, run.index), ms)));
+            }
+        }
+        clusters
+    }
+}
+
+/// The judgement of one size and setting.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Verdict {
+    key: RunKey,
+    clusters: [usize; 2],
+    limit: f64,
+    /// `None` if only the baseline's events reach all nodes in time.
+    ratio: Option<(f64, Interval)>,
+}
+
+impl Verdict {
+    /// Returns true if the results are slower than the tolerance allows.
+    #[must_use]
+    pub fn is_slower(&self) -> bool {
+        self.ratio.is_none_or(|(_, interval)| interval.low > self.limit)
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (limit, [baseline, candidate]) = (self.limit, self.clusters);
+        write!(f, "N = {}, {}: ", self.key.size, self.key.setting)?;
+        let Some((ratio, Interval { low, high })) = self.ratio else {
+            return f.write_str("SLOWER: a cluster's median event did not reach all nodes in time");
+        };
+        let judgement = if self.is_slower() {
+            format!("SLOWER: the whole interval exceeds {limit:.3}")
+        } else if high > limit {
+            format!("passes, but the interval reaches beyond {limit:.3}; more clusters would narrow it")
+        } else {
+            "passes".to_owned()
+        };
+        write!(
+            f,
+            "ratio {ratio:.3}, 95 % interval {low:.3} to {high:.3} ({candidate} clusters against {baseline}): {judgement}"
+        )
+    }
+}
+
+/// Judges `candidate` at each size and setting of `baseline`.
+///
+/// # Errors
+/// The reason why one of them cannot be judged, with the remedy.
+pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<Vec<Verdict>, String> {
+    let candidates = candidate.clusters();
+    let verdict = |(key, baseline): (&RunKey, Vec<(u64, f64)>)| {
+        let place = |what: String| format!("N = {}, {}: {what}", key.size, key.setting);
+        let a = values("baseline", &baseline).map_err(place)?;
+        let b = values("candidate", candidates.get(key).map_or(&[], Vec::as_slice)).map_err(place)?;
+        if a.iter().any(|ms| ms.is_infinite()) {
+            let what = "a median event of the baseline did not reach all nodes in time: raise the plan's limit";
+            return Err(place(what.to_owned()));
+        }
+        let ratio = ratio(&a, &b);
+        if ratio.is_none() && b.iter().all(|ms| ms.is_finite()) {
+            return Err(place("a cluster took no time, so there is no ratio: remove this size".to_owned()));
+        }
+        Ok(Verdict { key: key.clone(), clusters: [a.len(), b.len()], limit: 1.0 + tolerance.0, ratio })
+    };
+    baseline.clusters().into_iter().map(verdict).collect()
+}
+
+/// Returns the values of `clusters` if they are enough independent ones.
+fn values(side: &str, clusters: &[(u64, f64)]) -> Result<Vec<f64>, String> {
+    let remedy = "write repeat = 5 in the plan, or give more results with other seeds";
+    let repeated =
+        (1..clusters.len()).find(|place| clusters[..*place].iter().any(|(seed, _)| *seed == clusters[*place].0));
+    if let Some(place) = repeated {
+        return Err(format!(
+            "two clusters of the {side} have the seed {}, so they are not independent: {remedy}",
+            clusters[place].0
+        ));
+    }
+    if clusters.len() < CLUSTERS_MIN {
+        return Err(format!(
+            "an interval needs {CLUSTERS_MIN} complete clusters, and the {side} has {}: {remedy}",
+            clusters.len()
+        ));
+    }
+    Ok(clusters.iter().map(|(_, ms)| *ms).collect())
+}

@@ -1,0 +1,327 @@
+//! Logs of several clusters with known times, analysed with the command: late deliveries, intervals, the simulated
+//! band, idle traffic, the reflector, and `compare --fail-if-slower`.
+
+mod synthetic;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use event_log::manifest::ExtendedManifest;
+use event_log::plan::{ExtendedPlan, Part, node_name};
+use event_log::record::{APPLICATION_FAULTS, EventKey, FaultCounts, MemberState, RecordBody, Via};
+use synthetic::{MS, START, Script, addr, manifest};
+use tempfile::TempDir;
+
+/// A log under construction. Each cluster is fresh: it has the same names, addresses, event keys and stamps as the one
+/// before, whose nodes never stop, as after a reboot.
+struct Sweep {
+    plan: ExtendedPlan,
+    part: Option<Part>,
+    script: Script,
+    folder: TempDir,
+}
+
+/// The run begins after five idle seconds, and its events follow at intervals of two.
+const BEGIN: u64 = START + 5_000 * MS;
+const END: u64 = BEGIN + 20_000 * MS;
+
+fn t0(event: u32) -> u64 {
+    BEGIN + (100 + 2_000 * u64::from(event)) * MS
+}
+
+fn traffic(datagrams_sent: u64) -> RecordBody {
+    RecordBody::Traffic {
+        datagrams_sent,
+        bytes_sent: 50 * datagrams_sent,
+        datagrams_received: 0,
+        bytes_received: 0,
+        receive_buffer_overflows: 0,
+        cpu_ns: None,
+        resident_bytes: None,
+    }
+}
+
+impl Sweep {
+    fn new(head: &str, size: u32, events: u32, rest: &str) -> Self {
+        let text = format!(
+            "name = \"p\"\n{head}\n[cluster]\nsizes = [{size}]\n[events]\ncount = {events}\nlimit = \"1500ms\"\n{rest}"
+        );
+        let plan = ExtendedPlan::parse("plan.toml", &text).expect("a plan");
+        Self { plan, part: None, script: Script::default(), folder: TempDir::new().expect("a folder") }
+    }
+
+    /// Adds a cluster whose node `node` receives event `event` after `ms(event, node)`. Each node sends 1,000 datagrams
+    /// to join, 3 per idle second, and 10 per second of the run. `more` adds lines before the end.
+    fn cluster(&mut self, run: u32, ms: impl Fn(u32, u32) -> u64, more: impl Fn(&mut Script)) {
+        let (key, script) = (self.plan.runs()[run as usize].key.clone(), &mut self.script);
+        let size = key.size;
+        for node in 0..size {
+            script.restart(node);
+            script.master(run, START, RecordBody::NodeAdded { name: node_name(node), addr: addr(node) });
+        }
+        script.master(run, START, RecordBody::Converged { size, took_ns: MS, joined: size });
+        (0..size).for_each(|node| script.node(run, node, START, traffic(1_000)));
+        script.master(run, BEGIN, RecordBody::RunStarted { key, faults: Vec::new() });
+        (0..size).for_each(|node| script.node(run, node, BEGIN, traffic(1_015)));
+        for index in 0..self.plan.plan.events.count {
+            let event = EventKey::new(addr(0), index.into());
+            script.node(run, 0, t0(index), RecordBody::EventStarted { event: event.clone(), index, payload_bytes: 1 });
+            for node in 1..size {
+                let what = RecordBody::EventReceived { event: event.clone(), hops: 1, from: addr(0), via: Via::Push };
+                script.node(run, node, t0(index) + ms(index, node) * MS, what);
+            }
+            let missing: Vec<String> = (1..size).filter(|node| ms(index, *node) > 1_500).map(node_name).collect();
+            let informed = size - missing.len() as u32;
+            script.master(
+                run,
+                t0(index) + 1_500 * MS,
+                RecordBody::EventCompleted { event, expected: size, informed, missing },
+            );
+        }
+        more(script);
+        (0..size).for_each(|node| script.node(run, node, END, traffic(1_215)));
+        script.master(run, END, RecordBody::RunEnded { complete: true });
+    }
+
+    /// Makes a sweep of four nodes whose clusters have these medians.
+    fn of_medians(medians: &[u64]) -> Self {
+        let mut sweep = Self::new(&format!("repeat = {}", medians.len()), 4, 3, "");
+        for (run, median) in (0..).zip(medians) {
+            sweep.cluster(run, |event, node| if node < 3 { 1 } else { median + 20 * u64::from(event) - 20 }, |_| {});
+        }
+        sweep
+    }
+
+    fn write(&self) -> PathBuf {
+        let manifest = ExtendedManifest::new(manifest(self.plan.plan.clone()), self.plan.extensions.clone(), self.part);
+        let lines = self.script.lines.iter().map(|line| serde_json::to_string(line).expect("JSON") + "\n");
+        let text = serde_json::to_string(&manifest).expect("JSON") + "\n" + &lines.collect::<String>();
+        fs::write(self.folder.path().join("records.jsonl"), text).expect("written");
+        self.folder.path().to_owned()
+    }
+
+    /// Returns the terminal's output with single spaces, and the report as Markdown.
+    fn analyse(&self) -> (String, String) {
+        let (code, said) = run(&[&self.write()]);
+        assert_eq!(code, 0, "{said}");
+        (said, self.file("report.md"))
+    }
+
+    fn file(&self, name: &str) -> String {
+        fs::read_to_string(self.folder.path().join(name)).expect("the file")
+    }
+}
+
+fn run(arguments: &[&Path]) -> (i32, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_gossip-analysis")).args(arguments).output().expect("it starts");
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    (
+        output.status.code().expect("a code"),
+        text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "),
+    )
+}
+
+#[track_caller]
+fn has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in:\n{text}");
+}
+
+#[test]
+fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
+    // Of 32 nodes 19 have each event in time. Of the other 130 deliveries eight are never made.
+    let mut sweep = Sweep::new("", 32, 10, "");
+    sweep.cluster(0, |_, node| if node < 19 { 100 } else { 1_900 }, |_| {});
+    let lines = &mut sweep.script.lines;
+    let is_received = |what: &RecordBody| matches!(what, RecordBody::EventReceived { .. });
+    lines.retain(|line| !(line.node == "n032" && is_received(&line.record.what) && line.record.at_ns > t0(2)));
+    let informed =
+        |what: &RecordBody| if let RecordBody::EventCompleted { informed, .. } = what { *informed } else { 0 };
+    assert_eq!(lines.iter().map(|line| informed(&line.record.what)).sum::<u32>(), 190);
+    let (said, report) = sweep.analyse();
+    for text in [&said, &report] {
+        has(text, "The median event did not reach all 32 nodes in time; 190 of 320 deliveries were in time.");
+        has(text, "only 190 of 320 deliveries were in time; 122 came after the wait for their event");
+    }
+    has(&report, "312 of 320 deliveries were made");
+    has(&said, "32 no faults 10 97.5 % no 100 1900 not reached");
+    has(&said, " 59.4 % 122\n");
+    let times = sweep.file("times.csv");
+    has(&times, "t100_s,in_time,late,all_in_time_s\n");
+    has(&times, ",32,32,0,0,0.100000000,1.900000000,1.900000000,1.900000000,19,13,\n");
+}
+
+#[test]
+fn repetitions_are_clusters_with_an_interval_and_do_not_mix() {
+    let (said, report) = Sweep::of_medians(&[90, 100, 110]).analyse();
+    assert!(!said.contains("warning"), "{said}");
+    has(&report, "The median event reached all 4 nodes in 100 ms (slowest: 130 ms).");
+    has(&report, "| 4 | no faults | 100 | 75.2–125 | 130 | 3 | 9 | 100 % | 0 |");
+    has(&report, "36 of 36 deliveries were made, 0 were missed, 0 were made twice");
+    has(&report, "N = 4 is the only size");
+    has(&report, "this result is itself simulated");
+    // Neither joining nor idle time is a cost of the run.
+    has(&report, "| N = 4 · no faults · run 2 | 4 | 20.0 | 10.0 | 10.0 | 500 | 50.0 | – | – | – | 0 | 3.00 | 150 |");
+}
+
+#[test]
+fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
+    let sweep = Sweep::of_medians(&[100]);
+    let simulate = |least: u32, last: &str| {
+        let rows =
+            (0..41).map(|cluster| format!("4,no faults,{cluster},1,0\n4,no faults,{cluster},4,{}\n", least + cluster));
+        let text = format!("size,setting,cluster,informed,ms\n{}{last}", rows.collect::<String>());
+        fs::write(sweep.folder.path().join("simulated.csv"), text).expect("written");
+        sweep.analyse()
+    };
+    has(&simulate(80, "").1, "| 100 | 120 | 81.0–119 | within |");
+    has(&simulate(50, "").0, "51.0–89.0 ▲ ABOVE");
+    has(&simulate(200, "4,no faults,39,4,inf\n4,no faults,40,4,inf\n").0, "201–∞ ▼ BELOW");
+    let html = sweep.file("report.html");
+    let order = [
+        "class=\"result\"",
+        "Informed nodes against time",
+        "log log scale",
+        "<table",
+        ">Cost per node</h2>",
+        "<details class=\"appendix\">",
+        "p-value<",
+    ];
+    let places = order.map(|part| html.find(part).unwrap_or_else(|| panic!("{part} is missing")));
+    assert!(places.is_sorted(), "{places:?}");
+    let (said, report) = simulate(80, "4,no faults,41,4,NaN\n");
+    has(&said, "simulated.csv:84: ms = \"NaN\" is not a number from 0 on. Write the file again with gossip-sim times.");
+    has(&report, "There is no band of simulated clusters: simulated.csv cannot be used");
+}
+
+#[test]
+fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
+    let mut sweep = Sweep::new("repeat = 2", 4, 1, "");
+    has(&sweep.analyse().0, "There is no result: the log has no events.\nwarning: The log has 0 runs, the plan has 2.");
+    sweep.part = Part::new(2, 2);
+    sweep.cluster(
+        1,
+        |_, _| 5,
+        |script| {
+            for incarnation in 0..200 {
+                let what =
+                    RecordBody::MemberChanged { member: addr(3), state: MemberState::Suspect, incarnation, from: None };
+                script.node(1, incarnation % 2, BEGIN, what);
+            }
+        },
+    );
+    let (said, _) = sweep.analyse();
+    has(&said, "warning: This is part 2/2, with 1 of the plan's 2 runs.");
+    has(&said, "suspicions flood the cluster. Each node suspected living nodes 2.00 times a second");
+}
+
+#[test]
+fn the_reflector_is_no_member_and_its_bursts_widen_the_check() {
+    let setting =
+        "[[setting]]\nname = \"s\"\n[[setting.fault]]\nloss = { probability = 0.1, burst = 5 }\nplace = \"network\"";
+    let mut sweep = Sweep::new("", 4, 1, setting);
+    sweep.cluster(
+        0,
+        |_, _| 5,
+        |script| {
+            let counts = |loss_trials: u64, loss_dropped| {
+                RecordBody::Faults(FaultCounts {
+                    loss_trials,
+                    loss_expected: loss_trials as f64 / 10.0,
+                    loss_dropped,
+                    ..FaultCounts::default()
+                })
+            };
+            script.tell(0, "network/n002", BEGIN, counts(500, 70));
+            script.tell(0, "network/n002", BEGIN, RecordBody::FaultApplied { fault: 0, active: true });
+            script.tell(0, "network/n002", END, counts(10_500, 1_220));
+            let counts = [
+                ("frames", 9_000),
+                ("frames_dropped", 2),
+                ("lateness_median_ns", 41_000),
+                ("lateness_p99_ns", 250_000),
+            ];
+            script.tell(
+                0,
+                "network",
+                END,
+                RecordBody::Counters { counts: counts.map(|(name, n)| (name.to_owned(), n)).into() },
+            );
+        },
+    );
+    let (said, report) = sweep.analyse();
+    has(&report, "4 of 4 deliveries were made");
+    has(&report, "in bursts of 5 | 0 | 1 | 1150 of 10000 datagrams tried were lost | yes | network |");
+    // Independent losses would be five deviations away; bursts multiply the variance by eight.
+    has(&report, "| +1.77 |");
+    has(&report, "| 9000 | 2 | 41.0 | 250 |");
+    has(&said, "the reflector lost 2 frames");
+    assert_eq!(said.matches("warning").count(), 1, "{said}");
+}
+
+#[test]
+fn what_an_application_orders_counts_like_a_fault_of_the_plan() {
+    let mut sweep = Sweep::new("", 5, 1, "");
+    sweep.cluster(
+        0,
+        |_, node| if node == 1 { 10 } else { 900 },
+        |script| {
+            let (at, fault) = (t0(0) + 50 * MS, APPLICATION_FAULTS);
+            script.node(0, 2, at, RecordBody::FaultApplied { fault, active: true });
+            script.node(0, 2, at + 800 * MS, RecordBody::FaultApplied { fault, active: false });
+            script.node(0, 3, at, RecordBody::NodeStopped);
+            for (node, text) in [(2, "sleep 800ms"), (3, "leave"), (4, "crash")] {
+                let text = format!("{text}, ordered by the application");
+                script.master(
+                    0,
+                    at,
+                    RecordBody::FaultOrdered { fault: fault + node - 2, text, target: node_name(node) },
+                );
+            }
+            script.master(0, at, RecordBody::NodeKilled { name: node_name(4) });
+        },
+    );
+    let (_, report) = sweep.analyse();
+    has(&report, "reached all awake nodes of 5 in 10.0 ms");
+    has(&report, "| n003 | 800 | 800 | 1 | 1 | 50.0 | 0 |");
+    has(&report, "0 of 1 crashes were detected");
+    has(report.split("Goodbyes").nth(1).expect("goodbyes"), "| n004 |");
+}
+
+#[test]
+fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
+    let baseline = Sweep::of_medians(&[198, 200, 202]);
+    let compare = |medians: &[u64], tolerance: &str| {
+        let candidate = Sweep::of_medians(medians);
+        run(&[
+            "compare".as_ref(),
+            &baseline.write(),
+            &candidate.write(),
+            "--fail-if-slower".as_ref(),
+            tolerance.as_ref(),
+        ])
+    };
+    for (medians, tolerance, code, part) in [
+        (&[297, 300, 303][..], "10%", 1, "ratio 1.500, 95 % interval 1.466 to 1.534 (3 clusters against 3): SLOWER"),
+        (&[297, 300, 303], "60 %", 0, "passes\n"),
+        (&[200, 240, 280], "10%", 0, "passes, but the interval reaches beyond 1.100"),
+        (&[200, 200, 1_600], "10%", 1, "did not reach all nodes in time"),
+        (&[200, 200], "10%", 2, "an interval needs 3 complete clusters, and the candidate has 2"),
+        (&[200], "0.1", 2, "expected a percentage"),
+    ] {
+        let (found, said) = compare(medians, tolerance);
+        has(&said, part);
+        assert_eq!(found, code, "{said}");
+    }
+    let one = Sweep::of_medians(&[200]);
+    let (code, said) = run(&[
+        "compare".as_ref(),
+        &baseline.write(),
+        &one.write(),
+        &one.write(),
+        &one.write(),
+        "--fail-if-slower=10%".as_ref(),
+    ]);
+    has(&said, "two clusters of the candidate have the seed 1");
+    assert_eq!(code, 2);
+}
