@@ -1,0 +1,142 @@
+//! Finds the result to show, and reads each line of its growing log once.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+use event_log::folder::RECORDS;
+use event_log::read::{LINE_LENGTH_MAX, extended_manifest_from};
+use serde::Serialize;
+
+use crate::state::{State, View};
+
+/// Bytes after which one request stops reading, so that a long log shows progress and signals are heard.
+const BYTES_PER_POLL: u64 = 4 << 20;
+
+/// Follows the result in a folder.
+#[derive(Debug)]
+pub(crate) struct Follower {
+    folder: PathBuf,
+    after: Option<String>,
+    log: Log,
+}
+
+/// The part of a log that has been read.
+#[derive(Debug, Default)]
+struct Log {
+    /// Device and inode of the file.
+    identity: (u64, u64),
+    /// Number of bytes and of lines, all of them complete.
+    bytes: u64,
+    lines: u64,
+    /// The last of these lines. A file that has another one there was rewritten.
+    last: Vec<u8>,
+    /// `None` until the manifest has been read.
+    state: Option<State>,
+    /// The first line that was not understood.
+    skipped: Option<String>,
+}
+
+/// The answer to `GET /state`.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Answer {
+    /// The experiment, once its log has a manifest.
+    pub result: Option<View>,
+    /// What is wrong with the log.
+    pub problem: Option<String>,
+    /// The share of the log that has been read, while more is waiting.
+    pub reading: Option<f64>,
+    /// Seconds since the log was last written.
+    pub unchanged_s: f64,
+    /// True if `report.html` exists.
+    pub report: bool,
+}
+
+impl Follower {
+    /// Follows `folder`, or its link `latest` unless that names `after`.
+    pub(crate) fn new(folder: PathBuf, after: Option<String>) -> Self {
+        Self { folder, after, log: Log::default() }
+    }
+
+    fn result(&self) -> Option<PathBuf> {
+        if self.folder.join(RECORDS).exists() {
+            return Some(self.folder.clone());
+        }
+        let name = fs::read_link(self.folder.join("latest")).ok()?;
+        self.after.as_ref().is_none_or(|after| name != Path::new(after)).then(|| self.folder.join(name))
+    }
+
+    /// Returns the path of the result's report, if it exists.
+    pub(crate) fn report(&self) -> Option<PathBuf> {
+        Some(self.result()?.join("report.html")).filter(|path| path.is_file())
+    }
+
+    /// Reads what has been added to the log, and returns the present state.
+    pub(crate) fn poll(&mut self) -> Answer {
+        let Some(path) = self.result().map(|result| result.join(RECORDS)).filter(|path| path.exists()) else {
+            self.log = Log::default();
+            return Answer::default();
+        };
+        let mut answer = Answer { report: self.report().is_some(), ..Answer::default() };
+        let failure = self.log.read(&path, &mut answer).err();
+        answer.problem = failure.or_else(|| self.log.skipped.clone());
+        answer.result = self.log.state.as_ref().map(State::view);
+        answer
+    }
+}
+
+impl Log {
+    fn read(&mut self, path: &Path, answer: &mut Answer) -> Result<(), String> {
+        let name = path.display().to_string();
+        let fail = |error: io::Error| format!("{name}: {error}");
+        let mut file = event_log::file::open(path).map_err(fail)?;
+        let metadata = file.metadata().map_err(fail)?;
+        answer.unchanged_s =
+            metadata.modified().ok().and_then(|at| at.elapsed().ok()).unwrap_or_default().as_secs_f64();
+        let identity = (metadata.dev(), metadata.ino());
+        if identity != self.identity || !self.is_beginning_of(&file) {
+            *self = Self { identity, ..Self::default() };
+        }
+        file.seek(SeekFrom::Start(self.bytes)).map_err(fail)?;
+        let (mut input, mut line, limit) = (BufReader::new(file), Vec::new(), self.bytes + BYTES_PER_POLL);
+        while self.bytes < limit {
+            line.clear();
+            input.by_ref().take(LINE_LENGTH_MAX as u64).read_until(b'\n', &mut line).map_err(fail)?;
+            if line.len() == LINE_LENGTH_MAX {
+                return Err(format!(
+                    "{name}:{}: a line of {LINE_LENGTH_MAX} bytes or more: this is not a log",
+                    self.lines + 1
+                ));
+            }
+            if line.last() != Some(&b'\n') {
+                return Ok(());
+            }
+            self.take(&name, &line)?;
+            (self.bytes, self.lines) = (self.bytes + line.len() as u64, self.lines + 1);
+            std::mem::swap(&mut self.last, &mut line);
+        }
+        answer.reading = (self.bytes < metadata.len()).then(|| self.bytes as f64 / metadata.len() as f64);
+        Ok(())
+    }
+
+    fn is_beginning_of(&self, file: &File) -> bool {
+        let mut there = vec![0; self.last.len()];
+        file.read_exact_at(&mut there, self.bytes - self.last.len() as u64).is_ok() && there == self.last
+    }
+
+    fn take(&mut self, name: &str, line: &[u8]) -> Result<(), String> {
+        let Some(state) = &mut self.state else {
+            self.state = Some(State::new(extended_manifest_from(name, line).map_err(|error| error.to_string())?));
+            return Ok(());
+        };
+        match serde_json::from_slice(line) {
+            Ok(line) => state.apply(line),
+            Err(error) => {
+                let number = self.lines + 1;
+                self.skipped.get_or_insert_with(|| format!("{name}:{number}: {error}. Such lines are skipped."));
+            }
+        }
+        Ok(())
+    }
+}

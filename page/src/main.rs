@@ -1,0 +1,73 @@
+//! The command `gossip-page`: shows a running or finished experiment in a browser.
+//!
+//! [`follow`] reads the growing log, [`state`] folds its lines, [`beliefs`] keeps who believes what, and [`server`]
+//! answers the browser. The program talks to no node and no master, and does nothing between two requests.
+
+#![forbid(unsafe_code)]
+
+mod beliefs;
+mod curve;
+mod follow;
+mod server;
+mod state;
+#[cfg(test)]
+mod tests;
+
+use std::io::Write as _;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Parser;
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::follow::Follower;
+
+/// Shows an experiment in a browser while it runs, or afterwards. Prints the page's address, and ends on Ctrl-C.
+#[derive(Debug, Parser)]
+#[command(name = "gossip-page", version)]
+struct Arguments {
+    /// A result folder, or a folder of results, whose link `latest` is followed.
+    folder: PathBuf,
+    /// Port on 127.0.0.1 [default: a free one]
+    #[arg(long, value_name = "N")]
+    port: Option<u16>,
+    /// Wait while `latest` names this result.
+    #[arg(long, value_name = "NAME")]
+    after: Option<String>,
+}
+
+/// The lowest priority, so that the nodes get the processor first.
+const NICENESS: i32 = 19;
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    match serve(Arguments::parse()).await {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(message) => {
+            let _ = writeln!(std::io::stderr(), "gossip-page: {message}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn serve(Arguments { folder, port, after }: Arguments) -> Result<(), String> {
+    if let Err(error) = folder.read_dir() {
+        return Err(format!("{}: {error}. Give a result folder, or a folder of results.", folder.display()));
+    }
+    // The page also works at its usual priority.
+    let _ = rustix::process::setpriority_process(None, NICENESS);
+    let listen = |kind| signal(kind).map_err(|error| format!("cannot listen for signals: {error}"));
+    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let port = port.unwrap_or(0);
+    let refused = |error| format!("cannot listen on 127.0.0.1:{port}: {error}. Choose another --port, or none.");
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(refused)?;
+    let address = listener.local_addr().map_err(refused)?;
+    writeln!(std::io::stdout(), "http://{address}/").map_err(|error| format!("cannot print the address: {error}"))?;
+    tokio::select! {
+        ended = axum::serve(listener, server::router(Follower::new(folder, after))) => ended.map_err(|error| error.to_string()),
+        _ = interrupt.recv() => Ok(()),
+        _ = terminate.recv() => Ok(()),
+    }
+}

@@ -1,0 +1,64 @@
+//! The routes: the page's three files, its state as JSON, and the report. All are read-only.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use axum::extract::{Request, State};
+use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::{self, Next};
+use axum::response::{Html, IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+
+use crate::follow::Follower;
+
+const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; frame-ancestors 'none'";
+
+/// A result folder may come from anyone, so its report runs no script and loads nothing.
+const REPORT_POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'; sandbox";
+
+type Shared = Arc<Mutex<Follower>>;
+
+/// Returns all routes.
+pub(crate) fn router(follower: Follower) -> Router {
+    let file = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
+    Router::new()
+        .route("/", file("text/html; charset=utf-8", include_str!("../assets/index.html")))
+        .route("/page.css", file("text/css; charset=utf-8", include_str!("../assets/page.css")))
+        .route("/page.js", file("text/javascript; charset=utf-8", include_str!("../assets/page.js")))
+        .route("/state", get(state))
+        .route("/report.html", get(report))
+        .layer(middleware::from_fn(guard))
+        .with_state(Arc::new(Mutex::new(follower)))
+}
+
+/// Refuses other host names, by which a foreign site could read the page (DNS rebinding). Any port is accepted, because
+/// a tunnel may change it.
+async fn guard(request: Request, next: Next) -> Response {
+    let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
+    if name != "127.0.0.1" && !name.eq_ignore_ascii_case("localhost") {
+        return (StatusCode::FORBIDDEN, "This page is served only as 127.0.0.1 or localhost.\n").into_response();
+    }
+    let mut response = next.run(request).await;
+    let headers = response.headers_mut();
+    headers.entry(CONTENT_SECURITY_POLICY).or_insert(HeaderValue::from_static(PAGE_POLICY));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
+fn lock(shared: &Shared) -> MutexGuard<'_, Follower> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+async fn state(State(shared): State<Shared>) -> Response {
+    Json(lock(&shared).poll()).into_response()
+}
+
+async fn report(State(shared): State<Shared>) -> Response {
+    match lock(&shared).report().and_then(|path| event_log::file::read(&path).ok()) {
+        Some(page) => ([(CONTENT_SECURITY_POLICY, REPORT_POLICY)], Html(page)).into_response(),
+        None => (StatusCode::NOT_FOUND, "This result has no report yet; gossip-analysis writes it.\n").into_response(),
+    }
+}

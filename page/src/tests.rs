@@ -1,0 +1,184 @@
+//! Folds short logs, and checks what the page would show. The plan has two runs with one event each.
+
+use std::net::SocketAddr;
+
+use event_log::plan::{RunKey, node_name};
+use event_log::read::extended_manifest_from;
+use event_log::record::{EventKey, Line, MASTER, MemberState, Record, RecordBody, Via};
+
+use crate::beliefs::{Table, Truth};
+use crate::state::{Phase, State};
+
+struct Log {
+    state: State,
+    run: u32,
+    ms: u64,
+}
+
+fn addr(node: u32) -> SocketAddr {
+    SocketAddr::from(([10, 0, (node >> 8) as u8, node as u8], 1))
+}
+
+impl Log {
+    fn new() -> Self {
+        let manifest = extended_manifest_from("manifest", &include_bytes!("../tests/manifest.json")[..]);
+        Self { state: State::new(manifest.expect("a manifest")), run: 0, ms: 0 }
+    }
+
+    fn begun(size: u32) -> Self {
+        let mut log = Self::new();
+        (0..size).for_each(|node| log.add(node));
+        log.begin(size);
+        log
+    }
+
+    fn tell(&mut self, node: &str, what: RecordBody) {
+        let record = Record { number: 0, at_ns: self.ms * 1_000_000, what };
+        self.state.apply(Line { run: self.run, node: node.to_owned(), record });
+    }
+
+    fn add(&mut self, node: u32) {
+        self.tell(MASTER, RecordBody::NodeAdded { name: node_name(node), addr: addr(node) });
+    }
+
+    fn begin(&mut self, size: u32) {
+        self.tell(MASTER, RecordBody::Converged { size, took_ns: 0, joined: size });
+        let key = RunKey { size, setting: "no faults".to_owned() };
+        self.tell(MASTER, RecordBody::RunStarted { key, faults: Vec::new() });
+    }
+
+    fn believe(&mut self, observer: u32, member: u32, state: MemberState) {
+        self.tell(
+            &node_name(observer),
+            RecordBody::MemberChanged { member: addr(member), state, incarnation: 0, from: None },
+        );
+    }
+
+    fn order(&mut self, fault: u32, text: &str, node: u32) {
+        self.tell(MASTER, RecordBody::FaultOrdered { fault, text: text.to_owned(), target: node_name(node) });
+    }
+
+    fn kill(&mut self, node: u32) {
+        self.tell(MASTER, RecordBody::NodeKilled { name: node_name(node) });
+    }
+
+    fn end(&mut self) {
+        self.tell(MASTER, RecordBody::RunEnded { complete: true });
+    }
+
+    /// Returns the truth and the rows, separated by spaces.
+    fn matrix(&self) -> String {
+        let Table::Matrix { members, rows, .. } = self.state.view().beliefs else { panic!("counts") };
+        let truths = members.iter().map(|(_, truth)| format!("{truth:?}"));
+        truths.chain(rows.into_iter().map(|row| row.cells)).collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[test]
+fn a_crash_makes_beliefs_wrong_until_each_observer_has_noticed() {
+    let mut log = Log::begun(3);
+    assert_eq!(log.matrix(), "Alive Alive Alive aaa aaa aaa");
+    log.kill(2);
+    assert_eq!(log.matrix(), "Alive Alive Dead aaA aaA");
+    log.ms = 1_000;
+    log.believe(0, 2, MemberState::Suspect);
+    log.ms = 4_000;
+    log.believe(1, 2, MemberState::Dead);
+    log.believe(1, 0, MemberState::Suspect);
+    assert_eq!(log.matrix(), "Alive Alive Dead aaS Sad");
+    let Table::Matrix { rows, wrong, .. } = log.state.view().beliefs else { panic!("counts") };
+    assert_eq!((rows[0].age_s, rows[1].age_s, wrong), (3.0, 0.0, 2));
+}
+
+#[test]
+fn faults_are_listed_while_they_last_also_in_the_network() {
+    let mut log = Log::begun(3);
+    log.order(0, "sleep 3s of 1 node", 0);
+    log.order(1, "leave of 1 node", 1);
+    log.tell("n002", RecordBody::NodeStopped);
+    log.believe(2, 1, MemberState::Left);
+    assert_eq!(log.matrix(), "Asleep Left Alive aAa ala");
+    assert_eq!(log.state.view().faults[0].named, ["n001"]);
+    log.tell("network/n001", RecordBody::FaultApplied { fault: 0, active: false });
+    assert_eq!(log.matrix(), "Alive Left Alive aAa ala");
+    assert_eq!(log.state.view().faults.iter().map(|fault| &fault.text).collect::<Vec<_>>(), ["leave of 1 node"]);
+    log.end();
+    assert!(log.state.view().faults.is_empty());
+}
+
+#[test]
+fn a_replaced_node_joins_the_old_cluster_and_a_fresh_cluster_begins_anew() {
+    let mut log = Log::begun(3);
+    log.kill(2);
+    log.believe(0, 2, MemberState::Dead);
+    log.end();
+    log.run = 1;
+    log.add(2);
+    assert_eq!(log.matrix(), "Alive Alive Alive aaD aaa uua");
+
+    let mut log = Log::begun(3);
+    log.end();
+    log.run = 1;
+    log.add(0);
+    log.add(1);
+    assert_eq!(log.matrix(), "Alive Alive au ua");
+}
+
+#[test]
+fn the_phases_follow_each_other_and_the_last_picture_stays() {
+    let mut log = Log::new();
+    assert_eq!((log.state.view().phase, log.state.view().run), (Phase::Starting, Some((3, "no faults".to_owned()))));
+    for (run, after) in [(0, Phase::Between), (1, Phase::Finished)] {
+        log.run = run;
+        log.add(0);
+        assert_eq!(log.state.view().phase, Phase::Starting);
+        log.begin(1);
+        assert_eq!((log.state.view().phase, log.state.view().events), (Phase::Events, (0, 1)));
+        let event = EventKey::new(addr(0), 0);
+        log.tell(MASTER, RecordBody::EventCompleted { event, expected: 1, informed: 1, missing: Vec::new() });
+        assert_eq!(log.state.view().phase, Phase::Settling);
+        log.end();
+        log.tell("n001", RecordBody::NodeStopped);
+        assert_eq!((log.state.view().phase, log.state.view().runs), (after, (run as usize + 1, 2)));
+    }
+    assert_eq!(log.matrix(), "Alive a");
+}
+
+#[test]
+fn the_curve_is_that_of_the_last_start_in_any_order_and_on_any_clock() {
+    let mut log = Log::begun(3);
+    let key = |index: u32| EventKey::new(addr(0), index.into());
+    let started = |index| RecordBody::EventStarted { event: key(index), index, payload_bytes: 1 };
+    let received = |index| RecordBody::EventReceived { event: key(index), hops: 1, from: addr(0), via: Via::Push };
+    log.tell(MASTER, RecordBody::ClockOffset { name: node_name(2), offset_ns: -1_000_000_000, error_ns: 0 });
+    for (ms, node, what) in [
+        (230, "n002", received(1)),
+        (200, "n001", started(1)),
+        (100, "n002", started(0)),
+        (1_110, "n003", received(0)),
+        (1_210, "n003", received(1)),
+    ] {
+        log.ms = ms;
+        log.tell(node, what);
+    }
+    let curve = log.state.view().event.expect("an event");
+    assert_eq!((curve.index, curve.nodes, curve.points), (1, 3, vec![(0.0, 1), (10.0, 2), (30.0, 3)]));
+}
+
+#[test]
+fn above_64_nodes_beliefs_are_counted_and_the_misjudged_come_first() {
+    assert!(matches!(Log::begun(64).state.view().beliefs, Table::Matrix { .. }));
+    let mut log = Log::begun(300);
+    log.kill(299);
+    (0..10).for_each(|observer| log.believe(observer, 299, MemberState::Dead));
+    log.believe(10, 299, MemberState::Suspect);
+    log.believe(0, 7, MemberState::Suspect);
+    let Table::Counts { members, hidden, wrong, .. } = log.state.view().beliefs else { panic!("a matrix") };
+    let first: Vec<_> = members[..3].iter().map(|it| (it.name.as_str(), it.truth, it.counts, it.wrong)).collect();
+    let expected = [
+        ("n300", Truth::Dead, [288, 1, 10, 0, 0, 0], 289),
+        ("n008", Truth::Alive, [297, 1, 0, 0, 0, 0], 1),
+        ("n001", Truth::Alive, [298, 0, 0, 0, 0, 0], 0),
+    ];
+    assert_eq!((first, hidden, wrong), (expected.to_vec(), 44, 290));
+}

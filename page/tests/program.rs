@@ -1,0 +1,140 @@
+//! Runs the program, and asks it over HTTP while its log grows and is replaced.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-page");
+const MANIFEST: &str = include_str!("manifest.json");
+
+struct Page {
+    process: Child,
+    address: String,
+}
+
+impl Page {
+    fn start(folder: &Path, flags: &[&str]) -> Self {
+        let process = Command::new(PROGRAM).arg(folder).args(flags).stdout(Stdio::piped()).spawn().unwrap();
+        let (mut page, mut url) = (Self { process, address: String::new() }, String::new());
+        BufReader::new(page.process.stdout.take().unwrap()).read_line(&mut url).unwrap();
+        assert!(url.starts_with("http://127.0.0.1:"), "{url}");
+        page.address = url["http://".len()..].trim_end_matches(['/', '\n']).to_owned();
+        page
+    }
+
+    fn ask(&self, request: &str, host: &str) -> String {
+        let (mut stream, mut answer) = (TcpStream::connect(&self.address).unwrap(), String::new());
+        stream
+            .write_all(format!("{request} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").as_bytes())
+            .unwrap();
+        stream.read_to_string(&mut answer).unwrap();
+        answer
+    }
+
+    fn state(&self) -> Value {
+        serde_json::from_str(self.ask("GET /state", &self.address).split_once("\r\n\r\n").unwrap().1).unwrap()
+    }
+
+    fn members(&self) -> Value {
+        self.state()["result"]["beliefs"]["members"].take()
+    }
+}
+
+impl Drop for Page {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn added(name: &str) -> String {
+    let line = json!({"run": 0, "node": "master", "number": 0, "at_ns": 0, "what": "node_added", "name": name, "addr": "10.0.0.1:1"});
+    format!("{line}\n")
+}
+
+#[test]
+fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
+    let results = TempDir::new().unwrap();
+    let create = |name| event_log::folder::create(results.path(), name, "").unwrap().join("records.jsonl");
+    fs::write(create("old"), MANIFEST).unwrap();
+    let page = Page::start(results.path(), &["--after", "old"]);
+    assert_eq!(page.state()["result"], Value::Null);
+    let log = create("new");
+    assert_eq!(page.state()["result"], Value::Null);
+
+    let append = |text: &str| {
+        fs::File::options().create(true).append(true).open(&log).unwrap().write_all(text.as_bytes()).unwrap()
+    };
+    let line = added("a");
+    append(&format!("{MANIFEST}{}", &line[..20]));
+    assert_eq!((page.members(), page.state()["problem"].take()), (json!([]), Value::Null));
+    append(&line[20..]);
+    assert_eq!(page.members(), json!([["a", "alive"]]));
+
+    // Rewritten in place, first longer and then shorter.
+    fs::write(&log, format!("{MANIFEST}{}{}", added("b"), added("c"))).unwrap();
+    assert_eq!(page.members(), json!([["b", "alive"], ["c", "alive"]]));
+    fs::write(&log, MANIFEST).unwrap();
+    assert_eq!(page.members(), json!([]));
+
+    append(&format!("nonsense\n{line}"));
+    assert_eq!(page.members(), json!([["a", "alive"]]));
+    assert!(page.state()["problem"].as_str().unwrap().contains("records.jsonl:2: "));
+    fs::write(create("other"), "{}\n").unwrap();
+    assert!(page.state()["problem"].as_str().unwrap().contains("not a log's manifest"));
+}
+
+#[test]
+fn a_long_log_is_read_in_portions() {
+    let result = TempDir::new().unwrap();
+    let warning =
+        json!({"run": 0, "node": "master", "number": 0, "at_ns": 0, "what": "warning", "text": "w".repeat(1000)});
+    let log = format!("{MANIFEST}{}{}", format!("{warning}\n").repeat(5_000), added("a"));
+    fs::write(result.path().join("records.jsonl"), log).unwrap();
+    let page = Page::start(result.path(), &[]);
+    assert!(page.state()["reading"].as_f64().is_some_and(|share| share < 1.0));
+    assert_eq!((page.members(), page.state()["reading"].take()), (json!([["a", "alive"]]), Value::Null));
+}
+
+#[test]
+fn it_serves_only_its_own_files_to_its_own_name_and_ends_on_a_signal() {
+    for signal in [Signal::TERM, Signal::INT] {
+        let result = TempDir::new().unwrap();
+        fs::write(result.path().join("records.jsonl"), MANIFEST).unwrap();
+        let mut page = Page::start(result.path(), &[]);
+        for (request, host, status) in [
+            ("GET /", "localhost:8080", "200"),
+            ("GET /page.js", "127.0.0.1", "200"),
+            ("GET /state", "localhost.test", "403"),
+            ("POST /state", "localhost", "405"),
+            ("GET /records.jsonl", "localhost", "404"),
+            ("GET /report.html", "localhost", "404"),
+        ] {
+            assert_eq!(&page.ask(request, host)[9..12], status, "{request} {host}");
+        }
+        fs::write(result.path().join("report.html"), "<p>report").unwrap();
+        let report = page.ask("GET /report.html", "localhost");
+        assert!(report.ends_with("<p>report") && report.contains("sandbox") && page.state()["report"] == true);
+        kill_process(Pid::from_child(&page.process), signal).unwrap();
+        assert!(page.process.wait().unwrap().success());
+    }
+}
+
+#[test]
+fn a_missing_folder_and_a_port_in_use_are_named() {
+    let folder = TempDir::new().unwrap();
+    let page = Page::start(folder.path(), &[]);
+    let port = page.address.split_once(':').unwrap().1;
+    for (path, remedy) in
+        [(folder.path().join("none"), "Give a result folder"), (folder.path().into(), "another --port")]
+    {
+        let output = Command::new(PROGRAM).arg(path).args(["--port", port]).output().unwrap();
+        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(remedy), "{output:?}");
+    }
+}
