@@ -20,6 +20,8 @@ pub mod manifest;
 pub mod plan;
 pub mod read;
 pub mod record;
+#[doc(hidden)]
+pub mod sheet;
 pub mod token;
 pub mod trace;
 pub mod write;

@@ -1,14 +1,18 @@
 //! The network between simulated nodes. It applies to all nodes at all times, while faults affect chosen nodes.
 //! Real backends use the real network.
 
+mod matrix;
+mod source;
+
 use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
 use netem::spec::{Probability, Span};
-use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
+
+use self::source::Options;
 
 /// Number of quantiles that a longer file of measurements is reduced to.
 pub const QUANTILES_MAX: usize = 1001;
@@ -55,8 +59,9 @@ pub enum Latency {
     Lognormal(Lognormal),
     /// Quantiles at equal distances from the least to the greatest time, with linear interpolation.
     Table(Vec<Span>),
-    /// A file beside the plan with one measured time per line. It becomes a table when the plan is loaded, so that
-    /// the result has everything that is needed to repeat the run.
+    /// A file beside the plan: one measured time per line, or a labelled matrix of regions. It becomes a table or
+    /// regions when the plan is loaded, so that the result has everything that is needed to repeat the run. The keys
+    /// `unit`, `round_trip` and `within` may stand beside `file`.
     File(String),
     /// Depends on the regions of the two nodes. n001 is in the first region, n002 in the second, and so on in turn.
     Regions(Regions),
@@ -100,16 +105,32 @@ pub struct Regions {
     pub between: Vec<Vec<Latency>>,
 }
 
-/// [`Latency`] as a table with one key.
-#[derive(Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Tagged {
-    Constant(Span),
-    Uniform(Uniform),
-    Lognormal(Lognormal),
-    Table(Vec<Span>),
-    File(String),
-    Regions(Regions),
+/// The keys of [`Latency`] as a table: one distribution, and the options of a file.
+const KEYS: [&str; 9] =
+    ["constant", "uniform", "lognormal", "table", "file", "regions", "unit", "round_trip", "within"];
+
+fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
+    let (mut found, mut options) = (Vec::new(), Options::default());
+    while let Some(key) = map.next_key::<String>()? {
+        match key.as_str() {
+            "constant" => found.push(Latency::Constant(map.next_value()?)),
+            "uniform" => found.push(Latency::Uniform(map.next_value()?)),
+            "lognormal" => found.push(Latency::Lognormal(map.next_value()?)),
+            "table" => found.push(Latency::Table(map.next_value()?)),
+            "file" => found.push(Latency::File(map.next_value()?)),
+            "regions" => found.push(Latency::Regions(map.next_value()?)),
+            "unit" => options.unit = Some(map.next_value()?),
+            "round_trip" => options.round_trip = Some(map.next_value()?),
+            "within" => options.within = Some(map.next_value()?),
+            other => return Err(Error::unknown_variant(other, &KEYS)),
+        }
+    }
+    match <[Latency; 1]>::try_from(found) {
+        Ok([Latency::File(name)]) => Ok(Latency::File(options.attach(name))),
+        Ok([latency]) if options == Options::default() => Ok(latency),
+        Ok(_) => Err(Error::custom("unit, round_trip and within belong to a file: remove them")),
+        Err(_) => Err(Error::custom(format!("expected exactly one of {}", KEYS[..6].join(", ")))),
+    }
 }
 
 impl<'de> Deserialize<'de> for Latency {
@@ -124,14 +145,7 @@ impl<'de> Deserialize<'de> for Latency {
                 text.parse().map(Latency::Constant).map_err(E::custom)
             }
             fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Latency, M::Error> {
-                Ok(match Tagged::deserialize(MapAccessDeserializer::new(map))? {
-                    Tagged::Constant(time) => Latency::Constant(time),
-                    Tagged::Uniform(uniform) => Latency::Uniform(uniform),
-                    Tagged::Lognormal(lognormal) => Latency::Lognormal(lognormal),
-                    Tagged::Table(quantiles) => Latency::Table(quantiles),
-                    Tagged::File(path) => Latency::File(path),
-                    Tagged::Regions(regions) => Latency::Regions(regions),
-                })
+                from_table(map)
             }
         }
         deserializer.deserialize_any(Either)
@@ -139,6 +153,16 @@ impl<'de> Deserialize<'de> for Latency {
 }
 
 impl Network {
+    /// Returns a warning if measured latencies are too short to be true: their file probably lacks its unit.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let median = self.latency.least_measured_median().filter(|median| median.get() < Duration::from_micros(1))?;
+        Some(format!(
+            "the median latency is {median}, less than a microsecond. Bare numbers in a file of latencies are \
+             nanoseconds; state another unit as in latency = {{ file = \"times.txt\", unit = \"ms\" }}"
+        ))
+    }
+
     /// Checks the values. An error is a key and a message.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         self.latency.check(true).map_err(|message| ("latency", message))?;
@@ -158,6 +182,14 @@ impl Network {
 }
 
 impl Latency {
+    fn least_measured_median(&self) -> Option<Span> {
+        match self {
+            Self::Table(quantiles) => quantiles.get(quantiles.len() / 2).copied(),
+            Self::Regions(regions) => regions.between.iter().flatten().filter_map(Self::least_measured_median).min(),
+            Self::Constant(_) | Self::Uniform(_) | Self::Lognormal(_) | Self::File(_) => None,
+        }
+    }
+
     fn check(&self, outermost: bool) -> Result<(), String> {
         match self {
             Self::Uniform(Uniform { min, max }) if min > max => {
@@ -186,7 +218,7 @@ impl Latency {
 
     fn resolve(&mut self, folder: &Path) -> Result<(), String> {
         match self {
-            Self::File(name) => *self = Self::Table(read_times(&folder.join(name))?),
+            Self::File(name) => *self = source::read(folder, name)?,
             Self::Regions(Regions { between }) => {
                 between.iter_mut().flatten().try_for_each(|latency| latency.resolve(folder))?;
             }
@@ -194,32 +226,6 @@ impl Latency {
         }
         Ok(())
     }
-}
-
-/// Reads a file of times and returns their quantiles. Each line has one time with its unit (`85us`) or in
-/// nanoseconds. `#` begins a comment.
-fn read_times(path: &Path) -> Result<Vec<Span>, String> {
-    let place = path.display();
-    let text = crate::file::read_to_string(path).map_err(|error| format!("{place}: {error}"))?;
-    let mut times = Vec::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        let line = line.split('#').next().unwrap_or_default().trim();
-        if line.is_empty() {
-            continue;
-        }
-        let nanoseconds = || Some(Span::new(Duration::from_nanos(line.parse().ok()?)));
-        let time = nanoseconds().unwrap_or_else(|| line.parse());
-        times.push(time.map_err(|error| format!("{place}:{number}: {error}"))?);
-    }
-    if times.len() < 2 {
-        return Err(format!("{place}: a distribution needs two times at least"));
-    }
-    times.sort_unstable();
-    let last = times.len() - 1;
-    if times.len() <= QUANTILES_MAX {
-        return Ok(times);
-    }
-    Ok((0..QUANTILES_MAX).map(|quantile| times[quantile * last / (QUANTILES_MAX - 1)]).collect())
 }
 
 impl fmt::Display for Latency {
@@ -237,7 +243,7 @@ impl fmt::Display for Latency {
                 let middle = quantiles.get(quantiles.len() / 2).copied().unwrap_or_default();
                 write!(f, "measured (median {middle})")
             }
-            Self::File(name) => write!(f, "measured ({name})"),
+            Self::File(name) => write!(f, "measured ({})", Options::detach(name).0),
             Self::Regions(Regions { between }) => write!(f, "by {} regions", between.len()),
         }
     }

@@ -1,0 +1,210 @@
+//! Tables as spreadsheets save them: any usual encoding, line ending, separator and decimal mark.
+
+/// A table without its empty rows, its comments and its empty outer columns.
+#[derive(Debug, Clone)]
+pub struct Sheet {
+    /// The rows. All have the same number of cells.
+    pub rows: Vec<Row>,
+    separator: u8,
+}
+
+/// A row of a table.
+#[derive(Debug, Clone)]
+pub struct Row {
+    /// Its line in the file, from 1.
+    pub line: usize,
+    /// Its cells, without the spaces around them.
+    pub cells: Vec<String>,
+}
+
+/// Decodes UTF-8 or UTF-16, or else Latin-1, and ends every line with `\n`.
+///
+/// # Errors
+/// If the bytes are not text.
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
+    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&rest.as_chunks().0.iter().map(|&pair| unit(pair)).collect::<Vec<u16>>())
+    };
+    let text = match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        _ => String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect()),
+    };
+    // Some DOS programs end a file with Ctrl-Z.
+    let text = text.trim_start_matches('\u{feff}').trim_end_matches('\u{1a}');
+    if text.contains('\0') {
+        return Err("this is not text: save a workbook as CSV, and unpack a compressed file".to_owned());
+    }
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+/// Formats rows as CSV.
+#[must_use]
+pub fn write(rows: &[Vec<String>]) -> String {
+    let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(Vec::new());
+    for row in rows {
+        writer.write_record(row).expect("memory takes every record");
+    }
+    String::from_utf8(writer.into_inner().expect("memory takes every record")).expect("the cells are text")
+}
+
+impl Sheet {
+    /// Splits decoded text into cells. A line that begins with `#` is a comment.
+    #[must_use]
+    pub fn parse(text: &str) -> Self {
+        // Excel reads and writes a first line `sep=;`. Skipped lines stay as empty ones, for the line numbers.
+        let is_skipped = |line: &str| line.trim_start().starts_with('#') || line.starts_with("sep=");
+        let lines: Vec<&str> = text.lines().map(|line| if is_skipped(line) { "" } else { line }).collect();
+        let separator = separator(&lines);
+        let text = lines.join("\n");
+        let mut builder = csv::ReaderBuilder::new();
+        let reader = builder.delimiter(separator).has_headers(false).flexible(true).from_reader(text.as_bytes());
+        let mut rows: Vec<Row> = Vec::new();
+        for record in reader.into_records().map_while(Result::ok) {
+            // A position is in front of the empty lines that the reader skips.
+            let (line, start) = record.position().map_or((1, 0), |at| (at.line() as usize, at.byte() as usize));
+            let line = line + text.bytes().skip(start).take_while(|&byte| byte == b'\n').count();
+            let cells: Vec<String> = record.iter().map(|cell| cell.trim().to_owned()).collect();
+            // The rule below the header of a Markdown table counts as empty.
+            if !cells.iter().all(|cell| cell.chars().all(|letter| matches!(letter, '-' | ':'))) {
+                rows.push(Row { line, cells });
+            }
+        }
+        let is_filled = |cell: &String| !cell.is_empty();
+        let first = rows.iter().filter_map(|row| row.cells.iter().position(is_filled)).min().unwrap_or(0);
+        let last = rows.iter().filter_map(|row| row.cells.iter().rposition(is_filled)).max().unwrap_or(0);
+        for row in &mut rows {
+            row.cells.resize(last + 1, String::new());
+            row.cells.drain(..first);
+        }
+        Self { rows, separator }
+    }
+
+    /// Returns the notation of `numbers`, which are all the numbers of the table.
+    pub fn notation<'a>(&self, numbers: impl IntoIterator<Item = &'a str>) -> Notation {
+        Notation::of(numbers, self.separator == b',')
+    }
+}
+
+/// Returns the separator of the first line that has several, or else of the first that has one. A title with a comma
+/// does not decide, and neither do decimal commas.
+fn separator(lines: &[&str]) -> u8 {
+    let count = |line: &str, separator: u8| {
+        line.split('"').step_by(2).flat_map(str::bytes).filter(|&byte| byte == separator).count()
+    };
+    let with = |least: usize| {
+        lines.iter().find_map(|line| b"\t;|,".iter().copied().find(|&separator| count(line, separator) >= least))
+    };
+    with(2).or_else(|| with(1)).unwrap_or(b',')
+}
+
+/// The way in which a file writes its numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Notation {
+    /// The decimal mark. `None` if the file does not show it.
+    mark: Option<char>,
+}
+
+impl Notation {
+    /// Finds the decimal mark from the numbers that can be read in only one way. `1,234` is not among them.
+    pub fn of<'a>(numbers: impl IntoIterator<Item = &'a str>, has_comma_separator: bool) -> Self {
+        let numbers: Vec<&str> = numbers.into_iter().collect();
+        let shows = |mark| numbers.iter().any(|number| decimal_mark(number) == Some(mark));
+        let has = |mark| numbers.iter().any(|number| number.contains(mark));
+        let mark = match (shows('.'), shows(',')) {
+            (true, false) => Some('.'),
+            (false, true) => Some(','),
+            (false, false) if !has(',') => Some('.'),
+            (false, false) if !has('.') && !has_comma_separator => Some(','),
+            _ => None,
+        };
+        Self { mark }
+    }
+
+    /// Reads a finite number that is not negative.
+    ///
+    /// # Errors
+    /// The reason why `text` is none.
+    pub fn read(self, text: &str) -> Result<f64, String> {
+        let wrong = || format!("{text:?} is not a finite number of 0 or more");
+        let plain = match decimal_mark(text).or(self.mark) {
+            Some(mark) => {
+                let (whole, fraction) = text.split_once(mark).unwrap_or((text, ""));
+                let whole = if is_grouped(whole) { whole.replace(GROUP_MARKS, "") } else { whole.to_owned() };
+                if fraction.is_empty() { whole } else { format!("{whole}.{fraction}") }
+            }
+            None if text.contains(['.', ',']) && is_grouped(text) => {
+                return Err(format!(
+                    "{text:?} may have a decimal mark or a thousands separator: save without the latter"
+                ));
+            }
+            None => text.to_owned(),
+        };
+        plain.parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0).ok_or_else(wrong)
+    }
+}
+
+/// Separators of thousands.
+const GROUP_MARKS: [char; 7] = [',', '.', '\'', '’', ' ', '\u{a0}', '\u{202f}'];
+
+/// Returns true for a whole number with separators of thousands.
+fn is_grouped(text: &str) -> bool {
+    let groups: Vec<&str> = text.split(GROUP_MARKS).collect();
+    let is_group = |(place, group): (usize, &&str)| {
+        let fits =
+            if place == 0 { (1..=3).contains(&group.len()) && !group.starts_with('0') } else { group.len() == 3 };
+        fits && group.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    groups.len() > 1 && groups.iter().enumerate().all(is_group)
+}
+
+/// Returns the decimal mark of a number that can be read in only one way.
+fn decimal_mark(text: &str) -> Option<char> {
+    let last = text.chars().rfind(|letter| matches!(letter, '.' | ','))?;
+    let has_other = text.contains(|letter| letter != last && GROUP_MARKS.contains(&letter));
+    (has_other || !is_grouped(text)).then_some(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rows(bytes: &[u8]) -> Vec<(usize, String)> {
+        let sheet = Sheet::parse(&decode(bytes).expect("text"));
+        sheet.rows.into_iter().map(|row| (row.line, row.cells.join("/"))).collect()
+    }
+
+    #[test]
+    fn dialects_give_the_same_cells_and_the_right_lines() {
+        let utf16: Vec<u8> = "\u{feff}a\tµ\tc\r\n1\t2,5\t\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (bytes, lines) in [
+            ("a,µ,c\n1,\"2,5\",\n".as_bytes(), [1, 2]),
+            ("\u{feff}sep=;\r\na;µ;c;;\r\n;;;;\r\n1;2,5\r\n\r\n".as_bytes(), [2, 4]),
+            ("# a, b, c\n\n| a | µ | c |\n|---|:-:|---|\n| 1 | 2,5 | |".as_bytes(), [3, 5]),
+            (b"a;\xb5;c\r\r\r1;2,5;\r", [1, 4]),
+            (&utf16, [1, 2]),
+        ] {
+            assert_eq!(rows(bytes), [(lines[0], "a/µ/c".to_owned()), (lines[1], "1/2,5/".to_owned())], "{bytes:?}");
+        }
+        assert!(decode(b"PK\x03\x04\0\0").is_err_and(|error| error.contains("as CSV")));
+    }
+
+    #[test]
+    fn the_other_numbers_of_a_file_decide_an_ambiguous_one() {
+        let read = |text, others: &[&'static str], commas| {
+            Notation::of(others.iter().copied().chain([text]), commas).read(text).ok()
+        };
+        assert_eq!(read("1,235", &["0,9"], true), Some(1.235));
+        assert_eq!(read("1,235", &["0.9"], true), Some(1_235.0));
+        assert_eq!(read("1.235", &["0,9"], false), Some(1_235.0));
+        assert_eq!(read("1.235", &["7"], false), Some(1.235));
+        assert_eq!(read("1,235", &["7"], false), Some(1.235));
+        assert_eq!(read("1,235", &["7"], true), None);
+        for text in ["1.235,8", "1,235.8", "1 235,8", "1'235.8", "1.2358E3", "1,2358e+03"] {
+            assert_eq!(read(text, &[], true), Some(1_235.8), "{text}");
+        }
+        for text in ["NaN", "inf", "-1", "", "1,2,3", "1e999", "#VALUE!"] {
+            assert_eq!(read(text, &[], false), None, "{text}");
+        }
+    }
+}
