@@ -3,8 +3,9 @@
 //! A plan runs under several seeds in virtual time, so the same build measures the same numbers on every machine. A change that does
 //! not touch the spreading of events changes none of them.
 
+mod table;
+
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::Path;
 
 use event_log::circumstances::Build;
@@ -14,13 +15,12 @@ use event_log::read::{ReadError, Visit, visit};
 use event_log::record::{EventKey, Line, RecordBody};
 use thiserror::Error;
 
+use self::table::HEADER;
+pub use self::table::{TableError, check_rows, from_csv, read_table, to_csv};
 use crate::run::{Request, Show, SimError, run};
 
 /// Runs of the plan, each with a seed of its own: the plan's seed and those that follow it.
 pub const SEEDS: u64 = 40;
-
-/// Names of the columns of a stored table.
-const HEADER: &str = "nodes,setting,half_know_ms,all_know_ms,bytes_per_node_and_event,incomplete_events";
 
 /// Speed at which events spread, for one size and setting.
 #[derive(Debug, Clone, PartialEq)]
@@ -52,7 +52,7 @@ pub enum GateError {
     #[error("no temporary folder: {0}")]
     Io(#[from] std::io::Error),
     /// The stored table does not have this form.
-    #[error("line {line} of the table is not `{HEADER}`: store the table anew with --store")]
+    #[error("line {line} of the table is not `{HEADER}`: correct it, or restore the table")]
     Table {
         /// Number of the line, from 1.
         line: usize,
@@ -148,40 +148,6 @@ impl Samples {
     }
 }
 
-/// Writes a table as CSV.
-#[must_use]
-pub fn to_csv(cells: &[Cell]) -> String {
-    let mut text = format!("{HEADER}\n");
-    for Cell { nodes, setting, half_know_ms, all_know_ms, bytes, incomplete } in cells {
-        let _ = writeln!(text, "{nodes},{setting},{half_know_ms},{all_know_ms},{bytes},{incomplete}");
-    }
-    text
-}
-
-/// Reads a table that [`to_csv`] wrote.
-///
-/// # Errors
-/// [`GateError::Table`].
-pub fn from_csv(text: &str) -> Result<Vec<Cell>, GateError> {
-    let cell = |text: &str| {
-        let [nodes, setting, half_know_ms, all_know_ms, bytes, incomplete] =
-            text.split(',').collect::<Vec<_>>().try_into().ok()?;
-        Some(Cell {
-            nodes: nodes.parse().ok()?,
-            setting: setting.to_owned(),
-            half_know_ms: half_know_ms.parse().ok()?,
-            all_know_ms: all_know_ms.parse().ok()?,
-            bytes: bytes.parse().ok()?,
-            incomplete: incomplete.parse().ok()?,
-        })
-    };
-    if text.lines().next() != Some(HEADER) {
-        return Err(GateError::Table { line: 1 });
-    }
-    let lines = text.lines().enumerate().skip(1);
-    lines.map(|(index, text)| cell(text).ok_or(GateError::Table { line: index + 1 })).collect()
-}
-
 /// Names every metric that is worse than the stored one by more than its tolerance.
 ///
 /// The tolerances are several times the scatter between sets of seeds, which differs by metric.
@@ -190,8 +156,8 @@ pub fn compare(stored: &[Cell], measured: &[Cell]) -> Vec<String> {
     let mut worse = Vec::new();
     for now in measured {
         let name = format!("{} nodes, setting {}", now.nodes, now.setting);
-        let Some(was) = stored.iter().find(|was| (was.nodes, &was.setting) == (now.nodes, &now.setting)) else {
-            worse.push(format!("{name}: not in the table, store it anew with --store"));
+        let Some(was) = table::row_of(stored, now.nodes, &now.setting) else {
+            worse.push(format!("{name}: not in the table"));
             continue;
         };
         let mut check = |metric: &str, was: f64, now: f64, tolerance: f64| {

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use event_log::plan::{Backend, Plan};
-use gossip_sim::gate::{SEEDS, compare, from_csv, measure, table_of, to_csv};
+use gossip_sim::gate::{SEEDS, check_rows, compare, measure, read_table, table_of, to_csv};
 
 use super::run::threads;
 
@@ -46,15 +46,19 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
     let stored = if arguments.store {
         Vec::new()
     } else {
-        let text = event_log::file::read_to_string(&path)
-            .map_err(|error| format!("{} (make the table with --store)", named(&error)))?;
-        from_csv(&text).map_err(|error| named(&error))?
+        let bytes = event_log::file::read(&path).map_err(|error| match error.kind() {
+            std::io::ErrorKind::NotFound => format!("{} (make the first table with --store)", named(&error)),
+            _ => named(&error),
+        })?;
+        let stored = read_table(&bytes).map_err(|error| named(&error))?;
+        check_rows(&stored, &plan.runs()).map_err(|error| named(&error))?;
+        stored
     };
     let measured = measure(&plan, SEEDS, threads(arguments.threads)).map_err(|error| error.to_string())?;
     let table = to_csv(&measured);
     let _ = write!(std::io::stdout(), "{table}");
     if arguments.store {
-        if path.exists() && !event_log::file::read_to_string(&path).is_ok_and(|text| from_csv(&text).is_ok()) {
+        if path.exists() && !event_log::file::read(&path).is_ok_and(|bytes| read_table(&bytes).is_ok()) {
             let kept = gossip_node::set_aside(&path).map_err(|error| named(&error))?;
             let _ =
                 writeln!(std::io::stderr(), "warning: the old table is unreadable: set aside as {}", kept.display());
