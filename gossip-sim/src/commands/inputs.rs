@@ -13,7 +13,7 @@ use gossip_core::Key;
 use gossip_core::recording::Reader;
 use gossip_sim::compat::listing;
 use gossip_sim::inputs::recordings;
-use gossip_sim::inputs::replay::{End, play};
+use gossip_sim::inputs::replay::{End, play_whole};
 use gossip_sim::inputs::show::Trace;
 use netem::spec::Span;
 
@@ -80,22 +80,29 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
     }
     let is_older = recording.is_older();
     let played = if arguments.trace {
-        play(&birth, recording, keys, &mut Trace { out: &mut *out, born: birth.at, between, keys })
+        play_whole(&birth, recording, keys, &mut Trace { out: &mut *out, born: birth.at, between, keys })
     } else {
-        play(&birth, recording, keys, &mut ())
+        play_whole(&birth, recording, keys, &mut ())
     };
-    let played = played.map_err(|error| error.to_string())?;
+    let (played, difference) = played.map_err(|error| error.to_string())?;
     let end = Some(played.end).filter(|&end| !(is_older && end == End::Different));
     let older = "read whole, but the replay differs: an earlier release recorded it, with another protocol";
+    let verdict = match (end, difference) {
+        (None, _) => older.to_owned(),
+        (_, Some(first)) => {
+            let seconds = first.at.since(birth.at).as_secs_f64();
+            format!("DIFFERENT outputs, first after input {} at {seconds:.6} s", first.input)
+        }
+        (Some(end), None) => end.to_string(),
+    };
     let _ = writeln!(
         out,
-        "  {:.3} s: {} inputs, {} of them datagrams; {} datagrams sent, {} events\n  {}",
+        "  {:.3} s: {} inputs, {} of them datagrams; {} datagrams sent, {} events\n  {verdict}",
         played.to.since(birth.at).as_secs_f64(),
         played.inputs,
         played.datagrams,
         played.sent,
         played.events,
-        end.map_or_else(|| older.to_owned(), |end| end.to_string())
     );
     Ok(end)
 }

@@ -88,15 +88,49 @@ pub struct Played {
 /// [`ReplayError`] for a damaged recording, or if a key is missing.
 pub fn play(
     birth: &Birth<SocketAddr>,
-    mut recording: Reader<'_>,
+    recording: Reader<'_>,
     keys: &[Key],
     watch: &mut impl Watch,
 ) -> Result<Played, ReplayError> {
+    let reads_on = recording.is_older();
+    replay(birth, recording, keys, watch, reads_on).map(|(played, _)| played)
+}
+
+/// The first outputs that differ from a recording.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Difference {
+    /// Number of the input before them, from 1.
+    pub input: u64,
+    /// Their time.
+    pub at: Instant,
+}
+
+/// Replays a recording to its end, whether or not the outputs differ, and returns the first difference too.
+///
+/// # Errors
+/// As [`play`].
+pub fn play_whole(
+    birth: &Birth<SocketAddr>,
+    recording: Reader<'_>,
+    keys: &[Key],
+    watch: &mut impl Watch,
+) -> Result<(Played, Option<Difference>), ReplayError> {
+    replay(birth, recording, keys, watch, true)
+}
+
+fn replay(
+    birth: &Birth<SocketAddr>,
+    mut recording: Reader<'_>,
+    keys: &[Key],
+    watch: &mut impl Watch,
+    reads_on: bool,
+) -> Result<(Played, Option<Difference>), ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
     if recording.is_older() {
         node.emulate_version_1();
     }
-    let mut differs = false;
+    let mut first = None;
     let mut buffer = vec![0; birth.config.datagram_max];
     let mut outputs = Outputs::default();
     let mut played = Played { to: birth.at, inputs: 0, datagrams: 0, sent: 0, events: 0, end: End::Regular };
@@ -131,14 +165,16 @@ pub fn play(
                     watch.on_transmit(&node, at, transmit.to, &buffer[..transmit.len]);
                     outputs.transmit(&transmit.to, &buffer[..transmit.len]);
                 }
-                differs |= outputs.take() != checksum;
-                if differs && !recording.is_older() {
-                    break End::Different;
+                if outputs.take() != checksum {
+                    first.get_or_insert(Difference { input: played.inputs, at });
+                    if !reads_on {
+                        break End::Different;
+                    }
                 }
             }
             Frame::Entry(Entry::End { is_full }) => break if is_full { End::Full } else { End::Regular },
             _ => {}
         }
     };
-    Ok(Played { end: if differs { End::Different } else { end }, ..played })
+    Ok((Played { end: if first.is_some() { End::Different } else { end }, ..played }, first))
 }
