@@ -13,6 +13,8 @@ pub mod compat;
 pub mod control;
 pub mod gate;
 pub mod inputs;
+#[doc(hidden)]
+pub mod jobs;
 pub mod kernel;
 pub mod network;
 pub mod observe;
@@ -21,6 +23,7 @@ pub mod run;
 mod addresses;
 mod datagram;
 mod host;
+mod meter;
 mod queue;
 
 pub use addresses::{Addresses, HOSTS_MAX, NodeId};

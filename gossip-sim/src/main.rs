@@ -19,13 +19,12 @@ struct Cli {
 /// The subcommands. Each has a file in `commands/`.
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Computes rounds of rumor spreading on the complete graph.
-    #[command(subcommand)]
-    Kernel(commands::kernel::Task),
+    Rounds(commands::rounds::Rounds),
+    Run(commands::run::Run),
+    Ladder(commands::ladder::Ladder),
+    Gate(commands::gate::Gate),
     Inputs(commands::inputs::Arguments),
     Latency(commands::latency::Arguments),
-    Gate(commands::gate::Gate),
-    Run(commands::run::Run),
     Rerun(commands::rerun::Again),
     Verify(commands::verify::Args),
     #[command(hide = true, disable_help_flag = true)]
@@ -40,11 +39,16 @@ enum Task {
     #[cfg(feature = "control")]
     #[command(subcommand)]
     Control(commands::control::Task),
+    /// Computes rounds of single strategies on the complete graph (older studies; see `rounds`).
+    #[command(subcommand)]
+    Kernel(commands::kernel::Task),
 }
 
 fn main() -> ExitCode {
     let result: Result<ExitCode, String> = match Cli::parse().command {
         Task::Kernel(task) => commands::kernel::run(task),
+        Task::Rounds(arguments) => commands::rounds::run(&arguments),
+        Task::Ladder(arguments) => Ok(commands::ladder::run(&arguments)),
         Task::Inputs(arguments) => commands::inputs::run(&arguments),
         Task::Latency(arguments) => commands::latency::run(&arguments),
         Task::Gate(arguments) => Ok(commands::gate::run(&arguments)),

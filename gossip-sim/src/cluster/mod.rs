@@ -117,6 +117,7 @@ pub struct Cluster<A: Addresses = SocketAddr, O = ()> {
     /// Configuration of the last host that was started. Hosts with equal ones share it.
     last_config: Option<Arc<Config>>,
     network: Network,
+    time_per_byte: Duration,
     seeds: Seeds,
     starvation_seed: u64,
     blocks: Blocks,
@@ -140,6 +141,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             twins: BTreeMap::new(),
             last_config: None,
             network: Network::default(),
+            time_per_byte: Duration::ZERO,
             seeds: Seeds::new(seed),
             starvation_seed: netem::seed::child(seed, "starvation"),
             blocks: Blocks::default(),
@@ -270,6 +272,12 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Changes the latency of the network.
     pub fn set_latency(&mut self, latency: Latency) {
         self.network.latency = latency;
+    }
+
+    /// Lets each byte add a time to the latency of its datagram, so that short datagrams overtake long ones. Datagrams
+    /// do not wait for each other.
+    pub fn set_time_per_byte(&mut self, time: Duration) {
+        self.time_per_byte = time;
     }
 
     /// Changes the length of the buffer that nodes get for a datagram.

@@ -94,6 +94,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         if self.blocks.is_cut(from, to) {
             return Fate::Dropped(Cause::Blocked);
         }
+        let held = held + self.time_per_byte.saturating_mul(len as u32);
         match self.network.judge(&self.seeds, Occasion { from, to, at: now, number }, len) {
             Fate::Sent { delay } => Fate::Sent { delay: delay + held },
             Fate::Twice { delays } => Fate::Twice { delays: delays.map(|delay| delay + held) },

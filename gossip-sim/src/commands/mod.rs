@@ -2,12 +2,16 @@
 
 #[cfg(feature = "control")]
 pub(crate) mod control;
+mod estimate;
 pub(crate) mod gate;
 pub(crate) mod inputs;
 pub(crate) mod kernel;
+pub(crate) mod ladder;
 pub(crate) mod latency;
+mod output;
 pub(crate) mod replay;
 pub(crate) mod rerun;
+pub(crate) mod rounds;
 pub(crate) mod run;
 pub(crate) mod seeds;
 pub(crate) mod shrink;

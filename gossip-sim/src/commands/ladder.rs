@@ -1,0 +1,88 @@
+//! `gossip-sim ladder`: checks each link between the exact chains and real containers.
+
+mod chain;
+mod phases;
+mod spread;
+
+use std::io::Write as _;
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use gossip_sim::jobs::Batch;
+use gossip_sim::run::Show;
+
+use super::output;
+
+/// Checks a step of the evidence from exact chains to containers: ends with 0 if it holds, 1 if it does not, 2 if that
+/// cannot be told.
+#[derive(Debug, Args)]
+pub(crate) struct Ladder {
+    #[command(subcommand)]
+    step: Step,
+    /// Print the table as CSV.
+    #[arg(long, global = true)]
+    csv: bool,
+    /// The master seed of the simulated clusters.
+    #[arg(long, global = true, default_value_t = 1)]
+    seed: u64,
+    /// Number of threads, by default one per processor. The numbers do not depend on it.
+    #[arg(long, global = true)]
+    threads: Option<usize>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Step {
+    /// Step 1: real code in synchronous rounds against the exact chain.
+    Chain {
+        /// Only 64 nodes, without 1,000.
+        #[arg(long)]
+        quick: bool,
+    },
+    /// Step 2: real code at random phases against the growth equation.
+    Phases {
+        /// Only up to 1,000 nodes instead of 4,000, and without loss.
+        #[arg(long)]
+        quick: bool,
+    },
+}
+
+/// The outcome of a step.
+struct Comparison {
+    /// What is compared, and the tolerance.
+    title: String,
+    /// Names of the columns, without the verdict.
+    header: &'static str,
+    /// The cells of each row, and whether it is within the tolerance.
+    rows: Vec<(Vec<String>, bool)>,
+}
+
+pub(crate) fn run(arguments: &Ladder) -> ExitCode {
+    match check(arguments) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::from(1),
+        Err(error) => {
+            let _ = writeln!(std::io::stderr(), "gossip-sim ladder: {error}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+fn check(arguments: &Ladder) -> Result<bool, String> {
+    let batch = Batch { noun: "batches of clusters", threads: super::run::threads(arguments.threads), show: Show::Yes };
+    let Comparison { title, header, rows } = match &arguments.step {
+        Step::Chain { quick } => chain::compare(*quick, arguments.seed, batch)?,
+        Step::Phases { quick } => phases::compare(*quick, arguments.seed, batch)?,
+    };
+    let holds = rows.iter().all(|(_, holds)| *holds);
+    let mut table = vec![output::header(&format!("{header},verdict"))];
+    for (mut cells, holds) in rows {
+        cells.push(if holds { "holds" } else { "FAILS" }.to_owned());
+        table.push(cells);
+    }
+    output::print(&if arguments.csv {
+        output::csv(&table)
+    } else {
+        format!("{title}\n\n{}", output::columns(&table))
+    })?;
+    Ok(holds)
+}

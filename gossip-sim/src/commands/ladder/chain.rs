@@ -1,0 +1,62 @@
+//! Step 1: real code in synchronous rounds against the exact chain.
+
+use gossip_core::Strategy;
+use gossip_sim::jobs::Batch;
+use gossip_sim::kernel::{self, Spec, simulate_chain};
+
+use super::Comparison;
+use super::spread::{Case, mean_rounds};
+use crate::commands::estimate::{Estimate, Z_99};
+
+/// The 99 % interval of the difference must lie within so many rounds.
+const TOLERANCE: f64 = 0.15;
+/// Standard error of the real code's mean, in rounds. It sets the number of clusters. Equal means then fail in about one
+/// row of 300.
+const ERROR: f64 = 0.025;
+/// Runs of the chain.
+const CHAIN_RUNS: u64 = 30_000;
+
+const STRATEGIES: [(&str, Strategy, kernel::Strategy); 2] = [
+    ("push 1", Strategy::Push, kernel::Strategy::Push { fanout: 1 }),
+    ("push-pull 1", Strategy::PushPull, kernel::Strategy::PushPull { fanout: 1 }),
+];
+
+pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Comparison, String> {
+    let sizes: &[u32] = if quick { &[64] } else { &[64, 1_000] };
+    let mut rows = Vec::new();
+    for (name, strategy, model) in STRATEGIES {
+        for (&nodes, loss) in sizes.iter().flat_map(|nodes| [(nodes, 0.0), (nodes, 0.2)]) {
+            let seed = netem::seed::child(seed, &format!("ladder/chain/{name}/{nodes}/{loss}"));
+            rows.push((name, strategy, Spec { strategy: model, nodes: nodes.into(), loss, seed }));
+        }
+    }
+    let chains = Batch { noun: "chains", ..batch }.map(&rows, |row| row.2.nodes as f64, |row| chain(&row.2))?;
+    let case = |(&(_, strategy, spec), chain): (&(&str, Strategy, Spec), &Estimate)| {
+        let clusters = (chain.variance * CHAIN_RUNS as f64 / (ERROR * ERROR)).ceil() as u32;
+        let nodes = spec.nodes as u32;
+        Case { strategy, synchronous: true, nodes, loss: spec.loss, informed: nodes, clusters }
+    };
+    let cases: Vec<Case> = rows.iter().zip(&chains).map(case).collect();
+    let real = mean_rounds(&cases, seed, batch)?;
+    let row = |place: usize| {
+        let (Case { nodes, loss, clusters, .. }, difference) = (cases[place], real[place].minus(chains[place]));
+        let (low, high) = difference.limits(Z_99);
+        let names = [rows[place].0.to_owned(), loss.to_string(), nodes.to_string(), clusters.to_string()];
+        let values = [chains[place].value, real[place].value, difference.value, low, high];
+        let cells = names.into_iter().chain(values.map(|value| format!("{value:.3}"))).collect();
+        (cells, low >= -TOLERANCE && high <= TOLERANCE)
+    };
+    Ok(Comparison {
+        title: format!("Mean rounds until all know. The 99 % interval of the difference must lie within ±{TOLERANCE}."),
+        header: "strategy,loss,nodes,clusters,chain,code,difference,low,high",
+        rows: (0..cases.len()).map(row).collect(),
+    })
+}
+
+fn chain(spec: &Spec) -> Result<Estimate, String> {
+    let rounds = |run| {
+        let outcome = simulate_chain(spec, run).map_err(|error| error.to_string())?;
+        outcome.reached.all.ok_or_else(|| format!("the chain of {} does not end", spec.strategy))
+    };
+    Ok(Estimate::mean(&(0..CHAIN_RUNS).map(rounds).collect::<Result<Vec<f64>, String>>()?))
+}

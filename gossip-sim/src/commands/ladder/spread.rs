@@ -1,0 +1,79 @@
+//! One event in a fresh cluster of real nodes that do nothing but gossip.
+
+use std::time::Duration;
+
+use gossip_core::{Command, Config, Event, Strategy};
+use gossip_sim::jobs::Batch;
+use gossip_sim::{Cluster, Latency, Network, NodeId, Observer};
+
+use crate::commands::estimate::Estimate;
+
+/// The round of the preset `lab`.
+const ROUND: Duration = Config::lab().gossip_interval;
+/// One-way time of a datagram.
+pub(super) const LATENCY: Duration = Duration::from_millis(1);
+/// Lets a question, which is short, arrive before an event that was sent at the same time. So no node answers with news
+/// of the running round, as in the chain.
+const TIME_PER_BYTE: Duration = Duration::from_nanos(100);
+/// Rounds after which an event counts as stuck.
+const ROUNDS_MAX: u32 = 200;
+/// Number of jobs among which the clusters of a case are shared.
+const JOBS: u32 = 50;
+
+/// A kind of cluster, and the number of them.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Case {
+    pub(super) strategy: Strategy,
+    pub(super) synchronous: bool,
+    pub(super) nodes: u32,
+    pub(super) loss: f64,
+    /// Number of nodes, with the origin, that must know the event.
+    pub(super) informed: u32,
+    pub(super) clusters: u32,
+}
+
+/// The times at which nodes received the event.
+struct Receipts(Vec<Duration>);
+
+impl Observer<u16> for Receipts {
+    fn on_event(&mut self, now: Duration, _: NodeId, event: &Event<u16>) {
+        if matches!(event, Event::UserEvent { .. }) {
+            self.0.push(now);
+        }
+    }
+}
+
+impl Case {
+    /// Returns the rounds that the event takes in cluster number `number`: whole ones if they are synchronous.
+    fn rounds(&self, seed: u64, number: u32) -> Result<f64, String> {
+        let Self { strategy, synchronous, nodes, loss, .. } = *self;
+        let seed = netem::seed::child(seed, &format!("ladder/{strategy:?}/{synchronous}/{nodes}/{loss}/{number}"));
+        let config =
+            Config { strategy, synchronous_rounds: synchronous, sync_interval: Duration::ZERO, ..Config::lab() };
+        let mut cluster = Cluster::with_members(seed, &config, nodes, Receipts(Vec::new()));
+        cluster.set_network(Network { loss, ..Network::with_latency(Latency::Constant(LATENCY)) });
+        cluster.set_time_per_byte(TIME_PER_BYTE);
+        // Between two synchronous rounds.
+        let start = ROUND / 2;
+        cluster.run_to(start);
+        cluster.command(0, Command::event(b"news")).map_err(|error| error.to_string())?;
+        let others = self.informed as usize - 1;
+        let is_done = |cluster: &Cluster<u16, Receipts>| cluster.observer().0.len() >= others;
+        cluster
+            .run_until_every(ROUND / 4, ROUND * ROUNDS_MAX, is_done)
+            .ok_or_else(|| format!("{self:?}: the event is stuck after {ROUNDS_MAX} rounds in cluster {number}"))?;
+        let rounds = (cluster.observer().0[others - 1] - start).div_duration_f64(ROUND);
+        Ok(if synchronous { rounds.ceil() } else { rounds })
+    }
+}
+
+/// Returns the mean rounds of each case. Every cluster has one event and its own seed, so the samples are independent.
+pub(super) fn mean_rounds(cases: &[Case], seed: u64, batch: Batch<'_>) -> Result<Vec<Estimate>, String> {
+    let jobs: Vec<(&Case, u32)> = (0..JOBS).flat_map(|job| cases.iter().map(move |case| (case, job))).collect();
+    let cost = |(case, _): &(&Case, u32)| f64::from(case.nodes) * f64::from(case.clusters);
+    let samples: Vec<Vec<f64>> = batch.map(&jobs, cost, |&(case, job)| {
+        (job..case.clusters).step_by(JOBS as usize).map(|number| case.rounds(seed, number)).collect()
+    })?;
+    let of = |place: usize| samples[place..].iter().step_by(cases.len()).flatten().copied().collect::<Vec<f64>>();
+    Ok((0..cases.len()).map(|place| Estimate::mean(&of(place))).collect())
+}

@@ -1,0 +1,61 @@
+//! Output of the commands that compute tables.
+
+use std::io::{self, Write as _};
+use std::path::Path;
+
+/// Formats rows as CSV. The first one is the header.
+pub(crate) fn csv(rows: &[Vec<String>]) -> String {
+    event_log::sheet::write(rows)
+}
+
+/// Formats rows in columns for the terminal. The first one is the header. The first and last columns are text.
+pub(crate) fn columns(rows: &[Vec<String>]) -> String {
+    let count = rows.first().map_or(0, Vec::len);
+    let widths: Vec<usize> =
+        (0..count).map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0)).collect();
+    let line = |row: &Vec<String>| {
+        let cell = |(column, (text, &width)): (usize, (&String, &usize))| {
+            if column == 0 || column + 1 == count { format!("{text:<width$}") } else { format!("{text:>width$}") }
+        };
+        let cells: Vec<String> = row.iter().zip(&widths).enumerate().map(cell).collect();
+        format!("{}\n", cells.join("  ").trim_end())
+    };
+    rows.iter().map(line).collect()
+}
+
+/// Makes a header from its names, separated by commas.
+pub(crate) fn header(names: &str) -> Vec<String> {
+    names.split(',').map(str::to_owned).collect()
+}
+
+/// Writes to standard output. A reader that has gone is no error.
+pub(crate) fn print(text: &str) -> Result<(), String> {
+    let mut out = io::stdout().lock();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(format!("cannot write the output: {error}")),
+        _ => Ok(()),
+    }
+}
+
+/// Writes a warning to standard error.
+pub(crate) fn warn(text: &str) {
+    let _ = writeln!(io::stderr(), "warning: {text}");
+}
+
+/// Checks before a long computation that its file can be written. An existing file stays as it is.
+pub(crate) fn check_writable(path: &Path) -> Result<(), String> {
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let checked = match path.metadata() {
+        Ok(file) if file.is_dir() => Err(io::Error::other("this is a folder: name a file in it")),
+        Ok(file) if file.is_file() => std::fs::File::options().append(true).open(path).map(drop),
+        // Opening a pipe would wait for its reader.
+        Ok(_) => Ok(()),
+        Err(_) => tempfile::tempfile_in(folder).map(drop),
+    };
+    checked.map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
+
+/// Writes a file.
+pub(crate) fn save(path: &Path, text: &str) -> Result<(), String> {
+    std::fs::write(path, text).map_err(|error| format!("cannot write {}: {error}", path.display()))
+}

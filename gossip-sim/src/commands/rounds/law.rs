@@ -1,0 +1,99 @@
+//! The rule that tells log N from log log N by what squaring the number of nodes adds.
+
+use std::fmt;
+
+use crate::commands::estimate::{Estimate, Z_95};
+
+/// Least last addition of a logarithmic law, in rounds.
+const LOG_ADDITION_MIN: f64 = 8.0;
+/// Least ratio of the last two additions of a logarithmic law. The exact one is 2.
+const LOG_RATIO_MIN: f64 = 1.8;
+/// Most by which the last addition of a doubly logarithmic law exceeds the one before, in rounds.
+const LOG_LOG_EXCESS_MAX: f64 = 0.5;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Law {
+    Log,
+    LogLogOrLess,
+    Between,
+}
+
+impl fmt::Display for Law {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Log => "log N",
+            Self::LogLogOrLess => "log log N or less",
+            Self::Between => "between",
+        })
+    }
+}
+
+/// The additions of three squarings, and the two limits that the rule uses.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Growth {
+    pub(super) additions: [f64; 3],
+    /// Lower 95 % limit of A₃/A₂.
+    pub(super) ratio_low: f64,
+    /// Upper 95 % limit of A₃ − A₂.
+    pub(super) excess_high: f64,
+}
+
+impl Growth {
+    /// Takes independent estimates of the rounds at N, N², N⁴ and N⁸.
+    pub(super) fn of([first, second, third, last]: [Estimate; 4]) -> Self {
+        let additions = [second.value - first.value, third.value - second.value, last.value - third.value];
+        let ratio = additions[2] / additions[1];
+        // The delta method. Both additions contain `third`, so the errors come from the rounds.
+        let slopes = [(1.0, last), (-1.0 - ratio, third), (ratio, second)];
+        let variance = Estimate::sum(slopes).variance / (additions[1] * additions[1]);
+        let excess = Estimate::sum([(1.0, last), (-2.0, third), (1.0, second)]);
+        Self {
+            additions,
+            ratio_low: Estimate { value: ratio, variance }.limits(Z_95).0,
+            excess_high: excess.limits(Z_95).1,
+        }
+    }
+
+    pub(super) fn law(&self) -> Law {
+        if self.additions[2] >= LOG_ADDITION_MIN && self.ratio_low >= LOG_RATIO_MIN {
+            Law::Log
+        } else if self.excess_high <= LOG_LOG_EXCESS_MAX {
+            Law::LogLogOrLess
+        } else {
+            Law::Between
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Applies the rule to a function of log₂ N.
+    fn law(rounds: fn(f64) -> f64, error: f64) -> Law {
+        let at = |decades: f64| Estimate { value: rounds(decades * 10_f64.log2()), variance: error * error };
+        Growth::of([2.0, 4.0, 8.0, 16.0].map(at)).law()
+    }
+
+    #[test]
+    fn known_laws_are_recognised() {
+        assert_eq!(law(|log| 0.63 * log + 5.0, 0.02), Law::Log);
+        assert_eq!(law(|log| 3.0 * log.log2(), 0.02), Law::LogLogOrLess);
+        assert_eq!(law(|_| 4.0, 0.0), Law::LogLogOrLess);
+        assert_eq!(law(|log| 2.0 * log.sqrt(), 0.02), Law::Between);
+        assert_eq!(law(|log| log / log.log2(), 0.02), Law::Between);
+    }
+
+    #[test]
+    fn wide_limits_decide_nothing() {
+        assert_eq!(law(|log| 0.63 * log, 1.0), Law::Between);
+        assert_eq!(law(f64::log2, 1.0), Law::Between);
+    }
+
+    /// The blind spot that the findings state.
+    #[test]
+    fn a_small_logarithmic_term_is_not_seen() {
+        assert_eq!(law(|log| 0.02 * log + log.log2(), 0.02), Law::LogLogOrLess);
+        assert_eq!(law(|log| 0.04 * log + log.log2(), 0.02), Law::Between);
+    }
+}

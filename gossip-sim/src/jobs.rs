@@ -1,0 +1,78 @@
+//! Runs independent jobs on several threads and shows their progress.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::mpsc;
+
+use crate::meter::{Meter, REFRESH};
+use crate::run::Show;
+
+/// Options of a batch of jobs.
+#[derive(Debug, Clone, Copy)]
+pub struct Batch<'a> {
+    /// Name of the jobs in the progress, in the plural.
+    pub noun: &'a str,
+    /// Number of parallel jobs.
+    pub threads: usize,
+    /// Says if progress is shown.
+    pub show: Show,
+}
+
+impl Batch<'_> {
+    /// Returns the result of `work` for each job, in the order of the jobs. `cost` is a job's relative duration.
+    ///
+    /// # Errors
+    /// That of the earliest job that failed. No job begins after a failure.
+    pub fn map<J: Sync, R: Send, E: Send>(
+        self,
+        jobs: &[J],
+        cost: impl Fn(&J) -> f64,
+        work: impl Fn(&J) -> Result<R, E> + Sync,
+    ) -> Result<Vec<R>, E> {
+        let (next, failed) = (AtomicUsize::new(0), AtomicBool::new(false));
+        let (send, receive) = mpsc::channel();
+        let mut results: Vec<Option<Result<R, E>>> = jobs.iter().map(|_| None).collect();
+        std::thread::scope(|scope| {
+            for _ in 0..self.threads.clamp(1, jobs.len().max(1)) {
+                let (send, next, failed, work) = (send.clone(), &next, &failed, &work);
+                scope.spawn(move || {
+                    while !failed.load(Ordering::Relaxed) {
+                        let index = next.fetch_add(1, Ordering::Relaxed);
+                        let Some(result) = jobs.get(index).map(work) else { return };
+                        failed.fetch_or(result.is_err(), Ordering::Relaxed);
+                        let _ = send.send((index, result));
+                    }
+                });
+            }
+            drop(send);
+            let total: f64 = jobs.iter().map(&cost).sum();
+            let (mut meter, mut done, mut count) = (Meter::new(self.show), 0.0, 0);
+            loop {
+                match receive.recv_timeout(REFRESH) {
+                    Ok((index, result)) => {
+                        results[index] = Some(result);
+                        done += cost(&jobs[index]);
+                        count += 1;
+                    }
+                    Err(mpsc::RecvTimeoutError::Timeout) => {}
+                    Err(mpsc::RecvTimeoutError::Disconnected) => break,
+                }
+                meter.update(done / total, &format!("{count} of {} {}", jobs.len(), self.noun));
+            }
+        });
+        results.into_iter().flatten().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn results_keep_their_order_and_a_failure_ends_the_batch() {
+        let batch = Batch { noun: "squares", threads: 3, show: Show::No };
+        let jobs: Vec<u32> = (0..100).collect();
+        let squares = batch.map(&jobs, |_| 1.0, |job| Ok::<_, ()>(job * job));
+        assert_eq!(squares, Ok(jobs.iter().map(|job| job * job).collect()));
+        assert_eq!(batch.map(&jobs, |_| 1.0, |&job| if job < 7 { Ok(job) } else { Err(job) }), Err(7));
+    }
+}

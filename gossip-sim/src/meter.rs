@@ -1,0 +1,100 @@
+//! Progress of a long computation on standard error: a bar on a terminal, otherwise a line now and then.
+
+use std::io::{IsTerminal as _, Write as _};
+use std::time::{Duration, Instant};
+
+use indicatif::{ProgressBar, ProgressStyle};
+
+use crate::run::Show;
+
+/// Time before the first line of progress without a terminal. Shorter computations print none.
+const FIRST_LINE: Duration = Duration::from_secs(3);
+/// Least time between two such lines. It grows with the elapsed time, so that the log of a long job stays short.
+const LINE_GAP: Duration = Duration::from_secs(10);
+
+/// Interval at which a caller should update the meter.
+pub(crate) const REFRESH: Duration = Duration::from_millis(200);
+
+#[derive(Debug)]
+pub(crate) struct Meter {
+    show: Show,
+    bar: Option<ProgressBar>,
+    started: Instant,
+    next_line: Duration,
+}
+
+impl Meter {
+    #[expect(clippy::disallowed_methods, reason = "progress is shown in real time")]
+    pub(crate) fn new(show: Show) -> Self {
+        let bar = (show == Show::Yes && std::io::stderr().is_terminal()).then(|| {
+            let style = ProgressStyle::with_template("{bar:24} {wide_msg}").expect("the template is valid");
+            ProgressBar::new(1_000).with_style(style.progress_chars("█▉ "))
+        });
+        Self { show, bar, started: Instant::now(), next_line: FIRST_LINE }
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// Shows the share that is `done`, the time left, and a detail.
+    pub(crate) fn update(&mut self, done: f64, detail: &str) {
+        let elapsed = self.elapsed();
+        let text = message(done, elapsed, detail);
+        if let Some(bar) = &self.bar {
+            bar.set_position((done * 1e3) as u64);
+            bar.set_message(text);
+        } else if elapsed >= self.next_line {
+            self.next_line = elapsed + LINE_GAP.max(elapsed / 10);
+            self.note(&text);
+        }
+    }
+
+    /// Prints a line that stays.
+    pub(crate) fn note(&self, text: &str) {
+        match &self.bar {
+            Some(bar) => bar.println(text),
+            // The computation goes on if nobody reads.
+            None if self.show == Show::Yes => drop(writeln!(std::io::stderr(), "{text}")),
+            None => {}
+        }
+    }
+}
+
+impl Drop for Meter {
+    fn drop(&mut self) {
+        if let Some(bar) = &self.bar {
+            bar.finish_and_clear();
+        }
+    }
+}
+
+fn message(done: f64, elapsed: Duration, detail: &str) -> String {
+    let left = if done > 0.001 {
+        format!("about {} left", span(elapsed.as_secs_f64() * (1.0 - done) / done))
+    } else {
+        "time left unknown".to_owned()
+    };
+    format!("{:.0} %, {left}: {detail}", (done * 100.0).floor())
+}
+
+fn span(seconds: f64) -> String {
+    match seconds.ceil() as u64 {
+        s @ 0..60 => format!("{s} s"),
+        s @ 60..3600 => format!("{} min {:02} s", s / 60, s % 60),
+        s => format!("{} h {:02} min", s / 3600, s % 3600 / 60),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_line_has_the_share_and_the_time_left() {
+        let after = Duration::from_secs(2);
+        assert_eq!(message(0.25, after, "chains"), "25 %, about 6 s left: chains");
+        assert_eq!(message(0.0, after, "chains"), "0 %, time left unknown: chains");
+        assert_eq!((span(60.2), span(7_260.0)), ("1 min 01 s".to_owned(), "2 h 01 min".to_owned()));
+    }
+}
