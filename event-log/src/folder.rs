@@ -39,7 +39,8 @@ fn point_latest(out: &Path, name: &str) -> io::Result<()> {
     if out.join("latest").symlink_metadata().is_ok_and(|entry| !entry.is_symlink()) {
         return Err(io::Error::other("`latest` exists and is not a link: move it, or choose another folder"));
     }
-    let fresh = out.join(format!(".latest-{}", std::process::id()));
+    // The name is unique, unlike a process number on a file system that machines share.
+    let fresh = out.join(format!(".latest-{name}"));
     match fs::remove_file(&fresh) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

@@ -22,6 +22,7 @@ pub mod read;
 pub mod record;
 #[doc(hidden)]
 pub mod sheet;
+pub mod sweep;
 pub mod token;
 pub mod trace;
 pub mod write;

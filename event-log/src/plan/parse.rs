@@ -78,6 +78,14 @@ impl ExtendedPlan {
         parse(file, text, Keys::Extended)
     }
 
+    /// Reads the keys of a plan, retired ones too, without checking their values or reading the files that they name.
+    #[doc(hidden)]
+    pub fn unchecked(text: &str) -> Result<Self, toml::de::Error> {
+        let mut document = DeTable::parse(text)?;
+        let extensions = extended::keys::take(document.get_mut())?;
+        Ok(Self::new(compat::plan::from_document(document)?, extensions))
+    }
+
     /// Checks that `backend` can run everything in this plan, which was read from `path`.
     ///
     /// # Errors

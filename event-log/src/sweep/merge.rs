@@ -1,0 +1,150 @@
+//! Joins the results of a sweep's parts.
+
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use thiserror::Error;
+
+use super::create_folder;
+use super::parts::{self, Source};
+use crate::file;
+use crate::folder::{PLAN, RECORDS, StoreError};
+use crate::manifest::{ExtendedManifest, Machine, Simulation};
+use crate::plan::Backend;
+use crate::read::ReadError;
+use crate::record::{Line, MASTER, Record, RecordBody};
+use crate::trace::{Assembly, write_line};
+
+/// Least time between two runs of different parts in the merged log, nanoseconds. The nodes of a run stop within it.
+const GAP_NS: u64 = 60_000_000_000;
+
+/// Reason why parts cannot be merged.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum MergeError {
+    /// A part cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The result cannot be written.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// Parts are missing, repeated, unfinished, or belong to another sweep. Each text names one problem and its remedy.
+    #[error("these parts do not make one result:\n  {}", .0.join("\n  "))]
+    Parts(Vec<String>),
+}
+
+/// Joins the result folders of all parts of a sweep, in any order, and returns a new result folder in `out`.
+///
+/// Simulated parts give the very records of a run without parts. Real parts have unrelated clocks, so all stamps of a
+/// run move forward by one amount until no two runs overlap. Recorded inputs stay with their parts. No log is ever in
+/// memory.
+///
+/// # Errors
+/// [`MergeError`]. Nothing is written unless the parts are complete.
+pub fn merge(parts: &[PathBuf], out: &Path) -> Result<PathBuf, MergeError> {
+    let sources = parts::read(parts)?;
+    let mut manifest = whole_manifest(&sources);
+    let plan_text = file::read_to_string(&sources[0].log.with_file_name(PLAN)).unwrap_or_default();
+    let folder = create_folder(out, &mut manifest, &plan_text, SystemTime::now())?;
+    let path = folder.join(RECORDS);
+    write(&sources, manifest, &path).map_err(|source| StoreError { path, source })?;
+    Ok(folder)
+}
+
+/// Returns the manifest of the first part, with the values that hold for all.
+fn whole_manifest(sources: &[Source]) -> ExtendedManifest {
+    let mut whole = sources[0].manifest.clone();
+    whole.part = None;
+    let manifest = &mut whole.manifest;
+    (manifest.trace_hash, manifest.simulation) = (None, None);
+    for part in sources.iter().map(|source| &source.manifest.manifest) {
+        manifest.dirty |= part.dirty;
+        manifest.clock_error_ns = manifest.clock_error_ns.max(part.clock_error_ns);
+    }
+    whole
+}
+
+fn write(sources: &[Source], mut manifest: ExtendedManifest, path: &Path) -> io::Result<()> {
+    let mut log = Assembly::create_extended(path, &manifest)?;
+    let is_simulated = manifest.manifest.backend == Backend::Sim;
+    let mut timeline =
+        Timeline { machine: &sources[0].manifest.manifest.machine, end_ns: None, shift_ns: 0, number: 0 };
+    for run in manifest.runs() {
+        let source = &sources[run.index as usize % sources.len()];
+        if is_simulated {
+            source.runs[&run.index].bytes.iter().try_for_each(|bytes| log.append(open(&source.log, bytes)?))?;
+        } else {
+            timeline.append(&mut log, source, run.index)?;
+        }
+    }
+    if is_simulated {
+        let mut sum = Simulation { records: log.records(), virtual_ns: 0, steps: 0, wall_ns: 0, threads: 0 };
+        for part in sources.iter().filter_map(|source| source.manifest.manifest.simulation) {
+            sum.virtual_ns = sum.virtual_ns.saturating_add(part.virtual_ns);
+            sum.steps = sum.steps.saturating_add(part.steps);
+            sum.wall_ns = sum.wall_ns.saturating_add(part.wall_ns);
+            sum.threads = sum.threads.max(part.threads);
+        }
+        (manifest.manifest.trace_hash, manifest.manifest.simulation) = (Some(log.hash()), Some(sum));
+    }
+    log.finish_extended(&manifest)
+}
+
+fn open(log: &Path, bytes: &Range<u64>) -> io::Result<io::Take<File>> {
+    let mut file = file::open(log)?;
+    file.seek(SeekFrom::Start(bytes.start))?;
+    Ok(file.take(bytes.end - bytes.start))
+}
+
+/// Puts real runs on one time axis, and numbers the master's records anew.
+struct Timeline<'a> {
+    /// The machine that the merged manifest names.
+    machine: &'a Machine,
+    /// Last stamp of the master so far.
+    end_ns: Option<u64>,
+    shift_ns: u64,
+    number: u64,
+}
+
+impl Timeline<'_> {
+    fn append(&mut self, log: &mut Assembly, source: &Source, run: u32) -> io::Result<()> {
+        let lines = &source.runs[&run];
+        let (first, last) = lines.stamps.expect("the master ended the run");
+        // The runs of a single part are in order already.
+        if let Some(end_ns) = self.end_ns.filter(|_| source.part().count() > 1) {
+            self.shift_ns = end_ns.saturating_add(GAP_NS).saturating_sub(first);
+        }
+        self.end_ns = Some(last.saturating_add(self.shift_ns));
+        let mut buffer = Vec::new();
+        let Machine { cpu, cores, .. } = &source.manifest.manifest.machine;
+        if (cpu, cores) != (&self.machine.cpu, &self.machine.cores) {
+            let text =
+                format!("this run is from part {}, made on another machine: {cpu}, {cores} cores", source.part());
+            let record = Record { number: 0, at_ns: first, what: RecordBody::Warning { text } };
+            self.put(&mut buffer, Line { run, node: MASTER.to_owned(), record })?;
+        }
+        for bytes in &lines.bytes {
+            for line in BufReader::new(open(&source.log, bytes)?).lines() {
+                let line = serde_json::from_str(&line?);
+                let line = line.map_err(|error| io::Error::other(format!("{}: {error}", source.log.display())))?;
+                self.put(&mut buffer, line)?;
+                if buffer.len() >= 1 << 18 {
+                    log.append(&std::mem::take(&mut buffer)[..])?;
+                }
+            }
+        }
+        log.append(&buffer[..])
+    }
+
+    fn put(&mut self, buffer: &mut Vec<u8>, mut line: Line) -> io::Result<()> {
+        line.record.at_ns = line.record.at_ns.saturating_add(self.shift_ns);
+        if line.node == MASTER {
+            line.record.number = self.number;
+            self.number += 1;
+        }
+        write_line(buffer, &line)
+    }
+}

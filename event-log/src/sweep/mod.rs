@@ -1,0 +1,82 @@
+//! Sweeps: a plan's runs, made in parts or in several sittings.
+
+mod merge;
+mod parts;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use serde_json::Value;
+
+pub use self::merge::{MergeError, merge};
+use crate::circumstances::stamp;
+use crate::folder::{self, StoreError};
+use crate::manifest::ExtendedManifest;
+
+/// Creates a result folder in `out` for `manifest`, and writes its name into the manifest. The name is new even if
+/// other processes or machines start the same plan in the same second.
+///
+/// # Errors
+/// [`StoreError`].
+pub fn create_folder(
+    out: &Path,
+    manifest: &mut ExtendedManifest,
+    plan_text: &str,
+    started: SystemTime,
+) -> Result<PathBuf, StoreError> {
+    let part = manifest.part.map(|part| format!("-part-{}-of-{}", part.number(), part.count())).unwrap_or_default();
+    let base = format!("{}-{}-{}{part}", manifest.manifest.plan.name, manifest.manifest.backend, stamp(started));
+    let mut number = 1;
+    loop {
+        let name = if number == 1 { base.clone() } else { format!("{base}-{number}") };
+        match folder::create(out, &name, plan_text) {
+            Ok(folder) => {
+                manifest.manifest.name = name;
+                return Ok(folder);
+            }
+            Err(error) if error.source.kind() == io::ErrorKind::AlreadyExists && error.path.ends_with(&name) => {}
+            Err(error) => return Err(error),
+        }
+        number += 1;
+    }
+}
+
+/// Names what keeps the runs of two results from forming one, as in `seed 5 instead of 1`: the values of `found`, then
+/// those of `wanted`. Parts are not compared.
+#[must_use]
+pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<String> {
+    let facts = |it: &ExtendedManifest| {
+        let it = &it.manifest;
+        [it.seed.to_string(), it.backend.to_string(), it.version.clone(), it.commit.clone()]
+    };
+    let plan = |it: &ExtendedManifest| {
+        let mut plan = it.plan();
+        plan.plan.seed = 0;
+        serde_json::to_value(plan).expect("a plan is plain data, which JSON can hold")
+    };
+    let mut keys = Vec::new();
+    differing_keys("", &plan(found), &plan(wanted), &mut keys);
+    let plans = (!keys.is_empty()).then(|| format!("another plan ({})", keys[..keys.len().min(3)].join(", ")));
+    let pairs = ["seed", "backend", "version", "commit"].into_iter().zip(facts(found).into_iter().zip(facts(wanted)));
+    let others = pairs.filter(|(_, (found, wanted))| found != wanted);
+    plans
+        .into_iter()
+        .chain(others.map(|(name, (found, wanted))| format!("{name} {found} instead of {wanted}")))
+        .collect()
+}
+
+fn differing_keys(path: &str, found: &Value, wanted: &Value, keys: &mut Vec<String>) {
+    let is_short = |value: &Value| value.to_string().len() <= 40;
+    let key = path.splitn(3, '.').nth(2).unwrap_or(path);
+    match (found, wanted) {
+        _ if found == wanted => {}
+        (Value::Object(ours), Value::Object(theirs)) => {
+            for name in ours.keys().chain(theirs.keys().filter(|name| !ours.contains_key(*name))) {
+                differing_keys(&format!("{path}.{name}"), &found[name], &wanted[name], keys);
+            }
+        }
+        _ if is_short(found) && is_short(wanted) => keys.push(format!("{key} = {found} instead of {wanted}")),
+        _ => keys.push(format!("{key} differs")),
+    }
+}

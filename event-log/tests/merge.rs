@@ -1,0 +1,103 @@
+//! Merging the parts of a sweep on real nodes. The simulator's tests merge simulated ones.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use event_log::circumstances::{Build, describe};
+use event_log::folder::RECORDS;
+use event_log::manifest::ExtendedManifest;
+use event_log::plan::{Backend, ExtendedPlan};
+use event_log::read::{extended_manifest_of, read};
+use event_log::record::{Line, MASTER, Record, RecordBody};
+use event_log::sweep::{create_folder, merge};
+use event_log::write::Writer;
+
+const PLAN: &str = "name = \"p\"\nrepeat = 5\n[cluster]\nsizes = [2]\n";
+const SECOND: u64 = 1_000_000_000;
+
+/// Writes a part whose machine has been up for `uptime` seconds. In each run a node stops 2 s after its start.
+fn part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedManifest)) -> PathBuf {
+    let plan = ExtendedPlan::parse("p", PLAN).unwrap();
+    let build = Build { commit: "abc".to_owned(), dirty: false };
+    let manifest = describe(String::new(), &plan.plan, Backend::Local, build, SystemTime::UNIX_EPOCH);
+    let mut manifest = ExtendedManifest::new(manifest, plan.extensions, Some(part.parse().unwrap()));
+    edit(&mut manifest);
+    let folder = create_folder(out, &mut manifest, PLAN, SystemTime::UNIX_EPOCH).unwrap();
+    let mut log = Writer::create_extended(&folder.join(RECORDS), &manifest).unwrap();
+    for (run, start) in manifest.runs().into_iter().zip((uptime..).step_by(3)) {
+        log.restart("n001");
+        let added = RecordBody::NodeAdded { name: "n001".to_owned(), addr: "10.0.0.1:1".parse().unwrap() };
+        let ended = RecordBody::RunEnded { complete: true };
+        for (node, after, what) in [(MASTER, 0, added), (MASTER, 1, ended), ("n001", 2, RecordBody::NodeStopped)] {
+            let record = Record { number: log.next(node), at_ns: (start + after) * SECOND, what };
+            log.write(&Line { run: run.index, node: node.to_owned(), record }).unwrap();
+        }
+    }
+    log.flush().unwrap();
+    folder
+}
+
+#[test]
+fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
+    let out = tempfile::tempdir().unwrap();
+    let parts = [("3/3", 7), ("1/3", 500), ("2/3", 500)].map(|(name, uptime)| part(out.path(), name, uptime, |_| ()));
+    let merged = merge(&[&parts[..], &[out.path().join("latest")]].concat(), out.path()).unwrap();
+    assert_eq!(std::fs::read_to_string(merged.join("plan.toml")).unwrap(), PLAN);
+    let manifest = extended_manifest_of(&merged.join(RECORDS)).unwrap();
+    assert_eq!((manifest.part, manifest.runs().len(), manifest.manifest.trace_hash), (None, 5, None));
+    let lines = read(&merged.join(RECORDS)).unwrap().lines;
+    assert_eq!(lines.len(), 15);
+    assert!(lines.is_sorted_by_key(|line| line.record.at_ns));
+    for (index, run) in (0..).zip(lines.chunks(3)) {
+        let since: Vec<_> = run.iter().map(|line| (line.run, line.record.at_ns - run[0].record.at_ns)).collect();
+        assert_eq!(since, [(index, 0), (index, SECOND), (index, 2 * SECOND)]);
+    }
+    assert!(lines.iter().filter(|line| line.node == MASTER).map(|line| line.record.number).eq(0..10));
+}
+
+#[test]
+fn a_run_from_another_machine_has_a_warning() {
+    let out = tempfile::tempdir().unwrap();
+    let other = part(out.path(), "2/2", 1, |it| it.manifest.machine.cores += 1);
+    let merged = merge(&[part(out.path(), "1/2", 1, |_| ()), other], out.path()).unwrap();
+    let lines = read(&merged.join(RECORDS)).unwrap().lines;
+    let warned = lines.iter().filter(|line| matches!(line.record.what, RecordBody::Warning { .. }));
+    assert!(warned.map(|line| line.run).eq([1, 3]));
+}
+
+#[test]
+fn every_problem_is_named_and_nothing_is_written() {
+    let out = tempfile::tempdir().unwrap();
+    let new = |name| part(out.path(), name, 1, |_| ());
+    let cut = new("2/9");
+    let text = std::fs::read_to_string(cut.join(RECORDS)).unwrap();
+    std::fs::write(cut.join(RECORDS), &text[..text.find("run_ended").unwrap()]).unwrap();
+    let parts = [
+        part(out.path(), "3/9", 1, |it| it.manifest.seed = 8),
+        part(out.path(), "5/9", 1, |it| it.manifest.commit = "def".to_owned()),
+        part(out.path(), "6/9", 1, |it| it.manifest.plan.events.count = 3),
+        part(out.path(), "1/9", 1, |it| it.part = None),
+        new("1/9"),
+        new("1/9"),
+        new("4/9"),
+        new("8/9"),
+        new("1/2"),
+        cut,
+    ];
+    let merged = out.path().join("merged");
+    let error = merge(&parts, &merged).unwrap_err().to_string();
+    for problem in [
+        "seed 8 instead of 1",
+        "commit def instead of abc",
+        "another plan (events.count = 3 instead of 20)",
+        "is a whole result",
+        "2 parts instead of 9",
+        "part 1/9 is there twice",
+        "missing parts: 3,5-7,9 of 9",
+        "part 2/9 is unfinished, 0 of its 1 runs",
+    ] {
+        assert!(error.contains(problem), "{problem}: {error}");
+    }
+    assert!(!merged.exists());
+    assert!(merge(&[], &merged).is_err());
+}
