@@ -10,14 +10,14 @@ use std::path::Path;
 
 use event_log::circumstances::Build;
 use event_log::folder::RECORDS;
-use event_log::plan::Plan;
+use event_log::plan::{ExtendedPlan, Plan, RunKey};
 use event_log::read::{ReadError, Visit, visit};
 use event_log::record::{EventKey, Line, RecordBody};
 use thiserror::Error;
 
 use self::table::HEADER;
 pub use self::table::{TableError, check_rows, from_csv, read_table, to_csv};
-use crate::run::{Request, Show, SimError, run};
+use crate::run::{SimError, Sweep};
 
 /// Runs of the plan, each with a seed of its own: the plan's seed and those that follow it.
 pub const SEEDS: u64 = 40;
@@ -67,17 +67,33 @@ pub enum GateError {
 /// # Errors
 /// [`GateError`].
 pub fn measure(plan: &Plan, seeds: u64, threads: usize) -> Result<Vec<Cell>, GateError> {
-    let mut samples = vec![Samples::default(); plan.runs().len()];
-    for seed in plan.seed..plan.seed + seeds {
-        let plan = Plan { seed, ..plan.clone() };
+    measure_extended(&plan.clone().into(), seeds, threads)
+}
+
+/// Same as [`measure`] for an extended plan. Its repetitions are further samples, and it has no idle time.
+///
+/// # Errors
+/// [`GateError`].
+pub fn measure_extended(plan: &ExtendedPlan, seeds: u64, threads: usize) -> Result<Vec<Cell>, GateError> {
+    let (mut plan, keys) = (plan.clone(), keys_of(plan));
+    plan.extensions.idle = netem::spec::Span::default();
+    let mut samples = vec![Samples::default(); keys.len()];
+    for _ in 0..seeds {
         let out = tempfile::tempdir()?;
-        let build = Build { commit: String::new(), dirty: false };
-        let request = Request { plan: &plan, plan_text: "", out: out.path(), build, threads, show: Show::No };
-        let mut log = Reading { runs: vec![Run::default(); samples.len()] };
-        visit(&run(&request)?.folder.join(RECORDS), &mut log)?;
-        log.runs.iter().zip(&mut samples).for_each(|(run, samples)| samples.add(run));
+        let mut sweep = Sweep::new(&plan, Build { commit: String::new(), dirty: false });
+        sweep.threads = threads;
+        let mut log = Reading { runs: vec![Run::default(); sweep.runs().len()] };
+        visit(&sweep.start(out.path(), "")?.folder.join(RECORDS), &mut log)?;
+        log.runs.iter().enumerate().for_each(|(index, run)| samples[index % keys.len()].add(run));
+        plan.plan.seed = plan.plan.seed.wrapping_add(1);
     }
-    plan.runs().into_iter().zip(samples).map(|(key, samples)| samples.cell(key.size, key.setting)).collect()
+    keys.into_iter().zip(samples).map(|(key, samples)| samples.cell(key.size, key.setting)).collect()
+}
+
+/// Returns the sizes and settings of a plan, each once.
+#[must_use]
+pub fn keys_of(plan: &ExtendedPlan) -> Vec<RunKey> {
+    plan.runs().into_iter().filter(|run| run.repetition == 0).map(|run| run.key).collect()
 }
 
 /// The records of one run that the gate needs.

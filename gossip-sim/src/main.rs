@@ -21,6 +21,8 @@ struct Cli {
 enum Task {
     Rounds(commands::rounds::Rounds),
     Run(commands::run::Run),
+    Times(commands::times::Times),
+    Cost(commands::cost::Cost),
     Ladder(commands::ladder::Ladder),
     Gate(commands::gate::Gate),
     Inputs(commands::inputs::Arguments),
@@ -48,6 +50,8 @@ fn main() -> ExitCode {
     let result: Result<ExitCode, String> = match Cli::parse().command {
         Task::Kernel(task) => commands::kernel::run(task),
         Task::Rounds(arguments) => commands::rounds::run(&arguments),
+        Task::Times(arguments) => commands::times::run(&arguments),
+        Task::Cost(arguments) => commands::cost::run(&arguments),
         Task::Ladder(arguments) => Ok(commands::ladder::run(&arguments)),
         Task::Inputs(arguments) => commands::inputs::run(&arguments),
         Task::Latency(arguments) => commands::latency::run(&arguments),

@@ -98,6 +98,10 @@ fn a_different_output_is_found_at_its_input() {
     let played = play(&other, recording, &[], &mut ()).unwrap();
     assert_eq!(played.end, End::Different);
     assert!((1..100).contains(&played.inputs), "another seed draws other numbers: {played:?}");
+    let (_, recording) = Reader::new::<SocketAddr>(&bytes).unwrap();
+    let (whole, first) = gossip_sim::inputs::replay::play_whole(&other, recording, &[], &mut ()).unwrap();
+    assert_eq!((whole.inputs, whole.end), (replay(&bytes, &[]).unwrap().inputs, End::Different));
+    assert_eq!(first.map(|first| first.input), Some(played.inputs));
 }
 
 #[test]

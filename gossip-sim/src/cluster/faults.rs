@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use netem::{Endpoint, Impairment, Netem};
+use netem::spec::Loss;
+use netem::{Burst, Endpoint, Impairment, Netem};
 
 use super::run::SimEvent;
 use super::{Cluster, nanos};
@@ -71,10 +72,19 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
     /// Applies a fault to a host by the fault models that a real agent has. They know peers by their host numbers.
     pub fn impair(&mut self, id: NodeId, fault: u32, impairment: Impairment) {
+        self.begin_fault(id, fault, |netem, now| netem.impair(now, fault, impairment));
+    }
+
+    /// Applies a loss that comes in bursts, as [`impair`](Self::impair) applies other faults.
+    pub fn impair_in_bursts(&mut self, id: NodeId, fault: u32, loss: Loss, burst: Burst) {
+        self.begin_fault(id, fault, |netem, now| netem.impair_in_bursts(now, fault, loss, burst));
+    }
+
+    fn begin_fault(&mut self, id: NodeId, fault: u32, begin: impl FnOnce(&mut Netem, Duration)) {
         let seed = self.host(id).birth.seed.map_or(self.seed, |seed| netem::seed::child(seed, "netem"));
         let now = self.now();
         let netem = self.faults(id).netem.get_or_insert_with(|| Netem::new(seed, Endpoint(id.into())));
-        netem.impair(now, fault, impairment);
+        begin(netem, now);
         let end = netem.next_end();
         self.report(id, Lifecycle::Impaired { fault });
         self.schedule_fault_end(id, end);

@@ -42,6 +42,12 @@ impl Estimate {
     }
 }
 
+/// Returns the median of times, which may be infinite. So is that of no times.
+pub(crate) fn median(mut times: Vec<f64>) -> f64 {
+    times.sort_unstable_by(f64::total_cmp);
+    times.get(times.len() / 2).map_or(f64::INFINITY, |upper| (times[(times.len() - 1) / 2] + upper) / 2.0)
+}
+
 /// Returns Student's quantile for a two-sided interval of 95 %, with at least one degree of freedom.
 pub(crate) fn t_95(freedom: usize) -> f64 {
     const FEW: [f64; 9] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262];

@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use event_log::plan::{Backend, Plan};
-use gossip_sim::gate::{SEEDS, check_rows, compare, measure, read_table, table_of, to_csv};
+use gossip_sim::gate::{SEEDS, check_rows, compare, keys_of, measure_extended, read_table, table_of, to_csv};
 
-use super::run::threads;
+use super::plans;
 
 /// Compares how fast events spread with a stored table: ends with 0 if it is as fast, 1 if it is slower, 2 if that cannot be told.
 #[derive(Debug, Args)]
@@ -38,9 +37,7 @@ pub(crate) fn run(arguments: &Gate) -> ExitCode {
 }
 
 fn check(arguments: &Gate) -> Result<Vec<String>, String> {
-    let plan = Plan::load(&arguments.plan).map_err(|error| error.to_string())?;
-    event_log::compat::plan::warn(&arguments.plan);
-    plan.check_backend(&arguments.plan, Backend::Sim).map_err(|error| error.to_string())?;
+    let plan = plans::load(&arguments.plan)?;
     let path = table_of(&arguments.plan);
     let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     let stored = if arguments.store {
@@ -51,10 +48,11 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
             _ => named(&error),
         })?;
         let stored = read_table(&bytes).map_err(|error| named(&error))?;
-        check_rows(&stored, &plan.runs()).map_err(|error| named(&error))?;
+        check_rows(&stored, &keys_of(&plan)).map_err(|error| named(&error))?;
         stored
     };
-    let measured = measure(&plan, SEEDS, threads(arguments.threads)).map_err(|error| error.to_string())?;
+    let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
+    let measured = measure_extended(&plan, SEEDS, threads).map_err(|error| error.to_string())?;
     let table = to_csv(&measured);
     let _ = write!(std::io::stdout(), "{table}");
     if arguments.store {

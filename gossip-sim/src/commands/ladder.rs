@@ -1,10 +1,12 @@
 //! `gossip-sim ladder`: checks each link between the exact chains and real containers.
 
 mod chain;
+mod containers;
 mod phases;
 mod spread;
 
 use std::io::Write as _;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
@@ -44,6 +46,14 @@ enum Step {
         #[arg(long)]
         quick: bool,
     },
+    /// Step 3: real clusters against simulated ones.
+    Containers {
+        /// A result folder of real nodes, whose plan has `repeat = 5`.
+        result: PathBuf,
+        /// Number of simulated clusters for each size and setting.
+        #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u32).range(3..=10_000))]
+        clusters: u32,
+    },
 }
 
 /// The outcome of a step.
@@ -72,6 +82,9 @@ fn check(arguments: &Ladder) -> Result<bool, String> {
     let Comparison { title, header, rows } = match &arguments.step {
         Step::Chain { quick } => chain::compare(*quick, arguments.seed, batch)?,
         Step::Phases { quick } => phases::compare(*quick, arguments.seed, batch)?,
+        Step::Containers { result, clusters } => {
+            containers::compare(result, *clusters, arguments.seed, arguments.threads)?
+        }
     };
     let holds = rows.iter().all(|(_, holds)| *holds);
     let mut table = vec![output::header(&format!("{header},verdict"))];

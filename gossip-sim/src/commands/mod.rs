@@ -2,6 +2,7 @@
 
 #[cfg(feature = "control")]
 pub(crate) mod control;
+pub(crate) mod cost;
 mod estimate;
 pub(crate) mod gate;
 pub(crate) mod inputs;
@@ -9,10 +10,12 @@ pub(crate) mod kernel;
 pub(crate) mod ladder;
 pub(crate) mod latency;
 mod output;
+mod plans;
 pub(crate) mod replay;
 pub(crate) mod rerun;
 pub(crate) mod rounds;
 pub(crate) mod run;
 pub(crate) mod seeds;
 pub(crate) mod shrink;
+pub(crate) mod times;
 pub(crate) mod verify;

@@ -39,7 +39,12 @@ pub(crate) fn print(text: &str) -> Result<(), String> {
 
 /// Writes a warning to standard error.
 pub(crate) fn warn(text: &str) {
-    let _ = writeln!(io::stderr(), "warning: {text}");
+    note(&format!("warning: {text}"));
+}
+
+/// Writes a line to standard error.
+pub(crate) fn note(text: &str) {
+    let _ = writeln!(io::stderr(), "{text}");
 }
 
 /// Checks before a long computation that its file can be written. An existing file stays as it is.

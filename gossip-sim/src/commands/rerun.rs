@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use event_log::folder::RECORDS;
+use event_log::read::extended_manifest_of;
 use gossip_sim::run::Show;
 use gossip_sim::run::rerun::rerun;
 
@@ -25,8 +27,10 @@ pub(crate) fn run(arguments: &Again) -> Result<ExitCode, String> {
     let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
     let out = arguments.out.as_deref().unwrap_or(scratch.path());
     let build = super::run::built(&arguments.result);
-    let again = rerun(&arguments.result, out, build, super::run::threads(arguments.threads), Show::Yes)
-        .map_err(|error| error.to_string())?;
+    let log = if arguments.result.is_dir() { arguments.result.join(RECORDS) } else { arguments.result.clone() };
+    let manifest = extended_manifest_of(&log).map_err(|error| error.to_string())?;
+    let threads = super::plans::threads_for(&manifest.plan(), &manifest.runs(), arguments.threads)?;
+    let again = rerun(&arguments.result, out, build, threads, Show::Yes).map_err(|error| error.to_string())?;
     let mut screen = std::io::stdout().lock();
     for warning in &again.warnings {
         let _ = writeln!(screen, "note: {warning}");

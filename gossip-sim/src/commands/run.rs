@@ -6,14 +6,19 @@ use std::process::ExitCode;
 
 use clap::Args;
 use event_log::circumstances::Build;
-use event_log::plan::{Backend, Plan};
-use gossip_sim::run::{Request, Show, run as simulate};
+use event_log::folder::RECORDS;
+use event_log::plan::Part;
+use event_log::read::extended_manifest_of;
+use gossip_sim::run::{Finished, Show, Sweep};
+
+use super::{output, plans};
 
 /// Runs a plan and writes a result folder, as gossip-master does with real nodes.
 #[derive(Debug, Args)]
 pub(crate) struct Run {
-    /// File of the plan.
-    plan: PathBuf,
+    /// File of the plan. With --resume it is only compared with the result's.
+    #[arg(required_unless_present = "resume")]
+    plan: Option<PathBuf>,
     /// Folder for results.
     #[arg(long, default_value = "experiments/results")]
     out: PathBuf,
@@ -23,23 +28,50 @@ pub(crate) struct Run {
     /// Number of parallel runs, by default one per processor. The records do not depend on it.
     #[arg(long)]
     threads: Option<usize>,
+    /// Continue this unfinished result: skip its finished runs, and try failed ones once more.
+    #[arg(long, value_name = "FOLDER")]
+    resume: Option<PathBuf>,
+    /// Make only a part of the runs, such as 3/20: the third, the 23rd, and so on. `gossip-analysis merge` joins parts.
+    #[arg(long, value_name = "I/N")]
+    part: Option<Part>,
+    /// Place of the faults that name none. The simulator applies the same models in both.
+    #[arg(long, value_name = "node|network")]
+    place: Option<event_log::plan::Place>,
 }
 
 pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
-    let mut plan = Plan::load(&arguments.plan).map_err(|error| error.to_string())?;
-    event_log::compat::plan::warn(&arguments.plan);
-    plan.check_backend(&arguments.plan, Backend::Sim).map_err(|error| error.to_string())?;
-    plan.seed = arguments.seed.unwrap_or(plan.seed);
-    let text = event_log::file::read_to_string(&arguments.plan).map_err(|error| error.to_string())?;
-    let request = Request {
-        plan: &plan,
-        plan_text: &text,
-        out: &arguments.out,
-        build: built(&arguments.plan),
-        threads: threads(arguments.threads),
-        show: Show::Yes,
+    let resumed = arguments.resume.as_deref().map(|folder| extended_manifest_of(&folder.join(RECORDS)));
+    let resumed = resumed.transpose().map_err(|error| format!("--resume needs a result folder: {error}"))?;
+    let (mut plan, source) = match (&arguments.plan, &resumed, &arguments.resume) {
+        (Some(path), ..) => (plans::load(path)?, path),
+        (None, Some(manifest), Some(folder)) => (manifest.plan(), folder),
+        _ => unreachable!("the arguments have a plan or --resume"),
     };
-    let finished = simulate(&request).map_err(|error| error.to_string())?;
+    plan.plan.seed = arguments.seed.unwrap_or(plan.plan.seed);
+    plan.extensions.place = arguments.place.unwrap_or(plan.extensions.place);
+    let mut sweep = Sweep::new(&plan, built(source));
+    sweep.show = Show::Yes;
+    sweep.part = arguments.part.or(resumed.as_ref().and_then(|manifest| manifest.part));
+    sweep.threads = plans::threads_for(&plan, &sweep.runs(), arguments.threads)?;
+    let finished = if let Some(folder) = &arguments.resume {
+        if sweep.build.dirty || resumed.is_some_and(|manifest| manifest.manifest.dirty) {
+            output::warn(
+                "a build had local changes, so the commit does not prove that both sittings ran the same code",
+            );
+        }
+        // The link `latest` may move while this runs.
+        let folder =
+            if folder.is_symlink() { folder.canonicalize().unwrap_or_else(|_| folder.clone()) } else { folder.clone() };
+        sweep.resume(&folder).map_err(|error| error.to_string())?
+    } else {
+        let text = event_log::file::read_to_string(source).map_err(|error| error.to_string())?;
+        sweep.start(&arguments.out, &text).map_err(|error| error.to_string())?
+    };
+    summarise(&finished);
+    Ok(ExitCode::SUCCESS)
+}
+
+fn summarise(finished: &Finished) {
     let mut out = std::io::stdout().lock();
     // The result is written, so an error here does not matter.
     if let Some(simulation) = finished.manifest.simulation {
@@ -54,7 +86,6 @@ pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
         );
     }
     let _ = writeln!(out, "result: {}", finished.folder.display());
-    Ok(ExitCode::SUCCESS)
 }
 
 /// Finds the commit of this program: from the checkout that contains it, or else from that of the plan.

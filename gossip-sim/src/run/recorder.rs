@@ -9,26 +9,17 @@ use std::io::{self, BufWriter, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::plan::node_name;
+use event_log::plan::{Run, node_name};
 use event_log::record::{EventKey, FaultCounts, Line, MASTER, MemberState, Record, RecordBody, of_event};
 use event_log::trace::write_line;
 use gossip_core::{Event, EventId};
 
+use super::measure::{Reading, Wire};
 use crate::{Addresses as _, Cause, Fate, Handled, Lifecycle, NodeId, Observer};
 
 /// Largest cluster whose formation is recorded. There each node reports each other one: N² records that no report
 /// uses.
 pub const FORMATION_RECORDED_MAX: u32 = 256;
-
-/// Traffic of one node, measured between its fault models and the network.
-#[derive(Debug, Clone, Copy, Default)]
-struct Wire {
-    datagrams_sent: u64,
-    bytes_sent: u64,
-    datagrams_received: u64,
-    bytes_received: u64,
-    overflows: u64,
-}
 
 #[derive(Debug, Clone, Default)]
 struct Seen {
@@ -45,12 +36,16 @@ struct Seen {
 struct Known {
     key: EventKey,
     informed: Vec<u64>,
+    /// Time at which each node learnt it. Kept only while measuring, until the event is complete.
+    times: Vec<Duration>,
+    origin: NodeId,
 }
 
 /// Writes the records of one run.
 #[derive(Debug)]
 pub(crate) struct Recorder {
-    out: BufWriter<File>,
+    /// `None` while measuring.
+    out: Option<BufWriter<File>>,
     failed: Option<io::Error>,
     run: u32,
     /// Time of the log at virtual time zero of the run, in nanoseconds.
@@ -68,9 +63,24 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    pub(super) fn new(out: File, run: u32, base_ns: u64, silent: bool) -> Self {
+    /// Writes the records of `run` to `out`. They begin at `base_ns` of the log's time.
+    pub(super) fn writing(out: File, run: &Run, base_ns: u64) -> Self {
+        Self::new(
+            Some(BufWriter::with_capacity(1 << 18, out)),
+            run.index,
+            base_ns,
+            run.key.size > FORMATION_RECORDED_MAX,
+        )
+    }
+
+    /// Writes no records, but keeps the times of events.
+    pub(super) fn measuring() -> Self {
+        Self::new(None, 0, 0, true)
+    }
+
+    fn new(out: Option<BufWriter<File>>, run: u32, base_ns: u64, silent: bool) -> Self {
         Self {
-            out: BufWriter::with_capacity(1 << 18, out),
+            out,
             failed: None,
             run,
             base_ns,
@@ -94,7 +104,7 @@ impl Recorder {
     pub(super) fn tell(&mut self, now: Duration, what: RecordBody) {
         let number = self.told;
         self.told += 1;
-        self.write(MASTER.to_owned(), number, now, what);
+        self.write(None, number, now, what);
     }
 
     /// Writes a record of a node.
@@ -102,13 +112,15 @@ impl Recorder {
         let seen = self.seen(id);
         let number = seen.next;
         seen.next += 1;
-        self.write(node_name(id), number, now, what);
+        self.write(Some(id), number, now, what);
     }
 
-    fn write(&mut self, node: String, number: u64, now: Duration, what: RecordBody) {
+    fn write(&mut self, node: Option<NodeId>, number: u64, now: Duration, what: RecordBody) {
+        let Some(out) = &mut self.out else { return };
+        let node = node.map_or_else(|| MASTER.to_owned(), node_name);
         let at_ns = self.base_ns + now.as_nanos() as u64;
         let line = Line { run: self.run, node, record: Record { number, at_ns, what } };
-        if let Err(error) = write_line(&mut self.out, &line) {
+        if let Err(error) = write_line(out, &line) {
             self.failed.get_or_insert(error);
         }
     }
@@ -121,7 +133,7 @@ impl Recorder {
     /// Writes everything that waits.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         self.check()?;
-        self.out.flush()
+        self.out.as_mut().map_or(Ok(()), Write::flush)
     }
 
     fn seen(&mut self, id: NodeId) -> &mut Seen {
@@ -135,7 +147,9 @@ impl Recorder {
     /// Records the start of a process.
     pub(super) fn born(&mut self, now: Duration, id: NodeId) {
         let addr = SocketAddr::of(id);
-        *self.seen(id) = Seen::default();
+        // Records count from the start of a life, and measurements over all lives.
+        let wire = if self.out.is_none() { self.seen(id).wire } else { Wire::default() };
+        *self.seen(id) = Seen { wire, ..Seen::default() };
         self.dead.retain(|(member, observer)| *member != id && *observer != id);
         self.tell(now, RecordBody::NodeAdded { name: node_name(id), addr });
         let version = env!("CARGO_PKG_VERSION").to_owned();
@@ -159,14 +173,13 @@ impl Recorder {
         std::mem::take(&mut self.left)
     }
 
-    /// Records the cumulative counts of a node.
-    pub(super) fn counts(
-        &mut self,
-        now: Duration,
-        id: NodeId,
-        faults: Option<&netem::Counts>,
-        counters: impl Iterator<Item = (&'static str, u64)>,
-    ) {
+    /// Returns the traffic of all nodes so far.
+    pub(super) fn reading(&self, at: Duration) -> Reading {
+        Reading { at, nodes: self.nodes.iter().map(|seen| seen.wire).collect() }
+    }
+
+    /// Records the cumulative traffic of a node.
+    pub(super) fn traffic(&mut self, now: Duration, id: NodeId) {
         let wire = self.seen(id).wire;
         let traffic = RecordBody::Traffic {
             datagrams_sent: wire.datagrams_sent,
@@ -178,6 +191,17 @@ impl Recorder {
             resident_bytes: None,
         };
         self.node(now, id, traffic);
+    }
+
+    /// Records the cumulative counts of a node.
+    pub(super) fn counts(
+        &mut self,
+        now: Duration,
+        id: NodeId,
+        faults: Option<&netem::Counts>,
+        counters: impl Iterator<Item = (&'static str, u64)>,
+    ) {
+        self.traffic(now, id);
         self.node(now, id, RecordBody::Faults(faults.map(FaultCounts::from).unwrap_or_default()));
         let counts = counters.filter(|(_, count)| *count > 0).map(|(name, count)| (name.to_owned(), count)).collect();
         self.node(now, id, RecordBody::Counters { counts });
@@ -194,7 +218,8 @@ impl Recorder {
     ) {
         let key = EventKey::new(id.origin, id.sequence);
         self.by_id.insert(id, self.events.len());
-        let mut known = Known { key: key.clone(), informed: Vec::new() };
+        let times = if self.out.is_none() { vec![now; self.nodes.len()] } else { Vec::new() };
+        let mut known = Known { key: key.clone(), informed: Vec::new(), times, origin };
         known.set(origin, true);
         self.events.push((index, known));
         self.node(now, origin, RecordBody::EventStarted { event: key, index, payload_bytes });
@@ -213,6 +238,26 @@ impl Recorder {
     /// Returns whether a node has an event.
     pub(super) fn knows(&self, place: usize, id: NodeId) -> bool {
         self.events[place].1.get(id)
+    }
+
+    /// Returns the times of an event that began at `start`, as [`Measured::events`](super::measure::Measured::events)
+    /// has them, and forgets them. Returns `None` unless measuring.
+    pub(super) fn take_times(
+        &mut self,
+        place: usize,
+        start: Duration,
+        awaited: &[NodeId],
+        limit: Duration,
+    ) -> Option<Vec<f64>> {
+        let known = &mut self.events[place].1;
+        let times = Some(std::mem::take(&mut known.times)).filter(|times| !times.is_empty())?;
+        let after = |&id: &NodeId| match times[id as usize] - start {
+            after if known.get(id) && after <= limit => after.as_secs_f64() * 1e3,
+            _ => f64::INFINITY,
+        };
+        let mut all: Vec<f64> = awaited.iter().filter(|&&id| id != known.origin).map(after).chain([0.0]).collect();
+        all.sort_unstable_by(f64::total_cmp);
+        Some(all)
     }
 
     /// Returns whether `member` is dead for `observer`, or was forgotten after that.
@@ -240,7 +285,11 @@ impl Observer<SocketAddr> for Recorder {
         match event {
             Event::UserEvent { id, .. } => {
                 if let Some(&place) = self.by_id.get(id) {
-                    self.events[place].1.set(node, true);
+                    let known = &mut self.events[place].1;
+                    known.set(node, true);
+                    if let Some(time) = known.times.get_mut(node as usize) {
+                        *time = now;
+                    }
                 }
             }
             Event::MemberChanged { addr, state, .. } => {
@@ -261,7 +310,9 @@ impl Observer<SocketAddr> for Recorder {
             }
             _ => {}
         }
-        if let Some(what) = of_event(event) {
+        if self.out.is_some()
+            && let Some(what) = of_event(event)
+        {
             self.node(now, node, what);
         }
     }

@@ -10,7 +10,7 @@ use event_log::plan::Backend;
 use event_log::read::ReadError;
 use thiserror::Error;
 
-use super::{Finished, Request, Show, SimError, run};
+use super::{Finished, Show, SimError, Sweep};
 
 /// Reason why a result cannot be repeated or compared.
 #[derive(Debug, Error)]
@@ -49,7 +49,7 @@ pub struct Rerun {
     pub warnings: Vec<String>,
     /// The new result.
     pub finished: Finished,
-    /// Hash of the old records.
+    /// Hash of the old records, as they are in the file.
     pub expected: String,
     /// First line that differs: its number in the file, the old and the new text.
     pub difference: Option<(usize, String, String)>,
@@ -69,20 +69,25 @@ impl Rerun {
 /// [`RerunError`].
 pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show) -> Result<Rerun, RerunError> {
     let path = log_of(result);
-    let manifest = event_log::read::manifest_of(&path)?;
+    let whole = event_log::read::extended_manifest_of(&path)?;
+    let (plan, part, manifest) = (whole.plan(), whole.part, whole.manifest);
     if manifest.backend != Backend::Sim {
         return Err(RerunError::Real(manifest.name, manifest.backend));
     }
-    let Some(expected) = manifest.trace_hash.clone() else { return Err(RerunError::Unfinished(manifest.name)) };
+    let Some(stated) = manifest.trace_hash.clone() else { return Err(RerunError::Unfinished(manifest.name)) };
     let (_, retired) = event_log::compat::manifest::split_question(&manifest.plan);
     if let Some(setting) = retired.iter().find(|setting| setting.is_removed) {
         return Err(ReadError::Line { file: path.display().to_string(), line: 1, message: setting.message() }.into());
     }
-    let warnings = warnings(&manifest, &build);
+    let mut warnings = warnings(&manifest, &build);
     let io = |source| RerunError::Io { path: path.clone(), source };
     let text = event_log::file::read_to_string(&path.with_file_name(PLAN)).unwrap_or_default();
-    let request = Request { plan: &manifest.plan, plan_text: &text, out, build, threads, show };
-    let finished = run(&request)?;
+    let (expected, _) = event_log::trace::hash_of(&path).map_err(io)?;
+    if expected != stated {
+        warnings.push(format!("its records were altered: their hash is {expected}, and the manifest states {stated}"));
+    }
+    let schema = event_log::Version { minor: manifest.schema.minor.min(event_log::SCHEMA.minor), ..manifest.schema };
+    let finished = Sweep { threads, show, part, schema, ..Sweep::new(&plan, build) }.start(out, &text)?;
     let same = finished.manifest.trace_hash.as_deref() == Some(expected.as_str());
     let difference = if same { None } else { first_difference(&path, &finished.folder.join(RECORDS)).map_err(io)? };
     Ok(Rerun { warnings, finished, expected, difference })

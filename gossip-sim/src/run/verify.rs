@@ -7,10 +7,10 @@ use std::path::Path;
 use event_log::compat::manifest::{split_question, stored_plan_sha256};
 use event_log::compat::{self, Retired};
 use event_log::folder::PLAN;
-use event_log::manifest::Manifest;
+use event_log::manifest::ExtendedManifest;
 use event_log::plan::network::Latency;
-use event_log::plan::{Backend, Plan};
-use event_log::read::{Summary, Visit, visit};
+use event_log::plan::{Backend, ExtendedPlan, Plan, Setting};
+use event_log::read::{Summary, Visit, extended_manifest_of, visit};
 use event_log::record::{Line, MASTER, RecordBody};
 use event_log::trace::hash_of;
 
@@ -44,8 +44,9 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
     let mut tally = Tally::default();
     let Summary { manifest, truncated, unknown } = visit(&path, &mut tally)?;
     let records = tally.records + unknown;
-    let runs = manifest.plan.runs().len();
-    let complete = tally.complete.range(..runs as u32).count();
+    let whole = extended_manifest_of(&path)?;
+    let runs = whole.runs();
+    let (complete, runs) = (runs.iter().filter(|run| tally.complete.contains(&run.index)).count(), runs.len());
     let mut findings = vec![
         Finding { good: true, text: format!("schema {}, {records} records, {unknown} unknown", manifest.schema) },
         Finding { good: !truncated, text: format!("the last line is {}", if truncated { "cut off" } else { "whole" }) },
@@ -53,7 +54,7 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
         compare("the plan's seed", &manifest.plan.seed, Some(&manifest.seed)),
         Finding { good: complete == runs, text: format!("{complete} of {runs} runs are complete") },
     ];
-    findings.push(compare_plan_file(&path.with_file_name(PLAN), &manifest));
+    findings.push(compare_plan_file(&path.with_file_name(PLAN), &whole));
     if manifest.backend == Backend::Sim {
         findings.push(compare("the records' hash", &hash_of(&path).map_err(io)?.0, manifest.trace_hash.as_ref()));
         findings.push(compare("the record count", &records, manifest.simulation.as_ref().map(|it| &it.records)));
@@ -73,7 +74,7 @@ fn compare<T: PartialEq + fmt::Display>(what: &str, found: &T, stated: Option<&T
     Finding { good: stated == Some(found), text }
 }
 
-fn compare_plan_file(path: &Path, manifest: &Manifest) -> Finding {
+fn compare_plan_file(path: &Path, manifest: &ExtendedManifest) -> Finding {
     let (good, verdict) = if path.metadata().is_ok_and(|file| file.len() > 0) {
         match is_same_plan(path, manifest) {
             Ok(true) => (true, "is the plan of the manifest".to_owned()),
@@ -86,12 +87,15 @@ fn compare_plan_file(path: &Path, manifest: &Manifest) -> Finding {
     Finding { good, text: format!("{PLAN} {verdict}") }
 }
 
-fn is_same_plan(path: &Path, manifest: &Manifest) -> Result<bool, String> {
+fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
     let text = event_log::file::read_to_string(path).map_err(|error| error.to_string())?;
-    let mut plan: Plan = compat::plan::from_str(&text).map_err(|error| error.message().to_owned())?;
+    let ExtendedPlan { mut plan, mut extensions, .. } =
+        ExtendedPlan::unchecked(&text).map_err(|error| error.message().to_owned())?;
+    let manifest = &whole.manifest;
     let (question, retired) = split_question(&manifest.plan);
     let stated = Plan { question: question.to_owned(), ..manifest.plan.clone() };
-    // Flags override these two.
+    // Flags override these.
+    extensions.place = whole.extensions.place;
     plan.seed = stated.seed;
     plan.record.inputs |= stated.record.inputs;
     // The manifest has the contents of a latency file, and the file is not part of the result.
@@ -105,7 +109,19 @@ fn is_same_plan(path: &Path, manifest: &Manifest) -> Result<bool, String> {
     }
     let removed = |setting: Retired| setting.is_removed.then(|| setting.to_string());
     let own: BTreeSet<String> = compat::plan::retired(&text).into_iter().filter_map(|(_, it)| removed(it)).collect();
-    Ok(plan == stated && own == retired.into_iter().filter_map(removed).collect())
+    let same_extensions = effects(&ExtendedPlan::new(plan.clone(), extensions)) == effects(&whole.plan());
+    Ok(plan == stated && same_extensions && own == retired.into_iter().filter_map(removed).collect())
+}
+
+/// Returns what the extensions of a plan do. A missing entry of a setting has the same effect as an empty one.
+fn effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
+    let of = |setting: &Setting| (plan.describe_faults(&setting.name), plan.time_per_byte(&setting.name));
+    (
+        plan.runs(),
+        plan.extensions.idle,
+        plan.extensions.image.clone(),
+        plan.plan.settings.iter().map(of).collect::<Vec<_>>(),
+    )
 }
 
 fn names_a_file(latency: &Latency) -> bool {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use event_log::plan::Start;
 use event_log::plan::schedule::{Arrival, Strike};
 
 use super::{Conductor, RunError, State};
@@ -28,7 +29,28 @@ pub(super) enum Task {
     Wake(NodeId),
 }
 
+/// The stages of a run that take time.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Stage {
+    Starting,
+    Converging,
+    Idle,
+    Events,
+}
+
 impl Conductor<'_> {
+    /// Shows that a share of a stage is done. The stages weigh about what they cost: each node learns every member, and
+    /// later works for as long as virtual time lasts.
+    pub(super) fn advance(&self, stage: Stage, share: f64) {
+        let events = &self.plan.events;
+        let joins = if self.plan.cluster.start == Start::Preloaded { 0.0 } else { f64::from(self.key.size) / 50.0 };
+        let busy = f64::from(events.count) * (0.5 + events.every.unwrap_or(events.quiet).get().as_secs_f64());
+        let weights = [joins * 0.7, joins * 0.3, self.extended.extensions.idle.get().as_secs_f64(), busy];
+        let done = weights[..stage as usize].iter().sum::<f64>() + weights[stage as usize] * share;
+        // The end of a run takes some time too.
+        self.gauge.share(0.97 * done / weights.iter().sum::<f64>());
+    }
+
     pub(super) fn run_to(&mut self, until: Duration) -> Result<(), RunError> {
         while self.now() < until {
             self.cluster.run_to(until.min(self.now() + SLICE));

@@ -6,6 +6,7 @@ use event_log::plan::{node_name, origins};
 use event_log::record::RecordBody;
 use gossip_core::{Command, Outcome};
 
+use super::agenda::Stage;
 use super::{COLLECT_INTERVAL, Conductor, Host, RunError, State};
 use crate::NodeId;
 
@@ -18,7 +19,7 @@ impl Conductor<'_> {
     /// Waits a random part of a gossip interval before event `index`. Otherwise all events could have the same phase,
     /// because the waits of a plan may be multiples of the interval.
     pub(super) fn fall_at_a_random_phase(&mut self, index: u32) -> Result<(), RunError> {
-        let phase = origins::phase(self.plan.seed, self.key, index, self.config.gossip_interval);
+        let phase = origins::phase(self.run.seed, self.key, index, self.config.gossip_interval);
         self.wait_until(self.now() + phase)
     }
 
@@ -33,10 +34,10 @@ impl Conductor<'_> {
         let (begin, count) = (self.now(), self.plan.events.count);
         let mut started = Vec::new();
         for index in 0..count {
-            self.wait_until(begin + origins::start(self.plan.seed, self.key, index, every))?;
+            self.wait_until(begin + origins::start(self.run.seed, self.key, index, every))?;
             self.gauge.phase(&format!("event {} of {count}", index + 1));
             started.extend(self.start_event(index)?);
-            self.gauge.share(f64::from(index + 1) / f64::from(count));
+            self.advance(Stage::Events, f64::from(index + 1) / f64::from(count));
         }
         self.await_events(&started)
     }
@@ -109,7 +110,7 @@ impl Conductor<'_> {
                 .collect();
             let lasting: Vec<&str> = awake.iter().filter(|name| !soon.contains(*name)).copied().collect();
             let eligible = if lasting.is_empty() { &awake } else { &lasting };
-            if let Some(origin) = origins::choose(self.plan.seed, self.key, index, eligible) {
+            if let Some(origin) = origins::choose(self.run.seed, self.key, index, eligible) {
                 let id = self.id(origin);
                 return Ok(Some(id));
             }
@@ -147,5 +148,7 @@ impl Conductor<'_> {
             missing: missing.iter().take(MISSING_MAX).map(|&id| node_name(id)).collect(),
         };
         self.tell(what);
+        let times = self.cluster.observer_mut().take_times(place, start, &awaited, self.plan.events.limit.get());
+        self.measured.events.extend(times);
     }
 }

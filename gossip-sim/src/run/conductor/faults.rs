@@ -20,7 +20,7 @@ impl Conductor<'_> {
         for strike in self.strikes.clone() {
             let at = self.run_start + strike.at;
             if let Action::Churn(churn) = &strike.action {
-                let arrivals = schedule::arrivals(self.plan.seed, self.key, strike.fault, churn);
+                let arrivals = schedule::arrivals(self.run.seed, self.key, strike.fault, churn);
                 for (number, arrival) in arrivals.into_iter().enumerate() {
                     let (fault, text) = (strike.fault, strike.text.clone());
                     self.put(at + arrival.at, Task::Churn { fault, text, arrival, number });
@@ -80,7 +80,10 @@ impl Conductor<'_> {
     ) {
         for &id in victims {
             self.order(strike.fault, &strike.text, id);
-            self.cluster.impair(id, strike.fault, impairment.clone());
+            match (impairment, self.extended.burst(&self.key.setting, strike.fault)) {
+                (Impairment::Loss(loss), Some(burst)) => self.cluster.impair_in_bursts(id, strike.fault, *loss, burst),
+                _ => self.cluster.impair(id, strike.fault, impairment.clone()),
+            }
             if let Some((state, end)) = until {
                 self.hosts[id as usize].state = state;
                 self.put(end, Task::Wake(id));
@@ -148,7 +151,7 @@ impl Conductor<'_> {
         if free.len() <= 2 {
             return;
         }
-        let mut rng = stream(self.plan.seed, self.key, &format!("churn/{fault}/{:?}/{number}", arrival.turn));
+        let mut rng = stream(self.run.seed, self.key, &format!("churn/{fault}/{:?}/{number}", arrival.turn));
         let id = free[below(&mut rng, free.len())];
         if arrival.turn == Turn::Leave {
             return self.leave(fault, text, id);

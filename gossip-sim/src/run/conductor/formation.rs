@@ -8,6 +8,7 @@ use event_log::plan::{Start, node_name};
 use event_log::record::RecordBody;
 use gossip_core::MemberTable;
 
+use super::agenda::Stage;
 use super::{Conductor, Host, RunError, State};
 use crate::{Addresses as _, NodeId, StartOptions};
 
@@ -30,15 +31,18 @@ impl Conductor<'_> {
             self.run_to(interval * id)?;
             self.start(id, None);
             self.join(id, if burst { id.min(1) } else { id });
+            self.advance(Stage::Starting, (f64::from(id) / f64::from(size)).powi(2));
         }
         let (from, limit) = (self.now(), self.plan.cluster.convergence_limit);
         self.gauge.phase("converging");
         let mut ask: Vec<NodeId> = (0..size).collect();
-        let mut all = true;
+        let (mut all, mut fewest) = (true, ask.len());
         loop {
             let cluster = &self.cluster;
             let behind: Vec<NodeId> =
                 ask.iter().copied().filter(|&id| cluster.node(id).live_members() != size).collect();
+            fewest = fewest.min(behind.len());
+            self.advance(Stage::Converging, 1.0 - fewest as f64 / f64::from(size));
             match (behind.is_empty(), all) {
                 (true, true) => break,
                 // Nodes that saw all members before may have lost some since.
@@ -55,6 +59,42 @@ impl Conductor<'_> {
         }
         let took_ns = self.now().as_nanos() as u64;
         self.tell(RecordBody::Converged { size, took_ns, joined: size });
+        Ok(())
+    }
+
+    /// Waits until no node spreads updates about members, so that the joins do not count as the cost of events.
+    pub(super) fn await_end_of_news(&mut self) -> Result<(), RunError> {
+        self.gauge.phase("waiting for the end of join news");
+        let (from, limit) = (self.now(), self.plan.cluster.convergence_limit);
+        loop {
+            let busy = (0..self.key.size).filter(|&id| self.cluster.node(id).member_updates_pending() > 0).count();
+            if busy == 0 {
+                return Ok(());
+            }
+            if self.now() >= from + limit.get() {
+                self.warn(format!(
+                    "{busy} nodes still spread news about members after {limit}: the traffic includes it"
+                ));
+                return Ok(());
+            }
+            self.run_to(self.now() + VIEW_INTERVAL)?;
+        }
+    }
+
+    /// Records the traffic of all nodes, and lets them be idle. The counts at the start of the run end the measurement.
+    pub(super) fn idle(&mut self, span: Duration) -> Result<(), RunError> {
+        if span.is_zero() {
+            return Ok(());
+        }
+        self.gauge.phase("idle");
+        let from = self.now();
+        let before = self.cluster.observer().reading(from);
+        (0..self.key.size).for_each(|id| self.cluster.observer_mut().traffic(from, id));
+        for percent in 1..=100 {
+            self.run_to(from + span * percent / 100)?;
+            self.advance(Stage::Idle, f64::from(percent) / 100.0);
+        }
+        self.measured.idle = Some(self.cluster.observer().reading(self.now()).since(&before));
         Ok(())
     }
 
@@ -80,7 +120,7 @@ impl Conductor<'_> {
         let drift_ppm = if drift == 0 {
             0
         } else {
-            let mut rng = stream(self.plan.seed, self.key, &format!("drift/{name}"));
+            let mut rng = stream(self.run.seed, self.key, &format!("drift/{name}"));
             below(&mut rng, 2 * drift as usize + 1) as i32 - drift as i32
         };
         let options =
@@ -98,7 +138,7 @@ impl Conductor<'_> {
     pub(super) fn join(&mut self, id: NodeId, members: NodeId) {
         let members: Vec<NodeId> =
             (0..members).filter(|&other| other != id && self.hosts[other as usize].is_living()).collect();
-        let seeds = schedule::seeds(self.plan.seed, &node_name(id), members.len());
+        let seeds = schedule::seeds(self.run.seed, &node_name(id), members.len());
         let seeds: Vec<NodeId> = seeds.into_iter().map(|index| members[index]).collect();
         self.cluster.join(id, &seeds);
     }

@@ -11,22 +11,22 @@ mod faults;
 mod formation;
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::plan::schedule::{self, Strike};
-use event_log::plan::{Plan, RunKey, Setting, Start, node_name};
+use event_log::plan::schedule::Strike;
+use event_log::plan::{ExtendedPlan, Plan, Run, RunKey, Setting, Start, node_name};
 use event_log::record::RecordBody;
 use gossip_core::Config;
 use netem::seed::child;
 use thiserror::Error;
 
-use self::agenda::Task;
+use self::agenda::{Stage, Task};
+use super::measure::Measured;
 use super::network::network;
 use super::progress::Gauge;
-use super::recorder::{FORMATION_RECORDED_MAX, Recorder};
+use super::recorder::Recorder;
 use crate::{Cluster, NodeId};
 
 /// Interval at which the nodes without an event are counted, as at the master.
@@ -86,8 +86,20 @@ impl Host {
     }
 }
 
+/// What happens between the formation of a cluster and its first event.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Prelude {
+    /// Nothing, as in logs before schema 1.4.
+    None,
+    /// The news of the joins ends. Then the cluster is idle for this time.
+    Idle(Duration),
+}
+
 pub(super) struct Conductor<'a> {
+    extended: &'a ExtendedPlan,
     plan: &'a Plan,
+    run: &'a Run,
+    prelude: Prelude,
     key: &'a RunKey,
     setting: &'a Setting,
     config: Config,
@@ -103,25 +115,29 @@ pub(super) struct Conductor<'a> {
     run_start: Duration,
     crashed: Vec<(NodeId, Duration)>,
     gauge: &'a Gauge,
+    measured: Measured,
 }
 
 impl<'a> Conductor<'a> {
-    /// Prepares run `index` of a plan. Its records go to `out`, and begin at `base_ns` of the log's time.
+    /// Prepares a run of a plan.
     pub(super) fn new(
-        plan: &'a Plan,
-        key: &'a RunKey,
-        index: u32,
-        base_ns: u64,
-        out: File,
+        extended: &'a ExtendedPlan,
+        run: &'a Run,
+        prelude: Prelude,
+        recorder: Recorder,
         gauge: &'a Gauge,
     ) -> Result<Self, RunError> {
+        let (plan, key) = (&extended.plan, &run.key);
         let setting = plan.setting(&key.setting).expect("runs are made from the plan's settings");
-        let seed = child(plan.seed, &format!("run/{}/{}", key.size, key.setting));
-        let silent = key.size > FORMATION_RECORDED_MAX;
-        let mut cluster = Cluster::new(seed, Recorder::new(out, index, base_ns, silent));
+        let seed = child(run.seed, &format!("run/{}/{}", key.size, key.setting));
+        let mut cluster = Cluster::new(seed, recorder);
         cluster.set_network(network(&plan.network(setting)).map_err(RunError::Plan)?);
+        cluster.set_time_per_byte(extended.time_per_byte(&key.setting));
         Ok(Self {
+            extended,
             plan,
+            run,
+            prelude,
             key,
             setting,
             config: plan.protocol.config().map_err(RunError::Plan)?,
@@ -135,12 +151,13 @@ impl<'a> Conductor<'a> {
             run_start: Duration::ZERO,
             crashed: Vec::new(),
             gauge,
+            measured: Measured::default(),
         })
     }
 
     /// Conducts the whole run. The records before an error are written.
     pub(super) fn run(mut self) -> Result<RunDone, RunError> {
-        let result = self.conduct();
+        let result = self.conduct().and_then(|()| self.await_faults()).and_then(|()| self.end_run());
         if let Err(error) = &result {
             self.tell(RecordBody::Warning { text: error.to_string() });
         }
@@ -150,15 +167,30 @@ impl<'a> Conductor<'a> {
         Ok(RunDone { virtual_time: self.cluster.now(), steps: self.cluster.stats().steps })
     }
 
+    /// Conducts the run until its last event is complete.
+    pub(super) fn measure(mut self) -> Result<Measured, RunError> {
+        self.conduct()?;
+        Ok(self.measured)
+    }
+
+    /// Forms the cluster, and conducts its events.
     fn conduct(&mut self) -> Result<(), RunError> {
-        let wrong = |error: schedule::ScheduleError| RunError::Plan(error.to_string());
-        self.strikes = schedule::draw(self.plan.seed, self.key, self.setting, &self.names).map_err(wrong)?;
+        self.strikes =
+            self.extended.strikes(self.run, &self.names).map_err(|error| RunError::Plan(error.to_string()))?;
         match self.plan.cluster.start {
             Start::Joined | Start::Burst => self.form()?,
             Start::Preloaded => self.preload(),
         }
         self.cluster.observer_mut().formed();
-        let mut faults: Vec<String> = self.setting.faults.iter().map(ToString::to_string).collect();
+        if let Prelude::Idle(idle) = self.prelude {
+            if let Some(warning) = self.plan.network(self.setting).warning() {
+                self.warn(warning);
+            }
+            self.await_end_of_news()?;
+            self.idle(idle)?;
+        }
+        let before = self.cluster.observer().reading(self.now());
+        let mut faults = self.extended.describe_faults(&self.key.setting);
         faults.extend(self.setting.network.as_ref().map(|network| format!("network: {network}")));
         self.tell(RecordBody::RunStarted { key: self.key.clone(), faults });
         self.count_living();
@@ -175,11 +207,11 @@ impl<'a> Conductor<'a> {
                     self.fall_at_a_random_phase(index)?;
                 }
                 self.run_event(index)?;
-                self.gauge.share(f64::from(index + 1) / f64::from(count));
+                self.advance(Stage::Events, f64::from(index + 1) / f64::from(count));
             }
         }
-        self.await_faults()?;
-        self.end_run()
+        self.measured.busy = self.cluster.observer().reading(self.now()).since(&before);
+        Ok(())
     }
 
     fn now(&self) -> Duration {

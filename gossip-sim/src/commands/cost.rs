@@ -1,0 +1,87 @@
+//! `gossip-sim cost`: time beside traffic.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Args;
+use event_log::plan::{ExtendedPlan, RunKey};
+use gossip_sim::run::Show;
+use gossip_sim::run::measure::{Measured, Rates, measure};
+
+use super::estimate::{Estimate, median, t_95};
+use super::{output, plans};
+
+const HEADER: &str = "strategy,loss,all_know_ms,low_ms,high_ms,slowest_ms,datagrams,bytes,idle_datagrams,idle_bytes,\
+                      busiest_datagrams,nodes,setting";
+
+/// Prints the time until all know beside the traffic, for each size and setting of some plans.
+///
+/// The time is the mean of the clusters' medians, with its 95 % interval, and that of the slowest event. Traffic is what
+/// a node sends per second, during the events and before them; the busiest node's includes what it receives.
+/// `strategy` is the name of the plan, and `loss` that of its network.
+#[derive(Debug, Args)]
+pub(crate) struct Cost {
+    /// Files of plans with `repeat` of at least 3.
+    #[arg(required = true)]
+    plans: Vec<PathBuf>,
+    /// Print the table as CSV.
+    #[arg(long)]
+    csv: bool,
+    /// Number of parallel runs, by default one per processor. The numbers do not depend on it.
+    #[arg(long)]
+    threads: Option<usize>,
+}
+
+/// The values of one cluster.
+struct Cluster {
+    all_know_ms: Vec<f64>,
+    idle: Rates,
+    busy: Rates,
+}
+
+pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
+    let mut checked = Vec::new();
+    for path in &arguments.plans {
+        let plan = plans::load(path)?;
+        if plan.extensions.repeat < 3 {
+            return Err(format!("{}: an interval needs three clusters or more: write repeat = 5", path.display()));
+        }
+        if plan.extensions.idle.get().is_zero() {
+            return Err(format!("{}: idle traffic cannot be measured in no time: remove `idle`", path.display()));
+        }
+        checked.push((plans::threads_for(&plan, &plan.runs(), arguments.threads)?, plan));
+    }
+    let mut rows = vec![output::header(HEADER)];
+    for (number, (threads, plan)) in checked.iter().enumerate() {
+        output::note(&format!("plan {} of {}: {}", number + 1, checked.len(), plan.plan.name));
+        let reduce =
+            |it: Measured| Cluster { all_know_ms: it.all_know_ms(), idle: it.idle.unwrap_or_default(), busy: it.busy };
+        let runs =
+            measure(plan, *threads, Show::Yes, reduce).map_err(|error| format!("{}: {error}", plan.plan.name))?;
+        for (first, _) in runs.iter().filter(|(run, _)| run.repetition == 0) {
+            let clusters: Vec<&Cluster> = runs.iter().filter(|(run, _)| run.key == first.key).map(|it| &it.1).collect();
+            rows.push(row(plan, &first.key, &clusters));
+        }
+    }
+    output::print(&if arguments.csv { output::csv(&rows) } else { output::columns(&rows) })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> {
+    let mean = |of: fn(&Cluster) -> f64| Estimate::mean(&clusters.iter().map(|it| of(it)).collect::<Vec<f64>>());
+    let time = mean(|it| median(it.all_know_ms.clone()));
+    let (low, high) =
+        if time.value.is_finite() { time.limits(t_95(clusters.len() - 1)) } else { (time.value, time.value) };
+    let slowest = clusters.iter().flat_map(|it| &it.all_know_ms).copied().fold(0.0, f64::max);
+    let traffic: [fn(&Cluster) -> f64; 5] = [
+        |it| it.busy.datagrams,
+        |it| it.busy.bytes,
+        |it| it.idle.datagrams,
+        |it| it.idle.bytes,
+        |it| it.busy.busiest_datagrams,
+    ];
+    let values = [time.value, low.max(0.0), high, slowest].into_iter().chain(traffic.map(|of| mean(of).value));
+    let loss = plan.plan.network(plan.plan.setting(&key.setting).expect("a setting of the plan")).loss.value();
+    let names = [plan.plan.name.clone(), loss.to_string()].into_iter();
+    names.chain(values.map(|value| format!("{value:.2}"))).chain([key.size.to_string(), key.setting.clone()]).collect()
+}

@@ -1,0 +1,118 @@
+//! Step 3: real clusters against simulated ones.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use event_log::folder::RECORDS;
+use event_log::plan::{Backend, RunKey};
+use event_log::read::{Visit, visit};
+use event_log::record::{EventKey, Line, RecordBody};
+use gossip_sim::run::Show;
+use gossip_sim::run::measure::measure;
+
+use super::Comparison;
+use crate::commands::estimate::{Estimate, median, t_95};
+use crate::commands::plans;
+
+/// Real and simulated times may differ by this share.
+const TOLERANCE: f64 = 0.1;
+/// Least number of real clusters for an interval.
+const REAL_MIN: usize = 3;
+
+pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<usize>) -> Result<Comparison, String> {
+    let mut plan = plans::of_result(result)?;
+    let mut log = Log { limit_ms: plan.plan.events.limit.get().as_secs_f64() * 1e3, ..Log::default() };
+    let backend = visit(&result.join(RECORDS), &mut log).map_err(|error| error.to_string())?.manifest.backend;
+    if backend == Backend::Sim {
+        return Err(format!("{} is a simulated result: name one of real nodes", result.display()));
+    }
+    let keys: Vec<RunKey> = plan.runs().into_iter().filter(|run| run.repetition == 0).map(|run| run.key).collect();
+    let real = |key: &RunKey| log.clusters.iter().filter(|it| it.0 == *key).map(|it| it.1).collect::<Vec<f64>>();
+    if let Some(key) = keys.iter().find(|key| real(key).len() < REAL_MIN) {
+        let (name, count) = (result.display(), real(key).len());
+        return Err(format!(
+            "{name} has {count} complete clusters of N = {} · {}, and an interval needs {REAL_MIN}: run the plan with \
+             repeat = 5",
+            key.size, key.setting
+        ));
+    }
+    plan.plan.seed = seed;
+    let plan = plans::for_band(plan, clusters);
+    let threads = plans::threads_for(&plan, &plan.runs(), threads)?;
+    let simulated =
+        measure(&plan, threads, Show::Yes, |it| median(it.all_know_ms())).map_err(|error| error.to_string())?;
+    let simulated = |key: &RunKey| simulated.iter().filter(|it| it.0.key == *key).map(|it| it.1).collect::<Vec<f64>>();
+    Ok(Comparison {
+        title: format!(
+            "Time until all know on {backend}: geometric mean of the clusters' medians, and the 95 % interval of the \
+             ratio\nto {clusters} simulated clusters. The ratio must be within {} % of 1.",
+            TOLERANCE * 100.0
+        ),
+        header: "setting,nodes,real_clusters,real_ms,simulated_ms,ratio,low,high",
+        rows: keys.iter().map(|key| row(key, &real(key), &simulated(key))).collect(),
+    })
+}
+
+fn row(key: &RunKey, real: &[f64], simulated: &[f64]) -> (Vec<String>, bool) {
+    let logarithm = |times: &[f64]| Estimate::mean(&times.iter().map(|&ms| libm::log(ms)).collect::<Vec<f64>>());
+    let (ours, theirs) = (logarithm(real), logarithm(simulated));
+    let difference = ours.minus(theirs);
+    // The smaller sample's degrees of freedom give a slightly wide interval.
+    let (low, high) = difference.limits(t_95(real.len().min(simulated.len()) - 1));
+    let times = [ours.value, theirs.value].map(|value| format!("{:.1}", libm::exp(value)));
+    let ratios = [difference.value, low, high].map(|value| format!("{:.3}", libm::exp(value)));
+    let names = [key.setting.clone(), key.size.to_string(), real.len().to_string()];
+    (names.into_iter().chain(times).chain(ratios).collect(), (libm::exp(difference.value) - 1.0).abs() <= TOLERANCE)
+}
+
+/// Finds the median time until all know in each complete run of a log.
+#[derive(Default)]
+struct Log {
+    limit_ms: f64,
+    clusters: Vec<(RunKey, f64)>,
+    offsets_ns: BTreeMap<String, i64>,
+    /// Time at which each node was added, on the master's clock.
+    added: BTreeMap<String, i128>,
+    key: Option<RunKey>,
+    events: BTreeMap<EventKey, Spread>,
+}
+
+#[derive(Default)]
+struct Spread {
+    start: Option<i128>,
+    /// Time of each receipt, and the time at which its node was added.
+    receipts: Vec<(i128, i128)>,
+    is_complete: bool,
+}
+
+impl Spread {
+    fn all_know_ms(&self, limit_ms: f64) -> Option<f64> {
+        let start = self.start?;
+        let last = self.receipts.iter().filter(|(_, added)| *added <= start).map(|(at, _)| at - start).max();
+        Some(last.map(|ns| ns as f64 / 1e6).filter(|&ms| self.is_complete && ms <= limit_ms).unwrap_or(f64::INFINITY))
+    }
+}
+
+impl Visit for Log {
+    fn line(&mut self, line: Line) {
+        let at = i128::from(line.record.at_ns) + i128::from(self.offsets_ns.get(&line.node).copied().unwrap_or(0));
+        match line.record.what {
+            RecordBody::ClockOffset { name, offset_ns, .. } => drop(self.offsets_ns.insert(name, offset_ns)),
+            RecordBody::NodeAdded { name, .. } => drop(self.added.insert(name, at)),
+            RecordBody::RunStarted { key, .. } => (self.key, self.events) = (Some(key), BTreeMap::new()),
+            RecordBody::EventStarted { event, .. } => self.events.entry(event).or_default().start = Some(at),
+            RecordBody::EventReceived { event, .. } => {
+                let added = self.added.get(&line.node).copied().unwrap_or(i128::MIN);
+                self.events.entry(event).or_default().receipts.push((at, added));
+            }
+            RecordBody::EventCompleted { event, expected, informed, .. } => {
+                self.events.entry(event).or_default().is_complete = informed >= expected;
+            }
+            RecordBody::RunEnded { complete: true } => {
+                let times: Vec<f64> = self.events.values().filter_map(|it| it.all_know_ms(self.limit_ms)).collect();
+                self.clusters.extend(self.key.take().map(|key| (key, median(times))));
+            }
+            _ => {}
+        }
+    }
+}

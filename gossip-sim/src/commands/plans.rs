@@ -1,0 +1,84 @@
+//! Plans for the simulator, from a file or from a result.
+
+use std::path::Path;
+use std::time::Duration;
+
+use event_log::folder::RECORDS;
+use event_log::plan::network::{Latency, Network};
+use event_log::plan::{Backend, ExtendedPlan, Run};
+use event_log::read::extended_manifest_of;
+use netem::spec::Span;
+
+use super::output;
+
+/// One-way time between two containers or processes of one machine.
+const ONE_MACHINE: Duration = Duration::from_micros(100);
+
+/// Reads a plan file, checks that the simulator can run it, and prints its warnings.
+pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
+    let plan = ExtendedPlan::load(path).map_err(|error| error.to_string())?;
+    event_log::compat::plan::warn(path);
+    plan.check_backend(path, Backend::Sim).map_err(|error| error.to_string())?;
+    let networks = plan.plan.settings.iter().filter_map(|setting| setting.network.as_ref()).chain(&plan.plan.network);
+    if let Some(warning) = networks.filter_map(Network::warning).next() {
+        output::warn(&format!("{}: {warning}", path.display()));
+    }
+    Ok(plan)
+}
+
+/// Returns the plan and seed of a result. Real nodes get the latency of one machine.
+pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
+    let log = folder.join(RECORDS);
+    let manifest = extended_manifest_of(&log).map_err(|error| error.to_string())?;
+    let refused = |why: String| Err(format!("{}: {why}", folder.display()));
+    let mut plan = manifest.plan();
+    if !plan.plan.application.is_empty() {
+        let application = plan.plan.application.join(" ");
+        return refused(format!("its nodes ran the application `{application}`, which cannot run in virtual time"));
+    }
+    if let Some(removed) = event_log::compat::manifest::removed(&plan.plan) {
+        return refused(format!("it was made with {removed}, which this version cannot simulate"));
+    }
+    if is_of_serf(&log) {
+        return refused("its nodes were Serf agents, and the simulator runs only Hearsay's".to_owned());
+    }
+    plan.plan.seed = manifest.manifest.seed;
+    if manifest.manifest.backend != Backend::Sim {
+        set_latency(&mut plan, Span::new(ONE_MACHINE).expect("less than a day"));
+    }
+    Ok(plan)
+}
+
+/// Looks at the first node that started.
+fn is_of_serf(log: &Path) -> bool {
+    use std::io::BufRead as _;
+
+    use event_log::record::{Line, RecordBody};
+    let Ok(file) = event_log::file::open(log) else { return false };
+    let version = |line: String| match serde_json::from_str::<Line>(&line).ok()?.record.what {
+        RecordBody::NodeStarted { version, .. } => Some(version),
+        _ => None,
+    };
+    std::io::BufReader::new(file).lines().skip(1).map_while(Result::ok).find_map(version).is_some_and(|it| it == "serf")
+}
+
+/// Sets the latency of the settings that have no network of their own.
+pub(crate) fn set_latency(plan: &mut ExtendedPlan, latency: Span) {
+    plan.plan.network.get_or_insert_default().latency = Latency::Constant(latency);
+}
+
+/// Returns a plan for `clusters` clusters of each size and setting, without idle time. They share no seed with the
+/// plan's own.
+pub(crate) fn for_band(mut plan: ExtendedPlan, clusters: u32) -> ExtendedPlan {
+    plan.plan.seed = netem::seed::child(plan.plan.seed, "band");
+    (plan.extensions.repeat, plan.extensions.idle) = (clusters, Span::default());
+    plan
+}
+
+/// Returns the number of threads: those that are `wanted`, or fewer if their runs do not fit into memory together.
+pub(crate) fn threads_for(plan: &ExtendedPlan, runs: &[Run], wanted: Option<usize>) -> Result<usize, String> {
+    let wanted = super::run::threads(wanted);
+    let fit = gossip_sim::run::memory::fit(plan, runs, wanted).map_err(|error| error.to_string())?;
+    fit.note.inspect(|note| output::note(note));
+    Ok(fit.threads)
+}

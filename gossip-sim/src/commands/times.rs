@@ -1,0 +1,114 @@
+//! `gossip-sim times`: the times of many simulated clusters, for the band in a report.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Args;
+use gossip_sim::run::Show;
+use gossip_sim::run::measure::{Measured, measure};
+use netem::spec::Span;
+
+use super::estimate::median;
+use super::{output, plans};
+
+/// Name of the output in a result folder.
+const SIMULATED: &str = "simulated.csv";
+/// Most rows of a cluster.
+const ROWS_MAX: usize = 256;
+
+/// Simulates many clusters of a plan, and writes as CSV when 1, 2, ... all nodes know an event.
+///
+/// Each time is the median over the events of one cluster, in milliseconds, or `inf` beyond the plan's limit.
+#[derive(Debug, Args)]
+pub(crate) struct Times {
+    /// File of a plan, or a result folder. The times of a result go to its file simulated.csv.
+    plan: PathBuf,
+    /// Number of clusters for each size and setting.
+    #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    clusters: u32,
+    /// Master seed instead of the plan's.
+    #[arg(long)]
+    seed: Option<u64>,
+    /// One-way latency instead of the plan's. For a result of real nodes the default is 100us.
+    #[arg(long, value_name = "TIME")]
+    latency: Option<Span>,
+    /// File for the times, instead of standard output or the result's.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Number of parallel runs, by default one per processor. The times do not depend on it.
+    #[arg(long)]
+    threads: Option<usize>,
+}
+
+pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
+    let is_result = arguments.plan.is_dir();
+    let mut plan = if is_result { plans::of_result(&arguments.plan)? } else { plans::load(&arguments.plan)? };
+    plan.plan.seed = arguments.seed.unwrap_or(plan.plan.seed);
+    if let Some(latency) = arguments.latency {
+        plans::set_latency(&mut plan, latency);
+    }
+    let plan = plans::for_band(plan, arguments.clusters);
+    let out = arguments.out.clone().or_else(|| is_result.then(|| arguments.plan.join(SIMULATED)));
+    out.as_deref().map(output::check_writable).transpose()?;
+    let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
+    let mut curves = measure(&plan, threads, Show::Yes, |it| curve(&it)).map_err(|error| error.to_string())?;
+    let keys = (curves.len() / arguments.clusters as usize) as u32;
+    curves.sort_by_key(|(run, _)| (run.index % keys, run.repetition));
+    let mut rows = vec![output::header("size,setting,cluster,informed,ms")];
+    for (run, curve) in curves {
+        let (size, cluster) = (run.key.size.to_string(), (run.repetition + 1).to_string());
+        rows.extend(curve.into_iter().map(|(informed, ms)| {
+            vec![size.clone(), run.key.setting.clone(), cluster.clone(), informed.to_string(), format!("{ms:.3}")]
+        }));
+    }
+    match out {
+        Some(path) => {
+            output::save(&path, &output::csv(&rows))?;
+            output::print(&format!("{} simulated clusters: {}\n", arguments.clusters, path.display()))?;
+        }
+        None => output::print(&output::csv(&rows))?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns numbers of informed nodes with their median times. The last time is that until all of an event's nodes know,
+/// also for events that had more nodes to reach than others.
+fn curve(cluster: &Measured) -> Vec<(usize, f64)> {
+    let Some(all) = cluster.events.iter().map(Vec::len).min() else { return Vec::new() };
+    let rows = all.min(ROWS_MAX);
+    let point = |row: usize| {
+        let informed = 1 + row * (all - 1) / (rows - 1).max(1);
+        let times = if informed == all {
+            cluster.all_know_ms()
+        } else {
+            cluster.events.iter().map(|it| it[informed - 1]).collect()
+        };
+        (informed, median(times))
+    };
+    (0..rows).map(point).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn curve_of(events: Vec<Vec<f64>>) -> Vec<(usize, f64)> {
+        let mut cluster = Measured::default();
+        cluster.events = events;
+        curve(&cluster)
+    }
+
+    #[test]
+    fn the_last_row_waits_for_all_nodes_of_each_event() {
+        let events = vec![vec![0.0, 1.0, 2.0], vec![0.0, 3.0, 4.0, 9.0], vec![0.0, 5.0, 6.0, f64::INFINITY]];
+        assert_eq!(curve_of(events), [(1, 0.0), (2, 3.0), (3, 9.0)]);
+        assert_eq!(curve_of(vec![vec![0.0, 1.0], vec![0.0, f64::INFINITY]]), [(1, 0.0), (2, f64::INFINITY)]);
+    }
+
+    #[test]
+    fn a_large_cluster_has_256_rows_from_the_origin_to_all() {
+        let curve = curve_of(vec![(0..1_000).map(f64::from).collect()]);
+        assert_eq!((curve.len(), curve[0], curve[255]), (256, (1, 0.0), (1_000, 999.0)));
+        assert!(curve.windows(2).all(|pair| (3..=4).contains(&(pair[1].0 - pair[0].0))));
+    }
+}

@@ -1,0 +1,82 @@
+//! The limits on the memory of this process, as Linux states them.
+
+use std::fs::read_to_string;
+use std::path::Path;
+
+/// Address space that a thread takes without using it: its stack and an arena of the allocator.
+const THREAD_ADDRESSES: u64 = 70 << 20;
+
+/// What is left below one limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Room {
+    pub(super) name: &'static str,
+    pub(super) bytes: u64,
+    /// Bytes that each thread takes of it.
+    pub(super) per_thread: u64,
+}
+
+/// Returns the limits that can be read.
+pub(super) fn all() -> Vec<Room> {
+    let read = |path| read_to_string(path).unwrap_or_default();
+    let (machine, limits, status) = (read("/proc/meminfo"), read("/proc/self/limits"), read("/proc/self/status"));
+    let below = |limit, used| Some(field(&limits, limit)?.saturating_sub(field(&status, used)? << 10));
+    let rooms = [
+        ("free memory of this machine", field(&machine, "MemAvailable:").map(|kib| kib << 10), 0),
+        ("limit of the container or job", cgroup(Path::new("/sys/fs/cgroup"), &read("/proc/self/cgroup")), 0),
+        ("ulimit -v", below("Max address space", "VmSize:"), THREAD_ADDRESSES),
+        ("ulimit -d", below("Max data size", "VmData:"), 0),
+    ];
+    rooms.into_iter().filter_map(|(name, bytes, per_thread)| Some(Room { name, bytes: bytes?, per_thread })).collect()
+}
+
+/// Returns the number after the name at the start of a line. `unlimited` is none.
+fn field(text: &str, name: &str) -> Option<u64> {
+    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+}
+
+/// Returns the least room in the control groups of the process and in those above them, in either version. Cached
+/// files do not count as used, because the kernel drops them.
+fn cgroup(root: &Path, groups: &str) -> Option<u64> {
+    let of_line = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        let (root, limit, used) = match controllers {
+            "" => (root.to_owned(), "memory.max", "anon "),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                (root.join("memory"), "memory.limit_in_bytes", "total_rss ")
+            }
+            _ => return None,
+        };
+        let room = |group: &Path| {
+            let read = |file| read_to_string(root.join(group).join(file)).ok();
+            let used = read("memory.stat").and_then(|stat| field(&stat, used)).unwrap_or(0);
+            Some(field(&read(limit)?, "")?.saturating_sub(used))
+        };
+        Path::new(group.trim_start_matches('/')).ancestors().filter_map(room).min()
+    };
+    groups.lines().filter_map(of_line).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tightest_group_above_the_process_counts() {
+        let root = tempfile::tempdir().expect("a temporary folder");
+        for (file, text) in [
+            ("job/step/memory.max", "max\n"),
+            ("job/memory.max", "1000\n"),
+            ("job/memory.stat", "anon_thp 7\nanon 300\nfile 600\n"),
+            ("memory/memory.limit_in_bytes", "500\n"),
+            ("memory/memory.stat", "rss 1\ntotal_rss 100\n"),
+        ] {
+            let path = root.path().join(file);
+            std::fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+            std::fs::write(path, text).expect("a file");
+        }
+        assert_eq!(cgroup(root.path(), "0::/job/step\n"), Some(700));
+        // In a container the path may name a group that is mounted as the root.
+        assert_eq!(cgroup(root.path(), "5:cpu:/a\n4:memory:/docker/abc\n"), Some(400));
+        assert_eq!(cgroup(root.path(), "0::/other\n"), None);
+    }
+}

@@ -1,0 +1,71 @@
+//! Shares runs among threads, and shows their progress.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use event_log::plan::Run;
+
+use super::progress::{Gauge, Show};
+use crate::meter::{Meter, REFRESH};
+
+/// Names a run as in `N = 64 · loss · repetition 2`.
+pub(super) fn name(run: &Run) -> String {
+    let repetition = if run.repetition > 0 { format!(" · repetition {}", run.repetition + 1) } else { String::new() };
+    format!("N = {} · {}{repetition}", run.key.size, run.key.setting)
+}
+
+/// Calls `work` for each run on some thread, and `finished` on this thread as soon as a run ends. That may return a line
+/// for the terminal. After its first error no run begins.
+pub(super) fn conduct_all<R: Send, E>(
+    runs: &[Run],
+    threads: usize,
+    show: Show,
+    work: impl Fn(&Run, &Gauge) -> R + Sync,
+    mut finished: impl FnMut(&Run, R) -> Result<Option<String>, E>,
+) -> Result<(), E> {
+    // The largest runs of a repetition begin first, so that the last one to end is short.
+    let mut runs: Vec<(&Run, Gauge)> = runs.iter().map(|run| (run, Gauge::default())).collect();
+    runs.sort_by_key(|(run, _)| (run.repetition, std::cmp::Reverse(run.key.size), run.index));
+    let next = AtomicUsize::new(0);
+    std::thread::scope(|scope| {
+        // Without a queue, a thread holds at most one result that is not saved.
+        let (send, receive) = mpsc::sync_channel(0);
+        for _ in 0..threads.clamp(1, runs.len().max(1)) {
+            let (send, next, runs, work) = (send.clone(), &next, &runs, &work);
+            scope.spawn(move || {
+                while let Some((run, gauge)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let outcome = work(run, gauge);
+                    gauge.share(1.0);
+                    gauge.phase("");
+                    if send.send((run, outcome)).is_err() {
+                        return;
+                    }
+                }
+            });
+        }
+        drop(send);
+        let (mut meter, mut drawn, mut count) = (Meter::new(show), Duration::ZERO, 0);
+        loop {
+            match receive.recv_timeout(REFRESH) {
+                Ok((run, outcome)) => {
+                    count += 1;
+                    finished(run, outcome)?.inspect(|line| meter.note(line));
+                }
+                Err(mpsc::RecvTimeoutError::Timeout) => {}
+                Err(mpsc::RecvTimeoutError::Disconnected) => return Ok(()),
+            }
+            if meter.elapsed() >= drawn + REFRESH {
+                drawn = meter.elapsed();
+                draw(&mut meter, &runs, count);
+            }
+        }
+    })
+}
+
+fn draw(meter: &mut Meter, runs: &[(&Run, Gauge)], finished: usize) {
+    let total: f64 = runs.iter().map(|(run, _)| f64::from(run.key.size)).sum();
+    let done: f64 = runs.iter().map(|(run, gauge)| f64::from(run.key.size) * gauge.done()).sum();
+    let going = runs.iter().find_map(|(run, gauge)| Some(format!("; {}: {}", name(run), gauge.describe()?)));
+    meter.update(done / total, &format!("{finished} of {} runs{}", runs.len(), going.unwrap_or_default()));
+}

@@ -1,0 +1,166 @@
+//! The log of a sweep while it runs.
+//!
+//! Each finished run is appended to the log at once, so the log is readable at any time. Then a line in the journal
+//! says where the run is. Whatever the journal does not confirm is dropped when the sweep is resumed. At the end a
+//! log in the order of the plan replaces the first one, and the journal is removed.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, BufRead as _, BufReader, Read, Seek as _, SeekFrom, Write as _};
+use std::path::{Path, PathBuf};
+
+use event_log::folder::RECORDS;
+use event_log::manifest::{ExtendedManifest, Simulation};
+use event_log::trace::Assembly;
+use serde::{Deserialize, Serialize};
+
+use super::RunDone;
+
+/// Name of the journal in the folder of an unfinished result.
+const JOURNAL: &str = "finished-runs.jsonl";
+/// Name of the final log while it is written.
+const SORTED: &str = "records.jsonl.sorted";
+
+/// A line of the journal.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+struct Saved {
+    run: u32,
+    /// Place of its records in the log, bytes.
+    start: u64,
+    len: u64,
+    /// Detects records that did not reach the disk before a power failure.
+    crc32: u32,
+    virtual_ns: u64,
+    steps: u64,
+    /// Wall time of the sweep up to the end of this run, earlier sittings included.
+    wall_ns: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Store {
+    folder: PathBuf,
+    log: File,
+    /// Locked for as long as this process works on the result.
+    journal: File,
+    saved: BTreeMap<u32, Saved>,
+    /// Wall time of earlier sittings.
+    earlier_ns: u64,
+}
+
+impl Store {
+    /// Begins the log of a new result.
+    pub(super) fn create(folder: &Path, manifest: &ExtendedManifest) -> io::Result<Self> {
+        let journal = lock(folder)?;
+        Assembly::create_extended(&folder.join(RECORDS), manifest)?;
+        Self::with_journal(folder, journal)
+    }
+
+    /// Opens an unfinished result, and drops everything after its last saved run.
+    pub(super) fn open(folder: &Path) -> io::Result<Self> {
+        Self::with_journal(folder, lock(folder)?)
+    }
+
+    fn with_journal(folder: &Path, journal: File) -> io::Result<Self> {
+        let log = File::options().read(true).append(true).open(folder.join(RECORDS))?;
+        let mut end = BufReader::new(&log).skip_until(b'\n')? as u64;
+        let (mut text, mut confirmed) = (Vec::new(), 0);
+        (&journal).read_to_end(&mut text)?;
+        let (mut saved, mut earlier_ns) = (BTreeMap::new(), 0);
+        for line in text.split_inclusive(|&byte| byte == b'\n').filter(|line| line.ends_with(b"\n")) {
+            let Ok(run) = serde_json::from_slice::<Saved>(line) else { break };
+            if run.start != end || copy(records(&log, &run)?, &mut io::sink())? != (run.len, run.crc32) {
+                break;
+            }
+            (end, confirmed, earlier_ns) = (end + run.len, confirmed + line.len() as u64, run.wall_ns);
+            saved.insert(run.run, run);
+        }
+        journal.set_len(confirmed)?;
+        log.set_len(end)?;
+        Ok(Self { folder: folder.to_owned(), log, journal, saved, earlier_ns })
+    }
+
+    pub(super) fn has(&self, run: u32) -> bool {
+        self.saved.contains_key(&run)
+    }
+
+    /// Saves a finished run. `wall_ns` is the time of this sitting so far.
+    pub(super) fn save(&mut self, run: u32, records: &mut File, done: RunDone, wall_ns: u64) -> io::Result<()> {
+        let start = self.log.metadata()?.len();
+        let (len, crc32) = self.append(records)?;
+        let (virtual_ns, wall_ns) = (done.virtual_time.as_nanos() as u64, self.earlier_ns + wall_ns);
+        let saved = Saved { run, start, len, crc32, virtual_ns, steps: done.steps, wall_ns };
+        self.journal.write_all(format!("{}\n", serde_json::to_string(&saved)?).as_bytes())?;
+        self.saved.insert(run, saved);
+        Ok(())
+    }
+
+    /// Appends records without confirming them. Returns their length and checksum.
+    pub(super) fn append(&mut self, records: &mut File) -> io::Result<(u64, u32)> {
+        records.rewind()?;
+        copy(records, &mut self.log)
+    }
+
+    /// Puts the runs in order, and completes the manifest.
+    pub(super) fn finish(self, manifest: &mut ExtendedManifest, threads: u32, wall_ns: u64) -> io::Result<()> {
+        let sorted = self.folder.join(SORTED);
+        remove(&sorted)?;
+        let mut log = Assembly::create_extended(&sorted, manifest)?;
+        for run in self.saved.values() {
+            log.append(records(&self.log, run)?)?;
+        }
+        manifest.manifest.trace_hash = Some(log.hash());
+        manifest.manifest.simulation = Some(Simulation {
+            records: log.records(),
+            virtual_ns: self.saved.values().map(|run| run.virtual_ns).sum(),
+            steps: self.saved.values().map(|run| run.steps).sum(),
+            wall_ns: self.earlier_ns + wall_ns,
+            threads,
+        });
+        log.finish_extended(manifest)?;
+        // After a power failure the new name must not lead to an empty file.
+        File::open(&sorted)?.sync_data()?;
+        fs::rename(&sorted, self.folder.join(RECORDS))?;
+        tidy(&self.folder)
+    }
+}
+
+/// Removes the journal of a finished result.
+pub(super) fn tidy(folder: &Path) -> io::Result<()> {
+    remove(&folder.join(JOURNAL))
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    if path.exists() { fs::remove_file(path) } else { Ok(()) }
+}
+
+fn lock(folder: &Path) -> io::Result<File> {
+    let journal = File::options().read(true).append(true).create(true).open(folder.join(JOURNAL))?;
+    match journal.try_lock() {
+        Err(TryLockError::WouldBlock) => {
+            Err(io::Error::other("another process works on this result: wait for it, or end it"))
+        }
+        // Some shared file systems have no locks.
+        Ok(()) | Err(TryLockError::Error(_)) => Ok(journal),
+    }
+}
+
+fn records<'a>(mut log: &'a File, run: &Saved) -> io::Result<io::Take<&'a File>> {
+    log.seek(SeekFrom::Start(run.start))?;
+    Ok(log.take(run.len))
+}
+
+/// Returns the length and the checksum of what it copied.
+fn copy(from: impl Read, to: &mut impl io::Write) -> io::Result<(u64, u32)> {
+    let (mut from, mut len, mut crc32) = (BufReader::with_capacity(1 << 18, from), 0, crc32fast::Hasher::new());
+    loop {
+        let bytes = from.fill_buf()?;
+        if bytes.is_empty() {
+            return Ok((len, crc32.finalize()));
+        }
+        to.write_all(bytes)?;
+        crc32.update(bytes);
+        let count = bytes.len();
+        len += count as u64;
+        from.consume(count);
+    }
+}

@@ -1,0 +1,227 @@
+//! Runs an extended plan, or a part of it, in one sitting or in several.
+
+use std::fs::File;
+use std::io::{self, Seek as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime};
+
+use event_log::circumstances::{Build, describe};
+use event_log::folder::{RECORDS, StoreError};
+use event_log::manifest::ExtendedManifest;
+use event_log::plan::{Action, Backend, ExtendedPlan, Fault, Part, Run};
+use event_log::read::{ReadError, extended_manifest_of};
+use event_log::sweep::{create_folder, differences};
+use event_log::{SCHEMA, Version};
+use thiserror::Error;
+
+use super::conductor::{Conductor, Prelude};
+use super::recorder::Recorder;
+use super::store::{self, Store};
+use super::{Finished, Gauge, RunDone, RunError, Show, SimError, pool};
+
+/// The first schema whose runs wait for the end of join news and measure idle traffic.
+const PRELUDE_SINCE: u32 = 4;
+
+/// A plan to run, and its options.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Sweep<'a> {
+    /// The plan.
+    pub plan: &'a ExtendedPlan,
+    /// Origin of the program.
+    pub build: Build,
+    /// Number of parallel runs.
+    pub threads: usize,
+    /// Says if progress is shown.
+    pub show: Show,
+    /// Set to make only some of the runs.
+    pub part: Option<Part>,
+    /// Older if an old result is repeated.
+    pub(super) schema: Version,
+}
+
+/// Reason why a result cannot be continued.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum ResumeError {
+    /// The result cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The result was begun with something else.
+    #[error(
+        "{} cannot be resumed: it was begun with {}. Resume it with the same, or begin a new result without --resume",
+        folder.display(),
+        differences.join("; ")
+    )]
+    Foreign {
+        /// Folder of the result.
+        folder: PathBuf,
+        /// The plan, seed, commit or part that differs.
+        differences: Vec<String>,
+    },
+    /// The runs failed.
+    #[error(transparent)]
+    Run(#[from] SimError),
+}
+
+impl<'a> Sweep<'a> {
+    /// Prepares all runs of a plan, for one thread and without progress.
+    #[must_use]
+    pub fn new(plan: &'a ExtendedPlan, build: Build) -> Self {
+        Self { plan, build, threads: 1, show: Show::No, part: None, schema: SCHEMA }
+    }
+
+    /// Returns the runs of the part.
+    #[must_use]
+    pub fn runs(&self) -> Vec<Run> {
+        let mut runs = self.plan.runs();
+        runs.retain(|run| self.part.is_none_or(|part| part.takes(run.index)));
+        runs
+    }
+
+    /// Makes a new result folder in `out`, which keeps `plan_text`. Each run is saved as soon as it ends.
+    ///
+    /// # Errors
+    /// [`SimError`]. A failed run does not stop the others.
+    #[expect(clippy::disallowed_methods, reason = "the result has the date")]
+    pub fn start(&self, out: &Path, plan_text: &str) -> Result<Finished, SimError> {
+        let (stretch, started) = (self.stretch()?, SystemTime::now());
+        let mut manifest = self.manifest(started);
+        let folder = create_folder(out, &mut manifest, plan_text, started)?;
+        let store = Store::create(&folder, &manifest).map_err(unwritable(&folder))?;
+        self.complete(folder, manifest, store, stretch)
+    }
+
+    /// Makes the runs that the result in `folder` lacks, failed ones included. The records are those of an undisturbed
+    /// sweep. A finished result stays as it is.
+    ///
+    /// # Errors
+    /// [`ResumeError`].
+    pub fn resume(&self, folder: &Path) -> Result<Finished, ResumeError> {
+        let mut manifest = extended_manifest_of(&folder.join(RECORDS))?;
+        let folder = folder.to_owned();
+        let mut differences = differences(&manifest, &self.manifest(SystemTime::UNIX_EPOCH));
+        if manifest.part != self.part {
+            let name = |part: Option<Part>| part.map_or("all runs".to_owned(), |part| format!("part {part}"));
+            differences.push(format!("{} instead of {}", name(manifest.part), name(self.part)));
+        }
+        if !differences.is_empty() {
+            return Err(ResumeError::Foreign { folder, differences });
+        }
+        if manifest.manifest.trace_hash.is_some() {
+            store::tidy(&folder).map_err(unwritable(&folder))?;
+            return Ok(Finished { folder, manifest: manifest.manifest });
+        }
+        manifest.manifest.dirty |= self.build.dirty;
+        let store = Store::open(&folder).map_err(unwritable(&folder))?;
+        Ok(self.complete(folder, manifest, store, self.stretch()?)?)
+    }
+
+    fn manifest(&self, started: SystemTime) -> ExtendedManifest {
+        let mut manifest = describe(String::new(), &self.plan.plan, Backend::Sim, self.build.clone(), started);
+        // Stamps are virtual times.
+        (manifest.started_ns, manifest.schema) = (0, self.schema);
+        ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part)
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the result has the duration")]
+    fn complete(
+        &self,
+        folder: PathBuf,
+        mut manifest: ExtendedManifest,
+        mut store: Store,
+        stretch: u64,
+    ) -> Result<Finished, SimError> {
+        let wall = Instant::now();
+        let (skipped, runs): (Vec<Run>, Vec<Run>) = self.runs().into_iter().partition(|run| store.has(run.index));
+        if !skipped.is_empty() {
+            let text = format!("{} runs are saved already, {} are left", skipped.len(), runs.len());
+            crate::meter::Meter::new(self.show).note(&text);
+        }
+        let threads = self.threads.clamp(1, runs.len().max(1));
+        // The records of failed runs go behind all others, where a later sitting drops them.
+        let mut failed = tempfile::tempfile_in(&folder).map_err(unwritable(&folder))?;
+        let mut failures = Vec::new();
+        let work = |run: &Run, gauge: &Gauge| self.conduct(run, stretch, &folder, gauge);
+        let keep = |run: &Run, conducted: io::Result<(File, Result<RunDone, RunError>)>| {
+            let (mut records, outcome) = conducted?;
+            let said = match outcome {
+                Ok(done) => {
+                    store.save(run.index, &mut records, done, wall.elapsed().as_nanos() as u64)?;
+                    format!("{:.1} s of virtual time, {} steps", done.virtual_time.as_secs_f64(), done.steps)
+                }
+                Err(RunError::Write(error)) => return Err(error),
+                Err(error) => {
+                    records.rewind()?;
+                    io::copy(&mut records, &mut failed)?;
+                    let said = format!("failed: {error}");
+                    failures.push((run.clone(), error));
+                    said
+                }
+            };
+            Ok(Some(format!("{}: {said}", pool::name(run))))
+        };
+        pool::conduct_all(&runs, threads, self.show, work, keep).map_err(unwritable(&folder))?;
+        if let Some((run, error)) = failures.into_iter().min_by_key(|(run, _)| run.index) {
+            store.append(&mut failed).map_err(unwritable(&folder))?;
+            return Err(SimError::Run { key: run.key, error, folder });
+        }
+        store.finish(&mut manifest, threads as u32, wall.elapsed().as_nanos() as u64).map_err(unwritable(&folder))?;
+        Ok(Finished { folder, manifest: manifest.manifest })
+    }
+
+    /// Conducts a run. Its records go to a file without a name, which the system removes.
+    fn conduct(
+        &self,
+        run: &Run,
+        stretch: u64,
+        folder: &Path,
+        gauge: &Gauge,
+    ) -> io::Result<(File, Result<RunDone, RunError>)> {
+        let records = tempfile::tempfile_in(folder)?;
+        let recorder = Recorder::writing(records.try_clone()?, run, u64::from(run.index) * stretch);
+        Ok((records, Conductor::new(self.plan, run, self.prelude(), recorder, gauge).and_then(Conductor::run)))
+    }
+
+    fn prelude(&self) -> Prelude {
+        if self.schema.minor < PRELUDE_SINCE { Prelude::None } else { Prelude::Idle(self.plan.extensions.idle.get()) }
+    }
+
+    /// Returns the longest possible duration of a run in nanoseconds.
+    fn stretch(&self) -> Result<u64, SimError> {
+        let plan = &self.plan.plan;
+        let limit = plan.events.limit.get();
+        let fault = |fault: &Fault| {
+            fault.at.get()
+                + match fault.action() {
+                    Ok(Action::Sleep(sleep)) => sleep.duration.get(),
+                    Ok(Action::Partition(partition)) => partition.duration.get(),
+                    Ok(Action::Churn(churn)) => churn.duration.get(),
+                    Ok(Action::Crash(crash)) => crash.restart.unwrap_or_default().get(),
+                    _ => Duration::ZERO,
+                }
+        };
+        let faults = plan.settings.iter().flat_map(|setting| &setting.faults).map(fault).max().unwrap_or_default();
+        // Each event may need the pause, the wait for a node that is awake, and the wait for the last node.
+        let pause = plan.protocol.config().map_or(Duration::ZERO, |config| config.gossip_interval);
+        let events =
+            (pause + 2 * limit).max(plan.events.every.unwrap_or_default().get()).saturating_mul(plan.events.count);
+        let ends = faults + limit + limit.max(Duration::from_secs(60));
+        let convergence = plan.cluster.convergence_limit.get();
+        let prelude = if let Prelude::Idle(idle) = self.prelude() { convergence + idle } else { Duration::ZERO };
+        let forming = convergence + prelude + Duration::from_secs(20);
+        let all = forming.saturating_add(events).saturating_add(ends) + Duration::from_secs(60);
+        let seconds = all.as_secs() + 1;
+        // The analysis refuses greater stamps.
+        let most = (i64::MAX / 4) as u64 / 1_000_000_000;
+        match seconds.checked_mul(self.plan.runs().len() as u64).filter(|whole| *whole < most) {
+            Some(_) => Ok(seconds * 1_000_000_000),
+            None => Err(SimError::TooLong(all)),
+        }
+    }
+}
+
+fn unwritable(folder: &Path) -> impl Fn(io::Error) -> SimError + use<> {
+    let path = folder.join(RECORDS);
+    move |source| StoreError { path: path.clone(), source }.into()
+}

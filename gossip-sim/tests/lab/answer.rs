@@ -1,0 +1,32 @@
+//! The answer and its ladder, in small.
+
+use crate::{Desk, assert_contains, rows};
+
+#[test]
+fn constant_calls_take_log_n_and_growing_ones_log_log_n() {
+    let text = Desk::with_plan("").run("rounds --runs 20 --csv", 0);
+    let laws: Vec<&str> = rows(&text, "push").iter().map(|row| row[11]).collect();
+    let expected = [["log N"; 4].as_slice(), &["between"; 2], &["log log N or less"; 2]].concat();
+    assert_eq!(laws, expected, "{text}");
+    // Push takes log₂ N + ln N rounds and a constant (Pittel 1987).
+    let addition: f64 = rows(&text, "push 1,")[0][8].parse().unwrap();
+    assert!((addition - 1e8_f64.log2() - 1e8_f64.ln()).abs() < 0.3, "{addition}");
+}
+
+#[test]
+fn a_file_that_cannot_be_written_is_refused_before_the_work() {
+    assert_contains(
+        &Desk::with_plan("").run("rounds --runs 1000000 --out no/where.csv", 1),
+        "cannot write no/where.csv",
+    );
+}
+
+#[test]
+fn real_code_in_synchronous_rounds_follows_the_chain() {
+    assert_contains(&Desk::with_plan("").run("ladder chain --quick", 0), "holds");
+}
+
+#[test]
+fn real_code_at_random_phases_follows_the_growth_equation() {
+    assert_contains(&Desk::with_plan("").run("ladder phases --quick", 0), "holds");
+}

@@ -1,0 +1,96 @@
+//! The keys of extended plans in the simulator.
+
+use std::collections::BTreeSet;
+
+use event_log::read::Log;
+use event_log::record::{Line, RecordBody};
+
+use crate::Desk;
+
+fn simulate(plan: &str) -> Log {
+    let desk = Desk::with_plan(&format!("name = 'p'\n{plan}"));
+    desk.run("run p.toml --out .", 0);
+    desk.run("verify latest", 0);
+    desk.log("latest")
+}
+
+fn position(log: &Log, is: fn(&RecordBody) -> bool) -> usize {
+    log.lines.iter().position(|line| is(&line.record.what)).unwrap()
+}
+
+/// Returns the time and the bytes sent of each traffic record of the first node.
+fn traffic(lines: &[Line]) -> Vec<(u64, u64)> {
+    let of = |line: &Line| match line.record.what {
+        RecordBody::Traffic { bytes_sent, .. } if line.node == "n001" => Some((line.record.at_ns, bytes_sent)),
+        _ => None,
+    };
+    lines.iter().filter_map(of).collect()
+}
+
+#[test]
+fn idle_traffic_is_measured_after_the_news_of_the_joins() {
+    let plan = "cluster.sizes = [32]\nprotocol = { strategy = 'push-pull', fanout = 1 }\nevents.count = 1\n";
+    let log = simulate(plan);
+    let converged = position(&log, |what| matches!(what, RecordBody::Converged { .. }));
+    let started = position(&log, |what| matches!(what, RecordBody::RunStarted { .. }));
+    let between = &log.lines[converged + 1..started];
+    assert_eq!(between.iter().filter(|line| matches!(line.record.what, RecordBody::Traffic { .. })).count(), 32);
+    let [(first_ns, first), (second_ns, second), _] = traffic(&log.lines)[..] else { panic!("three counts") };
+    assert!(first_ns > log.lines[converged].record.at_ns);
+    assert_eq!((second_ns - first_ns, second_ns), (5_000_000_000, log.lines[started].record.at_ns));
+    // Five pings and about as many answers, without updates.
+    assert!((50..500).contains(&(second - first)), "{} bytes", second - first);
+    assert_eq!(traffic(&simulate(&format!("{plan}events.idle = '0s'")).lines).len(), 2);
+}
+
+#[test]
+fn news_that_does_not_end_in_time_gives_a_warning() {
+    let log =
+        simulate("cluster = { sizes = [4], convergence_limit = '10s' }\nprotocol.preset = 'lab'\nevents.count = 1");
+    position(&log, |what| matches!(what, RecordBody::Warning { text } if text.contains("still spread news")));
+}
+
+#[test]
+fn repetitions_differ_and_settings_keep_to_their_sizes() {
+    let plan = "cluster.sizes = [4, 6]\nevents.count = 1\nsetting = [{ name = 'a' }, { name = 'b', sizes = [6] }]\n";
+    let log = simulate(&format!("repeat = 2\n{plan}"));
+    let (mut keys, mut events) = (Vec::new(), BTreeSet::new());
+    for line in &log.lines {
+        match &line.record.what {
+            RecordBody::RunStarted { key, .. } => keys.push(format!("{}:{}{}", line.run, key.size, key.setting)),
+            RecordBody::EventStarted { event, .. } => drop(events.insert(event)),
+            _ => {}
+        }
+    }
+    assert_eq!((keys.join(" ").as_str(), events.len()), ("0:4a 1:6a 2:6b 3:4a 4:6a 5:6b", 6));
+    assert!(log.lines.starts_with(&simulate(plan).lines), "the first repetition is the plan without `repeat`");
+}
+
+fn receipts(log: &Log) -> Vec<u64> {
+    let is_receipt = |line: &&Line| matches!(line.record.what, RecordBody::EventReceived { .. });
+    log.lines.iter().filter(is_receipt).map(|line| line.record.at_ns).collect()
+}
+
+#[test]
+fn the_place_changes_nothing_and_bursts_lengthen_the_outages() {
+    let with = |fault: &str| {
+        let plan = "cluster = { sizes = [2], start = 'preloaded' }\nevents = { count = 400, every = '100ms' }";
+        simulate(&format!("{plan}\n[[setting]]\nname = 'a'\n[[setting.fault]]\n{fault}"))
+    };
+    let longest_gap = |log: &Log| receipts(log).windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+    let plain = with("loss.probability = 0.3");
+    assert_eq!(receipts(&plain), receipts(&with("loss.probability = 0.3\nplace = 'network'")));
+    assert!(longest_gap(&with("loss = { probability = 0.3, burst = 30 }")) > 2 * longest_gap(&plain));
+}
+
+#[test]
+fn each_byte_adds_its_time() {
+    let one_way = |payload: u32| {
+        let log = simulate(&format!(
+            "cluster.sizes = [2]\nnetwork.time_per_byte = '1us'\nevents = {{ count = 1, payload_bytes = {payload} }}"
+        ));
+        receipts(&log)[0]
+            - log.lines[position(&log, |what| matches!(what, RecordBody::EventStarted { .. }))].record.at_ns
+    };
+    assert_eq!(one_way(700) - one_way(300), 400_000);
+}

@@ -1,0 +1,88 @@
+//! Inputs that were edited, saved by a spreadsheet, or are too large.
+
+use std::process::Command;
+
+use crate::{Desk, PROGRAM, assert_contains, finish};
+
+const GATE: &str = "name = 'p'\ncluster = { sizes = [4], start = 'preloaded' }\nevents.count = 2\n\
+                    network.latency = '1250us'\nsetting = [{ name = 'loss, 10 %' }, { name = 'Plain' }]\n";
+
+#[test]
+fn the_gate_reads_its_table_as_spreadsheets_save_it() {
+    let desk = Desk::with_plan(GATE);
+    desk.run("gate p.toml --store", 0);
+    let stored = desk.read("p.csv");
+    let semicolons = stored.replace(',', ";").replace("\"loss; 10 %\"", "loss, 10 %");
+    let utf16 = format!("\u{feff}{}", semicolons.replace(';', "\t"));
+    for table in [
+        stored.clone().into_bytes(),
+        format!("\u{feff}{}\r\n,,,,,\r\n", stored.replace('\n', "\r\n")).into_bytes(),
+        format!("Baseline\n\n{}", stored.to_uppercase()).into_bytes(),
+        semicolons.replace('.', ",").into_bytes(),
+        stored.replace('\n', ",note\n").into_bytes(),
+        utf16.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+    ] {
+        desk.write("p.csv", &table);
+        desk.run("gate p.toml", 0);
+        assert_eq!(std::fs::read(desk.path("p.csv")).unwrap(), table);
+    }
+    desk.write("p.csv", semicolons.replace("1.25", "1,1").replace('.', ","));
+    assert_contains(&desk.run("gate p.toml", 1), "half know after ms 1.25, stored 1.1");
+}
+
+#[test]
+fn a_table_that_cannot_decide_is_refused_without_advice_to_overwrite_it() {
+    let desk = Desk::with_plan(GATE);
+    let head = "nodes,setting,half_know_ms,all_know_ms,bytes_per_node_and_event,incomplete_events\n\
+                4,\"loss, 10 %\",9,9,9999,0\n";
+    for (rest, part) in [
+        ("4,Plain,NaN,9,9,0", "line 3: half_know_ms: \"NaN\" is not a finite number"),
+        ("\n4,Plain,9,inf,9,0", "line 4: all_know_ms"),
+        ("4,Plain,9,9,,0", "line 3: bytes_per_node_and_event"),
+        ("4,Plain,9,5,9,9,0", "more cells than the header"),
+        ("4,Plain,9,9,9,0\n4,Plain,9,9,9,0", "line 4: a second row"),
+        ("", "no row for 4 nodes, setting \"Plain\""),
+        ("4,Plain,9,9,9,0\n5,Plain,9,9,9,0", "the plan does not measure 5 nodes"),
+    ] {
+        desk.write("p.csv", format!("{head}{rest}"));
+        let text = desk.run("gate p.toml", 2);
+        assert_contains(&text, part);
+        assert!(!text.contains("--store"), "{text}");
+    }
+}
+
+#[test]
+fn an_edited_record_is_not_the_same() {
+    let desk = Desk::with_plan(GATE);
+    desk.run("run p.toml --out .", 0);
+    desk.write("latest/records.jsonl", desk.read("latest/records.jsonl").replacen("\"hops\":1", "\"hops\":2", 1));
+    let text = desk.run("rerun latest", 1);
+    assert_contains(&text, "its records were altered");
+    assert_contains(&text, "\"hops\":2");
+}
+
+#[test]
+fn latencies_without_their_unit_give_a_warning_on_the_terminal_and_in_the_result() {
+    let desk = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nnetwork.latency.file = 'ms.txt'");
+    desk.write("ms.txt", "34\n123\n");
+    assert_contains(&desk.run("run p.toml --out .", 0), "warning: p.toml: the median latency is 123ns");
+    assert_contains(&desk.read("latest/records.jsonl"), "the median latency is 123ns");
+    desk.write("p.toml", desk.read("p.toml") + "\nnetwork.latency.unit = 'ms'");
+    assert!(!desk.run("run p.toml --out .", 0).contains("warning"));
+    desk.run("verify latest", 0);
+}
+
+#[test]
+fn a_plan_that_cannot_fit_is_refused_before_anything_is_written() {
+    for (cluster, part) in
+        [("{ sizes = [1000000], start = 'preloaded' }", "1000000 nodes need"), ("{ sizes = [60000] }", "\"preloaded\"")]
+    {
+        let desk = Desk::with_plan(&format!("name = 'p'\ncluster = {cluster}\nprotocol.members_max = 1000000"));
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "ulimit -v 1000000 && exec \"$0\" run p.toml --out out", PROGRAM]).current_dir(desk.path(""));
+        let text = finish(&mut shell, 1);
+        assert_contains(&text, part);
+        assert_contains(&text, "(ulimit -v)");
+        assert!(!desk.path("out").exists());
+    }
+}

@@ -1,0 +1,72 @@
+//! The laboratory's commands, as processes.
+
+mod answer;
+mod extended;
+mod inputs;
+mod sweeps;
+mod times;
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use event_log::read::{Log, read};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-sim");
+
+/// A temporary folder in which commands run. Its plan is `p.toml`.
+struct Desk(tempfile::TempDir);
+
+impl Desk {
+    fn with_plan(plan: &str) -> Self {
+        let desk = Self(tempfile::tempdir().unwrap());
+        desk.write("p.toml", plan);
+        desk
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn write(&self, name: &str, contents: impl AsRef<[u8]>) {
+        std::fs::write(self.path(name), contents).unwrap();
+    }
+
+    fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn log(&self, result: &str) -> Log {
+        read(&self.path(result).join("records.jsonl")).unwrap()
+    }
+
+    fn command(&self, arguments: &str) -> Command {
+        let mut command = Command::new(PROGRAM);
+        command.args(arguments.split(' ')).current_dir(self.0.path());
+        command.env("HEARSAY_COMMIT", "abc").env("HEARSAY_DIRTY", "false");
+        command
+    }
+
+    /// Runs the program, checks its exit code, and returns standard output followed by standard error.
+    #[track_caller]
+    fn run(&self, arguments: &str, code: i32) -> String {
+        finish(&mut self.command(arguments), code)
+    }
+}
+
+#[track_caller]
+fn finish(command: &mut Command, code: i32) -> String {
+    let output = command.output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{command:?}: {text}");
+    text
+}
+
+#[track_caller]
+fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in: {text}");
+}
+
+/// Returns the cells of the lines that have commas and begin with `start`.
+fn rows<'a>(text: &'a str, start: &str) -> Vec<Vec<&'a str>> {
+    text.lines().filter(|line| line.starts_with(start)).map(|line| line.split(',').collect()).collect()
+}

@@ -1,0 +1,89 @@
+//! `times`, `cost`, and the comparison of real clusters with simulated ones.
+
+use event_log::record::RecordBody;
+
+use crate::{Desk, assert_contains, rows};
+
+const PLAN: &str = r#"
+name = "p"
+repeat = 5
+cluster.sizes = [16]
+protocol = { strategy = "push-pull", fanout = 1, idle_calls = true }
+events = { count = 21, limit = "3s" }
+"#;
+
+/// Simulates the plan as one machine would run it, and labels the result as real.
+fn pretend_real(desk: &Desk, plan: &str) {
+    desk.write("real.toml", format!("{plan}\nnetwork.latency = '100us'"));
+    desk.run("run real.toml --out .", 0);
+    edit(desk, "\"backend\":\"sim\"", "\"backend\":\"docker\"");
+    edit(desk, "{\"constant\":\"100us\"}", "\"1s\"");
+}
+
+fn edit(desk: &Desk, old: &str, new: &str) {
+    let log = desk.read("latest/records.jsonl");
+    assert!(log.contains(old), "{old}");
+    desk.write("latest/records.jsonl", log.replacen(old, new, 1));
+}
+
+#[test]
+fn each_cluster_has_a_rising_curve_that_is_infinite_beyond_the_limit() {
+    let settings = "setting = [{ name = 'none' }, \
+                    { name = 'asleep', fault = [{ sleep.duration = '10m', nodes.random = 1 }] }]";
+    let desk = Desk::with_plan(&format!("{PLAN}{settings}"));
+    let text = desk.run("times p.toml --clusters 3", 0);
+    assert!(text.starts_with("size,setting,cluster,informed,ms\n16,none,1,1,0.000\n"), "{text}");
+    assert_eq!(rows(&text, "16,"), rows(&desk.run("times p.toml --clusters 3 --threads 1", 0), "16,"));
+    assert_ne!(rows(&text, "16,"), rows(&desk.run("times p.toml --clusters 3 --seed 2", 0), "16,"));
+    for (setting, cluster) in ["none", "asleep"].into_iter().flat_map(|name| (1..=3).map(move |it| (name, it))) {
+        let rows = rows(&text, &format!("16,{setting},{cluster},"));
+        assert!(rows.iter().map(|row| row[3].parse::<u32>().unwrap()).eq(1..=16));
+        let ms: Vec<f64> = rows.iter().map(|row| row[4].parse().unwrap()).collect();
+        assert!(ms.is_sorted() && (200.0..700.0).contains(&ms[14]), "{ms:?}");
+        assert_eq!(ms[15].is_infinite(), setting == "asleep");
+    }
+}
+
+#[test]
+fn a_real_result_gets_its_band_unless_it_cannot_be_simulated() {
+    let desk = Desk::with_plan("");
+    pretend_real(&desk, "name = 'p'\ncluster.sizes = [2]\nevents.count = 3");
+    desk.run("times latest --clusters 1", 0);
+    assert_eq!(desk.read("latest/simulated.csv").lines().last(), Some("2,no faults,1,2,0.100"));
+    edit(&desk, "\"events\":", "\"application\":[\"python3\",\"worker.py\"],\"events\":");
+    assert_contains(&desk.run("times latest", 1), "the application `python3 worker.py`");
+    desk.write("p.toml", "name = 'p'\napplication = ['worker']\ncluster.sizes = [2]");
+    assert_contains(&desk.run("times p.toml", 1), "application");
+}
+
+#[test]
+fn real_clusters_hold_against_their_own_protocol_and_fail_against_a_quicker_one() {
+    let desk = Desk::with_plan(PLAN);
+    pretend_real(&desk, PLAN);
+    assert_contains(&desk.run("ladder containers latest --clusters 10", 0), "holds");
+    edit(&desk, "\"fanout\":1", "\"fanout\":2");
+    assert_contains(&desk.run("ladder containers latest --clusters 10", 1), "FAILS");
+    pretend_real(&desk, &PLAN.replace("repeat = 5", "repeat = 2"));
+    assert_contains(&desk.run("ladder containers latest", 2), "has 2 complete clusters");
+}
+
+#[test]
+fn the_cost_is_that_of_the_records() {
+    let desk = Desk::with_plan(&PLAN.replace("count = 21", "count = 1").replace("repeat = 5", "repeat = 3"));
+    desk.run("run p.toml --out .", 0);
+    let (mut counts, mut events) = (Vec::new(), Vec::new());
+    for line in desk.log("latest").lines {
+        match line.record.what {
+            RecordBody::Traffic { bytes_sent, .. } => counts.push(bytes_sent as f64),
+            RecordBody::EventStarted { .. } => events.push((line.record.at_ns, 0)),
+            RecordBody::EventReceived { .. } => events.last_mut().unwrap().1 = line.record.at_ns,
+            _ => {}
+        }
+    }
+    let idle = |run: &[f64]| run[16..32].iter().sum::<f64>() - run[..16].iter().sum::<f64>();
+    let idle_bytes = counts.chunks(3 * 16).map(idle).sum::<f64>() / (3.0 * 16.0 * 5.0);
+    let all_know_ms = events.iter().map(|(start, last)| (last - start) as f64).sum::<f64>() / 3e6;
+    let text = desk.run("cost p.toml --csv", 0);
+    let row = &rows(&text, "p,")[0];
+    assert_eq!([row[2], row[9]], [format!("{all_know_ms:.2}"), format!("{idle_bytes:.2}")]);
+}
