@@ -23,15 +23,33 @@ fn read(clock: ClockId) -> u64 {
 }
 
 /// Returns the identity of the running kernel, or an empty text if it is unknown. Two processes with the same
-/// non-empty identity read the same clock.
+/// non-empty identity read the same clock. So in a time namespace the identity includes the offset of the clock.
 #[must_use]
 pub fn boot_id() -> String {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned()).unwrap_or_default()
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    identity(read("/proc/sys/kernel/random/boot_id").trim(), &read("/proc/self/timens_offsets"))
+}
+
+/// `offsets` has a line for each clock: its name or number, seconds and nanoseconds (time_namespaces(7)).
+fn identity(boot_id: &str, offsets: &str) -> String {
+    let offset = offsets.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        ["boottime" | "7", seconds, nanos] if (seconds, nanos) != ("0", "0") => Some(format!("/{seconds}/{nanos}")),
+        _ => None,
+    });
+    if boot_id.is_empty() { String::new() } else { format!("{boot_id}{}", offset.unwrap_or_default()) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shifted_clock_has_another_identity() {
+        assert_eq!(identity("b", ""), "b");
+        assert_eq!(identity("b", "monotonic           9         0\nboottime            0         0\n"), "b");
+        assert_eq!(identity("b", "monotonic           0         0\nboottime         -100         5\n"), "b/-100/5");
+        assert_eq!(identity("", "boottime 1 0"), "");
+    }
 
     #[test]
     fn the_clock_advances_by_about_what_was_slept() {

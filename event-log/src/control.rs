@@ -5,6 +5,9 @@
 //! records wait until the master collects them, so that the measurement does not disturb the cluster. The node
 //! deletes a record only when the master has acknowledged it, so a lost connection loses no records.
 
+pub mod datagram;
+pub mod extended;
+
 use std::net::SocketAddr;
 
 use netem::spec::{Delay, DropNext, Loss, Sleep, Span};

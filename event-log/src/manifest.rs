@@ -56,13 +56,17 @@ pub struct ExtendedManifest {
     /// Set if the log has only some of the plan's runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<Part>,
+    /// Description of the nodes if another engine started them, such as `awaited containers on 3 machines`.
+    /// [`Manifest::backend`] is then only the closest kind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub awaited: Option<String>,
 }
 
 impl ExtendedManifest {
     /// Combines the parts of a first line.
     #[must_use]
     pub fn new(manifest: Manifest, extensions: Extensions, part: Option<Part>) -> Self {
-        Self { manifest, extensions, part }
+        Self { manifest, extensions, part, awaited: None }
     }
 
     /// Returns the whole plan.

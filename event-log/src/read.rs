@@ -155,15 +155,14 @@ pub fn extended_manifest_from(file: &str, input: impl BufRead) -> Result<Extende
         #[serde(default)]
         extensions: Extensions,
         part: Option<Part>,
+        awaited: Option<String>,
     }
     let mut lines = Lines { file, input, buffer: Vec::new() };
     let manifest = lines.first()?;
-    let Rest { extensions, part } = serde_json::from_slice(&lines.buffer).map_err(|error| ReadError::Line {
-        file: file.to_owned(),
-        line: 1,
-        message: format!("not a log's manifest: {error}"),
+    let Rest { extensions, part, awaited } = serde_json::from_slice(&lines.buffer).map_err(|error| {
+        ReadError::Line { file: file.to_owned(), line: 1, message: format!("not a log's manifest: {error}") }
     })?;
-    Ok(ExtendedManifest::new(manifest, extensions, part))
+    Ok(ExtendedManifest { manifest, extensions, part, awaited })
 }
 
 /// Passes the lines of the log at `path` to `visitor`.

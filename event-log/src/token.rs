@@ -36,6 +36,12 @@ impl Token {
         Self(challenge().iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
+    /// Makes a token from a secret that the user shares between the master and its nodes.
+    #[must_use]
+    pub fn new(secret: String) -> Self {
+        Self(secret)
+    }
+
     /// Returns the token in the environment of this process, if there is one.
     #[must_use]
     pub fn from_environment() -> Option<Self> {

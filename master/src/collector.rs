@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use event_log::SCHEMA;
+use event_log::control::extended::{Any, AnyOrder, AnyReport, ExtendedHello, ExtendedOrder, ExtendedReport};
 use event_log::control::{Order, Report};
 use thiserror::Error;
 use tokio::io::AsyncWriteExt;
@@ -93,11 +94,15 @@ pub enum Notice {
     },
 }
 
+/// A [`Notice`], or an extended report with the name of its node.
+pub(crate) type AnyNotice = Any<Notice, (String, ExtendedReport)>;
+
 /// The sending half of a node's connection. Dropping the last clone closes the connection.
 #[derive(Debug, Clone)]
 pub struct Link {
     id: u64,
-    orders: mpsc::Sender<Order>,
+    orders: mpsc::Sender<AnyOrder>,
+    is_extended: bool,
 }
 
 /// The order was not accepted: the connection is closed or its queue is full.
@@ -117,7 +122,17 @@ impl Link {
     /// # Errors
     /// [`LinkDown`].
     pub fn send(&self, order: Order) -> Result<(), LinkDown> {
-        self.orders.try_send(order).map_err(|_| LinkDown)
+        self.orders.try_send(Any::Basic(order)).map_err(|_| LinkDown)
+    }
+
+    /// Returns true if the node understands extended orders.
+    pub(crate) fn is_extended(&self) -> bool {
+        self.is_extended
+    }
+
+    /// Queues an extended order. Returns false if the node is gone or would not understand it.
+    pub(crate) fn send_extended(&self, order: ExtendedOrder) -> bool {
+        self.is_extended && self.orders.try_send(Any::Extended(order)).is_ok()
     }
 }
 
@@ -148,7 +163,7 @@ pub struct Collector {
     addr: SocketAddr,
     token: Token,
     accept: JoinHandle<()>,
-    notices: mpsc::Receiver<Notice>,
+    notices: mpsc::Receiver<AnyNotice>,
 }
 
 impl Collector {
@@ -157,10 +172,14 @@ impl Collector {
     /// # Errors
     /// If the address is not available.
     pub async fn listen(addr: SocketAddr, roster: Roster) -> std::io::Result<Self> {
+        Self::listen_with(addr, roster, Token::random()).await
+    }
+
+    /// Same as [`Self::listen`], for nodes that know this token.
+    pub(crate) async fn listen_with(addr: SocketAddr, roster: Roster, token: Token) -> std::io::Result<Self> {
         let listener = TcpListener::bind(addr).await?;
         let addr = listener.local_addr()?;
         let (send, notices) = mpsc::channel(NOTICES_MAX);
-        let token = Token::random();
         let server = Server { roster, token: token.clone(), notices: send, ids: Arc::default() };
         Ok(Self { addr, token, accept: tokio::spawn(accept(listener, server)), notices })
     }
@@ -182,11 +201,27 @@ impl Collector {
     /// # Panics
     /// Never: the accepting task holds a sender as long as `self` lives.
     pub async fn next(&mut self) -> Notice {
+        loop {
+            if let Any::Basic(notice) = self.next_any().await {
+                return notice;
+            }
+        }
+    }
+
+    pub(crate) async fn next_any(&mut self) -> AnyNotice {
         self.notices.recv().await.expect("the accepting task holds a sender and ends only when self is dropped")
     }
 
     /// Returns the next notice if there is one already.
     pub fn try_next(&mut self) -> Option<Notice> {
+        loop {
+            if let Any::Basic(notice) = self.try_next_any()? {
+                return Some(notice);
+            }
+        }
+    }
+
+    pub(crate) fn try_next_any(&mut self) -> Option<AnyNotice> {
         self.notices.try_recv().ok()
     }
 }
@@ -201,7 +236,7 @@ impl Drop for Collector {
 struct Server {
     roster: Roster,
     token: Token,
-    notices: mpsc::Sender<Notice>,
+    notices: mpsc::Sender<AnyNotice>,
     ids: Arc<AtomicU64>,
 }
 
@@ -220,7 +255,7 @@ async fn accept(listener: TcpListener, server: Server) {
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             let reason = format!("there are {CONNECTIONS_MAX} control connections already");
             drop(stream);
-            let _ = server.notices.send(Notice::Refused { peer, name: None, reason }).await;
+            server.refuse(peer, None, reason).await;
             continue;
         };
         let server = server.clone();
@@ -237,6 +272,7 @@ struct Hello {
     addr: SocketAddr,
     boot_id: String,
     life: u64,
+    is_extended: bool,
 }
 
 impl Server {
@@ -261,10 +297,10 @@ impl Server {
         lines.set_length_max(event_log::control::LINE_MAX);
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
         let (orders, queue) = mpsc::channel(ORDERS_MAX);
-        orders.try_send(Order::Welcome).expect("the queue is empty and holds more than one");
-        let Hello { name, addr, boot_id, life } = hello;
-        let link = Link { id, orders };
-        if self.notices.send(Notice::Hello { name: name.clone(), boot_id, life, link }).await.is_err() {
+        orders.try_send(Any::Basic(Order::Welcome)).expect("the queue is empty and holds more than one");
+        let Hello { name, addr, boot_id, life, is_extended } = hello;
+        let link = Link { id, orders, is_extended };
+        if self.notices.send(Any::Basic(Notice::Hello { name: name.clone(), boot_id, life, link })).await.is_err() {
             return;
         }
         let writer = write_orders(write, queue);
@@ -277,7 +313,7 @@ impl Server {
         if let Some(reason) = offence {
             self.refuse(peer, Some(name.clone()), reason).await;
         }
-        let _ = self.notices.send(Notice::Closed { name, link: id, at_ns }).await;
+        let _ = self.notices.send(Any::Basic(Notice::Closed { name, link: id, at_ns })).await;
     }
 
     /// Reads the Hello and demands a proof. Returns `None` if the peer left without sending anything, and an error if
@@ -289,6 +325,7 @@ impl Server {
     ) -> Result<Option<Hello>, String> {
         let Some(line) = lines.next().await.map_err(|error| error.to_string())? else { return Ok(None) };
         let report = parse(line)?;
+        let is_extended = serde_json::from_slice::<ExtendedHello>(line).is_ok_and(|hello| hello.extended);
         let Report::Hello { schema, name, addr, boot_id, life, .. } = report else {
             return Err(format!("its first line is not a Hello but {}", excerpt(line)));
         };
@@ -301,7 +338,7 @@ impl Server {
             return Err(objection);
         }
         self.demand_proof(lines, write).await.map_err(|reason| format!("{name} is not proven: {reason}"))?;
-        Ok(Some(Hello { name, addr, boot_id, life }))
+        Ok(Some(Hello { name, addr, boot_id, life, is_extended }))
     }
 
     /// Returns an error if the peer does not know the token. Otherwise proves to the peer that the master knows it.
@@ -340,17 +377,19 @@ impl Server {
                 Err(error) => return Some(error.to_string()),
             };
             let at_ns = clock::now_ns();
-            let report = match parse(line) {
+            let notice = match parse(line) {
                 Ok(Report::Hello { .. } | Report::Proof { .. }) => {
                     return Some("it introduced itself twice over one connection".to_owned());
                 }
                 Ok(Report::Record { record }) if !record.what.can_be_of(addr) => {
                     return Some(format!("it sent a record that it cannot have made: {}", excerpt(line)));
                 }
-                Ok(report) => report,
-                Err(reason) => return Some(reason),
+                Ok(report) => Any::Basic(Notice::Report { name: name.to_owned(), link, at_ns, report }),
+                Err(reason) => match AnyReport::parse(line) {
+                    Ok(Any::Extended(report)) => Any::Extended((name.to_owned(), report)),
+                    _ => return Some(reason),
+                },
             };
-            let notice = Notice::Report { name: name.to_owned(), link, at_ns, report };
             if self.notices.send(notice).await.is_err() {
                 return None;
             }
@@ -358,11 +397,11 @@ impl Server {
     }
 
     async fn refuse(&self, peer: SocketAddr, name: Option<String>, reason: String) {
-        let _ = self.notices.send(Notice::Refused { peer, name, reason }).await;
+        let _ = self.notices.send(Any::Basic(Notice::Refused { peer, name, reason })).await;
     }
 }
 
-async fn write_orders(mut write: OwnedWriteHalf, mut queue: mpsc::Receiver<Order>) {
+async fn write_orders(mut write: OwnedWriteHalf, mut queue: mpsc::Receiver<AnyOrder>) {
     while let Some(order) = queue.recv().await {
         match tokio::time::timeout(WRITE_LIMIT, send_line(&mut write, &order)).await {
             Ok(Ok(())) => {}
@@ -372,7 +411,7 @@ async fn write_orders(mut write: OwnedWriteHalf, mut queue: mpsc::Receiver<Order
     let _ = write.shutdown().await;
 }
 
-async fn send_line(write: &mut OwnedWriteHalf, order: &Order) -> std::io::Result<()> {
+async fn send_line(write: &mut OwnedWriteHalf, order: &impl serde::Serialize) -> std::io::Result<()> {
     let mut line = serde_json::to_vec(order)?;
     line.push(b'\n');
     write.write_all(&line).await

@@ -2,6 +2,7 @@
 //! terminal, plain lines.
 
 use std::io::{IsTerminal, Write};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use event_log::plan::node_name;
@@ -11,6 +12,9 @@ use crate::fleet::{Fleet, State};
 
 /// Least time between two updates of the table.
 const TABLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Least time between two lines about the progress of a phase, if there is no terminal.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Width of the names in the table, columns.
 const NAMES_WIDTH: usize = 60;
@@ -22,6 +26,9 @@ pub struct Display {
     phase: String,
     total: u64,
     quiet: bool,
+    began: Instant,
+    /// Time within the phase of the last line about its progress.
+    reported: Mutex<Duration>,
 }
 
 #[derive(Debug)]
@@ -37,13 +44,20 @@ impl Display {
     #[must_use]
     pub fn new() -> Self {
         let screen = std::io::stderr().is_terminal().then(Screen::new);
-        Self { screen, phase: String::new(), total: 0, quiet: false }
+        Self { screen, quiet: false, ..Self::silent() }
     }
 
     /// Makes a display that shows nothing, for tests.
     #[must_use]
     pub fn silent() -> Self {
-        Self { screen: None, phase: String::new(), total: 0, quiet: true }
+        Self {
+            screen: None,
+            phase: String::new(),
+            total: 0,
+            quiet: true,
+            began: Instant::now(),
+            reported: Mutex::default(),
+        }
     }
 
     /// Begins a phase of `total` steps.
@@ -51,6 +65,7 @@ impl Display {
         tracing::info!("{text}");
         self.phase = text.to_owned();
         self.total = total;
+        (self.began, self.reported) = (Instant::now(), Mutex::default());
         match &self.screen {
             Some(screen) => {
                 screen.phase.reset();
@@ -63,8 +78,17 @@ impl Display {
 
     /// Sets the number of steps that are done.
     pub fn progress(&self, done: u64) {
+        let (done, elapsed) = (done.min(self.total), self.began.elapsed());
+        let left = (0 < done && done < self.total).then(|| elapsed.mul_f64((self.total - done) as f64 / done as f64));
         if let Some(screen) = &self.screen {
-            screen.phase.set_position(done.min(self.total));
+            screen.phase.set_position(done);
+            screen.phase.set_prefix(left.map(time_left).unwrap_or_default());
+            return;
+        }
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(left) = left.filter(|_| elapsed >= *reported + LINE_INTERVAL) {
+            *reported = elapsed;
+            self.line(&format!("  {done} of {}, {}", self.total, time_left(left)));
         }
     }
 
@@ -136,12 +160,21 @@ impl Screen {
                 row
             })
             .collect();
-        let style = ProgressStyle::with_template("{bar:30} {pos}/{len}  {msg}  {elapsed}")
+        let style = ProgressStyle::with_template("{bar:30} {pos}/{len}  {msg}  {elapsed}  {prefix}")
             .expect("the template is valid")
             .progress_chars("█▉ ");
         let phase = bars.add(ProgressBar::new(0).with_style(style));
         phase.enable_steady_tick(Duration::from_millis(200));
         Self { bars, phase, rows, drawn: None }
+    }
+}
+
+/// Formats an estimate no more exactly than it is known.
+pub(crate) fn time_left(left: Duration) -> String {
+    match left.as_secs() + 1 {
+        seconds @ ..100 => format!("about {seconds} s left"),
+        seconds @ ..6_000 => format!("about {} min left", (seconds + 30) / 60),
+        seconds => format!("about {:.1} h left", seconds as f64 / 3_600.0),
     }
 }
 

@@ -13,5 +13,7 @@ pub mod display;
 pub mod experiment;
 pub mod fleet;
 pub mod launch;
+pub mod reflector;
 pub mod signals;
+pub mod standby;
 pub mod store;

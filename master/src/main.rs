@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use event_log::plan::{Backend as Kind, Plan};
+use event_log::plan::{Backend as Kind, ExtendedPlan};
 use master::backend::process::StateFolder;
 use master::backend::{Instance, Subnet};
 use master::clean;
-use master::launch::{self, Choice, INTERRUPTED, LaunchError, Request};
+use master::launch::{self, Choice, Extras, INTERRUPTED, LaunchError, Request};
+use master::{reflector, standby};
 
 /// Runs experiments on clusters of real nodes: starts the nodes, injects faults, starts events and collects the
 /// nodes' records.
@@ -30,6 +31,24 @@ enum Task {
     Check {
         /// The plan's file.
         plan: PathBuf,
+    },
+    /// Runs a network that loses and delays the UDP datagrams of any program.
+    ///
+    /// It makes a parent interface for macvlan interfaces in VEPA mode, and reflects their frames. This needs root.
+    Reflect {
+        #[command(flatten)]
+        options: reflector::standalone::Options,
+        /// Name of this reflector. Those of different instances can run at the same time.
+        #[arg(long, default_value = Instance::DEFAULT, value_parser = Instance::parse)]
+        instance: Instance,
+    },
+    /// Runs one node on this machine for a master on another, which runs with --await-nodes.
+    Standby {
+        #[command(flatten)]
+        options: standby::Options,
+        /// The agent's program [default: hearsay-node beside this program]
+        #[arg(long, env = "HEARSAY_NODE")]
+        node_binary: Option<PathBuf>,
     },
 }
 
@@ -67,6 +86,8 @@ struct Run {
     /// The agent's program [default: hearsay-node beside this program]
     #[arg(long, env = "HEARSAY_NODE")]
     node_binary: Option<PathBuf>,
+    #[command(flatten)]
+    extras: Extras,
     /// Set in the master's own container.
     #[arg(long, hide = true)]
     inside: bool,
@@ -110,6 +131,12 @@ async fn main() -> ExitCode {
         Task::Run(run) => run_plan(*run).await,
         Task::Clean(common) => clean_up(&common.instance).await,
         Task::Check { plan } => check(&plan),
+        Task::Reflect { options, instance } => {
+            reflector::standalone::run(&instance, &options).await.map_err(Into::into)
+        }
+        Task::Standby { options, node_binary } => {
+            standby::run(&options, &node_binary.unwrap_or_else(agent_beside)).await.map_err(Into::into)
+        }
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -126,7 +153,6 @@ async fn main() -> ExitCode {
 
 async fn run_plan(run: Run) -> Result<(), LaunchError> {
     raise_file_limit();
-    let beside = || std::env::current_exe().unwrap_or_default().with_file_name("hearsay-node");
     let request = Request {
         plan: run.plan,
         backend: run.backend.into(),
@@ -136,11 +162,15 @@ async fn run_plan(run: Run) -> Result<(), LaunchError> {
         subnet: run.subnet.unwrap_or_else(|| Subnet::of_instance(&run.common.instance)),
         instance: run.common.instance,
         parent: run.parent,
-        node_program: run.node_binary.unwrap_or_else(beside),
+        node_program: run.node_binary.unwrap_or_else(agent_beside),
         inside: run.inside,
         owner: run.owner,
     };
-    launch::run(&request).await
+    launch::run_with(&request, &run.extras).await
+}
+
+fn agent_beside() -> PathBuf {
+    std::env::current_exe().unwrap_or_default().with_file_name("hearsay-node")
 }
 
 async fn clean_up(instance: &Instance) -> Result<(), LaunchError> {
@@ -150,15 +180,21 @@ async fn clean_up(instance: &Instance) -> Result<(), LaunchError> {
 }
 
 fn check(path: &std::path::Path) -> Result<(), LaunchError> {
-    let plan = Plan::load(path)?;
+    let plan = ExtendedPlan::load(path)?;
     event_log::compat::plan::warn(path);
-    println!("{} is a valid plan: {} runs of {} events", path.display(), plan.runs().len(), plan.events.count);
-    for key in plan.runs() {
-        let faults = plan.setting(&key.setting).map(|setting| &setting.faults).into_iter().flatten();
-        let faults: Vec<String> = faults.map(ToString::to_string).collect();
+    let (runs, repeat) = (plan.runs(), plan.extensions.repeat);
+    let mut text =
+        format!("{} is a valid plan: {} runs of {} events\n", path.display(), runs.len(), plan.plan.events.count);
+    for key in runs.iter().filter(|run| run.repetition == 0).map(|run| &run.key) {
+        let faults = plan.describe_faults(&key.setting);
         let faults = if faults.is_empty() { String::new() } else { format!(": {}", faults.join("; ")) };
-        println!("  {} nodes, {}{faults}", key.size, key.setting);
+        text += &format!("  {} nodes, {}{faults}\n", key.size, key.setting);
     }
+    if repeat > 1 {
+        text += &format!("  each with {repeat} clusters\n");
+    }
+    // A closed pipe does not make the plan invalid.
+    let _ = std::io::stdout().write_all(text.as_bytes());
     Ok(())
 }
 

@@ -7,17 +7,24 @@
 //!     plan.toml                                 the plan as it was given
 //!     master.log                                log of the master, for people
 //!     nodes/<name>.log                          output of each node, for people
+//!     discarded.jsonl                           records of attempts that were repeated, if there were any
 //!     inputs/<name>.<life>.rec                  inputs of each node, if they were recorded
 //! ```
 
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use event_log::clock;
 pub use event_log::folder::StoreError;
 use event_log::folder::{self, RECORDS};
-use event_log::manifest::Manifest;
+use event_log::manifest::{ExtendedManifest, Manifest};
 use event_log::record::{Line, MASTER, Record, RecordBody};
 use event_log::write::Writer;
+
+/// Name of the file with the records of runs that were not completed and then repeated.
+const DISCARDED: &str = "discarded.jsonl";
 
 /// Creates the folder of a result in `out`, with a subfolder for the nodes' logs, and points `latest` to it.
 ///
@@ -48,6 +55,42 @@ impl Store {
         let path = folder.join(RECORDS);
         let writer = Writer::create(&path, manifest).map_err(|source| StoreError { path: path.clone(), source })?;
         Ok(Self { path, writer, run: 0, number: 0 })
+    }
+
+    /// Same as [`Self::create`], with the whole first line.
+    pub(crate) fn create_extended(folder: &Path, manifest: &ExtendedManifest) -> Result<Self, StoreError> {
+        let path = folder.join(RECORDS);
+        let writer = Writer::create_extended(&path, manifest);
+        let writer = writer.map_err(|source| StoreError { path: path.clone(), source })?;
+        Ok(Self { path, writer, run: 0, number: 0 })
+    }
+
+    /// Continues the log in `folder` after its last complete run. Returns the indices of the complete runs. Later
+    /// records are moved to [`DISCARDED`].
+    pub(crate) fn resume(folder: &Path) -> Result<(Self, BTreeSet<u32>), StoreError> {
+        let path = folder.join(RECORDS);
+        let open = || {
+            let kept = Kept::of(&path)?;
+            discard_from(&path, kept.len)?;
+            Ok((Writer::append(&path)?, kept))
+        };
+        let (writer, kept) = open().map_err(|source| StoreError { path: path.clone(), source })?;
+        Ok((Self { path, writer, run: 0, number: kept.next_number }, kept.runs))
+    }
+
+    /// Moves the records after the last complete run to [`DISCARDED`].
+    pub(crate) fn discard_run(&mut self) -> Result<(), StoreError> {
+        self.flush()?;
+        let (store, _) = Self::resume(&self.path.with_file_name(""))?;
+        *self = Self { run: self.run, ..store };
+        Ok(())
+    }
+
+    /// Writes all records to the disk, so that they survive a failure of the machine.
+    pub(crate) fn sync(&mut self) -> Result<(), StoreError> {
+        self.flush()?;
+        let synced = File::open(&self.path).and_then(|file| file.sync_data());
+        synced.map_err(|source| StoreError { path: self.path.clone(), source })
     }
 
     /// Sets the index of the run that the following records belong to.
@@ -104,6 +147,52 @@ impl Store {
     fn put(&mut self, line: &Line) -> Result<bool, StoreError> {
         self.writer.write(line).map_err(|source| StoreError { path: self.path.clone(), source })
     }
+}
+
+/// The beginning of a log up to the end of its last complete run.
+#[derive(Default)]
+struct Kept {
+    len: u64,
+    runs: BTreeSet<u32>,
+    /// Number of the master's next record.
+    next_number: u64,
+}
+
+impl Kept {
+    fn of(path: &Path) -> io::Result<Self> {
+        let (mut input, mut line) = (BufReader::new(File::open(path)?), Vec::new());
+        let mut offset = input.read_until(b'\n', &mut line)? as u64;
+        let mut kept = Self { len: offset, ..Self::default() };
+        loop {
+            line.clear();
+            offset += input.read_until(b'\n', &mut line)? as u64;
+            if line.last() != Some(&b'\n') {
+                return Ok(kept);
+            }
+            if let Ok(Line { run, record, .. }) = serde_json::from_slice(&line)
+                && record.what == (RecordBody::RunEnded { complete: true })
+            {
+                (kept.len, kept.next_number) = (offset, record.number + 1);
+                kept.runs.insert(run);
+            }
+        }
+    }
+}
+
+/// Moves the end of a log to [`DISCARDED`].
+fn discard_from(path: &Path, offset: u64) -> io::Result<()> {
+    let mut log = File::options().read(true).write(true).open(path)?;
+    if log.metadata()?.len() > offset {
+        let mut discarded = File::options().create(true).append(true).open(path.with_file_name(DISCARDED))?;
+        log.seek(SeekFrom::Start(offset))?;
+        // Each line gets its end, also one that a killed master cut off.
+        for line in BufReader::new(&log).split(b'\n') {
+            io::Write::write_all(&mut discarded, &[&line?[..], b"\n"].concat())?;
+        }
+        discarded.sync_data()?;
+        log.set_len(offset)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

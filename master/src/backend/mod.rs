@@ -82,6 +82,20 @@ pub trait Backend {
     /// Returns the names of the nodes whose process has ended for any reason, with the known cause.
     fn ended(&mut self) -> impl Future<Output = Vec<(String, String)>>;
 
+    /// Ends these nodes, so that the next [`start`](Self::start) makes new ones, with new arguments.
+    ///
+    /// # Errors
+    /// [`BackendError`].
+    fn discard(&mut self, names: &[String]) -> impl Future<Output = Result<(), BackendError>> {
+        async move {
+            for name in names {
+                // It may have ended or been killed before.
+                let _ = self.kill(name).await;
+            }
+            Ok(())
+        }
+    }
+
     /// Stops all nodes, saves their output, and removes everything that was made for them.
     ///
     /// # Errors

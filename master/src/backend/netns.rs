@@ -6,8 +6,8 @@
 //!     └───────── macvlan ───────────────┴──────── hsv0 ═══ veth ═══┘
 //! ```
 //!
-//! The macvlan interfaces reach each other directly (bridge mode), and the master through the veth pair. This needs
-//! root and the program `ip`.
+//! The macvlan interfaces reach each other directly (bridge mode), and the master through the veth pair. With a
+//! reflector at `hsv1` they reach each other through it (VEPA mode). This needs root and the program `ip`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -18,6 +18,7 @@ use super::ip::{ip, is_installed, make_pair, remove_link};
 use super::process::{Processes, StateFolder, kill_all};
 use super::{Backend, BackendError, CONTROL_PORT, Instance, NodeSpec, Subnet};
 use crate::clean::Leftovers;
+use crate::reflector::Reflector;
 
 /// Names of the two ends of the pair: the parent of the macvlan interfaces, and the master's side.
 const PARENT: &str = "hsv0";
@@ -31,6 +32,8 @@ pub struct Netns {
     subnet: Subnet,
     processes: Processes,
     namespaces: Vec<String>,
+    /// Mode of the macvlan interfaces.
+    mode: &'static str,
 }
 
 impl Netns {
@@ -52,6 +55,7 @@ impl Netns {
             subnet,
             processes: Processes::new(state, logs),
             namespaces: Vec::new(),
+            mode: "bridge",
         };
         match netns.make_links().await {
             Ok(()) => Ok(netns),
@@ -60,6 +64,12 @@ impl Netns {
                 Err(error)
             }
         }
+    }
+
+    /// Starts a reflector, through which all frames between the nodes will go.
+    pub(crate) async fn reflect(&mut self, seed: u64) -> Result<Reflector, BackendError> {
+        self.mode = "vepa";
+        Reflector::start_behind(&self.instance.interface(PARENT), &self.instance.interface(OUTSIDE), seed).await
     }
 
     async fn make_links(&self) -> Result<(), BackendError> {
@@ -83,7 +93,7 @@ impl Netns {
         self.namespaces.push(namespace.clone());
         let parent = self.instance.interface(PARENT);
         let link = ["link", "add", "link", &parent, "name", "eth0", "netns", &namespace];
-        ip(&[link.as_slice(), &["type", "macvlan", "mode", "bridge"]].concat()).await?;
+        ip(&[link.as_slice(), &["type", "macvlan", "mode", self.mode]].concat()).await?;
         let address = format!("{}/{}", node.addr.ip(), self.subnet.prefix());
         ip(&["-n", &namespace, "addr", "add", &address, "dev", "eth0"]).await?;
         ip(&["-n", &namespace, "link", "set", "eth0", "up"]).await?;

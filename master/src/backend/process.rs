@@ -208,11 +208,7 @@ impl Processes {
         let fail = |why: io::Error| BackendError::new(format!("start {name}"), why);
         let log = OpenOptions::new().create(true).append(true).open(&path);
         let log = log.map_err(|why| BackendError::new(format!("open {}", path.display()), why))?;
-        // The agent also reads its settings from the environment. Variables of the user are meant for other agents.
-        for (variable, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"HEARSAY_")) {
-            command.env_remove(variable);
-        }
-        command.env(token::VARIABLE, token.secret());
+        give_token(&mut command, token);
         // This master can be killed at any time, so the note comes before the process.
         self.state.note(token).map_err(fail)?;
         command.stdin(Stdio::null()).stdout(log.try_clone().map_err(fail)?).stderr(log).process_group(0);
@@ -272,6 +268,15 @@ impl Drop for Processes {
             let _ = child.start_kill();
         }
     }
+}
+
+/// Puts the token into the environment of an agent.
+pub(crate) fn give_token(command: &mut Command, token: &Token) {
+    // The agent also reads its settings from the environment. Variables of the user are meant for other agents.
+    for (variable, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"HEARSAY_")) {
+        command.env_remove(variable);
+    }
+    command.env(token::VARIABLE, token.secret());
 }
 
 /// Binds a process to one of this master's processor cores, the next one each time. The kernel leaves most nodes where they were

@@ -38,7 +38,9 @@ impl<B: Backend> Conductor<B> {
         let new = owned(&self.fleet.names(|node| node.state == State::Starting));
         // The burst of joins may begin as soon as the last batch is started.
         self.burst_ns = None;
+        let began = Instant::now();
         self.start(&new).await?;
+        self.sweep.pace.started(new.len(), began.elapsed());
         let burst_ns = self.await_joined(&new).await?;
         // In a burst all processes run before the first node joins.
         first_start_ns = burst_ns.unwrap_or(first_start_ns);
@@ -76,8 +78,8 @@ impl<B: Backend> Conductor<B> {
 
     fn spec(&self, name: &str) -> NodeSpec {
         let addr = self.fleet.get(name).expect("only nodes of the fleet are started").addr;
-        let protocol = serde_json::to_string(&self.plan.protocol).expect("a configuration is plain data");
-        let seed = schedule::node_seed(self.plan.seed, name);
+        let protocol = serde_json::to_string(&self.plan().protocol).expect("a configuration is plain data");
+        let seed = schedule::node_seed(self.seed, name);
         let orphan = humantime::format_duration(self.options.orphan_timeout).to_string();
         let arguments = [
             ("--name", name.to_owned()),
@@ -89,14 +91,15 @@ impl<B: Backend> Conductor<B> {
             ("--log", self.options.node_log.clone()),
         ];
         let record = self.options.inputs.iter().flat_map(|folder| {
-            let max = self.plan.record.inputs_max_mib.to_string();
+            let max = self.plan().record.inputs_max_mib.to_string();
             [("--record", folder.to_string_lossy().into_owned()), ("--record-max", max)]
         });
-        let arguments = arguments.into_iter().chain(record);
+        let obey = self.sweep.has_datagram_orders().then(|| ("--obey", "network".to_owned()));
+        let arguments = arguments.into_iter().chain(record).chain(obey);
         let mut arguments: Vec<String> = arguments.flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
-        if !self.plan.application.is_empty() {
+        if !self.plan().application.is_empty() {
             arguments.push("--".to_owned());
-            arguments.extend_from_slice(&self.plan.application);
+            arguments.extend_from_slice(&self.plan().application);
         }
         let (folder, token) = (self.options.folder.clone(), self.collector.token().clone());
         NodeSpec { name: name.to_owned(), addr, arguments, folder, token }
@@ -105,7 +108,7 @@ impl<B: Backend> Conductor<B> {
     /// Orders every connected node to join, as soon as one of its seeds has joined or was ordered to. The first
     /// node begins the cluster alone. In a burst all nodes wait for the last one to connect.
     pub(super) fn join_ready(&mut self) {
-        if self.plan.cluster.start == Start::Burst {
+        if self.plan().cluster.start == Start::Burst {
             self.join_at_once();
             return;
         }
@@ -146,7 +149,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Draws up to three of `members` as seeds of this node.
     fn seeds(&self, name: &str, members: &[String]) -> Vec<SocketAddr> {
-        let chosen = schedule::seeds(self.plan.seed, name, members.len());
+        let chosen = schedule::seeds(self.seed, name, members.len());
         chosen.into_iter().filter_map(|index| self.fleet.get(&members[index])).map(|node| node.addr).collect()
     }
 
@@ -189,7 +192,7 @@ impl<B: Backend> Conductor<B> {
         let size = self.fleet.len();
         let everybody = owned(&self.fleet.names(|_| true));
         let count = u32::try_from(size).expect("the plan bounds the size");
-        let limit = self.plan.cluster.convergence_limit.get();
+        let limit = self.plan().cluster.convergence_limit.get();
         let deadline = Instant::now() + limit;
         self.display.phase(&format!("waiting until each of {size} nodes sees all"), size as u64);
         self.views.clear();

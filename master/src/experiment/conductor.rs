@@ -7,17 +7,20 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use event_log::control::extended::{Any, ExtendedReport, Outage};
 use event_log::control::{Order, Report};
 use event_log::plan::schedule::{ScheduleError, Strike};
-use event_log::plan::{Plan, RunKey};
+use event_log::plan::{ExtendedPlan, Plan, Run};
 use event_log::record::RecordBody;
 use thiserror::Error;
 use tokio::time::Instant;
 
 use super::knowledge::Knowledge;
+use super::network::Network;
+use super::sweep::Sweep;
 use crate::backend::{Backend, BackendError};
 use crate::clock_sync::{self, EXCHANGES, Exchange, Offset};
-use crate::collector::{Collector, Link, Notice, Roster};
+use crate::collector::{AnyNotice, Collector, Link, Notice, Roster};
 use crate::display::Display;
 use crate::fleet::{Fleet, State};
 use crate::store::{Store, StoreError};
@@ -114,7 +117,11 @@ const PEER_WARNINGS_MAX: u32 = 100;
 #[derive(Debug)]
 pub struct Conductor<B> {
     pub(super) backend: B,
-    pub(super) plan: Plan,
+    pub(super) sweep: Sweep,
+    /// Seed of the present cluster.
+    pub(super) seed: u64,
+    /// Set if the datagrams pass a reflector.
+    pub(super) network: Option<Network>,
     pub(super) options: Options,
     pub(super) collector: Collector,
     pub(super) roster: Roster,
@@ -133,11 +140,19 @@ pub struct Conductor<B> {
     pub(super) closed_at_ns: BTreeMap<String, u64>,
     peer_warnings: u32,
     /// The current run.
-    pub(super) run: Option<RunKey>,
+    pub(super) run: Option<Run>,
     /// Time at which all nodes were ordered to join, if the plan joins them in a burst.
     pub(super) burst_ns: Option<u64>,
     /// Faults of the run that are still to come, ordered by time.
     pub(super) strikes: Vec<Strike>,
+    /// Faults of the run, including those that applications asked for.
+    pub(super) all_strikes: Vec<Strike>,
+    /// The outages that each node's application has asked for, until they are ordered.
+    pub(super) requests: BTreeMap<String, Vec<Outage>>,
+    /// True while the events of a run are under way. At other times requests wait.
+    pub(super) takes_requests: bool,
+    /// Responses to the last round of questions for the membership updates that a node still spreads.
+    pub(super) backlogs: BTreeMap<String, u64>,
     /// Start of the run's first event.
     pub(super) run_start: Option<Instant>,
 }
@@ -148,15 +163,26 @@ impl<B: Backend> Conductor<B> {
     /// # Errors
     /// [`ExperimentError::Listen`]. The backend has then removed everything that was made.
     pub async fn new(
-        mut backend: B,
+        backend: B,
         plan: Plan,
+        options: Options,
+        store: Store,
+        display: Display,
+    ) -> Result<Self, ExperimentError> {
+        Self::with_sweep(backend, Sweep::of(plan), options, store, display).await
+    }
+
+    /// Same as [`Self::new`], for some or all runs of an extended plan.
+    pub(crate) async fn with_sweep(
+        mut backend: B,
+        mut sweep: Sweep,
         options: Options,
         store: Store,
         display: Display,
     ) -> Result<Self, ExperimentError> {
         let roster = Roster::default();
         let addr = backend.control_addr();
-        let collector = match Collector::listen(addr, roster.clone()).await {
+        let collector = match Collector::listen_with(addr, roster.clone(), sweep.token.clone()).await {
             Ok(collector) => collector,
             Err(source) => {
                 backend.stop_all().await?;
@@ -165,7 +191,9 @@ impl<B: Backend> Conductor<B> {
         };
         Ok(Self {
             backend,
-            plan,
+            seed: sweep.plan.plan.seed,
+            network: sweep.network.take(),
+            sweep,
             options,
             collector,
             roster,
@@ -182,6 +210,10 @@ impl<B: Backend> Conductor<B> {
             run: None,
             burst_ns: None,
             strikes: Vec::new(),
+            all_strikes: Vec::new(),
+            requests: BTreeMap::new(),
+            takes_requests: false,
+            backlogs: BTreeMap::new(),
             run_start: None,
         })
     }
@@ -192,32 +224,16 @@ impl<B: Backend> Conductor<B> {
         self.collector.addr()
     }
 
-    /// Runs the whole plan.
-    ///
-    /// # Errors
-    /// [`ExperimentError`]. Call [`Self::break_off`] then, and [`Self::shut_down`] in any case.
-    pub async fn run_plan(&mut self) -> Result<(), ExperimentError> {
-        let runs = self.plan.runs();
-        let count = runs.len();
-        for (index, key) in (0u32..).zip(runs) {
-            self.store.begin_run(index);
-            self.display.note(&format!("run {} of {count}: {} nodes, {}", index + 1, key.size, key.setting));
-            let result = match self.prepare(key.size).await {
-                Ok(()) => self.run_one(key).await,
-                Err(error) => Err(error),
-            };
-            if let Err(error) = result {
-                let error = self.with_cause(error).await;
-                // For the report. The terminal gets the error itself.
-                let _ = self.store.tell(RecordBody::Warning { text: error.to_string() });
-                return Err(error);
-            }
-        }
-        Ok(())
+    pub(super) fn plan(&self) -> &Plan {
+        &self.extended().plan
+    }
+
+    pub(super) fn extended(&self) -> &ExtendedPlan {
+        &self.sweep.plan
     }
 
     /// Adds the cause of a node's end to the error, if the backend knows it.
-    async fn with_cause(&mut self, error: ExperimentError) -> ExperimentError {
+    pub(super) async fn with_cause(&mut self, error: ExperimentError) -> ExperimentError {
         match error {
             ExperimentError::Vanished { name, reason } => {
                 let ended = self.backend.ended().await.into_iter().find(|(ended, _)| *ended == name);
@@ -254,6 +270,14 @@ impl<B: Backend> Conductor<B> {
     pub async fn shut_down(&mut self) -> Result<(), BackendError> {
         let _ = self.store.flush();
         self.display.phase("stopping all nodes", 1);
+        self.stop_nodes().await;
+        let result = self.backend.stop_all().await;
+        self.display.finish();
+        result
+    }
+
+    /// Orders all nodes to stop, and waits a moment for the ends of their connections.
+    pub(super) async fn stop_nodes(&mut self) {
         for node in self.fleet.iter() {
             if let Some(link) = &node.link {
                 let _ = link.send(Order::Stop);
@@ -266,9 +290,6 @@ impl<B: Backend> Conductor<B> {
                 self.take_closed(&name, link);
             }
         }
-        let result = self.backend.stop_all().await;
-        self.display.finish();
-        result
     }
 
     // ---- orders ----
@@ -332,7 +353,7 @@ impl<B: Backend> Conductor<B> {
         if lost.is_some() && target <= Instant::now() {
             self.check_lost()?;
         }
-        match tokio::time::timeout_at(target, self.collector.next()).await {
+        match tokio::time::timeout_at(target, self.collector.next_any()).await {
             Ok(notice) => self.take(notice)?,
             Err(_) if lost.is_some() => self.check_lost()?,
             Err(_) => {}
@@ -343,7 +364,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Handles the notices that have arrived already.
     pub(super) fn drain(&mut self) -> Result<(), ExperimentError> {
-        while let Some(notice) = self.collector.try_next() {
+        while let Some(notice) = self.collector.try_next_any() {
             self.take(notice)?;
         }
         self.display.table(&self.fleet);
@@ -362,7 +383,17 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
-    fn take(&mut self, notice: Notice) -> Result<(), ExperimentError> {
+    fn take(&mut self, notice: AnyNotice) -> Result<(), ExperimentError> {
+        match notice {
+            Any::Basic(notice) => return self.take_basic(notice),
+            Any::Extended((name, ExtendedReport::Backlog { updates })) => drop(self.backlogs.insert(name, updates)),
+            Any::Extended((name, ExtendedReport::Request { outage })) => return self.take_request(name, outage),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn take_basic(&mut self, notice: Notice) -> Result<(), ExperimentError> {
         match notice {
             Notice::Hello { name, boot_id, life, link } => self.take_hello(&name, boot_id, life, link),
             Notice::Report { name, link, at_ns, report } => {
@@ -508,7 +539,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Same as [`Self::warn`], for events that any stranger can cause. After many warnings the rest are only
     /// counted.
-    fn warn_peer(&mut self, text: String) -> Result<(), ExperimentError> {
+    pub(super) fn warn_peer(&mut self, text: String) -> Result<(), ExperimentError> {
         self.peer_warnings = self.peer_warnings.saturating_add(1);
         match self.peer_warnings {
             1..PEER_WARNINGS_MAX => self.warn(text),

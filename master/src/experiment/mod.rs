@@ -9,5 +9,9 @@
 pub mod cluster;
 pub mod conductor;
 pub mod convergence;
+mod faults;
 pub mod knowledge;
+mod network;
 pub mod run;
+mod settle;
+pub(crate) mod sweep;

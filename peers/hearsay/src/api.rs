@@ -7,11 +7,13 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
 use event_log::control::Impairment;
+use event_log::control::extended::{ExtendedReport, Outage};
 use gossip_node::http::{self, Body, Listen, Problem};
 use gossip_node::{Agent, Error};
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 use serde::Deserialize;
 
+use crate::application::Master;
 use crate::laboratory::Laboratory;
 use crate::node::now;
 
@@ -23,13 +25,19 @@ const NOTE_MAX: usize = 256;
 /// Ids of the application's faults. Those of a plan count from 0.
 const LOSS: u32 = u32::MAX;
 const DELAY: u32 = u32::MAX - 1;
+const SLEEP: u32 = u32::MAX - 2;
 
-type Node = State<(Agent, Laboratory)>;
+type Node = State<(Agent, Laboratory, Master)>;
 
 /// Serves the API at `socket`.
-pub(crate) async fn serve(agent: &Agent, laboratory: &Laboratory, socket: &Path) -> Result<Server, Error> {
+pub(crate) async fn serve(
+    agent: &Agent,
+    laboratory: &Laboratory,
+    master: Master,
+    socket: &Path,
+) -> Result<Server, Error> {
     let routes = Router::new().route("/api/notes", post(note)).route("/api/faults", post(impair).delete(heal));
-    http::serve(agent, Listen::new(socket), routes.with_state((agent.clone(), laboratory.clone()))).await
+    http::serve(agent, Listen::new(socket), routes.with_state((agent.clone(), laboratory.clone(), master))).await
 }
 
 #[derive(Deserialize)]
@@ -38,7 +46,7 @@ struct Note {
     text: String,
 }
 
-async fn note(State((_, laboratory)): Node, Body(Note { text }): Body<Note>) -> Result<StatusCode, Problem> {
+async fn note(State((_, laboratory, _)): Node, Body(Note { text }): Body<Note>) -> Result<StatusCode, Problem> {
     if text.len() > NOTE_MAX {
         let detail = format!("{} bytes are more than {NOTE_MAX}: write the rest to the standard output", text.len());
         return Err(Problem::new(413, "note too long", detail).at("text"));
@@ -49,23 +57,61 @@ async fn note(State((_, laboratory)): Node, Body(Note { text }): Body<Note>) -> 
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Faults of the datagrams that the node sends.
+/// Faults of the datagrams that the node sends, or one outage of the node.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Faults {
     loss: Option<Probability>,
     delay: Option<Span>,
     duration: Option<Span>,
+    sleep: Option<Span>,
+    #[serde(default)]
+    leave: bool,
+    #[serde(default)]
+    crash: bool,
 }
 
-async fn impair(State((agent, laboratory)): Node, Body(faults): Body<Faults>) -> Result<StatusCode, Problem> {
+impl Faults {
+    fn outage(&self) -> Result<Option<Outage>, Problem> {
+        let all =
+            [self.sleep.map(Outage::Sleep), self.leave.then_some(Outage::Leave), self.crash.then_some(Outage::Crash)];
+        let mut outages = all.into_iter().flatten();
+        let Some(outage) = outages.next() else { return Ok(None) };
+        if outages.next().is_some() || self.loss.is_some() || self.delay.is_some() || self.duration.is_some() {
+            let detail = r#"sleep, leave and crash each stand alone, as in {"sleep": "3s"}: send separate requests"#;
+            return Err(Problem::new(400, "not valid", detail));
+        }
+        if self.sleep.is_some_and(|duration| duration.get().is_zero()) {
+            return Err(Problem::new(400, "not valid", "a sleep of 0s does nothing").at("sleep"));
+        }
+        Ok(Some(outage))
+    }
+}
+
+/// Passes an outage on to the master, which must expect it. A node without a master begins it at once.
+async fn request(agent: &Agent, laboratory: Laboratory, master: Master, outage: Outage) -> Result<StatusCode, Problem> {
+    match master {
+        Some(master) => master
+            .try_send(ExtendedReport::Request { outage })
+            .map_err(|_| Problem::new(429, "no room", "too many requests wait for the master: try again later"))?,
+        None => agent.with(move |_| laboratory.lock().suffer(now(), SLEEP, outage)).await?,
+    }
+    Ok(StatusCode::ACCEPTED)
+}
+
+async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Faults>) -> Result<StatusCode, Problem> {
+    if let Some(outage) = faults.outage()? {
+        return request(&agent, laboratory, master, outage).await;
+    }
     let direction = Direction::Out;
     let loss = faults.loss.map(|probability| (LOSS, Impairment::Loss(Loss { probability, direction })));
     let (jitter, distribution) = (Span::default(), Distribution::Fixed);
     let delay = |mean| (DELAY, Impairment::Delay(Delay { mean, jitter, distribution, direction }));
     let impairments: Vec<_> = loss.into_iter().chain(faults.delay.map(delay)).collect();
     if impairments.is_empty() {
-        return Err(Problem::new(400, "not valid", r#"name a loss or a delay, as in {"loss": 0.3, "delay": "20ms"}"#));
+        let detail =
+            r#"name a loss or a delay, as in {"loss": 0.3, "delay": "20ms"}, or one of sleep, leave and crash"#;
+        return Err(Problem::new(400, "not valid", detail));
     }
     let start = move |_: &mut _| {
         let (mut inside, now) = (laboratory.lock(), now());
@@ -80,7 +126,7 @@ async fn impair(State((agent, laboratory)): Node, Body(faults): Body<Faults>) ->
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn heal(State((agent, laboratory)): Node) -> Result<StatusCode, Problem> {
+async fn heal(State((agent, laboratory, _)): Node) -> Result<StatusCode, Problem> {
     agent.with(move |_| [LOSS, DELAY].map(|fault| laboratory.lock().end_fault(now(), fault))).await?;
     Ok(StatusCode::NO_CONTENT)
 }

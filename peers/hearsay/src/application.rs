@@ -7,9 +7,11 @@ use std::future::pending;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::process::Stdio;
 
+use event_log::control::extended::ExtendedReport;
 use event_log::token;
 use gossip_node::Agent;
 use tokio::process::{Child, Command};
+use tokio::sync::mpsc;
 use tracing::info;
 
 use crate::laboratory::Laboratory;
@@ -19,12 +21,15 @@ use crate::node::NodeError;
 /// and kills the process group of the application, to which this script belongs.
 const GUARD: &str = r#"read -r _; rm -rf "$0"; kill -KILL 0"#;
 
+/// The reports to the master, if there is one.
+pub(crate) type Master = Option<mpsc::Sender<ExtendedReport>>;
+
 /// A running application. It is killed when this is dropped, and when the agent's process ends.
 #[derive(Debug)]
 pub(crate) struct Application {
     name: String,
     program: Option<Child>,
-    _guard: Child,
+    _guard: Option<Child>,
     _api: api::Server,
 }
 
@@ -33,6 +38,7 @@ impl Application {
     pub(crate) async fn start(
         agent: &Agent,
         laboratory: &Laboratory,
+        master: Master,
         command: &[OsString],
     ) -> Result<Option<Self>, NodeError> {
         let Some((program, arguments)) = command.split_first() else { return Ok(None) };
@@ -41,14 +47,16 @@ impl Application {
         let folder = std::env::temp_dir().join(format!("hearsay-{:016x}", laboratory.lock().life));
         let mut guard = Command::new("sh");
         guard.args(["-c", GUARD]).arg(&folder).env_remove(token::VARIABLE).stdin(Stdio::piped()).process_group(0);
-        let guard = guard.spawn().map_err(|error| failed("sh", error))?;
+        // A container ends with its process 1, and its image may have no shell.
+        let guard =
+            (std::process::id() != 1).then(|| guard.spawn()).transpose().map_err(|error| failed("sh", error))?;
         let made = DirBuilder::new().mode(0o700).create(&folder);
         made.map_err(|error| failed(&name, format_args!("{}: {error}: set TMPDIR", folder.display())))?;
         let socket = folder.join("agent.sock");
-        let api = api::serve(agent, laboratory, &socket).await.map_err(|error| failed(&name, error))?;
+        let api = api::serve(agent, laboratory, master, &socket).await.map_err(|error| failed(&name, error))?;
         let mut command = Command::new(program);
         command.args(arguments).env("HEARSAY_API", socket).env_remove(token::VARIABLE).stdin(Stdio::null());
-        command.process_group(guard.id().map_or(0, u32::cast_signed));
+        command.process_group(guard.as_ref().and_then(Child::id).map_or(0, u32::cast_signed));
         let program = command.spawn().map_err(|error| {
             failed(&name, format_args!("it cannot be started: {error}: name a program of PATH, or a file as ./NAME"))
         })?;
@@ -87,7 +95,12 @@ mod api {
     #[derive(Debug)]
     pub(super) struct Server;
 
-    pub(super) async fn serve(_: &super::Agent, _: &super::Laboratory, _: &Path) -> Result<Server, &'static str> {
+    pub(super) async fn serve(
+        _: &super::Agent,
+        _: &super::Laboratory,
+        _: super::Master,
+        _: &Path,
+    ) -> Result<Server, &'static str> {
         Err("this program has no API: build it with --features hearsay-node/application, as experiments/run.sh does")
     }
 }

@@ -8,8 +8,8 @@ use event_log::control::Impairment;
 use event_log::record::FaultCounts;
 use gossip_core::Instant;
 use gossip_node::Way;
-use netem::spec::Direction;
-use netem::{Endpoint, Fate, Netem, Shaper};
+use netem::spec::{Direction, Loss};
+use netem::{Burst, Endpoint, Fate, Netem, Shaper};
 
 /// Most delayed datagrams in each direction.
 const HELD_MAX: usize = 1 << 16;
@@ -71,6 +71,11 @@ impl Faults {
     /// Starts a fault.
     pub fn impair(&mut self, at: Instant, id: u32, impairment: Impairment) {
         self.netem.impair(since_origin(at), id, model(impairment));
+    }
+
+    /// Starts a loss in bursts.
+    pub(crate) fn lose_in_bursts(&mut self, at: Instant, id: u32, loss: Loss, burst: Burst) {
+        self.netem.impair_in_bursts(since_origin(at), id, loss, burst);
     }
 
     /// Ends a fault at a time, unless it ends before.

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::error::ErrorKind;
-use clap::{Arg, Args as _, Command, FromArgMatches as _};
+use clap::{Arg, ArgMatches, Args as _, Command, FromArgMatches as _};
+use event_log::token::{self, Token};
 use gossip_node::Config;
 use netem::spec::Span;
 
@@ -60,13 +61,12 @@ impl Flags {
         program: &'static str,
         arguments: impl IntoIterator<Item = OsString>,
     ) -> Result<Self, clap::Error> {
-        let mut command =
-            Command::new(program).version(env!("CARGO_PKG_VERSION")).about("Runs a node of an experiment");
-        for key in Config::KEYS {
-            command = command.arg(Arg::new(key.name).long(key.name).help(key.about));
-        }
-        let mut command = Laboratory::augment_args(command);
+        let mut command = command(program);
         let matches = command.try_get_matches_from_mut(arguments)?;
+        Self::from_matches(&mut command, &matches)
+    }
+
+    fn from_matches(command: &mut Command, matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut wrong = |text: String| command.error(ErrorKind::ValueValidation, text);
         let mut config = Config::default();
         for key in Config::KEYS {
@@ -90,9 +90,38 @@ impl Flags {
         if name.is_empty() || name.contains(char::is_control) {
             return Err(wrong(format!("--name: {name:?} must be printable")));
         }
-        let laboratory = Laboratory::from_arg_matches(&matches)?;
+        let laboratory = Laboratory::from_arg_matches(matches)?;
         Ok(Self { name, bind, config, laboratory })
     }
+}
+
+fn command(program: &'static str) -> Command {
+    let mut command = Command::new(program).version(env!("CARGO_PKG_VERSION")).about("Runs a node of an experiment");
+    for key in Config::KEYS {
+        command = command.arg(Arg::new(key.name).long(key.name).help(key.about));
+    }
+    Laboratory::augment_args(command)
+}
+
+/// Reads the flags of a program that also has `--obey`. Returns the token of the orders that it shall obey.
+pub(crate) fn read_with_obey(
+    program: &'static str,
+    arguments: impl IntoIterator<Item = OsString>,
+) -> Result<(Flags, Option<Token>), clap::Error> {
+    let help = "Sleep, leave or crash when a datagram orders it and proves the token in HEARSAY_TOKEN";
+    let obey = Arg::new("obey").long("obey").value_name("SOURCE").value_parser(["network"]).help(help);
+    let mut command = command(program).arg(obey);
+    let matches = command.try_get_matches_from_mut(arguments)?;
+    let flags = Flags::from_matches(&mut command, &matches)?;
+    if !matches.contains_id("obey") {
+        return Ok((flags, None));
+    }
+    let token = Token::from_environment().filter(|token| !token.secret().is_empty()).ok_or_else(|| {
+        let text =
+            format!("--obey network needs a token in {}: without one anybody could stop this node", token::VARIABLE);
+        command.error(ErrorKind::MissingRequiredArgument, text)
+    })?;
+    Ok((flags, Some(token)))
 }
 
 #[cfg(test)]

@@ -8,16 +8,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use event_log::clock::process_cpu_ns;
 use event_log::control::Impairment;
+use event_log::control::extended::Outage;
 use event_log::record::{EventKey, RecordBody, of_event};
 use gossip_core::{Event, Instant, Outcome};
 use gossip_node::{Counters, Hook, Step, Way};
+use netem::Burst;
+use netem::spec::{Loss, Sleep};
+use tokio::sync::Notify;
 use tracing::{debug, info};
 
 use crate::clock::CoreClock;
 use crate::faults::Faults;
 use crate::log_limit;
+use crate::obey::Obedience;
 use crate::recording::RecordingFile;
 use crate::records::{RECORDS_MAX, Recorder};
+
+/// Exit code of a node that crashes on an order. Shells report the same after SIGKILL.
+const CRASHED: i32 = 137;
 
 /// Access to the laboratory of a node, for its agent and for those that carry out orders.
 #[derive(Debug, Clone)]
@@ -38,6 +46,10 @@ pub struct Inside {
     clock: CoreClock,
     now: Instant,
     recording: Option<RecordingFile>,
+    /// Set if the node carries out the orders of the network.
+    pub(crate) obedience: Option<Obedience>,
+    /// Notified when the node shall leave.
+    pub(crate) leave: Arc<Notify>,
 }
 
 impl Laboratory {
@@ -47,7 +59,9 @@ impl Laboratory {
         let records = Recorder::default();
         let is_recorded = recording.is_some();
         let (clock, now, active) = (CoreClock::default(), Instant::ZERO, BTreeSet::new());
-        let inside = Inside { records, life: 0, starting: None, faults, active, clock, now, recording };
+        let (obedience, leave) = (None, Arc::default());
+        let inside =
+            Inside { records, life: 0, starting: None, faults, active, clock, now, recording, obedience, leave };
         let laboratory = Self(Arc::new(Mutex::new(inside)));
         if is_recorded {
             laboratory.write_at_panic();
@@ -87,7 +101,7 @@ impl Hook for Laboratory {
         if let Some(recording) = inside.recording.as_mut().filter(|_| way == Way::Out) {
             recording.transmit(peer, bytes);
         }
-        inside.faults.intercept(at, way, peer, bytes)
+        (way == Way::In && inside.obey(bytes)) || inside.faults.intercept(at, way, peer, bytes)
     }
 
     fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
@@ -160,6 +174,35 @@ impl Inside {
     pub fn impair(&mut self, now: Instant, fault: u32, impairment: Impairment) {
         self.now = now;
         self.faults.impair(self.clock.at(now), fault, impairment);
+        self.record_start(fault);
+    }
+
+    /// Starts a loss in bursts now.
+    pub(crate) fn lose_in_bursts(&mut self, now: Instant, fault: u32, loss: Loss, burst: Burst) {
+        self.now = now;
+        self.faults.lose_in_bursts(self.clock.at(now), fault, loss, burst);
+        self.record_start(fault);
+    }
+
+    /// Carries out a datagram if it is an order of the network. Returns true if it is one.
+    fn obey(&mut self, datagram: &[u8]) -> bool {
+        let order = self.obedience.as_mut().and_then(|obedience| obedience.accept(self.life, datagram));
+        order.map(|order| self.suffer(self.now, order.fault, order.outage)).is_some()
+    }
+
+    /// Begins an outage now. After a crash it does not return.
+    pub(crate) fn suffer(&mut self, now: Instant, fault: u32, outage: Outage) {
+        info!(?outage, "outage");
+        match outage {
+            Outage::Sleep(duration) => self.impair(now, fault, Impairment::Sleep(Sleep { duration })),
+            Outage::Leave => self.leave.notify_one(),
+            // Process 1 of a container cannot send SIGKILL to itself.
+            Outage::Crash => std::process::exit(CRASHED),
+            _ => {}
+        }
+    }
+
+    fn record_start(&mut self, fault: u32) {
         self.active.insert(fault);
         self.record(RecordBody::FaultApplied { fault, active: true });
         info!(fault, "a fault started");

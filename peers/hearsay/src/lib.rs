@@ -21,6 +21,7 @@ pub mod laboratory;
 pub mod link;
 mod log_limit;
 pub mod node;
+mod obey;
 #[doc(hidden)]
 pub mod program;
 pub mod recording;

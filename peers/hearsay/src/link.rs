@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::clock::now_ns;
+use event_log::control::extended::{Any, AnyOrder, ExtendedHello, ExtendedOrder, ExtendedReport};
 use event_log::control::{Order, Report};
 use event_log::lines::LineReader;
 use event_log::token::{self, Side, Token};
@@ -12,7 +13,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
@@ -45,11 +46,43 @@ pub enum Message {
     Lost,
 }
 
+/// A [`Message`], or an order that it has no variant for.
+pub(crate) type AnyMessage = Any<Message, ExtendedOrder>;
+
 /// Keeps a connection to the master for as long as the receiver lives. If this process has a [`Token`] in its
 /// environment, it obeys only a master that knows the token as well.
 #[must_use]
 pub fn connect(master: SocketAddr, hello: Report) -> mpsc::Receiver<Message> {
+    let (basic, receiver) = mpsc::channel(ORDERS_MAX);
+    let (mut messages, _) = keep_connected(master, ExtendedHello::new(hello, false));
+    tokio::spawn(async move {
+        loop {
+            let message = tokio::select! {
+                Some(message) = messages.recv() => message,
+                () = basic.closed() => return,
+            };
+            if let Any::Basic(message) = message {
+                let _ = basic.send(message).await;
+            }
+        }
+    });
+    receiver
+}
+
+/// Same as [`connect`], with the extended messages. Extended reports wait while there is no connection.
+pub(crate) fn connect_extended(
+    master: SocketAddr,
+    hello: Report,
+) -> (mpsc::Receiver<AnyMessage>, mpsc::Sender<ExtendedReport>) {
+    keep_connected(master, ExtendedHello::new(hello, true))
+}
+
+fn keep_connected(
+    master: SocketAddr,
+    hello: ExtendedHello,
+) -> (mpsc::Receiver<AnyMessage>, mpsc::Sender<ExtendedReport>) {
     let (messages, receiver) = mpsc::channel(ORDERS_MAX);
+    let (sender, mut extended) = mpsc::channel(ORDERS_MAX);
     let token = Token::from_environment();
     tokio::spawn(async move {
         let mut pause = RETRY_MIN;
@@ -58,12 +91,12 @@ pub fn connect(master: SocketAddr, hello: Report) -> mpsc::Receiver<Message> {
                 Ok(Ok(stream)) => {
                     info!(%master, "connected to the master");
                     let mut welcome = false;
-                    let reason = serve(stream, &hello, token.as_ref(), &messages, &mut welcome).await;
+                    let reason = serve(stream, &hello, token.as_ref(), &messages, &mut extended, &mut welcome).await;
                     warn!(%master, reason, "the connection to the master ended");
                     // Another program at this address must not keep an orphan alive.
                     if welcome {
                         pause = RETRY_MIN;
-                        if messages.send(Message::Lost).await.is_err() {
+                        if messages.send(Any::Basic(Message::Lost)).await.is_err() {
                             return;
                         }
                     }
@@ -75,28 +108,36 @@ pub fn connect(master: SocketAddr, hello: Report) -> mpsc::Receiver<Message> {
             pause = (pause * 2).min(RETRY_MAX);
         }
     });
-    receiver
+    (receiver, sender)
 }
 
 /// Serves one connection until it ends. Returns the reason. Sets `welcome` when the master accepts this node.
 async fn serve(
     stream: TcpStream,
-    hello: &Report,
+    hello: &ExtendedHello,
     token: Option<&Token>,
-    messages: &mpsc::Sender<Message>,
+    messages: &mpsc::Sender<AnyMessage>,
+    extended: &mut mpsc::Receiver<ExtendedReport>,
     welcome: &mut bool,
 ) -> String {
     if let Err(error) = stream.set_nodelay(true).and_then(|()| notice_silence(&stream)) {
         return error.to_string();
     }
-    let (read, write) = stream.into_split();
+    let (read, mut write) = stream.into_split();
     let (reports, outgoing) = mpsc::channel::<Report>(REPORTS_MAX);
-    let _ = reports.try_send(hello.clone());
-    // The agent may still hold a sender. The first half that ends also ends the other.
-    tokio::select! {
-        reason = read_orders(LineReader::new(read), reports, token, messages, welcome) => reason,
-        reason = write_reports(write, outgoing) => reason,
+    let mut line = Vec::new();
+    push_line(&mut line, hello);
+    if let Err(error) = write.write_all(&line).await {
+        return error.to_string();
     }
+    let (welcomed, is_welcome) = watch::channel(false);
+    // The agent may still hold a sender. The first half that ends also ends the other.
+    let reason = tokio::select! {
+        reason = read_orders(LineReader::new(read), reports, token, messages, &welcomed) => reason,
+        reason = write_reports(write, outgoing, extended, is_welcome) => reason,
+    };
+    *welcome = *welcomed.borrow();
+    reason
 }
 
 /// Lets the kernel check whether a silent master still exists, since a machine or network that fails does not close
@@ -108,11 +149,27 @@ fn notice_silence(stream: &TcpStream) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(STALL_MAX))
 }
 
-async fn write_reports(mut write: OwnedWriteHalf, mut outgoing: mpsc::Receiver<Report>) -> String {
+async fn write_reports(
+    mut write: OwnedWriteHalf,
+    mut outgoing: mpsc::Receiver<Report>,
+    extended: &mut mpsc::Receiver<ExtendedReport>,
+    mut is_welcome: watch::Receiver<bool>,
+) -> String {
     let mut lines = Vec::new();
-    while let Some(report) = outgoing.recv().await {
+    loop {
         lines.clear();
-        push_line(&mut lines, &report);
+        // Nothing may come between Hello and proof.
+        let after_welcome = async {
+            is_welcome.wait_for(|welcome| *welcome).await.ok()?;
+            extended.recv().await
+        };
+        tokio::select! {
+            report = outgoing.recv() => match report {
+                Some(report) => push_line(&mut lines, &report),
+                None => break,
+            },
+            Some(report) = after_welcome => push_line(&mut lines, &report),
+        }
         // Reports that wait already go out in the same write.
         while lines.len() < 64 * 1024
             && let Ok(report) = outgoing.try_recv()
@@ -132,8 +189,8 @@ async fn read_orders(
     mut lines: LineReader<OwnedReadHalf>,
     reports: mpsc::Sender<Report>,
     token: Option<&Token>,
-    messages: &mpsc::Sender<Message>,
-    welcome: &mut bool,
+    messages: &mpsc::Sender<AnyMessage>,
+    welcomed: &watch::Sender<bool>,
 ) -> String {
     let challenge = token::challenge();
     let mut expected = None;
@@ -144,8 +201,13 @@ async fn read_orders(
             Ok(None) => return "the master closed it".to_owned(),
             Err(error) => return error.to_string(),
         };
-        let order = match serde_json::from_slice::<Order>(line) {
-            Ok(order) => order,
+        let order = match AnyOrder::parse(line) {
+            Ok(Any::Basic(order)) => order,
+            Ok(Any::Extended(order)) if proven => {
+                let _ = messages.send(Any::Extended(order)).await;
+                continue;
+            }
+            Ok(_) => return format!("the master does not know the token in {}", token::VARIABLE),
             Err(error) => {
                 let text = String::from_utf8_lossy(&line[..line.len().min(80)]).into_owned();
                 return format!("the master sent {text:?}, which is no order: {error}");
@@ -155,7 +217,7 @@ async fn read_orders(
             Order::Challenge { challenge: theirs } => {
                 let Some(token) = token else {
                     let reason = format!("it demands the token of its run, which {} does not have", token::VARIABLE);
-                    let _ = messages.send(Message::Order(Order::Reject { reason })).await;
+                    let _ = messages.send(Any::Basic(Message::Order(Order::Reject { reason }))).await;
                     return "this node has no token".to_owned();
                 };
                 let proof = token.prove(Side::Node, &challenge, &theirs);
@@ -176,18 +238,18 @@ async fn read_orders(
                 continue;
             }
             Order::Welcome => {
-                *welcome = true;
+                welcomed.send_replace(true);
                 Message::Connected(reports.clone())
             }
             order => Message::Order(order),
         };
-        if messages.send(message).await.is_err() {
+        if messages.send(Any::Basic(message)).await.is_err() {
             return "the agent has ended".to_owned();
         }
     }
 }
 
-fn push_line(lines: &mut Vec<u8>, report: &Report) {
+fn push_line(lines: &mut Vec<u8>, report: &impl serde::Serialize) {
     serde_json::to_writer(&mut *lines, report).expect("a report is plain data, and memory takes it");
     lines.push(b'\n');
 }

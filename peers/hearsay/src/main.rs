@@ -2,9 +2,6 @@
 
 use std::process::ExitCode;
 
-use gossip_node::compat::Overrides;
-use hearsay_node::flags::Flags;
-
 fn main() -> ExitCode {
-    hearsay_node::program::run("hearsay-node", Flags::parse("hearsay-node"), Overrides::default())
+    hearsay_node::program::main("hearsay-node")
 }

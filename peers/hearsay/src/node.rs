@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use event_log::clock::{boot_id, now_ns};
+use event_log::control::extended::{Any, ExtendedOrder, ExtendedReport};
 use event_log::control::{Order, Report};
+use event_log::token::Token;
 use gossip_core::{Command, CommandError, Instant};
 use gossip_node::compat::{self, Overrides};
 use gossip_node::{Agent, Driver, Error};
@@ -20,7 +22,8 @@ use crate::application::{self, Application};
 use crate::faults::Faults;
 use crate::flags::Flags;
 use crate::laboratory::Laboratory;
-use crate::link::{self, Message};
+use crate::link::{self, AnyMessage, Message};
+use crate::obey::Obedience;
 use crate::recording::RecordingFile;
 use crate::records::Reports;
 
@@ -78,6 +81,8 @@ struct Node {
     agent: Agent,
     laboratory: Laboratory,
     reports: Reports,
+    /// `None` without a master.
+    extended: Option<mpsc::Sender<ExtendedReport>>,
 }
 
 /// Runs a node until its master or a signal ends it.
@@ -85,10 +90,11 @@ struct Node {
 /// # Errors
 /// [`NodeError`].
 pub async fn run(flags: Flags) -> Result<(), NodeError> {
-    run_with(flags, Overrides::default()).await
+    run_with(flags, Overrides::default(), None).await
 }
 
-pub(crate) async fn run_with(flags: Flags, overrides: Overrides) -> Result<(), NodeError> {
+/// With `obey`, the node carries out the orders of a network that knows this token.
+pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<Token>) -> Result<(), NodeError> {
     let Flags { name, bind, mut config, laboratory: options } = flags;
     let seeds = config.seed.map(|seed| ["core", "netem"].map(|label| netem::seed::child(seed, label)));
     config.seed = seeds.map(|[core, _]| core);
@@ -98,20 +104,22 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides) -> Result<(), N
     });
     let faults = Faults::new(seeds.map_or_else(now_ns, |[_, netem]| netem), bind);
     let laboratory = Laboratory::new(faults, recording.transpose()?);
+    laboratory.lock().obedience = obey.map(Obedience::new);
+    let ordered_to_leave = laboratory.lock().leave.clone();
     let (agent, _) = compat::start(config.clone(), laboratory.clone(), overrides).await?;
-    let mut application = Application::start(&agent, &laboratory, &options.application).await?;
 
     let (pid, boot_id, life) = (std::process::id(), boot_id(), laboratory.lock().life);
     let hello = Report::Hello { schema: event_log::SCHEMA, name, addr: bind, pid, boot_id, life };
     let patience = options.orphan_timeout.get();
-    let mut messages = options.master.map(|master| link::connect(master, hello));
+    let (mut messages, extended) = options.master.map(|master| link::connect_extended(master, hello)).unzip();
+    let mut application = Application::start(&agent, &laboratory, extended.clone(), &options.application).await?;
     let mut orphaned = tokio::time::Instant::now() + patience;
     let mut signals = Signals::new().map_err(NodeError::Signals)?;
-    let mut node = Node { agent, laboratory, reports: Reports::default() };
+    let mut node = Node { agent, laboratory, reports: Reports::default(), extended };
     loop {
         let flow = tokio::select! {
             message = next_message(&mut messages) => {
-                if matches!(message, Message::Lost) {
+                if matches!(message, Any::Basic(Message::Lost)) {
                     orphaned = tokio::time::Instant::now() + patience;
                 }
                 node.on_message(message).await?
@@ -120,6 +128,7 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides) -> Result<(), N
                 let master = options.master.unwrap_or(bind);
                 return Err(NodeError::Orphaned { master, patience });
             }
+            () = ordered_to_leave.notified() => Flow::Leave,
             error = application::failure(&mut application) => return Err(error),
             signal = signals.next() => {
                 if signal == SignalKind::hangup() {
@@ -146,14 +155,34 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides) -> Result<(), N
 }
 
 impl Node {
-    async fn on_message(&mut self, message: Message) -> Result<Flow, NodeError> {
+    async fn on_message(&mut self, message: AnyMessage) -> Result<Flow, NodeError> {
         match message {
-            Message::Connected(reports) => self.reports.connected(reports),
-            Message::Lost => self.reports.lost(),
-            Message::Order(Order::Reject { reason }) => return Err(NodeError::Rejected(reason)),
-            Message::Order(order) => return Ok(self.on_order(order).await?),
+            Any::Basic(Message::Connected(reports)) => self.reports.connected(reports),
+            Any::Basic(Message::Lost) => self.reports.lost(),
+            Any::Basic(Message::Order(Order::Reject { reason })) => return Err(NodeError::Rejected(reason)),
+            Any::Basic(Message::Order(order)) => return Ok(self.on_order(order).await?),
+            Any::Extended(order) => self.on_extended_order(order).await?,
+            _ => {}
         }
         Ok(Flow::Continue)
+    }
+
+    async fn on_extended_order(&self, order: ExtendedOrder) -> Result<(), Error> {
+        debug!(?order, "ordered");
+        match order {
+            ExtendedOrder::LoseInBursts { fault, loss, burst } => {
+                let laboratory = self.laboratory.clone();
+                self.agent.with(move |_| laboratory.lock().lose_in_bursts(now(), fault, loss, burst)).await?;
+            }
+            ExtendedOrder::Backlog => {
+                let updates = self.agent.with(|driver| driver.node().member_updates_pending()).await?;
+                if let Some(extended) = &self.extended {
+                    let _ = extended.try_send(ExtendedReport::Backlog { updates: updates as u64 });
+                }
+            }
+            _ => self.reports.send(Report::Refused { reason: format!("{order:?} is not supported") }),
+        }
+        Ok(())
     }
 
     async fn on_order(&mut self, order: Order) -> Result<Flow, Error> {
@@ -208,7 +237,7 @@ impl Node {
     }
 
     /// Says goodbye, and waits until the master has the last records or does not want them.
-    async fn leave(mut self, messages: &mut Option<mpsc::Receiver<Message>>) -> Result<(), NodeError> {
+    async fn leave(mut self, messages: &mut Option<mpsc::Receiver<AnyMessage>>) -> Result<(), NodeError> {
         self.agent.leave().await?;
         info!("left");
         self.reports.send_records(&self.laboratory.lock().records);
@@ -216,8 +245,8 @@ impl Node {
         let done = async {
             while self.reports.is_connected() {
                 match next_message(messages).await {
-                    Message::Lost | Message::Order(Order::Stop) => return,
-                    Message::Order(Order::Collect { acknowledged }) if acknowledged >= next => return,
+                    Any::Basic(Message::Lost | Message::Order(Order::Stop)) => return,
+                    Any::Basic(Message::Order(Order::Collect { acknowledged })) if acknowledged >= next => return,
                     _ => {}
                 }
             }
@@ -243,7 +272,7 @@ pub(crate) fn now() -> Instant {
     Instant::from_nanos(now_ns())
 }
 
-async fn next_message(messages: &mut Option<mpsc::Receiver<Message>>) -> Message {
+async fn next_message(messages: &mut Option<mpsc::Receiver<AnyMessage>>) -> AnyMessage {
     match messages {
         Some(receiver) => match receiver.recv().await {
             Some(message) => message,

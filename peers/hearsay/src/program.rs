@@ -4,17 +4,29 @@ use std::fmt::Display;
 use std::io::Write as _;
 use std::process::ExitCode;
 
+use event_log::token::Token;
 use gossip_node::compat::Overrides;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::flags::Flags;
+use crate::flags::{self, Flags};
 use crate::node;
+
+/// Runs a node with the flags of this process, as the program with this name.
+#[must_use]
+pub fn main(program: &'static str) -> ExitCode {
+    let (flags, obey) = flags::read_with_obey(program, std::env::args_os()).unwrap_or_else(|error| error.exit());
+    run_obeying(program, flags, Overrides::default(), obey)
+}
 
 /// Runs a node as the program with this name.
 #[must_use]
 pub fn run(program: &str, flags: Flags, overrides: Overrides) -> ExitCode {
+    run_obeying(program, flags, overrides, None)
+}
+
+fn run_obeying(program: &str, flags: Flags, overrides: Overrides, obey: Option<Token>) -> ExitCode {
     let filter = match flags.laboratory.log.parse::<Targets>() {
         Ok(filter) => filter,
         Err(error) => {
@@ -33,7 +45,7 @@ pub fn run(program: &str, flags: Flags, overrides: Overrides) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    match runtime.block_on(node::run_with(flags, overrides)) {
+    match runtime.block_on(node::run_with(flags, overrides, obey)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             complain(program, error);

@@ -8,7 +8,7 @@ use thiserror::Error;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-/// Path of the engine's socket, if `DOCKER_HOST` names no other.
+/// Path of the engine's socket, unless `DOCKER_HOST` or a context names another.
 pub(super) const SOCKET: &str = "/var/run/docker.sock";
 
 /// Time limit for an answer that has an end.
@@ -18,6 +18,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 #[derive(Debug, Clone)]
 pub struct Engine {
     socket: String,
+    /// Beginning of every path, such as `/v1.44`. Empty until the version is known.
+    prefix: String,
 }
 
 /// Reason why a request failed.
@@ -37,11 +39,9 @@ pub(super) enum ApiError {
 }
 
 impl Engine {
-    /// Returns the engine that `DOCKER_HOST` names, or that of this machine.
-    pub(super) fn from_environment() -> Self {
-        let host = std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty());
-        let socket = host.map_or(SOCKET.to_owned(), |host| host.trim_start_matches("unix://").to_owned());
-        Self { socket }
+    /// Returns the engine at a socket. With a `version`, all requests ask for that version of the API.
+    pub(super) fn new(socket: &str, version: Option<&str>) -> Self {
+        Self { socket: socket.to_owned(), prefix: version.map(|version| format!("/v{version}")).unwrap_or_default() }
     }
 
     /// Returns the path of its socket.
@@ -66,8 +66,9 @@ impl Engine {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         // The end of the connection ends an answer in HTTP 1.0. In 1.1 it could come in chunks.
         let request = format!(
-            "{method} {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n\
+            "{method} {}{path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n\
              Content-Length: {}\r\n\r\n{body}",
+            self.prefix,
             body.len()
         );
         stream.write_all(request.as_bytes()).await?;
@@ -144,10 +145,10 @@ mod tests {
             let (mut stream, _) = listener.accept().await.expect("a request comes");
             let mut request = [0; 1000];
             let length = stream.read(&mut request).await.expect("it can be read");
-            assert!(request[..length].starts_with(b"GET /x HTTP/1.0\r\n"));
+            assert!(request[..length].starts_with(b"GET /v1.44/x HTTP/1.0\r\n"));
             stream.write_all(answer.as_bytes()).await.expect("the other side reads");
         });
-        Engine { socket: socket.to_string_lossy().into_owned() }
+        Engine::new(&socket.to_string_lossy(), Some("1.44"))
     }
 
     #[tokio::test]

@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::api::{ApiError, Engine, Output, escape};
+use super::endpoint::{self, Endpoint};
 use super::in_pairs;
 use crate::backend::{BackendError, Instance, Subnet};
 use crate::clean::Leftovers;
@@ -47,18 +48,26 @@ pub struct Spec<'a> {
     pub capabilities: &'a [&'a str],
 }
 
-/// Returns the engine that `DOCKER_HOST` names, or that of this machine, after it has answered.
+/// Returns the engine that `DOCKER_HOST` or the current context names, after it has answered.
 ///
 /// # Errors
 /// If no engine answers.
 pub async fn connect() -> Result<Engine, BackendError> {
-    let engine = Engine::from_environment();
+    let unusable = |why| BackendError::new("choose a container engine", why);
+    let engine = Engine::new(Endpoint::find().await.map_err(unusable)?.socket().map_err(unusable)?, None);
     let fail = |why: String| BackendError::new(format!("reach a container engine at {}", engine.socket()), why);
     match tokio::time::timeout(ANSWER_LIMIT, engine.call("GET", "/version", &Value::Null)).await {
-        Ok(Ok(_)) => Ok(engine),
+        Ok(Ok(version)) => Ok(Engine::new(engine.socket(), endpoint::api_version(&version).as_deref())),
         Ok(Err(why)) => Err(fail(format!("{why} ({HINT})"))),
         Err(_) => Err(fail(format!("it did not answer within {ANSWER_LIMIT:?}"))),
     }
+}
+
+/// Checks that the engine can have a macvlan network on an interface of this machine.
+pub(super) async fn check_macvlan(engine: &Engine) -> Result<(), BackendError> {
+    let fail = |why: String| BackendError::new(format!("use the container engine at {}", engine.socket()), why);
+    let info = engine.call("GET", "/info", &Value::Null).await.map_err(|why| fail(why.to_string()))?;
+    endpoint::objection(&info).map_or(Ok(()), |why| Err(fail(why.to_owned())))
 }
 
 /// Returns the name of one of the instance's images (`node` or `master`).
@@ -87,7 +96,17 @@ fn filters(instance: &Instance, more: &[(&str, &str)]) -> String {
 /// # Errors
 /// [`BackendError`].
 pub async fn create(engine: &Engine, instance: &Instance, spec: Spec<'_>) -> Result<(), BackendError> {
-    let body = json!({
+    create_in(engine, instance, spec, None).await
+}
+
+/// Same as [`create`]. A container with a working `folder` runs an application, which also gets a writable `/tmp`.
+pub(super) async fn create_in(
+    engine: &Engine,
+    instance: &Instance,
+    spec: Spec<'_>,
+    folder: Option<&str>,
+) -> Result<(), BackendError> {
+    let mut body = json!({
         "Image": spec.image,
         "Hostname": spec.name,
         "Cmd": spec.arguments,
@@ -111,6 +130,10 @@ pub async fn create(engine: &Engine, instance: &Instance, spec: Spec<'_>) -> Res
             "EndpointsConfig": { instance.as_str(): { "IPAMConfig": { "IPv4Address": spec.ip } } },
         },
     });
+    if let Some(folder) = folder {
+        body["WorkingDir"] = folder.into();
+        body["HostConfig"]["Tmpfs"] = json!({ "/tmp": "mode=1777" });
+    }
     let fail = |why| BackendError::new(format!("create container {}", spec.name), why);
     engine.call("POST", &format!("/containers/create?name={}", spec.name), &body).await.map_err(fail)?;
     Ok(())
@@ -205,7 +228,7 @@ pub(super) async fn resize(engine: &Engine, container: &str, rows: u16, columns:
     let _ = engine.call("POST", &path, &Value::Null).await;
 }
 
-/// Writes the output of a container to `path`.
+/// Appends the output of a container to `path`.
 ///
 /// # Errors
 /// [`BackendError`].
@@ -213,7 +236,7 @@ pub async fn save_log(engine: &Engine, container: &str, path: &Path) -> Result<(
     let request = format!("/containers/{container}/logs?stdout=1&stderr=1");
     let copy = async {
         let mut output = Output::new(engine.open("GET", &request, &Value::Null).await?, false);
-        let mut file = std::fs::File::create(path)?;
+        let mut file = std::fs::File::options().create(true).append(true).open(path)?;
         loop {
             let (_, piece) = output.next().await?;
             if piece.is_empty() {
@@ -246,11 +269,22 @@ pub async fn create_network(
     subnet: Subnet,
     parent: &str,
 ) -> Result<(), BackendError> {
+    create_network_in_mode(engine, instance, subnet, parent, "bridge").await
+}
+
+/// Same as [`create_network`], with this mode of macvlan.
+pub(super) async fn create_network_in_mode(
+    engine: &Engine,
+    instance: &Instance,
+    subnet: Subnet,
+    parent: &str,
+    mode: &str,
+) -> Result<(), BackendError> {
     let body = json!({
         "Name": instance.as_str(),
         "Driver": "macvlan",
         "IPAM": { "Config": [{ "Subnet": subnet.to_string(), "Gateway": subnet.gateway().to_string() }] },
-        "Options": { "parent": parent },
+        "Options": { "parent": parent, "macvlan_mode": mode },
         "Labels": labels(instance),
     });
     let fail = |why| {

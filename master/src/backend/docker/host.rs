@@ -2,30 +2,37 @@
 //! the container, and removes everything afterwards.
 //!
 //! ```text
-//! preflight:  engine answers · room in the neighbour table · parent interface · network · images
+//! preflight:  engine answers · room in the neighbour table · parent interface · reflector · network · images
 //! run:        container hearsay-master (same program, --inside), attached; signals are passed on
 //! afterwards: containers, network and parent interface are removed, whatever happened
 //! ```
 
-use std::fs;
 use std::io::{IsTerminal, Write};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::api::{Engine, Output, SOCKET};
 use super::engine::{self, Spec};
-use super::{PARENT, PARENT_PEER};
+use super::{PARENT, PARENT_PEER, image};
 use crate::backend::{BackendError, Instance, Subnet, arp, ip};
 use crate::clean::Leftovers;
+use crate::reflector::{Reflector, Server};
 use crate::signals::Signals;
 
-const DOCKERFILE_NODE: &str = include_str!("../../../../docker/Dockerfile.node");
-const DOCKERFILE_MASTER: &str = include_str!("../../../../docker/Dockerfile.master");
+/// Path of the reflector's socket in the master's container.
+pub(crate) const REFLECTOR_SOCKET: &str = "/reflector.sock";
+
+/// The parts of a plan that [`Launch`] has no field for.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Additions {
+    /// True if all frames shall pass a reflector.
+    pub(crate) reflector: bool,
+    /// Image that the nodes' image is based on.
+    pub(crate) image: Option<String>,
+}
 
 /// Parameters of the master's container and its surroundings.
 #[derive(Debug, Clone)]
@@ -59,8 +66,9 @@ pub struct Launch {
 /// # Errors
 /// The missing part.
 pub async fn feasible(parent: Option<&str>) -> Result<(), BackendError> {
-    engine::connect().await?;
-    let said = docker_cli(&["version", "--format", "{{.Client.Version}}"]).await;
+    let engine = engine::connect().await?;
+    engine::check_macvlan(&engine).await?;
+    let said = image::docker_cli(&engine, &["version", "--format", "{{.Client.Version}}"]).await;
     said.map_err(|why| BackendError::new("run the docker command", why))?;
     if parent.is_none() && !ip::is_installed().await {
         let why = "the command ip is not installed (on Debian: apt-get install iproute2)";
@@ -91,12 +99,21 @@ pub enum Ending {
 /// # Errors
 /// [`BackendError`].
 pub async fn run(launch: &Launch, signals: &mut Signals, say: &dyn Fn(&str)) -> Result<Ending, BackendError> {
+    run_with(launch, &Additions::default(), signals, say).await
+}
+
+pub(crate) async fn run_with(
+    launch: &Launch,
+    additions: &Additions,
+    signals: &mut Signals,
+    say: &dyn Fn(&str),
+) -> Result<Ending, BackendError> {
     let prepared = tokio::select! {
-        prepared = prepare(launch, say) => prepared.map_err(Ending::Unprepared),
+        prepared = prepare(launch, additions, say) => prepared.map_err(Ending::Unprepared),
         name = signals.next() => Err(Ending::Interrupted(name)),
     };
     let result = match prepared {
-        Ok(engine) => attached(&engine, launch, signals).await.map(Ending::Exit),
+        Ok((engine, _reflector)) => attached(&engine, launch, signals).await.map(Ending::Exit),
         Err(ending) => Ok(ending),
     };
     let swept = tear_down(&launch.instance).await;
@@ -105,7 +122,11 @@ pub async fn run(launch: &Launch, signals: &mut Signals, say: &dyn Fn(&str)) -> 
     Ok(ending)
 }
 
-async fn prepare(launch: &Launch, say: &dyn Fn(&str)) -> Result<Engine, BackendError> {
+async fn prepare(
+    launch: &Launch,
+    additions: &Additions,
+    say: &dyn Fn(&str),
+) -> Result<(Engine, Option<Server>), BackendError> {
     feasible(launch.parent.as_deref()).await?;
     let engine = engine::connect().await?;
     if let Some(note) = arp::make_room(launch.size_max).note() {
@@ -122,13 +143,21 @@ async fn prepare(launch: &Launch, say: &dyn Fn(&str)) -> Result<Engine, BackendE
             parent
         }
     };
-    engine::create_network(&engine, &launch.instance, launch.subnet, &parent).await?;
-    build(launch, "node", "hearsay-node", DOCKERFILE_NODE, &launch.node_program).await?;
-    build(launch, "master", "gossip-master", DOCKERFILE_MASTER, &launch.master_program).await?;
+    let socket = launch.scratch.join("reflector.sock");
+    let mut reflector = None;
+    if additions.reflector {
+        let started = Reflector::start_behind(&parent, &launch.instance.interface(PARENT_PEER), 0).await?;
+        started.warning.iter().for_each(|warning| say(&format!("warning: {warning}")));
+        reflector = Some(Server::listen(started, &socket)?);
+    }
+    let mode = if additions.reflector { "vepa" } else { "bridge" };
+    engine::create_network_in_mode(&engine, &launch.instance, launch.subnet, &parent, mode).await?;
+    image::build_node(&engine, launch, additions.image.as_deref()).await?;
+    image::build_master(&engine, launch).await?;
     engine::prune_images(&engine, &launch.instance).await;
     let IpAddr::V4(address) = launch.subnet.master() else { unreachable!("a subnet is IPv4") };
     let same_place = |path: &Path, mode: &str| format!("{0}:{0}{mode}", path.display());
-    let spec = Spec {
+    let mut spec = Spec {
         name: &engine::master_name(&launch.instance),
         image: &engine::image(&launch.instance, "master"),
         arguments: launch.arguments.clone(),
@@ -144,8 +173,9 @@ async fn prepare(launch: &Launch, say: &dyn Fn(&str)) -> Result<Engine, BackendE
         // The results belong to the user who asked for them, so the master writes into foreign folders.
         capabilities: &["CHOWN", "DAC_OVERRIDE"],
     };
+    spec.binds.extend(additions.reflector.then(|| format!("{}:{REFLECTOR_SOCKET}", socket.display())));
     engine::create(&engine, &launch.instance, spec).await?;
-    Ok(engine)
+    Ok((engine, reflector))
 }
 
 /// Starts the master's container, shows its output, passes signals on and waits for its end.
@@ -202,73 +232,4 @@ async fn tear_down(instance: &Instance) -> Result<(), BackendError> {
     engine::sweep(instance, &mut Leftovers::default()).await?;
     ip::remove_link(&instance.interface(PARENT)).await?;
     Ok(())
-}
-
-/// Builds an image with one program, which is called `name` there, and the shared libraries that it needs, under the
-/// same paths as here.
-async fn build(launch: &Launch, kind: &str, name: &str, dockerfile: &str, program: &Path) -> Result<(), BackendError> {
-    let tag = engine::image(&launch.instance, kind);
-    let fail = |why: String| BackendError::new(format!("build image {tag}"), why);
-    // The context is sent to the engine as a whole, so it holds only what the image needs.
-    let context = launch.scratch.join(kind);
-    let libraries = libraries(program).await.map_err(fail)?;
-    let fill = || -> std::io::Result<()> {
-        let root = context.join("root");
-        fs::create_dir_all(&root)?;
-        fs::copy(program, root.join(name))?;
-        for library in &libraries {
-            let copy = root.join(library.trim_start_matches('/'));
-            fs::create_dir_all(copy.parent().unwrap_or(&root))?;
-            fs::copy(library, copy)?;
-        }
-        fs::write(context.join("Dockerfile"), dockerfile)
-    };
-    fill().map_err(|why| fail(format!("{}: {why}", context.display())))?;
-    let labels = engine::labels(&launch.instance);
-    let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let folder = context.to_string_lossy().into_owned();
-    let mut arguments = vec!["build", "--quiet", "--network", "none", "--tag", &tag];
-    arguments.extend(labels.iter().flat_map(|label| ["--label", label.as_str()]));
-    arguments.push(&folder);
-    docker_cli(&arguments).await.map_err(fail)?;
-    let _ = fs::remove_dir_all(&context);
-    Ok(())
-}
-
-async fn docker_cli(arguments: &[&str]) -> Result<String, String> {
-    let output = Command::new("docker")
-        .args(arguments)
-        // Every engine has this builder. The newer one needs a plugin.
-        .env("DOCKER_BUILDKIT", "0")
-        .stdin(Stdio::null())
-        .process_group(0)
-        .kill_on_drop(true)
-        .output()
-        .await
-        .map_err(|error| format!("docker: {error}"))?;
-    if output.status.success() {
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-    } else {
-        Err(String::from_utf8_lossy(&output.stderr).trim().to_owned())
-    }
-}
-
-/// Returns the paths of a program's loader and shared libraries. A program that is linked statically has none.
-async fn libraries(program: &Path) -> Result<Vec<String>, String> {
-    let output = Command::new("ldd").arg(program).output().await.map_err(|error| format!("ldd: {error}"))?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    Ok(text.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_libraries_of_a_program_are_files() {
-        let program = std::env::current_exe().expect("this test is a program");
-        let found = libraries(&program).await.expect("ldd runs");
-        assert!(found.iter().any(|path| path.contains("/libc.so")), "{found:?}");
-        assert!(found.iter().all(|path| Path::new(path).is_file()), "{found:?}");
-    }
 }

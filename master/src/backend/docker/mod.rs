@@ -4,8 +4,10 @@
 //! same network, which [`host`] starts. There, [`Containers`] starts the nodes through the engine's API.
 
 mod api;
+mod endpoint;
 pub mod engine;
 pub mod host;
+mod image;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -36,6 +38,9 @@ const END_LIMIT: Duration = Duration::from_secs(8);
 /// User that the nodes run as. It owns nothing on the host.
 const NOBODY: u32 = 65_534;
 
+/// Path of the plan's folder in the containers of an application.
+const PLAN_FOLDER: &str = "/plan";
+
 /// The nodes' containers, managed from the master's container.
 #[derive(Debug)]
 pub struct Containers {
@@ -45,6 +50,8 @@ pub struct Containers {
     logs: PathBuf,
     /// A folder of the host that every node has under the same path.
     folder: Option<PathBuf>,
+    /// Set if the nodes have an application: the user that runs it.
+    application_user: Option<u32>,
     created: BTreeSet<String>,
     asked_ended: Option<Instant>,
 }
@@ -57,7 +64,21 @@ impl Containers {
     pub async fn connect(instance: &Instance, subnet: Subnet, logs: PathBuf) -> Result<Self, BackendError> {
         let engine = engine::connect().await?;
         let instance = instance.clone();
-        Ok(Self { engine, instance, subnet, logs, folder: None, created: BTreeSet::new(), asked_ended: None })
+        Ok(Self {
+            engine,
+            instance,
+            subnet,
+            logs,
+            folder: None,
+            application_user: None,
+            created: BTreeSet::new(),
+            asked_ended: None,
+        })
+    }
+
+    /// Runs the nodes as this user and in the plan's folder, which their application can then read as on other backends.
+    pub(crate) fn with_application(self, user: Option<u32>) -> Self {
+        Self { application_user: user, ..self }
     }
 
     /// Gives every node this folder of the host, under the same path, to write to. Its files survive the node, and
@@ -67,7 +88,8 @@ impl Containers {
     /// If the nodes' user cannot be made the owner of the folder.
     pub fn with_folder(mut self, folder: Option<PathBuf>) -> Result<Self, BackendError> {
         if let Some(folder) = &folder {
-            std::os::unix::fs::chown(folder, Some(NOBODY), Some(NOBODY))
+            let user = self.application_user.unwrap_or(NOBODY);
+            std::os::unix::fs::chown(folder, Some(user), Some(user))
                 .map_err(|why| BackendError::new(format!("give {} to the nodes", folder.display()), why))?;
         }
         self.folder = folder;
@@ -86,18 +108,19 @@ impl Containers {
             let IpAddr::V4(ip) = node.addr.ip() else {
                 return Err(BackendError::new(format!("create {container}"), "its address is not IPv4"));
             };
+            let plan = self.application_user.map(|_| format!("{}:{PLAN_FOLDER}:ro", node.folder.display()));
             let spec = Spec {
                 name: &container,
                 image: &engine::image(&self.instance, "node"),
                 arguments: node.arguments.clone(),
                 ip,
-                binds: self.folder.iter().map(|folder| format!("{0}:{0}", folder.display())).collect(),
+                binds: self.folder.iter().map(|folder| format!("{0}:{0}", folder.display())).chain(plan).collect(),
                 environment: vec![format!("{}={}", token::VARIABLE, node.token.secret())],
                 tty: false,
-                user: NOBODY,
+                user: self.application_user.unwrap_or(NOBODY),
                 capabilities: &[],
             };
-            engine::create(&self.engine, &self.instance, spec).await?;
+            engine::create_in(&self.engine, &self.instance, spec, self.application_user.map(|_| PLAN_FOLDER)).await?;
         }
         engine::start(&self.engine, &container).await
     }
@@ -118,8 +141,10 @@ impl Backend for Containers {
 
     async fn start(&mut self, nodes: &[NodeSpec]) -> Result<(), BackendError> {
         for pair in nodes.chunks(PARALLEL) {
-            in_pairs(pair, async |node| self.start_one(node).await).await?;
+            let started = in_pairs(pair, async |node| self.start_one(node).await).await;
+            // A container that failed to start may exist all the same.
             self.created.extend(pair.iter().map(|node| node.name.clone()));
+            started?;
         }
         Ok(())
     }
@@ -146,7 +171,11 @@ impl Backend for Containers {
     }
 
     async fn stop_all(&mut self) -> Result<(), BackendError> {
-        let created: Vec<String> = std::mem::take(&mut self.created).into_iter().collect();
+        self.discard(&Vec::from_iter(self.created.clone())).await
+    }
+
+    async fn discard(&mut self, names: &[String]) -> Result<(), BackendError> {
+        let created: Vec<String> = names.iter().filter_map(|name| self.created.take(name)).collect();
         let save_and_remove = async |name: &String| {
             let container = self.container(name);
             let log = self.logs.join(format!("{name}.log"));

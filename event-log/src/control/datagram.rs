@@ -1,0 +1,102 @@
+//! Orders that the network sends to a node's gossip port. Only a node with `--obey network` carries them out.
+//!
+//! | bytes | content, numbers in big-endian order |
+//! |---|---|
+//! | 8 | `hs-order` |
+//! | 8 | the life of the node, from its Hello |
+//! | 8 | sequence number |
+//! | 4 | index of the fault |
+//! | 4 | 0 for sleep, 1 for leave, 2 for crash |
+//! | 8 | duration of a sleep, nanoseconds |
+//! | 32 | proof of the run's token over the four numbers before |
+//!
+//! An order is valid for one life of one node, and only if its sequence number is higher than all before. So a
+//! captured one cannot be used again.
+
+use std::time::Duration;
+
+use netem::spec::Span;
+
+use super::extended::Outage;
+use crate::token::{Challenge, Side, Token};
+
+const MAGIC: &[u8; 8] = b"hs-order";
+
+/// An order in a datagram.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DatagramOrder {
+    /// The life of the node that shall obey.
+    pub life: u64,
+    /// Number that is higher than that of every earlier order.
+    pub sequence: u64,
+    /// Index of the fault within the setting.
+    pub fault: u32,
+    /// The fault.
+    pub outage: Outage,
+}
+
+impl DatagramOrder {
+    /// Makes an order.
+    #[must_use]
+    pub fn new(life: u64, sequence: u64, fault: u32, outage: Outage) -> Self {
+        Self { life, sequence, fault, outage }
+    }
+
+    /// Returns the payload of the datagram.
+    #[must_use]
+    pub fn encode(&self, token: &Token) -> Vec<u8> {
+        let (kind, duration) = match self.outage {
+            Outage::Sleep(duration) => (0_u32, duration.get()),
+            Outage::Leave => (1, Duration::ZERO),
+            Outage::Crash => (2, Duration::ZERO),
+        };
+        let address = (u128::from(self.life) << 64 | u128::from(self.sequence)).to_be_bytes();
+        let action = (u128::from(self.fault) << 96 | u128::from(kind) << 64 | duration.as_nanos()).to_be_bytes();
+        [&MAGIC[..], &address, &action, &token.prove(Side::Master, &address, &action)].concat()
+    }
+
+    /// Returns the order in a datagram, if it is one and its sender knows the token.
+    #[must_use]
+    pub fn decode(datagram: &[u8], token: &Token) -> Option<Self> {
+        let (address, rest): (&Challenge, _) = datagram.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let (action, proof): (&Challenge, _) = rest.split_first_chunk()?;
+        let expected = token.prove(Side::Master, address, action);
+        // The time of the comparison must not tell how much of a guess was right.
+        let difference = expected.iter().zip(proof).fold(0, |difference, (a, b)| difference | (a ^ b));
+        if proof.len() != expected.len() || difference != 0 {
+            return None;
+        }
+        let (address, action) = (u128::from_be_bytes(*address), u128::from_be_bytes(*action));
+        let outage = match (action >> 64) as u32 {
+            0 => Outage::Sleep(Span::new(Duration::from_nanos(action as u64)).ok()?),
+            1 => Outage::Leave,
+            2 => Outage::Crash,
+            _ => return None,
+        };
+        Some(Self::new((address >> 64) as u64, address as u64, (action >> 96) as u32, outage))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_whole_unchanged_order_of_the_right_token_is_accepted() {
+        let token = Token::random();
+        for outage in [Outage::Sleep(Span::from_millis(1_500)), Outage::Leave, Outage::Crash] {
+            let order = DatagramOrder::new(u64::MAX - 1, 7, 3, outage);
+            let datagram = order.encode(&token);
+            assert_eq!(DatagramOrder::decode(&datagram, &token), Some(order));
+            assert_eq!(DatagramOrder::decode(&datagram, &Token::random()), None);
+            assert_eq!(DatagramOrder::decode(&[&datagram[..], &[0]].concat(), &token), None);
+            for index in 0..datagram.len() {
+                let mut changed = datagram.clone();
+                changed[index] ^= 1;
+                assert_eq!(DatagramOrder::decode(&changed, &token), None, "byte {index}");
+                assert_eq!(DatagramOrder::decode(&datagram[..index], &token), None, "{index} bytes");
+            }
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Finds the container engine as the command `docker` does, and decides whether experiments can run on it.
+
+use std::process::Stdio;
+
+use serde_json::Value;
+use tokio::process::Command;
+
+use super::api::SOCKET;
+
+/// The newest version of the engine's API that the requests were written for.
+const API_VERSION: (u32, u32) = (1, 44);
+
+/// The address of an engine, and the setting that chose it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Endpoint {
+    host: String,
+    source: String,
+}
+
+impl Endpoint {
+    /// Returns the engine of `DOCKER_HOST`, else that of the current context, else that of this machine.
+    ///
+    /// # Errors
+    /// If the context cannot be read.
+    pub(super) async fn find() -> Result<Self, String> {
+        if let Some(host) = std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty()) {
+            return Ok(Self { host, source: "DOCKER_HOST".to_owned() });
+        }
+        let mut inspect = Command::new("docker");
+        inspect.args(["context", "inspect", "--format", "{{.Name}} {{.Endpoints.docker.Host}}"]);
+        let output = inspect.stdin(Stdio::null()).process_group(0).kill_on_drop(true).output().await;
+        // The master's own container has no command `docker`.
+        let Ok(output) = output else {
+            return Ok(Self { host: format!("unix://{SOCKET}"), source: "the default".to_owned() });
+        };
+        match String::from_utf8_lossy(&output.stdout).trim().split_once(' ').filter(|_| output.status.success()) {
+            Some((name, host)) => Ok(Self { host: host.to_owned(), source: format!("the Docker context {name:?}") }),
+            None => Err(format!("docker context inspect: {}", String::from_utf8_lossy(&output.stderr).trim())),
+        }
+    }
+
+    /// Returns the path of the engine's socket.
+    ///
+    /// # Errors
+    /// If the engine is not reached through one.
+    pub(super) fn socket(&self) -> Result<&str, String> {
+        let Self { host, source } = self;
+        host.strip_prefix("unix://").or_else(|| host.starts_with('/').then_some(host)).ok_or_else(|| {
+            format!(
+                "{source} names {host}, but only an engine at a unix:// socket of this machine can be used, because it \
+                 gets a network interface and folders from here. Run the experiment on that machine, or use \
+                 --await-nodes (docs/lab/machines.md)"
+            )
+        })
+    }
+}
+
+/// Chooses the version of the API from the response to `GET /version`.
+pub(super) fn api_version(response: &Value) -> Option<String> {
+    let version = |key: &str| {
+        let (major, minor) = response[key].as_str()?.split_once('.')?;
+        Some((major.parse().ok()?, minor.parse().ok()?))
+    };
+    let (major, minor) = version("ApiVersion")?.min(API_VERSION).max(version("MinAPIVersion").unwrap_or_default());
+    Some(format!("{major}.{minor}"))
+}
+
+/// Returns the reason why the engine with this response to `GET /info` cannot have the nodes' macvlan network.
+pub(super) fn objection(info: &Value) -> Option<&'static str> {
+    let mut options = info["SecurityOptions"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    if options.any(|option| option.split(',').any(|part| part == "name=rootless")) {
+        return Some(
+            "it is rootless, and a rootless engine has no macvlan networks. Use the system's engine as root \
+             (DOCKER_HOST=unix:///var/run/docker.sock), or --backend local or sim, which need no root",
+        );
+    }
+    (info["OperatingSystem"] == "Docker Desktop").then_some(
+        "it is Docker Desktop, which runs in a virtual machine without this machine's network interfaces. Use Docker \
+         Engine (DOCKER_HOST=unix:///var/run/docker.sock), or --backend local or sim",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_version_is_the_one_closest_to_ours_that_the_engine_has() {
+        for (newest, oldest, chosen) in [("1.41", "1.12", "1.41"), ("1.52", "1.24", "1.44"), ("1.100", "1.50", "1.50")]
+        {
+            assert_eq!(api_version(&json!({ "ApiVersion": newest, "MinAPIVersion": oldest })).unwrap(), chosen);
+        }
+        assert_eq!(api_version(&json!({})), None);
+    }
+
+    #[test]
+    fn engines_without_macvlan_are_explained() {
+        let usual = json!({ "SecurityOptions": ["name=seccomp,profile=default"], "OperatingSystem": "Debian" });
+        assert_eq!(objection(&usual), None);
+        assert!(
+            objection(&json!({ "SecurityOptions": ["name=seccomp", "name=rootless"] })).unwrap().contains("rootless")
+        );
+        assert!(objection(&json!({ "OperatingSystem": "Docker Desktop" })).unwrap().contains("virtual machine"));
+    }
+}

@@ -1,0 +1,118 @@
+//! Builds the images of the master and the nodes from the programs of this machine.
+
+use std::fs;
+use std::path::Path;
+use std::process::Stdio;
+
+use tokio::process::Command;
+
+use super::api::Engine;
+use super::engine;
+use super::host::Launch;
+use crate::backend::BackendError;
+
+const DOCKERFILE_NODE: &str = include_str!("../../../../docker/Dockerfile.node");
+const DOCKERFILE_MASTER: &str = include_str!("../../../../docker/Dockerfile.master");
+
+/// Folder of the agent and its libraries in the image of an application.
+const AGENT_FOLDER: &str = "/.hearsay";
+
+pub(super) async fn build_master(engine: &Engine, launch: &Launch) -> Result<(), BackendError> {
+    build(engine, launch, "master", "gossip-master", &launch.master_program, |_| DOCKERFILE_MASTER.to_owned()).await
+}
+
+/// Builds the image of the nodes: the agent alone, or on top of `base`.
+pub(super) async fn build_node(engine: &Engine, launch: &Launch, base: Option<&str>) -> Result<(), BackendError> {
+    let dockerfile = |libraries: &[String]| base.map_or(DOCKERFILE_NODE.to_owned(), |base| on_top_of(base, libraries));
+    build(engine, launch, "node", "hearsay-node", &launch.node_program, dockerfile).await
+}
+
+/// Returns a Dockerfile that adds the agent to an image. The agent runs with its own loader and libraries, so the image
+/// may have another C library, or none.
+fn on_top_of(base: &str, libraries: &[String]) -> String {
+    let moved = |path: &str| format!("{AGENT_FOLDER}{path}");
+    let is_loader = |path: &&String| path.rsplit('/').next().is_some_and(|name| name.starts_with("ld"));
+    let folders: Vec<String> = libraries.iter().filter_map(|path| Some(moved(path.rsplit_once('/')?.0))).collect();
+    let loader = libraries.iter().find(is_loader).map(|path| [moved(path), "--library-path".into(), folders.join(":")]);
+    let command: Vec<String> = loader.into_iter().flatten().chain([moved("/hearsay-node")]).collect();
+    format!("FROM {base}\nCOPY root {AGENT_FOLDER}\nENTRYPOINT {}\n", serde_json::json!(command))
+}
+
+/// Builds an image with one program, which is called `name` there, and the shared libraries that it needs, under the
+/// same paths as here. `dockerfile` gets these paths.
+async fn build(
+    engine: &Engine,
+    launch: &Launch,
+    kind: &str,
+    name: &str,
+    program: &Path,
+    dockerfile: impl Fn(&[String]) -> String,
+) -> Result<(), BackendError> {
+    let tag = engine::image(&launch.instance, kind);
+    let fail = |why: String| BackendError::new(format!("build image {tag}"), why);
+    // The context is sent to the engine as a whole, so it holds only what the image needs.
+    let context = launch.scratch.join(kind);
+    let libraries = libraries(program).await.map_err(fail)?;
+    let fill = || -> std::io::Result<()> {
+        let root = context.join("root");
+        fs::create_dir_all(&root)?;
+        fs::copy(program, root.join(name))?;
+        for library in &libraries {
+            let copy = root.join(library.trim_start_matches('/'));
+            fs::create_dir_all(copy.parent().unwrap_or(&root))?;
+            fs::copy(library, copy)?;
+        }
+        fs::write(context.join("Dockerfile"), dockerfile(&libraries))
+    };
+    fill().map_err(|why| fail(format!("{}: {why}", context.display())))?;
+    let labels = engine::labels(&launch.instance);
+    let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let folder = context.to_string_lossy().into_owned();
+    let mut arguments = vec!["build", "--quiet", "--network", "none", "--tag", &tag];
+    arguments.extend(labels.iter().flat_map(|label| ["--label", label.as_str()]));
+    arguments.push(&folder);
+    docker_cli(engine, &arguments).await.map_err(fail)?;
+    let _ = fs::remove_dir_all(&context);
+    Ok(())
+}
+
+/// Runs the command `docker` against `engine`.
+pub(super) async fn docker_cli(engine: &Engine, arguments: &[&str]) -> Result<String, String> {
+    let output = Command::new("docker")
+        .args(arguments)
+        .env("DOCKER_HOST", format!("unix://{}", engine.socket()))
+        .env_remove("DOCKER_CONTEXT")
+        // Another builder would keep the image to itself.
+        .env_remove("BUILDX_BUILDER")
+        .stdin(Stdio::null())
+        .process_group(0)
+        .kill_on_drop(true)
+        .output()
+        .await
+        .map_err(|error| format!("docker: {error}"))?;
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).trim().to_owned())
+    }
+}
+
+/// Returns the paths of a program's loader and shared libraries. A program that is linked statically has none.
+async fn libraries(program: &Path) -> Result<Vec<String>, String> {
+    let output = Command::new("ldd").arg(program).output().await.map_err(|error| format!("ldd: {error}"))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    Ok(text.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_libraries_of_a_program_are_files() {
+        let program = std::env::current_exe().expect("this test is a program");
+        let found = libraries(&program).await.expect("ldd runs");
+        assert!(found.iter().any(|path| path.contains("/libc.so")), "{found:?}");
+        assert!(found.iter().all(|path| Path::new(path).is_file()), "{found:?}");
+    }
+}

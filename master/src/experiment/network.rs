@@ -1,0 +1,119 @@
+//! Lets the reflector carry out the faults of a run, and records what it did.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use event_log::clock;
+use event_log::control::Impairment;
+use event_log::control::datagram::DatagramOrder;
+use event_log::control::extended::Outage;
+use event_log::plan::Run;
+use event_log::plan::schedule::Strike;
+use event_log::record::{FaultCounts, NETWORK, Record, RecordBody};
+use netem::Burst;
+
+use super::conductor::{Conductor, ExperimentError};
+use crate::backend::{Backend, BackendError};
+use crate::reflector::{Client, Fault, Instruction, Tally};
+
+/// The master's side of the reflector.
+#[derive(Debug)]
+pub(crate) struct Network {
+    client: Client,
+    /// Source address of the datagrams with orders.
+    source: IpAddr,
+    /// Number of these datagrams so far.
+    orders: u64,
+}
+
+impl Network {
+    pub(crate) fn new(client: Client, source: IpAddr) -> Self {
+        Self { client, source, orders: 0 }
+    }
+}
+
+impl<B: Backend> Conductor<B> {
+    fn network(&mut self) -> Result<&mut Network, BackendError> {
+        self.network.as_mut().ok_or_else(|| BackendError::new("order a fault in the network", "there is no reflector"))
+    }
+
+    /// Begins the reflector's counts and random fates for a run.
+    pub(super) async fn reset_network(&mut self, run: &Run) -> Result<(), ExperimentError> {
+        let Some(network) = &mut self.network else { return Ok(()) };
+        let seed = netem::seed::child(run.seed, &format!("reflector/{}/{}", run.key.size, run.key.setting));
+        network.client.call(&Instruction::Reset { seed }).await?;
+        for name in self.network_names().into_values() {
+            self.tell_network(&name, clock::now_ns(), RecordBody::Faults(FaultCounts::default()))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn impair_network(
+        &mut self,
+        strike: &Strike,
+        impairment: Impairment,
+        burst: Option<Burst>,
+    ) -> Result<(), ExperimentError> {
+        let hosts = strike.victims.iter().filter_map(|name| self.fleet.get(name)).map(|node| node.addr.ip()).collect();
+        let fault = Fault { id: strike.fault, impairment, burst };
+        self.network()?.client.call(&Instruction::Impair { hosts, fault }).await?;
+        Ok(())
+    }
+
+    /// Lets the network send a node the order to sleep, leave or crash.
+    pub(super) async fn order_by_datagram(
+        &mut self,
+        name: &str,
+        fault: u32,
+        outage: Outage,
+    ) -> Result<(), BackendError> {
+        let node = self.fleet.get(name).expect("victims are nodes");
+        let (to, life, token) = (node.addr, node.life.unwrap_or_default(), self.collector.token().clone());
+        let network = self.network()?;
+        network.orders += 1;
+        let payload = DatagramOrder::new(life, network.orders, fault, outage).encode(&token);
+        network.client.call(&Instruction::Inject { from: network.source, to, payload }).await.map(drop)
+    }
+
+    /// Ends the faults in the network, and writes the reflector's records of this run.
+    pub(super) async fn collect_network(&mut self) -> Result<(), ExperimentError> {
+        let Some(network) = &mut self.network else { return Ok(()) };
+        network.client.call(&Instruction::Heal).await?;
+        let Tally { changes, counts, frames, frames_dropped, lateness_median_ns, lateness_p99_ns } =
+            network.client.call(&Instruction::Collect).await?.unwrap_or_default();
+        let (names, now_ns) = (self.network_names(), clock::now_ns());
+        for change in changes {
+            let Some(name) = names.get(&change.host) else { continue };
+            let applied = RecordBody::FaultApplied { fault: change.fault, active: change.active };
+            self.tell_network(name, change.at_ns, applied)?;
+        }
+        let counts: BTreeMap<IpAddr, FaultCounts> = counts.into_iter().collect();
+        for (host, name) in &names {
+            self.tell_network(name, now_ns, RecordBody::Faults(counts.get(host).copied().unwrap_or_default()))?;
+        }
+        let counters = [
+            ("frames", frames),
+            ("frames_dropped", frames_dropped),
+            ("lateness_median_ns", lateness_median_ns),
+            ("lateness_p99_ns", lateness_p99_ns),
+        ];
+        let counts = counters.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
+        self.tell_network(NETWORK, now_ns, RecordBody::Counters { counts })?;
+        if frames_dropped > 0 {
+            self.warn(format!(
+                "the reflector lost {frames_dropped} frames beside the faults: the machine is too busy"
+            ))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the name of the reflector's records about each node.
+    fn network_names(&self) -> BTreeMap<IpAddr, String> {
+        self.fleet.iter().map(|node| (node.addr.ip(), format!("{NETWORK}/{}", node.name))).collect()
+    }
+
+    fn tell_network(&mut self, name: &str, at_ns: u64, what: RecordBody) -> Result<(), ExperimentError> {
+        self.store.node_record(name, Record { number: self.store.next(name), at_ns, what })?;
+        Ok(())
+    }
+}

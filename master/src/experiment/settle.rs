@@ -1,0 +1,68 @@
+//! Separates the traffic of joins from that of events: waits until the news of the joins has ended, and then measures
+//! the idle traffic.
+
+use std::time::Duration;
+
+use event_log::control::extended::ExtendedOrder;
+use tokio::time::Instant;
+
+use super::conductor::{Conductor, ExperimentError, owned};
+use crate::backend::Backend;
+
+/// Interval at which nodes are asked for the membership updates that they still spread.
+const BACKLOG_INTERVAL: Duration = Duration::from_millis(200);
+
+impl<B: Backend> Conductor<B> {
+    /// Prepares a cluster that has converged for its events.
+    pub(super) async fn settle_cluster(&mut self) -> Result<(), ExperimentError> {
+        self.await_join_news().await?;
+        let idle = self.extended().extensions.idle;
+        if idle.get().is_zero() {
+            return Ok(());
+        }
+        if self.fleet.iter().any(|node| node.link.as_ref().is_some_and(|link| !link.is_extended())) {
+            self.display.phase(&format!("waiting {idle}, since these nodes cannot say when their join news ends"), 1);
+            self.pause(Instant::now() + idle.get()).await?;
+        }
+        self.display.phase(&format!("measuring idle traffic for {idle}"), 1);
+        // The collection at the start of the run ends the measurement.
+        self.collect(&owned(&self.fleet.living())).await?;
+        self.pause(Instant::now() + idle.get()).await
+    }
+
+    async fn await_join_news(&mut self) -> Result<(), ExperimentError> {
+        let limit = self.plan().cluster.convergence_limit;
+        let deadline = Instant::now() + limit.get();
+        let mut is_announced = false;
+        loop {
+            self.backlogs.clear();
+            let links = self.fleet.iter().filter_map(|node| node.link.as_ref());
+            let asked = links.filter(|link| link.send_extended(ExtendedOrder::Backlog)).count();
+            let next = Instant::now() + BACKLOG_INTERVAL;
+            while self.backlogs.len() < asked && Instant::now() < deadline {
+                self.pump(deadline).await?;
+            }
+            let busy = asked.saturating_sub(self.backlogs.values().filter(|updates| **updates == 0).count());
+            if busy == 0 {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                return self.warn(format!(
+                    "after {limit} {busy} nodes still spread membership updates, which count as traffic of this run"
+                ));
+            }
+            if !std::mem::replace(&mut is_announced, true) {
+                self.display.phase("waiting until the news of the joins has ended", asked as u64);
+            }
+            self.display.progress((asked - busy) as u64);
+            self.pause(next).await?;
+        }
+    }
+
+    async fn pause(&mut self, until: Instant) -> Result<(), ExperimentError> {
+        while Instant::now() < until {
+            self.pump(until).await?;
+        }
+        Ok(())
+    }
+}

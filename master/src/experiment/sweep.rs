@@ -1,0 +1,173 @@
+//! Conducts the runs of a plan one after the other. Consecutive runs of one repetition share a cluster, which grows.
+//! Every other run gets a new one, so it does not depend on what this master ran before.
+
+use std::time::Duration;
+
+use event_log::plan::{Action, ExtendedPlan, Place, Plan, Run};
+use event_log::record::RecordBody;
+use event_log::token::Token;
+use netem::spec::Span;
+
+use super::conductor::{Conductor, ExperimentError, owned};
+use super::knowledge::Knowledge;
+pub(crate) use super::network::Network;
+use crate::backend::Backend;
+use crate::display::time_left;
+use crate::fleet::Fleet;
+
+/// The work of one master.
+#[derive(Debug)]
+pub(crate) struct Sweep {
+    pub(crate) plan: ExtendedPlan,
+    /// The runs to conduct, in order.
+    pub(crate) runs: Vec<Run>,
+    /// True if a failed run is tried a second time.
+    pub(crate) retries: bool,
+    /// Secret of master and nodes.
+    pub(crate) token: Token,
+    pub(crate) network: Option<Network>,
+    pub(super) pace: Pace,
+}
+
+impl Sweep {
+    pub(crate) fn new(plan: ExtendedPlan, runs: Vec<Run>) -> Self {
+        Self { plan, runs, retries: false, token: Token::random(), network: None, pace: Pace::default() }
+    }
+
+    /// Returns all runs of a plan without extensions, which measures no idle traffic.
+    pub(super) fn of(plan: Plan) -> Self {
+        let mut plan = ExtendedPlan::from(plan);
+        plan.extensions.idle = Span::default();
+        let runs = plan.runs();
+        Self::new(plan, runs)
+    }
+
+    /// Returns true if the network will order a node to sleep, leave or crash.
+    pub(super) fn has_datagram_orders(&self) -> bool {
+        self.plan.plan.settings.iter().any(|setting| {
+            (0..).zip(&setting.faults).any(|(index, fault)| {
+                self.plan.place(&setting.name, index) == Place::Network
+                    && matches!(fault.action(), Ok(Action::Sleep(_) | Action::Leave | Action::Crash(_)))
+            })
+        })
+    }
+}
+
+fn shares_cluster(before: &Run, run: &Run) -> bool {
+    before.index + 1 == run.index && before.repetition == run.repetition
+}
+
+/// The speed so far, from which the time left is estimated.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    nodes: usize,
+    starting: Duration,
+    runs: u32,
+    total: Duration,
+}
+
+impl Pace {
+    pub(super) fn started(&mut self, nodes: usize, took: Duration) {
+        self.nodes += nodes;
+        self.starting += took;
+    }
+
+    /// Estimates the time for the runs after the first of `runs`, which has ended.
+    fn left(&self, runs: &[Run]) -> Option<Duration> {
+        let per_node = self.starting.checked_div(u32::try_from(self.nodes).ok()?)?;
+        let per_run = self.total.saturating_sub(self.starting).checked_div(self.runs)?;
+        let each = runs.windows(2).map(|pair| {
+            let present = if shares_cluster(&pair[0], &pair[1]) { pair[0].key.size } else { 0 };
+            per_run + per_node * pair[1].key.size.saturating_sub(present)
+        });
+        Some(each.sum())
+    }
+}
+
+impl<B: Backend> Conductor<B> {
+    /// Runs the whole plan.
+    ///
+    /// # Errors
+    /// [`ExperimentError`]. Call [`Self::break_off`] then, and [`Self::shut_down`] in any case.
+    pub async fn run_plan(&mut self) -> Result<(), ExperimentError> {
+        let (runs, count) = (self.sweep.runs.clone(), self.extended().runs().len());
+        for (position, run) in runs.iter().enumerate() {
+            let before = position.checked_sub(1);
+            let left = before.and_then(|before| self.sweep.pace.left(&runs[before..]));
+            let left = left.map(|left| format!(" ({} in all)", time_left(left))).unwrap_or_default();
+            let cluster = if self.extended().extensions.repeat > 1 {
+                format!(", cluster {}", run.repetition + 1)
+            } else {
+                String::new()
+            };
+            let (number, key) = (run.index + 1, &run.key);
+            self.display.note(&format!("run {number} of {count}: {} nodes, {}{cluster}{left}", key.size, key.setting));
+            let began = tokio::time::Instant::now();
+            self.store.begin_run(run.index);
+            if before.is_some_and(|before| !shares_cluster(&runs[before], run)) {
+                self.discard_cluster().await?;
+            }
+            if let Err(error) = self.run_with_retry(run).await {
+                // For the report. The terminal gets the error itself.
+                let _ = self.store.tell(RecordBody::Warning { text: error.to_string() });
+                return Err(error);
+            }
+            self.store.sync()?;
+            self.sweep.pace.runs += 1;
+            self.sweep.pace.total += began.elapsed();
+        }
+        Ok(())
+    }
+
+    async fn run_with_retry(&mut self, run: &Run) -> Result<(), ExperimentError> {
+        let error = match self.attempt(run).await {
+            Err(ExperimentError::Store(error)) => return Err(error.into()),
+            Err(error) if self.sweep.retries => error,
+            result => return result,
+        };
+        self.discard_cluster().await?;
+        self.store.discard_run()?;
+        self.warn(format!("run {} is tried a second time, after this failure: {error}", run.index + 1))?;
+        self.attempt(run).await
+    }
+
+    async fn attempt(&mut self, run: &Run) -> Result<(), ExperimentError> {
+        self.seed = run.seed;
+        let result = async {
+            self.prepare(run.key.size).await?;
+            self.settle_cluster().await?;
+            self.run_one(run).await
+        };
+        match result.await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(self.with_cause(error).await),
+        }
+    }
+
+    /// Ends all nodes, so that the next run forms a new cluster.
+    async fn discard_cluster(&mut self) -> Result<(), ExperimentError> {
+        self.display.phase("stopping the cluster", 1);
+        self.stop_nodes().await;
+        let names = owned(&self.fleet.names(|_| true));
+        self.backend.discard(&names).await?;
+        // Nodes that were still connecting must not be taken for those of the next cluster.
+        while self.collector.try_next_any().is_some() {}
+        (self.fleet, self.knowledge) = (Fleet::default(), Knowledge::default());
+        (self.run, self.run_start) = (None, None);
+        self.requests.clear();
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_left_counts_the_nodes_that_each_run_must_start() {
+        let runs = ExtendedPlan::parse("p", "name = \"p\"\nrepeat = 2\n[cluster]\nsizes = [4, 10]").unwrap().runs();
+        assert_eq!(Pace::default().left(&runs), None);
+        let pace = Pace { nodes: 4, starting: Duration::from_secs(4), runs: 1, total: Duration::from_secs(104) };
+        assert_eq!(pace.left(&runs), Some(Duration::from_secs(300 + 6 + 4 + 6)));
+    }
+}

@@ -1,0 +1,106 @@
+//! The two halves of a run on Docker: the host starts the master's container, and that runs the plan.
+
+use std::path::Path;
+
+use event_log::circumstances::{COMMIT_VARIABLE, DIRTY_VARIABLE};
+use event_log::plan::Backend as Kind;
+
+use super::folder::Folder;
+use super::{INTERRUPTED, Job, LaunchError, built, conduct, find_agent, say};
+use crate::backend::BackendError;
+use crate::backend::docker::Containers;
+use crate::backend::docker::host::{self, Additions, Ending, REFLECTOR_SOCKET};
+use crate::backend::process::StateFolder;
+use crate::experiment::sweep::Network;
+use crate::reflector::Client;
+use crate::signals::Signals;
+
+pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
+    let (request, plan) = (job.request, &job.plan.plan);
+    let system = |what| move |error| LaunchError::System(what, error);
+    let resume = job.extras.resume.as_deref().map(Path::canonicalize).transpose().map_err(system("find the result"))?;
+    let out = resume.as_deref().and_then(Path::parent).unwrap_or(&request.out);
+    std::fs::create_dir_all(out).map_err(system("create the folder of results"))?;
+    let out = out.canonicalize().map_err(system("find the folder of results"))?;
+    let plan_path = request.plan.canonicalize().map_err(system("find the plan"))?;
+    let build = built(request);
+    let text = |path: &Path| path.to_string_lossy().into_owned();
+    let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+    let arguments = [
+        ("--backend", "docker".to_owned()),
+        ("--out", text(&out)),
+        ("--seed", plan.seed.to_string()),
+        ("--instance", request.instance.as_str().to_owned()),
+        ("--subnet", request.subnet.to_string()),
+        ("--owner", format!("{user}:{group}")),
+        ("--place", job.plan.extensions.place.to_string()),
+    ];
+    let sweep = [resume.map(|folder| ("--resume", text(&folder))), job.part.map(|part| ("--part", part.to_string()))];
+    let arguments =
+        arguments.into_iter().chain(sweep.into_iter().flatten()).flat_map(|(flag, value)| [flag.to_owned(), value]);
+    let arguments = arguments.chain(plan.record.inputs.then(|| "--record-inputs".to_owned()));
+    let head = ["run".to_owned(), text(&plan_path), "--inside".to_owned()];
+    let launch = host::Launch {
+        instance: request.instance.clone(),
+        subnet: request.subnet,
+        parent: request.parent.clone(),
+        node_program: find_agent(&request.node_program)?,
+        master_program: std::env::current_exe().map_err(system("find the master's own program"))?,
+        out,
+        plan: plan_path,
+        scratch: state.scratch()?,
+        size_max: job.size_max(),
+        arguments: head.into_iter().chain(arguments).collect(),
+        environment: vec![
+            format!("{COMMIT_VARIABLE}={}", build.commit),
+            format!("{DIRTY_VARIABLE}={}", build.dirty),
+            format!("TERM={}", std::env::var("TERM").unwrap_or_default()),
+        ],
+    };
+    let additions = Additions { reflector: job.plan.uses_reflector(), image: job.plan.extensions.image.clone() };
+    match host::run_with(&launch, &additions, signals, &say).await? {
+        Ending::Exit(0) => Ok(()),
+        Ending::Exit(INTERRUPTED) => Err(LaunchError::Interrupted("a signal")),
+        Ending::Exit(code) => Err(LaunchError::Container(code)),
+        Ending::Interrupted(name) => Err(LaunchError::Interrupted(name)),
+        Ending::Unprepared(reason) => Err(LaunchError::Unprepared(reason)),
+    }
+}
+
+pub(super) async fn run_inside(job: &Job<'_>, signals: &mut Signals) -> Result<(), LaunchError> {
+    let request = job.request;
+    let mut folder = Folder::open(job, Kind::Docker, None)?;
+    let path = folder.path.clone();
+    let result = match connect(job, &mut folder).await {
+        Ok(backend) => conduct(backend, folder, signals).await,
+        Err(error) => Err(error.into()),
+    };
+    if let Some(owner) = request.owner {
+        let latest = Some(request.out.join("latest")).filter(|latest| latest.is_symlink());
+        let given = [Some(path), latest].iter().flatten().try_for_each(|path| give_away(path, owner));
+        given.map_err(|error| LaunchError::System("give the result to its owner", error))?;
+    }
+    result
+}
+
+/// Connects to the engine, and to the reflector if the plan needs it.
+async fn connect(job: &Job<'_>, folder: &mut Folder) -> Result<Containers, BackendError> {
+    let request = job.request;
+    if job.plan.uses_reflector() {
+        let client = Client::connect(Path::new(REFLECTOR_SOCKET)).await?;
+        folder.sweep.network = Some(Network::new(client, request.subnet.gateway()));
+    }
+    let user = (!job.plan.plan.application.is_empty()).then(|| request.owner.map_or(0, |(user, _)| user));
+    let backend = Containers::connect(&request.instance, request.subnet, folder.path.join("nodes")).await?;
+    backend.with_application(user).with_folder(folder.inputs.clone())
+}
+
+/// Makes the user who asked for the result its owner, since the container runs as root.
+fn give_away(path: &Path, (user, group): (u32, u32)) -> std::io::Result<()> {
+    if std::fs::symlink_metadata(path)?.is_dir() {
+        for entry in std::fs::read_dir(path)? {
+            give_away(&entry?.path(), (user, group))?;
+        }
+    }
+    std::os::unix::fs::lchown(path, Some(user), Some(group))
+}

@@ -1,0 +1,132 @@
+//! Opens the folder of a result: a new one, or an unfinished one that is resumed.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::SystemTime;
+
+use event_log::circumstances;
+use event_log::folder::{INPUTS, RECORDS};
+use event_log::manifest::ExtendedManifest;
+use event_log::plan::Backend as Kind;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+
+use super::{Choice, Job, LaunchError, built, say};
+use crate::backend::BackendError;
+use crate::experiment::sweep::Sweep;
+use crate::store::{self, Store, StoreError};
+
+const MASTER_LOG: &str = "master.log";
+
+/// The folder of a result, and the runs that it still lacks.
+pub(super) struct Folder {
+    pub(super) path: PathBuf,
+    pub(super) store: Store,
+    /// Folder of the plan.
+    pub(super) plan: PathBuf,
+    /// Folder in which the nodes record their inputs, if they shall.
+    pub(super) inputs: Option<PathBuf>,
+    pub(super) sweep: Sweep,
+    /// Keeps a second master from resuming this result.
+    pub(super) _lock: File,
+}
+
+impl Folder {
+    /// Opens the folder and its logs. `awaited` describes nodes that the master does not start itself.
+    pub(super) fn open(job: &Job<'_>, kind: Kind, awaited: Option<String>) -> Result<Self, LaunchError> {
+        let request = job.request;
+        let fail = |source| StoreError { path: request.plan.clone(), source };
+        let plan_folder = std::path::absolute(&request.plan).map_err(fail)?.with_file_name("");
+        let (path, lock, store, done) = if let Some(path) = &job.extras.resume {
+            let lock = lock(path)?;
+            let (store, done) = Store::resume(path)?;
+            say(&format!("resuming {}: {} runs are finished", path.display(), done.len()));
+            (path.clone(), lock, store, done)
+        } else {
+            let started = SystemTime::now();
+            let text = event_log::file::read_to_string(&request.plan).map_err(fail)?;
+            let part = job.part.map(|part| format!("-part-{}-of-{}", part.number(), part.count())).unwrap_or_default();
+            let name = format!("{}-{kind}-{}{part}", job.plan.plan.name, circumstances::stamp(started));
+            let path = store::create_folder(&request.out, &name, &text)?;
+            let manifest = circumstances::describe(name, &job.plan.plan, kind, built(request), started);
+            let mut manifest = ExtendedManifest::new(manifest, job.plan.extensions.clone(), job.part);
+            manifest.awaited = awaited;
+            (path.clone(), lock(&path)?, Store::create_extended(&path, &manifest)?, BTreeSet::new())
+        };
+        log_to(&path.join(MASTER_LOG))?;
+        tracing::info!(plan = %request.plan.display(), seed = job.plan.plan.seed, backend = %kind, "begin");
+        let inputs = job.plan.plan.record.inputs.then(|| make_inputs(&path)).transpose()?;
+        let mut runs = job.plan.runs();
+        runs.retain(|run| job.part.is_none_or(|part| part.takes(run.index)) && !done.contains(&run.index));
+        let mut sweep = Sweep::new(job.plan.clone(), runs);
+        sweep.retries = job.plan.extensions.repeat > 1 || job.part.is_some() || job.extras.resume.is_some();
+        Ok(Self { path, store, plan: plan_folder, inputs, sweep, _lock: lock })
+    }
+}
+
+/// Takes the options that the user did not repeat from a result that shall be resumed, and refuses any difference.
+/// Returns its backend.
+pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendError> {
+    let fail = |why: String| BackendError::new(format!("resume {}", result.display()), why);
+    let stored = event_log::read::extended_manifest_of(&result.join(RECORDS)).map_err(|why| fail(why.to_string()))?;
+    let (request, old) = (job.request, &stored.manifest);
+    job.plan.plan.seed = request.seed.unwrap_or(old.seed);
+    job.plan.plan.record.inputs |= old.plan.record.inputs;
+    job.plan.extensions.place = job.extras.place.unwrap_or(stored.extensions.place);
+    job.part = job.part.or(stored.part);
+    let build = built(request);
+    let part = stored.part.map_or("all runs".to_owned(), |part| format!("--part {part}"));
+    let backend =
+        stored.awaited.as_ref().map_or_else(|| format!("--backend {}", old.backend), |_| "--await-nodes".into());
+    let is_same_backend = job.extras.await_nodes.is_some() == stored.awaited.is_some()
+        && old.backend != Kind::Sim
+        && [Choice::Auto, Choice::Fixed(old.backend)].contains(&request.backend);
+    let differences = [
+        (!is_same_backend, backend),
+        (build.commit != old.commit, format!("commit {}, and this is {}", old.commit, build.commit)),
+        (job.plan.plan.seed != old.seed, format!("--seed {}", old.seed)),
+        (job.part != stored.part, part),
+        (job.plan.extensions.place != stored.extensions.place, format!("--place {}", stored.extensions.place)),
+        (job.plan != stored.plan(), format!("another plan, of which {} is a copy", result.join("plan.toml").display())),
+    ];
+    if let Some((_, made_with)) = differences.into_iter().find(|(differs, _)| *differs) {
+        return Err(fail(format!("it was made with {made_with}: use the same, or begin a new result")));
+    }
+    if (build.dirty || old.dirty) && !request.inside {
+        say("warning: a build had local changes, so the commit does not prove that all runs have the same code");
+    }
+    Ok(Choice::Fixed(old.backend))
+}
+
+fn lock(result: &Path) -> Result<File, StoreError> {
+    let path = result.join(MASTER_LOG);
+    let locked = File::options().create(true).append(true).open(&path).and_then(|file| match file.try_lock() {
+        Err(std::fs::TryLockError::WouldBlock) => Err(std::io::Error::other("another master is writing this result")),
+        // Some network file systems have no locks.
+        _ => Ok(file),
+    });
+    locked.map_err(|source| StoreError { path, source })
+}
+
+/// Makes the folder for the nodes' recordings and returns its absolute path. Containers have it under the same
+/// path.
+fn make_inputs(result: &Path) -> Result<PathBuf, StoreError> {
+    let path = result.join(INPUTS);
+    let made = std::fs::create_dir_all(&path).and_then(|()| path.canonicalize());
+    made.map_err(|source| StoreError { path, source })
+}
+
+fn log_to(path: &Path) -> Result<(), StoreError> {
+    let fail = |source| StoreError { path: path.to_owned(), source };
+    let file = File::options().append(true).open(path).map_err(fail)?;
+    let asked = std::env::var("HEARSAY_LOG").ok().and_then(|filter| filter.parse::<Targets>().ok());
+    let filter = asked.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
+    let lines = tracing_subscriber::fmt().log_internal_errors(false).with_max_level(LevelFilter::TRACE);
+    let lines = lines.with_writer(Mutex::new(file)).finish();
+    // In tests many masters run in one process, and the first log stays.
+    let _ = lines.with(filter).try_init();
+    Ok(())
+}

@@ -1,0 +1,333 @@
+//! Turns a request from the command line into a finished result folder.
+
+mod container;
+mod folder;
+
+use std::io::Write;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use event_log::circumstances::Build;
+use event_log::plan::{Backend as Kind, ExtendedPlan, Part, Place, PlanError};
+use netem::spec::Span;
+use thiserror::Error;
+
+use self::folder::Folder;
+use crate::backend::docker::host;
+use crate::backend::local::Local;
+use crate::backend::netns::Netns;
+use crate::backend::process::StateFolder;
+use crate::backend::{Backend, BackendError, Instance, Subnet, arp};
+use crate::clean;
+use crate::display::Display;
+use crate::experiment::conductor::{Conductor, ExperimentError, Options};
+use crate::experiment::sweep::Network;
+use crate::reflector::{Client, Server};
+use crate::signals::Signals;
+use crate::standby::{self, Awaited};
+use crate::store::StoreError;
+
+/// Exit code after a signal. Shells report the same for a program that Ctrl-C ended, so that a surrounding script
+/// ends as well.
+pub const INTERRUPTED: i64 = 130;
+
+/// Requested backend.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Choice {
+    /// Docker if possible, local processes otherwise.
+    Auto,
+    /// This one.
+    Fixed(Kind),
+}
+
+/// A plan to run, with its options.
+#[derive(Debug, Clone)]
+pub struct Request {
+    /// The plan's file.
+    pub plan: PathBuf,
+    /// Requested backend.
+    pub backend: Choice,
+    /// Folder of results.
+    pub out: PathBuf,
+    /// Seed that replaces the plan's.
+    pub seed: Option<u64>,
+    /// Record the nodes' inputs even if the plan does not ask for it.
+    pub record_inputs: bool,
+    /// Name of the instance.
+    pub instance: Instance,
+    /// The nodes' network (docker and netns).
+    pub subnet: Subnet,
+    /// The interface that carries the macvlan network (docker).
+    pub parent: Option<String>,
+    /// The agent's program.
+    pub node_program: PathBuf,
+    /// True in the master's own container. The host has then prepared everything else.
+    pub inside: bool,
+    /// User and group that shall own the result (only in the container).
+    pub owner: Option<(u32, u32)>,
+}
+
+/// The options that [`Request`] has no field for.
+#[derive(Debug, Clone, Default, clap::Args)]
+#[non_exhaustive]
+pub struct Extras {
+    /// Place of the faults that name none: node, or network (docker and netns).
+    #[arg(long, value_name = "node|network")]
+    pub place: Option<Place>,
+    /// Continue this unfinished result: skip its finished runs. Plan, seed and commit must be the same.
+    #[arg(long, value_name = "FOLDER")]
+    pub resume: Option<PathBuf>,
+    /// Make only a part of the runs, such as 3/20: the third, the 23rd, and so on. `gossip-analysis merge` joins parts.
+    #[arg(long, value_name = "I/N")]
+    pub part: Option<Part>,
+    /// Start no nodes, but wait for one `gossip-master standby` for each, which Docker Swarm or Slurm can start on
+    /// other machines. The nodes connect to the next port [default: 0.0.0.0:7402]
+    #[arg(long, value_name = "IP:PORT", num_args = 0..=1, require_equals = true, default_missing_value = "0.0.0.0:7402")]
+    #[arg(conflicts_with_all = ["backend", "parent", "subnet", "record_inputs"])]
+    pub await_nodes: Option<SocketAddr>,
+    /// Time limit for all standbys to connect [default: 10m]
+    #[arg(long, value_name = "TIME", requires = "await_nodes")]
+    pub await_timeout: Option<Span>,
+    /// File with the token that the standbys have too [default: the variable HEARSAY_TOKEN]
+    #[arg(long, value_name = "FILE", requires = "await_nodes")]
+    pub token_file: Option<PathBuf>,
+}
+
+/// Time limit for all standbys to connect, unless the user gives one.
+const AWAIT_TIMEOUT: Span = Span::from_millis(600_000);
+
+/// A request with its plan.
+struct Job<'a> {
+    request: &'a Request,
+    extras: &'a Extras,
+    plan: ExtendedPlan,
+    part: Option<Part>,
+}
+
+/// Reason why there is no complete result.
+#[derive(Debug, Error)]
+pub enum LaunchError {
+    /// The plan cannot be used.
+    #[error(transparent)]
+    Plan(#[from] PlanError),
+    /// A backend failed.
+    #[error(transparent)]
+    Backend(#[from] BackendError),
+    /// The result cannot be written.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The experiment was broken off.
+    #[error(transparent)]
+    Experiment(#[from] ExperimentError),
+    /// A signal ended it.
+    #[error("interrupted by {0}")]
+    Interrupted(&'static str),
+    /// The container engine cannot be used.
+    #[error("docker: {0}")]
+    Unprepared(BackendError),
+    /// The master in the container has failed and printed the cause.
+    #[error("the master's container ended with exit code {0}")]
+    Container(i64),
+    /// A system call failed.
+    #[error("{0}: {1}")]
+    System(&'static str, std::io::Error),
+}
+
+/// Runs a plan and prints the path of the result.
+///
+/// # Errors
+/// [`LaunchError`]. Records that were collected before the error are in the result folder.
+pub async fn run(request: &Request) -> Result<(), LaunchError> {
+    run_with(request, &Extras::default()).await
+}
+
+/// Same as [`run`], with further options.
+///
+/// # Errors
+/// See [`run`].
+pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchError> {
+    let mut job = Job { request, extras, plan: ExtendedPlan::load(&request.plan)?, part: extras.part };
+    job.plan.plan.seed = request.seed.unwrap_or(job.plan.plan.seed);
+    job.plan.plan.record.inputs |= request.record_inputs;
+    job.plan.extensions.place = extras.place.unwrap_or(job.plan.extensions.place);
+    let backend = match &extras.resume {
+        Some(result) => folder::adopt(&mut job, result)?,
+        None => request.backend,
+    };
+    let mut signals = Signals::install().map_err(|error| LaunchError::System("watch for signals", error))?;
+    if request.inside {
+        return container::run_inside(&job, &mut signals).await;
+    }
+    event_log::compat::plan::warn(&request.plan);
+    if let Some(listen) = extras.await_nodes {
+        return run_awaited(&job, listen, &mut signals).await;
+    }
+    let kind = choose(&job, backend).await?;
+    job.plan.check_backend(&request.plan, kind)?;
+    if request.parent.is_some() && kind == Kind::Docker && job.plan.uses_reflector() {
+        let why = "the reflector needs the other end of the parent, and a physical interface has none: omit --parent";
+        return Err(BackendError::new("--parent with faults in the network", why).into());
+    }
+    let state = StateFolder::open(&request.instance)?;
+    let found = clean::sweep(&request.instance, &state).await?;
+    if !found.0.is_empty() {
+        say(&format!("removed what an earlier run left behind: {found}"));
+    }
+    match kind {
+        Kind::Docker => match container::run_host(&job, &state, &mut signals).await {
+            Err(LaunchError::Unprepared(reason)) if backend == Choice::Auto && !job.needs_docker() => {
+                say(&format!("backend: local processes after all, because docker failed: {reason}"));
+                run_local(&job, state, &mut signals).await
+            }
+            result => result,
+        },
+        Kind::Netns => run_netns(&job, state, &mut signals).await,
+        Kind::Local => run_local(&job, state, &mut signals).await,
+        Kind::Sim => Err(BackendError::new("run in virtual time", "the simulator is a program of its own").into()),
+    }
+}
+
+impl Job<'_> {
+    /// Returns true if local processes cannot stand in for containers.
+    fn needs_docker(&self) -> bool {
+        self.plan.uses_reflector() || self.plan.extensions.image.is_some()
+    }
+
+    fn size_max(&self) -> u32 {
+        self.plan.plan.cluster.sizes.iter().copied().max().unwrap_or(0)
+    }
+}
+
+async fn run_local(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
+    let program = find_agent(&job.request.node_program)?;
+    let folder = Folder::open(job, Kind::Local, None)?;
+    let backend = Local::new(&job.request.instance, state, program, folder.path.join("nodes"));
+    conduct(backend, folder, signals).await
+}
+
+async fn run_netns(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
+    let request = job.request;
+    if let Some(note) = arp::make_room(job.size_max()).note() {
+        say(&note);
+    }
+    let program = find_agent(&request.node_program)?;
+    let socket = state.scratch()?.join("reflector.sock");
+    let mut folder = Folder::open(job, Kind::Netns, None)?;
+    let logs = folder.path.join("nodes");
+    let mut backend = Netns::set_up(&request.instance, state, request.subnet, program, logs).await?;
+    if !job.plan.uses_reflector() {
+        return conduct(backend, folder, signals).await;
+    }
+    let start = async {
+        let reflector = backend.reflect(job.plan.plan.seed).await?;
+        reflector.warning.iter().for_each(|warning| say(&format!("warning: {warning}")));
+        Ok::<_, BackendError>((Server::listen(reflector, &socket)?, Client::connect(&socket).await?))
+    };
+    match start.await {
+        Ok((_server, client)) => {
+            folder.sweep.network = Some(Network::new(client, request.subnet.gateway()));
+            conduct(backend, folder, signals).await
+        }
+        Err(error) => {
+            let _ = backend.stop_all().await;
+            Err(error.into())
+        }
+    }
+}
+
+async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -> Result<(), LaunchError> {
+    let plan = &job.plan.plan;
+    let unsupported = [
+        (job.plan.uses_reflector(), "place = \"network\": the reflector works on one machine only"),
+        (!plan.application.is_empty(), "application: a standby runs no program that its master names"),
+        (plan.record.inputs, "[record] inputs: the recordings would stay on the other machines"),
+    ];
+    if let Some((_, why)) = unsupported.iter().find(|(is_used, _)| *is_used) {
+        return Err(BackendError::new("--await-nodes cannot run this plan", why).into());
+    }
+    job.plan.check_backend(&job.request.plan, Kind::Local)?;
+    let token = standby::shared_token(job.extras.token_file.as_deref())?;
+    let (limit, mut display) = (job.extras.await_timeout.unwrap_or(AWAIT_TIMEOUT).get(), Display::new());
+    let gathered = tokio::select! {
+        backend = Awaited::gather(listen, token.clone(), job.size_max(), limit, &mut display) => backend.map_err(Into::into),
+        name = signals.next() => Err(LaunchError::Interrupted(name)),
+    };
+    display.finish();
+    let backend = gathered?;
+    let (kind, description) = backend.describe();
+    say(&format!("backend: {description}"));
+    let mut folder = Folder::open(job, kind, Some(description))?;
+    folder.sweep.token = token;
+    conduct(backend, folder, signals).await
+}
+
+/// Returns the commit that the programs were built from: that of the checkout that holds them, or else of the one
+/// that holds the plan.
+fn built(request: &Request) -> Build {
+    let program = std::env::current_exe().unwrap_or_default();
+    Build::find(&[&program, &request.plan])
+}
+
+fn say(text: &str) {
+    let _ = writeln!(std::io::stderr(), "{text}");
+}
+
+/// Returns the absolute path of the agent's program, since it is started from other folders.
+pub(crate) fn find_agent(program: &Path) -> Result<PathBuf, BackendError> {
+    program.canonicalize().map_err(|why| {
+        let hint = "build it with: cargo build --release -p hearsay-node, or name it with --node-binary";
+        BackendError::new(format!("find the agent {}", program.display()), format!("{why}; {hint}"))
+    })
+}
+
+async fn choose(job: &Job<'_>, choice: Choice) -> Result<Kind, LaunchError> {
+    if let Choice::Fixed(kind) = choice {
+        return Ok(kind);
+    }
+    if !job.plan.plan.application.is_empty() && job.plan.extensions.image.is_none() {
+        let kind = if job.plan.uses_reflector() { Kind::Netns } else { Kind::Local };
+        say(&format!("backend: {kind} processes, because the plan has an application and no image"));
+        return Ok(kind);
+    }
+    match host::feasible(job.request.parent.as_deref()).await {
+        Ok(()) => {
+            say("backend: docker (an engine answers)");
+            Ok(Kind::Docker)
+        }
+        Err(reason) if job.plan.extensions.image.is_some() => Err(LaunchError::Unprepared(reason)),
+        Err(reason) if job.plan.uses_reflector() => {
+            say(&format!("backend: network namespaces, because docker is not possible: {reason}"));
+            Ok(Kind::Netns)
+        }
+        Err(reason) => {
+            say(&format!("backend: local processes, because docker is not possible: {reason}"));
+            Ok(Kind::Local)
+        }
+    }
+}
+
+/// Conducts the experiment until its end, an error or a signal, then stops all nodes.
+async fn conduct<B: Backend>(backend: B, folder: Folder, signals: &mut Signals) -> Result<(), LaunchError> {
+    let Folder { path, store, plan: plan_folder, inputs, sweep, _lock } = folder;
+    let options = Options { folder: plan_folder, inputs, ..Options::default() };
+    let mut conductor = Conductor::with_sweep(backend, sweep, options, store, Display::new()).await?;
+    let outcome = tokio::select! {
+        result = conductor.run_plan() => result.map_err(LaunchError::from),
+        name = signals.next() => Err(LaunchError::Interrupted(name)),
+    };
+    if let Err(error) = &outcome {
+        tracing::error!(%error, "broken off");
+        conductor.display.note("broken off: saving what was recorded, then stopping all nodes");
+        tokio::select! {
+            () = conductor.break_off() => {}
+            // A second signal skips the last collection.
+            _ = signals.next() => {}
+        }
+    }
+    // From here on signals have no effect, so that all nodes are stopped.
+    let stopped = conductor.shut_down().await;
+    // A closed terminal does not change the outcome.
+    let _ = writeln!(std::io::stdout(), "result: {}", path.display());
+    outcome?;
+    Ok(stopped?)
+}

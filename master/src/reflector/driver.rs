@@ -1,0 +1,231 @@
+//! Runs the switch on a packet socket, in a thread with real-time priority.
+
+use std::io;
+use std::net::IpAddr;
+use std::num::NonZero;
+use std::os::fd::OwnedFd;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use event_log::clock;
+use netem::Shaper;
+use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
+use tokio::sync::oneshot;
+
+use super::lateness::Lateness;
+use super::protocol::{Instruction, Response, Tally};
+use super::socket::{BUFFER, PREFIX, PacketSocket};
+use super::switch::{Switch, Verdict};
+use crate::backend::BackendError;
+use crate::backend::ip::ip;
+
+/// Most delayed frames. With frames of 1,500 bytes they need about 400 MB.
+const HELD_MAX: usize = 1 << 18;
+
+/// Most frames that are read before delayed ones and instructions get their turn.
+const BATCH: usize = 16;
+
+/// Priority under `SCHED_FIFO`.
+const PRIORITY: &str = "50";
+
+type Call = (Instruction, oneshot::Sender<Response>);
+
+/// A running reflector. It ends when this is dropped or its interface is removed.
+#[derive(Debug)]
+pub(crate) struct Reflector {
+    /// `None` only while it is dropped.
+    calls: Option<mpsc::Sender<Call>>,
+    wake: Arc<OwnedFd>,
+    /// A warning, if the thread has no real-time priority.
+    pub(crate) warning: Option<String>,
+}
+
+impl Reflector {
+    /// Starts to reflect the frames that leave through `parent` and arrive at `interface`, the other end of its pair.
+    pub(crate) async fn start_behind(parent: &str, interface: &str, seed: u64) -> Result<Self, BackendError> {
+        // A sender can pass many datagrams to the kernel as one (UDP_SEGMENT). Each needs a fate of its own.
+        ip(&["link", "set", parent, "gso_max_segs", "1"]).await?;
+        let fail = |error: io::Error| {
+            let hint = if error.kind() == io::ErrorKind::PermissionDenied { " (this needs root)" } else { "" };
+            BackendError::new(format!("start the reflector at {interface}"), format!("{error}{hint}"))
+        };
+        let socket = PacketSocket::open(interface).map_err(fail)?;
+        let wake = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK).map_err(|error| fail(error.into()))?;
+        let wake = Arc::new(wake);
+        let (calls, received) = mpsc::channel();
+        let (started, has_started) = mpsc::channel();
+        let mut driver = Driver::new(socket, seed);
+        let thread = std::thread::Builder::new().name("reflector".to_owned());
+        let woken = Arc::clone(&wake);
+        let run = move || {
+            let _ = started.send(raise_priority());
+            if let Err(error) = driver.run(&received, &woken) {
+                tracing::info!(%error, "the reflector has ended");
+            }
+        };
+        thread.spawn(run).map_err(fail)?;
+        let warning = has_started.recv().ok().and_then(Result::err).map(|reason| {
+            format!("the reflector has no real-time priority ({reason}), so a busy machine will delay its frames")
+        });
+        Ok(Self { calls: Some(calls), wake, warning })
+    }
+
+    pub(crate) async fn call(&self, instruction: Instruction) -> Response {
+        let (respond, response) = oneshot::channel();
+        if let Some(calls) = &self.calls {
+            let _ = calls.send((instruction, respond));
+        }
+        self.wake();
+        response
+            .await
+            .unwrap_or_else(|_| Err("it has ended: was its network interface removed or shut down?".to_owned()))
+    }
+
+    fn wake(&self) {
+        let _ = rustix::io::write(&self.wake, &1_u64.to_ne_bytes());
+    }
+}
+
+impl Drop for Reflector {
+    fn drop(&mut self) {
+        self.calls = None;
+        self.wake();
+    }
+}
+
+/// Lets the calling thread run before all ordinary processes, and makes its timers exact.
+fn raise_priority() -> Result<(), String> {
+    let _ = rustix::thread::set_current_timer_slack(NonZero::new(1));
+    let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
+    let output = Command::new("chrt").args(["--fifo", "--pid", PRIORITY, &thread]).stdin(Stdio::null()).output();
+    match output {
+        Ok(output) if output.status.success() => Ok(()),
+        Ok(output) => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
+        Err(error) => Err(format!("chrt: {error}")),
+    }
+}
+
+/// A delayed frame with its prefix, and the host whose fault delays it.
+type Held = (Vec<u8>, Option<IpAddr>);
+
+struct Driver {
+    socket: PacketSocket,
+    switch: Switch,
+    held: Shaper<Held>,
+    lateness: Lateness,
+    frames: u64,
+    unsent: u64,
+    /// Overflows of the socket at the last reset.
+    overflows_before: u32,
+}
+
+impl Driver {
+    fn new(socket: PacketSocket, seed: u64) -> Self {
+        let (switch, held) = (Switch::new(socket.mac, seed), Shaper::new(HELD_MAX));
+        Self { socket, switch, held, lateness: Lateness::default(), frames: 0, unsent: 0, overflows_before: 0 }
+    }
+
+    fn run(&mut self, calls: &mpsc::Receiver<Call>, wake: &OwnedFd) -> io::Result<()> {
+        let mut buffer = vec![0; BUFFER];
+        loop {
+            let due = [self.held.next_due(), self.switch.next_end()].into_iter().flatten().min();
+            let timeout = due.and_then(|due| Timespec::try_from(due.saturating_sub(now())).ok());
+            let mut sources = [PollFd::new(&self.socket, PollFlags::IN), PollFd::new(wake, PollFlags::IN)];
+            match poll(&mut sources, timeout.as_ref()) {
+                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+            let [has_frames, is_called] = sources.map(|source| !source.revents().is_empty());
+            self.release();
+            if has_frames {
+                self.read(&mut buffer)?;
+            }
+            self.switch.advance(now());
+            if is_called {
+                let _ = rustix::io::read(wake, &mut [0; 8]);
+                loop {
+                    match calls.try_recv() {
+                        Ok((instruction, respond)) => drop(respond.send(self.obey(instruction))),
+                        Err(mpsc::TryRecvError::Empty) => break,
+                        Err(mpsc::TryRecvError::Disconnected) => return Ok(()),
+                    }
+                }
+            }
+        }
+    }
+
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<()> {
+        for _ in 0..BATCH {
+            let Some(received) = self.socket.receive(buffer)? else { break };
+            let (now, frame) = (now(), &buffer[..received.len]);
+            let arrival = now.saturating_sub(received.age);
+            self.frames += 1;
+            match self.switch.judge(now, frame.get(PREFIX..).unwrap_or_default()) {
+                (Verdict::Drop, _) => {}
+                (Verdict::Pass, _) => self.unsent += u64::from(self.socket.send(frame).is_err()),
+                (Verdict::Deliver(delay), cause) if arrival + delay <= now => self.send(frame, arrival + delay, cause),
+                (Verdict::Deliver(delay), cause) => {
+                    if self.held.push(now, arrival + delay, (frame.to_vec(), cause)).is_err() {
+                        self.unsent += 1;
+                        cause.inspect(|host| self.switch.note_delayed(*host, None));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn release(&mut self) {
+        while let Some((due, (frame, cause))) = self.held.pop_due(now()) {
+            self.send(&frame, due, cause);
+        }
+    }
+
+    /// Sends a datagram that was due at `due`.
+    fn send(&mut self, frame: &[u8], due: Duration, cause: Option<IpAddr>) {
+        let late = now().saturating_sub(due);
+        self.unsent += u64::from(self.socket.send(frame).is_err());
+        self.lateness.add(late);
+        if let Some(host) = cause {
+            self.switch.note_delayed(host, Some(late));
+        }
+    }
+
+    fn obey(&mut self, instruction: Instruction) -> Response {
+        let now = now();
+        match instruction {
+            Instruction::Reset { seed } => {
+                self.switch.reset(seed);
+                (self.lateness, self.frames, self.unsent) = (Lateness::default(), 0, 0);
+                self.overflows_before = self.socket.overflows;
+            }
+            Instruction::Impair { hosts, fault } => {
+                hosts.into_iter().for_each(|host| self.switch.impair(now, host, &fault));
+            }
+            Instruction::ImpairAll(fault) => self.switch.impair_all(now, fault),
+            Instruction::Heal => self.switch.heal(now),
+            Instruction::Inject { from, to, payload } => {
+                let frame = [&[0; PREFIX], &self.switch.address(from, to, &payload)?[..]].concat();
+                self.socket.send(&frame).map_err(|error| error.to_string())?;
+            }
+            Instruction::Collect => return Ok(Some(self.tally())),
+        }
+        Ok(None)
+    }
+
+    fn tally(&self) -> Tally {
+        Tally {
+            changes: self.switch.changes(),
+            counts: self.switch.counts(),
+            frames: self.frames,
+            frames_dropped: self.unsent + u64::from(self.socket.overflows.wrapping_sub(self.overflows_before)),
+            lateness_median_ns: self.lateness.quantile_ns(50),
+            lateness_p99_ns: self.lateness.quantile_ns(99),
+        }
+    }
+}
+
+fn now() -> Duration {
+    Duration::from_nanos(clock::now_ns())
+}

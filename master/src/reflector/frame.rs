@@ -1,0 +1,68 @@
+//! Reads and builds Ethernet frames.
+
+use std::net::{IpAddr, SocketAddr};
+
+use etherparse::{IpNumber, Ipv6ExtensionSlice, LaxNetSlice, LaxSlicedPacket, PacketBuilder};
+
+/// A hardware address.
+pub(super) type Mac = [u8; 6];
+
+/// The parts of a frame with an IP packet that decide its fate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Packet {
+    pub(super) from: IpAddr,
+    pub(super) to: IpAddr,
+    pub(super) is_udp: bool,
+    /// Set if the packet is one of several fragments.
+    pub(super) fragment: Option<Fragment>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Fragment {
+    /// Equal in all fragments of one datagram.
+    pub(super) id: u32,
+    pub(super) is_last: bool,
+}
+
+/// Returns the destination and the source of a frame.
+pub(super) fn addresses(frame: &[u8]) -> Option<(Mac, Mac)> {
+    let (to, rest) = frame.split_first_chunk()?;
+    Some((*to, *rest.first_chunk()?))
+}
+
+/// Returns the IP packet in a frame, if there is one.
+pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
+    let (from, to, payload, fragment) = match LaxSlicedPacket::from_ethernet(frame).ok()?.net? {
+        LaxNetSlice::Ipv4(ip) => {
+            let header = ip.header();
+            let fragment = Fragment { id: header.identification().into(), is_last: !header.more_fragments() };
+            (header.source_addr().into(), header.destination_addr().into(), ip.payload().clone(), Some(fragment))
+        }
+        LaxNetSlice::Ipv6(ip) => {
+            let fragment = ip.extensions().clone().into_iter().find_map(|extension| match extension {
+                Ipv6ExtensionSlice::Fragment(it) => {
+                    Some(Fragment { id: it.identification(), is_last: !it.more_fragments() })
+                }
+                _ => None,
+            });
+            (ip.header().source_addr().into(), ip.header().destination_addr().into(), ip.payload().clone(), fragment)
+        }
+        LaxNetSlice::Arp(_) => return None,
+    };
+    let is_udp = payload.ip_number == IpNumber::UDP;
+    Some(Packet { from, to, is_udp, fragment: fragment.filter(|_| payload.fragmented) })
+}
+
+/// Builds a frame with one UDP datagram. `None` if the addresses are of different families or the payload is too long.
+pub(super) fn build(from: (Mac, SocketAddr), to: (Mac, SocketAddr), payload: &[u8]) -> Option<Vec<u8>> {
+    const HOPS: u8 = 64;
+    let ethernet = PacketBuilder::ethernet2(from.0, to.0);
+    let ip = match (from.1.ip(), to.1.ip()) {
+        (IpAddr::V4(from), IpAddr::V4(to)) => ethernet.ipv4(from.octets(), to.octets(), HOPS),
+        (IpAddr::V6(from), IpAddr::V6(to)) => ethernet.ipv6(from.octets(), to.octets(), HOPS),
+        _ => return None,
+    };
+    let mut frame = Vec::new();
+    ip.udp(from.1.port(), to.1.port()).write(&mut frame, payload).ok()?;
+    Some(frame)
+}

@@ -1,0 +1,61 @@
+//! Instructions to the reflector and its responses. Both ends are the same program, so they have no version.
+
+use std::net::{IpAddr, SocketAddr};
+
+use event_log::control::Impairment;
+use event_log::record::FaultCounts;
+use netem::Burst;
+use serde::{Deserialize, Serialize};
+
+/// One fault of the network.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Fault {
+    pub(crate) id: u32,
+    pub(crate) impairment: Impairment,
+    /// Turns a loss into a loss in bursts.
+    pub(crate) burst: Option<Burst>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Instruction {
+    /// Ends all faults, and draws later fates from this seed.
+    Reset { seed: u64 },
+    /// Starts a fault for the datagrams of these hosts.
+    Impair { hosts: Vec<IpAddr>, fault: Fault },
+    /// Starts a fault for the datagrams of all hosts, including those that appear later.
+    ImpairAll(Fault),
+    /// Ends all faults.
+    Heal,
+    /// Sends a datagram that no fault affects.
+    Inject { from: IpAddr, to: SocketAddr, payload: Vec<u8> },
+    /// Asks for the [`Tally`].
+    Collect,
+}
+
+/// Only [`Instruction::Collect`] has a tally.
+pub(crate) type Response = Result<Option<Tally>, String>;
+
+/// The work of the reflector since the last [`Instruction::Reset`].
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Tally {
+    /// Beginnings and ends of faults, in order.
+    pub(crate) changes: Vec<Change>,
+    /// Counts of the fault models, by host.
+    pub(crate) counts: Vec<(IpAddr, FaultCounts)>,
+    /// Frames of all kinds that it read.
+    pub(crate) frames: u64,
+    /// Frames that it lost without a fault: it did not read them in time, or could not send them.
+    pub(crate) frames_dropped: u64,
+    /// Time by which UDP datagrams were sent later than the fault models asked, from their arrival in the kernel.
+    pub(crate) lateness_median_ns: u64,
+    pub(crate) lateness_p99_ns: u64,
+}
+
+/// The beginning or the end of a fault at one host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Change {
+    pub(crate) host: IpAddr,
+    pub(crate) fault: u32,
+    pub(crate) active: bool,
+    pub(crate) at_ns: u64,
+}

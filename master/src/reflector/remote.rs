@@ -1,0 +1,83 @@
+//! Carries instructions to the reflector over a Unix socket, one JSON object per line.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::task::JoinHandle;
+
+use super::Reflector;
+use super::protocol::{Instruction, Response, Tally};
+use crate::backend::BackendError;
+
+/// Time limit for a response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A reflector that takes instructions at a socket. It ends when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Server(JoinHandle<()>);
+
+impl Server {
+    /// Listens at `path`, which must be in a folder that only this user can enter.
+    pub(crate) fn listen(reflector: Reflector, path: &Path) -> Result<Self, BackendError> {
+        let listener = UnixListener::bind(path)
+            .map_err(|why| BackendError::new(format!("listen for the reflector at {}", path.display()), why))?;
+        Ok(Self(tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let mut stream = BufReader::new(stream);
+                while let Ok(instruction) = read(&mut stream).await {
+                    if write(&mut stream, &reflector.call(instruction).await).await.is_err() {
+                        break;
+                    }
+                }
+            }
+        })))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// The master's connection to a [`Server`].
+#[derive(Debug)]
+pub(crate) struct Client(BufReader<UnixStream>);
+
+impl Client {
+    pub(crate) async fn connect(path: &Path) -> Result<Self, BackendError> {
+        let fail = |why| BackendError::new(format!("reach the reflector at {}", path.display()), why);
+        Ok(Self(BufReader::new(UnixStream::connect(path).await.map_err(fail)?)))
+    }
+
+    /// Returns when the reflector has carried out the instruction.
+    pub(crate) async fn call(&mut self, instruction: &Instruction) -> Result<Option<Tally>, BackendError> {
+        let exchange = async {
+            write(&mut self.0, instruction).await?;
+            read::<Response>(&mut self.0).await
+        };
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or_else(|late| Err(late.into()));
+        response
+            .unwrap_or_else(|error| Err(error.to_string()))
+            .map_err(|why| BackendError::new("instruct the reflector", why))
+    }
+}
+
+async fn read<T: DeserializeOwned>(stream: &mut BufReader<UnixStream>) -> io::Result<T> {
+    let mut line = String::new();
+    if stream.read_line(&mut line).await? == 0 {
+        return Err(io::Error::other("it has ended"));
+    }
+    Ok(serde_json::from_str(&line)?)
+}
+
+async fn write(stream: &mut BufReader<UnixStream>, value: &impl Serialize) -> io::Result<()> {
+    let mut line = serde_json::to_vec(value)?;
+    line.push(b'\n');
+    stream.write_all(&line).await
+}

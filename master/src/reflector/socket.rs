@@ -1,0 +1,105 @@
+//! The packet socket of the reflector (packet(7)).
+
+use std::io::{self, IoSliceMut};
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use nix::errno::Errno;
+use nix::sys::socket::{
+    AddressFamily, ControlMessageOwned, LinkAddr, MsgFlags, SockFlag, SockProtocol, SockType, bind, recvmsg, send,
+    setsockopt, socket, sockopt,
+};
+use nix::sys::time::TimeSpec;
+use nix::{libc, setsockopt_impl, sockopt_impl};
+
+use super::frame::Mac;
+
+/// Length of `struct virtio_net_hdr`, which precedes every frame. It says which checksum the sender left to the
+/// hardware. Without it a reflected frame would have a wrong checksum. All zeros mean a complete frame.
+pub(super) const PREFIX: usize = 10;
+
+/// Room for the longest frame that the kernel has not segmented yet.
+pub(super) const BUFFER: usize = PREFIX + (1 << 16) + 64;
+
+/// Receive buffer, bytes. It holds some thousand frames.
+const RECEIVE_BUFFER: usize = 16 << 20;
+
+const PACKET_VNET_HDR: libc::c_int = 15;
+const PACKET_IGNORE_OUTGOING: libc::c_int = 23;
+sockopt_impl!(VnetHeader, SetOnly, libc::SOL_PACKET, PACKET_VNET_HDR, bool);
+sockopt_impl!(IgnoreOutgoing, SetOnly, libc::SOL_PACKET, PACKET_IGNORE_OUTGOING, bool);
+
+/// A frame that was read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Received {
+    /// Its length with the prefix.
+    pub(super) len: usize,
+    /// Time for which it waited in the kernel.
+    pub(super) age: Duration,
+}
+
+/// Reads all frames that arrive at one interface, and sends frames from it.
+#[derive(Debug)]
+pub(super) struct PacketSocket {
+    fd: OwnedFd,
+    pub(super) mac: Mac,
+    /// Frames for which the receive buffer had no room, modulo 2³².
+    pub(super) overflows: u32,
+    control: Vec<u8>,
+}
+
+impl PacketSocket {
+    pub(super) fn open(interface: &str) -> io::Result<Self> {
+        let mut interfaces = nix::ifaddrs::getifaddrs()?.filter(|entry| entry.interface_name == interface);
+        let link: Option<LinkAddr> = interfaces.find_map(|entry| entry.address?.as_link_addr().copied());
+        let link = link.ok_or_else(|| io::Error::other("there is no such network interface"))?;
+        let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
+        let fd = socket(AddressFamily::Packet, SockType::Raw, flags, SockProtocol::EthAll)?;
+        bind(fd.as_raw_fd(), &link)?;
+        setsockopt(&fd, VnetHeader, &true)?;
+        setsockopt(&fd, IgnoreOutgoing, &true)?;
+        setsockopt(&fd, sockopt::ReceiveTimestampns, &true)?;
+        setsockopt(&fd, sockopt::RxqOvfl, &1)?;
+        setsockopt(&fd, sockopt::RcvBufForce, &RECEIVE_BUFFER)
+            .or_else(|_| setsockopt(&fd, sockopt::RcvBuf, &RECEIVE_BUFFER))?;
+        let control = nix::cmsg_space!(TimeSpec, u32);
+        let mut socket = Self { fd, mac: link.addr().unwrap_or_default(), overflows: 0, control };
+        // Before it was bound, the socket also received the frames of other interfaces.
+        let mut buffer = vec![0; BUFFER];
+        while socket.receive(&mut buffer)?.is_some() {}
+        Ok(socket)
+    }
+
+    /// Reads a frame with its prefix, if one waits.
+    pub(super) fn receive(&mut self, buffer: &mut [u8]) -> io::Result<Option<Received>> {
+        let mut parts = [IoSliceMut::new(buffer)];
+        let message = match recvmsg::<()>(self.fd.as_raw_fd(), &mut parts, Some(&mut self.control), MsgFlags::empty()) {
+            Ok(message) => message,
+            Err(Errno::EAGAIN | Errno::EINTR) => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
+        let mut age = Duration::ZERO;
+        for control in message.cmsgs()? {
+            match control {
+                ControlMessageOwned::ScmTimestampns(stamp) => {
+                    age = SystemTime::now().duration_since(UNIX_EPOCH + Duration::from(stamp)).unwrap_or_default();
+                }
+                ControlMessageOwned::RxqOvfl(count) => self.overflows = count,
+                _ => {}
+            }
+        }
+        Ok(Some(Received { len: message.bytes, age }))
+    }
+
+    /// Sends a frame with its prefix.
+    pub(super) fn send(&self, frame: &[u8]) -> io::Result<()> {
+        send(self.fd.as_raw_fd(), frame, MsgFlags::empty())?;
+        Ok(())
+    }
+}
+
+impl AsFd for PacketSocket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.fd.as_fd()
+    }
+}

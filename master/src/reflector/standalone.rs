@@ -1,0 +1,126 @@
+//! `gossip-master reflect`: a faulty network for any program.
+
+use std::io::Write as _;
+
+use event_log::control::Impairment;
+use event_log::record::FaultCounts;
+use netem::Burst;
+use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
+
+use super::{Fault, Instruction, Reflector, Tally};
+use crate::backend::process::StateFolder;
+use crate::backend::{BackendError, Instance, ip};
+use crate::signals::Signals;
+
+/// Names of the two ends of the pair: the parent of the macvlan interfaces, and the reflector's side.
+pub(crate) const PARENT: &str = "hsr0";
+const OUTSIDE: &str = "hsr1";
+
+/// Faults of every UDP datagram between two hosts of the network.
+#[derive(Debug, Clone, clap::Args)]
+#[non_exhaustive]
+pub struct Options {
+    /// Probability that a datagram is lost, such as 0.1 or 10%.
+    #[arg(long, value_name = "P", value_parser = parse_probability)]
+    pub loss: Option<Probability>,
+    /// Lose datagrams in bursts of this mean length, for each sender.
+    #[arg(long, value_name = "DATAGRAMS", requires = "loss", value_parser = parse_burst)]
+    pub burst: Option<Burst>,
+    /// Mean one-way delay, such as 20ms.
+    #[arg(long, value_name = "TIME")]
+    pub delay: Option<Span>,
+    /// Standard deviation of the delay. Delays are normally distributed, and cut at zero.
+    #[arg(long, value_name = "TIME", requires = "delay")]
+    pub jitter: Option<Span>,
+    /// Seed of the random fates.
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+    /// Exit after this time [default: at SIGINT or SIGTERM]
+    #[arg(long, value_name = "TIME")]
+    pub duration: Option<Span>,
+}
+
+fn parse_probability(text: &str) -> Result<Probability, String> {
+    let (number, whole) = text.strip_suffix('%').map_or((text, 1.0), |percent| (percent, 100.0));
+    let number: f64 = number.trim().parse().map_err(|_| "expected a probability such as 0.1 or 10%".to_owned())?;
+    Probability::new(number / whole).map_err(|error| format!("{error}; write a percentage as 10%"))
+}
+
+fn parse_burst(text: &str) -> Result<Burst, String> {
+    Burst::new(text.parse().map_err(|_| "expected a number such as 5".to_owned())?).map_err(|error| error.to_string())
+}
+
+impl Options {
+    fn faults(&self) -> Result<Vec<Fault>, BackendError> {
+        if let (Some(loss), Some(burst)) = (self.loss, self.burst) {
+            burst.check(loss).map_err(|why| BackendError::new("--burst", why))?;
+        }
+        let (direction, jitter) = (Direction::Out, self.jitter.unwrap_or_default());
+        let distribution = if jitter.get().is_zero() { Distribution::Fixed } else { Distribution::Normal };
+        let loss = self.loss.map(|probability| (Impairment::Loss(Loss { probability, direction }), self.burst));
+        let delay = self.delay.map(|mean| (Impairment::Delay(Delay { mean, jitter, distribution, direction }), None));
+        Ok((0..)
+            .zip(loss.into_iter().chain(delay))
+            .map(|(id, (impairment, burst))| Fault { id, impairment, burst })
+            .collect())
+    }
+}
+
+/// Makes a parent interface and reflects its frames until a signal. Then prints what it did, and removes the interface.
+///
+/// # Errors
+/// [`BackendError`]: without root, or if the interface was removed meanwhile.
+pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendError> {
+    let faults = options.faults()?;
+    let mut signals = Signals::install().map_err(|why| BackendError::new("watch for signals", why))?;
+    let _lock = StateFolder::open(instance)?;
+    let (parent, outside) = (instance.interface(PARENT), instance.interface(OUTSIDE));
+    ip::remove_link(&parent).await?;
+    let reflect = async {
+        ip::make_pair(&parent, &outside).await?;
+        let reflector = Reflector::start_behind(&parent, &outside, options.seed).await?;
+        let call =
+            async |instruction| reflector.call(instruction).await.map_err(|why| BackendError::new("reflect", why));
+        for fault in faults {
+            call(Instruction::ImpairAll(fault)).await?;
+        }
+        let warning = reflector.warning.as_ref().map(|warning| format!("warning: {warning}\n"));
+        let _ = write!(std::io::stderr(), "{}{}", warning.unwrap_or_default(), advice(&parent));
+        let _ = writeln!(std::io::stdout(), "parent: {parent}");
+        let duration = options.duration.map_or(std::time::Duration::MAX, Span::get);
+        let _ = tokio::time::timeout(duration, signals.next()).await;
+        call(Instruction::Collect).await
+    };
+    let tally = reflect.await;
+    ip::remove_link(&parent).await?;
+    let _ = write!(std::io::stdout(), "{}", summary(options, &tally?.unwrap_or_default()));
+    Ok(())
+}
+
+fn advice(parent: &str) -> String {
+    format!(
+        "Reflecting until Ctrl-C. Attach hosts in VEPA mode, in one of these ways:\n  \
+         docker network create -d macvlan -o parent={parent} -o macvlan_mode=vepa --subnet 10.79.0.0/24 NETWORK\n  \
+         ip link add link {parent} name eth0 netns NAMESPACE type macvlan mode vepa\n"
+    )
+}
+
+fn summary(options: &Options, tally: &Tally) -> String {
+    let sum = |count: fn(&FaultCounts) -> f64| tally.counts.iter().map(|(_, counts)| count(counts)).sum::<f64>();
+    let (datagrams, lost) = (sum(|it| it.judged_out as f64), sum(|it| it.loss_dropped as f64));
+    let mut text = format!("frames: {}, of which the reflector itself lost {}\n", tally.frames, tally.frames_dropped);
+    if datagrams == 0.0 {
+        return text + "datagrams: 0. No UDP datagram came by: are the macvlan interfaces in the mode vepa?\n";
+    }
+    text += &format!("datagrams: {datagrams}\n");
+    if let Some(loss) = options.loss {
+        text += &format!("loss: asked {:.2} %, done {:.2} %\n", loss.value() * 100.0, lost / datagrams * 100.0);
+    }
+    let delayed = sum(|it| it.delayed as f64);
+    if let Some(delay) = options.delay.filter(|_| delayed > 0.0) {
+        let done = (sum(|it| it.delay_sum_ns) + sum(|it| it.delay_late_sum_ns)) / delayed / 1e6;
+        text += &format!("delay: asked {:.3} ms, done {done:.3} ms\n", delay.get().as_secs_f64() * 1e3);
+    }
+    let [median, p99] = [tally.lateness_median_ns, tally.lateness_p99_ns].map(|nanos| nanos as f64 / 1e3);
+    text + &format!("lateness: median {median:.0} µs, 99 % {p99:.0} µs\n")
+}

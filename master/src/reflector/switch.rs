@@ -1,0 +1,245 @@
+//! Decides the fate of frames. It has no IO and no clock.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use event_log::control::Impairment;
+use event_log::record::FaultCounts;
+use netem::spec::Direction;
+use netem::{Endpoint, Fate, Netem};
+
+use super::frame::{self, Mac, Packet};
+use super::protocol::{Change, Fault};
+
+/// Most hosts that are told apart. Further senders share the fault models of one host.
+const HOSTS_MAX: usize = 1 << 14;
+
+/// Stands for all senders beyond [`HOSTS_MAX`].
+const OTHERS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED);
+
+/// Most datagrams whose further fragments are expected.
+const FRAGMENTED_MAX: usize = 1 << 10;
+
+/// The fate of a frame.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It has no UDP datagram, and goes back at once.
+    Pass,
+    /// It goes back after this time.
+    Deliver(Duration),
+    /// A fault loses it, or it is for the reflector's own interface.
+    Drop,
+}
+
+#[derive(Debug)]
+struct Host {
+    netem: Netem,
+    active: BTreeSet<u32>,
+    /// Delayed datagrams for which the queue had no room.
+    queue_dropped: u64,
+    late_sum: Duration,
+}
+
+/// The fault models of all hosts on the network.
+#[derive(Debug)]
+pub(super) struct Switch {
+    own: Mac,
+    seed: u64,
+    macs: BTreeMap<IpAddr, Mac>,
+    hosts: BTreeMap<IpAddr, Host>,
+    /// Faults that every new host gets.
+    common: Vec<Fault>,
+    /// Times at which a fault of a host ends.
+    ends: BTreeSet<(Duration, IpAddr)>,
+    /// All fragments of a datagram share the fate of the first.
+    fragmented: BTreeMap<(IpAddr, IpAddr, u32), Verdict>,
+    changes: Vec<Change>,
+}
+
+impl Switch {
+    /// Makes a switch without faults on the interface with the address `own`.
+    pub(super) fn new(own: Mac, seed: u64) -> Self {
+        Self {
+            own,
+            seed,
+            macs: BTreeMap::new(),
+            hosts: BTreeMap::new(),
+            common: Vec::new(),
+            ends: BTreeSet::new(),
+            fragmented: BTreeMap::new(),
+            changes: Vec::new(),
+        }
+    }
+
+    /// Forgets all faults and counts, but not the hardware addresses.
+    pub(super) fn reset(&mut self, seed: u64) {
+        *self = Self { macs: std::mem::take(&mut self.macs), ..Self::new(self.own, seed) };
+    }
+
+    /// Returns the fate of a frame, and the host whose fault delays it.
+    pub(super) fn judge(&mut self, now: Duration, frame: &[u8]) -> (Verdict, Option<IpAddr>) {
+        let Some((to, from)) = frame::addresses(frame) else { return (Verdict::Drop, None) };
+        let packet = frame::packet(frame);
+        if let Some(packet) = packet.filter(|it| self.macs.len() < HOSTS_MAX || self.macs.contains_key(&it.from)) {
+            self.macs.insert(packet.from, from);
+        }
+        if to == self.own {
+            return (Verdict::Drop, None);
+        }
+        let Some(packet) = packet.filter(|packet| packet.is_udp) else { return (Verdict::Pass, None) };
+        let Some(fragment) = packet.fragment else { return self.judge_datagram(now, packet, frame.len()) };
+        let key = (packet.from, packet.to, fragment.id);
+        let known = self.fragmented.remove(&key).map(|verdict| (verdict, None));
+        let (verdict, cause) = known.unwrap_or_else(|| self.judge_datagram(now, packet, frame.len()));
+        if !fragment.is_last {
+            if self.fragmented.len() >= FRAGMENTED_MAX {
+                self.fragmented.pop_first();
+            }
+            self.fragmented.insert(key, verdict);
+        }
+        (verdict, cause)
+    }
+
+    fn judge_datagram(&mut self, now: Duration, packet: Packet, len: usize) -> (Verdict, Option<IpAddr>) {
+        let (mut total, mut cause) = (Duration::ZERO, None);
+        for (host, direction, peer) in
+            [(packet.from, Direction::Out, packet.to), (packet.to, Direction::In, packet.from)]
+        {
+            let host = self.admit(now, host);
+            let fate = self.host(host).netem.judge(now, direction, endpoint(peer), len);
+            self.note_ends(now, host);
+            match fate {
+                Fate::Drop(_) => return (Verdict::Drop, None),
+                Fate::Deliver { delay } if delay.is_zero() => {}
+                Fate::Deliver { delay } => (total, cause) = (total + delay, Some(host)),
+            }
+        }
+        (Verdict::Deliver(total), cause)
+    }
+
+    /// Makes the fault models of a new host. Returns the address under which they are kept.
+    fn admit(&mut self, now: Duration, host: IpAddr) -> IpAddr {
+        let host = if self.hosts.len() < HOSTS_MAX || self.hosts.contains_key(&host) { host } else { OTHERS };
+        if !self.hosts.contains_key(&host) {
+            let mut netem = Netem::new(self.seed, endpoint(host));
+            self.common.iter().for_each(|fault| start(&mut netem, now, fault));
+            self.hosts
+                .insert(host, Host { netem, active: BTreeSet::new(), queue_dropped: 0, late_sum: Duration::ZERO });
+        }
+        host
+    }
+
+    fn host(&mut self, host: IpAddr) -> &mut Host {
+        self.hosts.get_mut(&host).expect("it was admitted")
+    }
+
+    /// Starts a fault of one host.
+    pub(super) fn impair(&mut self, now: Duration, host: IpAddr, fault: &Fault) {
+        let host = self.admit(now, host);
+        start(&mut self.host(host).netem, now, fault);
+        self.host(host).active.insert(fault.id);
+        self.changes.push(Change { host, fault: fault.id, active: true, at_ns: nanos(now) });
+        self.note_ends(now, host);
+    }
+
+    /// Starts a fault of all present and future hosts.
+    pub(super) fn impair_all(&mut self, now: Duration, fault: Fault) {
+        self.hosts.values_mut().for_each(|host| start(&mut host.netem, now, &fault));
+        self.common.push(fault);
+    }
+
+    /// Ends all faults.
+    pub(super) fn heal(&mut self, now: Duration) {
+        self.advance(now);
+        self.common.clear();
+        for (&host, state) in &mut self.hosts {
+            state.netem.heal();
+            let ended = std::mem::take(&mut state.active).into_iter();
+            self.changes.extend(ended.map(|fault| Change { host, fault, active: false, at_ns: nanos(now) }));
+        }
+    }
+
+    /// Returns the time at which to call [`Self::advance`].
+    pub(super) fn next_end(&self) -> Option<Duration> {
+        self.ends.first().map(|(end, _)| *end)
+    }
+
+    /// Ends the faults whose time is over.
+    pub(super) fn advance(&mut self, now: Duration) {
+        while let Some((_, host)) = self.ends.first().copied().filter(|(end, _)| *end <= now) {
+            self.ends.pop_first();
+            self.note_ends(now, host);
+        }
+    }
+
+    fn note_ends(&mut self, now: Duration, host: IpAddr) {
+        while let Some(fault) = self.host(host).netem.poll_ended(now) {
+            self.host(host).active.remove(&fault);
+            self.changes.push(Change { host, fault, active: false, at_ns: nanos(now) });
+        }
+        if let Some(end) = self.host(host).netem.next_end() {
+            self.ends.insert((end, host));
+        }
+    }
+
+    /// Notes what became of a datagram that a fault of `host` delayed: it was sent so much too late, or else lost.
+    pub(super) fn note_delayed(&mut self, host: IpAddr, late: Option<Duration>) {
+        match (self.hosts.get_mut(&host), late) {
+            (Some(host), Some(late)) => host.late_sum += late,
+            (Some(host), None) => host.queue_dropped += 1,
+            (None, _) => {}
+        }
+    }
+
+    /// Returns a frame with a datagram to `to`.
+    pub(super) fn address(&self, from: IpAddr, to: SocketAddr, payload: &[u8]) -> Result<Vec<u8>, String> {
+        let mac = self.macs.get(&to.ip()).ok_or_else(|| format!("no frame of {} has passed the reflector", to.ip()))?;
+        frame::build((self.own, SocketAddr::new(from, to.port())), (*mac, to), payload)
+            .ok_or_else(|| format!("no datagram of {} bytes can go from {from} to {to}", payload.len()))
+    }
+
+    pub(super) fn changes(&self) -> Vec<Change> {
+        self.changes.clone()
+    }
+
+    pub(super) fn counts(&self) -> Vec<(IpAddr, FaultCounts)> {
+        let counts = |host: &Host| FaultCounts {
+            queue_dropped: host.queue_dropped,
+            delay_late_sum_ns: host.late_sum.as_nanos() as f64,
+            ..host.netem.counts().into()
+        };
+        self.hosts.iter().map(|(addr, host)| (*addr, counts(host))).collect()
+    }
+}
+
+fn start(netem: &mut Netem, now: Duration, fault: &Fault) {
+    let impairment = match (&fault.impairment, fault.burst) {
+        (Impairment::Loss(loss), Some(burst)) => return netem.impair_in_bursts(now, fault.id, *loss, burst),
+        (Impairment::Loss(loss), None) => netem::Impairment::Loss(*loss),
+        (Impairment::Delay(delay), _) => netem::Impairment::Delay(*delay),
+        (Impairment::DropNext(next), _) => netem::Impairment::DropNext(*next),
+        (Impairment::Sleep(sleep), _) => netem::Impairment::Sleep(*sleep),
+        (Impairment::Block { peers, duration }, _) => netem::Impairment::Block {
+            peers: peers.iter().map(|peer| endpoint(peer.ip())).collect(),
+            duration: duration.get(),
+        },
+    };
+    netem.impair(now, fault.id, impairment);
+}
+
+/// A host is one endpoint, whatever ports its programs use.
+fn endpoint(host: IpAddr) -> Endpoint {
+    Endpoint(match host {
+        IpAddr::V4(host) => host.to_bits().into(),
+        IpAddr::V6(host) => netem::seed::child(0, &host.to_string()),
+    })
+}
+
+fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).expect("a machine runs for less than 500 years")
+}
+
+#[cfg(test)]
+#[path = "switch_tests.rs"]
+mod tests;

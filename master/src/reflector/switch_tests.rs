@@ -1,0 +1,113 @@
+use netem::spec::{Delay, Distribution, Loss, Probability, Span};
+
+use super::*;
+
+const OWN: Mac = [2, 0, 0, 0, 0, 99];
+
+fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+fn addr(host: u8) -> SocketAddr {
+    SocketAddr::from(([10, 0, 0, host], 7400))
+}
+
+fn datagram(from: u8, to: u8) -> Vec<u8> {
+    frame::build(([2, 0, 0, 0, 0, from], addr(from)), ([2, 0, 0, 0, 0, to], addr(to)), b"hello").unwrap()
+}
+
+fn fault(impairment: Impairment) -> Fault {
+    Fault { id: 3, impairment, burst: None }
+}
+
+fn loss(probability: f64) -> Fault {
+    fault(Impairment::Loss(Loss { probability: Probability::new(probability).unwrap(), direction: Direction::Out }))
+}
+
+fn delay(millis: u32, direction: Direction) -> Fault {
+    let (jitter, distribution) = (Span::default(), Distribution::Fixed);
+    fault(Impairment::Delay(Delay { mean: Span::from_millis(millis), jitter, distribution, direction }))
+}
+
+#[test]
+fn only_udp_suffers_and_frames_for_the_interface_stay() {
+    let mut switch = Switch::new(OWN, 1);
+    switch.impair_all(ms(0), loss(1.0));
+    let mut tcp = datagram(1, 2);
+    tcp[23] = 6;
+    let mut arp = datagram(1, 2);
+    arp[12..14].copy_from_slice(&[8, 6]);
+    let (from, to) = ("[fd00::1]:1".parse().unwrap(), "[fd00::2]:1".parse().unwrap());
+    let ipv6 = frame::build(([2; 6], from), ([4; 6], to), b"hello").unwrap();
+    let mut own = tcp.clone();
+    own[..6].copy_from_slice(&OWN);
+    let verdicts = [datagram(1, 2), ipv6, tcp, arp, own].map(|frame| switch.judge(ms(1), &frame).0);
+    assert_eq!(verdicts, [Verdict::Drop, Verdict::Drop, Verdict::Pass, Verdict::Pass, Verdict::Drop]);
+}
+
+#[test]
+fn the_delays_of_sender_and_receiver_add_up() {
+    let mut switch = Switch::new(OWN, 1);
+    switch.impair(ms(0), addr(1).ip(), &delay(20, Direction::Out));
+    switch.impair(ms(0), addr(2).ip(), &delay(5, Direction::In));
+    let verdicts = [(1, 2), (1, 3), (3, 2), (2, 1)].map(|(from, to)| switch.judge(ms(1), &datagram(from, to)).0);
+    assert_eq!(verdicts, [25, 20, 5, 0].map(|millis| Verdict::Deliver(ms(millis))));
+}
+
+#[test]
+fn a_partition_cuts_both_directions_until_its_end() {
+    let mut switch = Switch::new(OWN, 1);
+    let block = Impairment::Block { peers: vec![addr(2)], duration: Span::from_millis(50) };
+    switch.impair(ms(10), addr(1).ip(), &fault(block));
+    let verdicts = [(1, 2), (2, 1), (1, 3)].map(|(from, to)| switch.judge(ms(59), &datagram(from, to)).0);
+    assert_eq!(verdicts, [Verdict::Drop, Verdict::Drop, Verdict::Deliver(ms(0))]);
+    assert_eq!(switch.next_end(), Some(ms(60)));
+    switch.advance(ms(60));
+    let changes: Vec<_> = switch.changes().iter().map(|change| (change.active, change.at_ns)).collect();
+    assert_eq!((changes, switch.next_end()), (vec![(true, 10_000_000), (false, 60_000_000)], None));
+    assert_eq!(switch.judge(ms(60), &datagram(1, 2)).0, Verdict::Deliver(ms(0)));
+}
+
+#[test]
+fn all_fragments_of_a_datagram_have_one_fate() {
+    let mut switch = Switch::new(OWN, 1);
+    switch.impair_all(ms(0), loss(0.5));
+    for id in 0..200_u16 {
+        let verdicts = [0x2000_u16, 0x2000 + 185, 370].map(|flags_and_offset| {
+            let mut frame = datagram(1, 2);
+            frame[18..22].copy_from_slice(&[id.to_be_bytes(), flags_and_offset.to_be_bytes()].concat());
+            switch.judge(ms(1), &frame).0
+        });
+        assert_eq!(verdicts, [verdicts[0]; 3]);
+    }
+    let counts = switch.counts()[0].1;
+    assert!(counts.loss_trials == 200 && (70..130).contains(&counts.loss_dropped), "{counts:?}");
+    assert!(switch.fragmented.is_empty());
+}
+
+#[test]
+fn an_order_goes_to_the_hardware_address_that_the_host_used_last() {
+    let mut switch = Switch::new(OWN, 1);
+    assert!(switch.address(addr(9).ip(), addr(1), b"x").unwrap_err().contains("10.0.0.1"));
+    switch.judge(ms(0), &datagram(1, 2));
+    switch.reset(2);
+    let order = switch.address(addr(9).ip(), addr(1), b"x").unwrap();
+    assert_eq!(frame::addresses(&order), Some(([2, 0, 0, 0, 0, 1], OWN)));
+}
+
+#[test]
+fn damaged_frames_and_forged_senders_need_bounded_memory() {
+    let mut switch = Switch::new(OWN, 1);
+    switch.impair_all(ms(0), loss(0.1));
+    for round in 0..60_000 {
+        let random = netem::seed::child(round, "frame").to_be_bytes();
+        let mut frame = datagram(1, 2);
+        frame[26..30].copy_from_slice(&random[..4]);
+        let index = usize::from(random[4]) % frame.len();
+        frame[index] = random[5];
+        frame.truncate(usize::from(random[6]));
+        switch.judge(ms(1), &frame);
+    }
+    assert_eq!((switch.hosts.len(), switch.macs.len()), (HOSTS_MAX + 1, HOSTS_MAX));
+    assert!(switch.fragmented.len() <= FRAGMENTED_MAX);
+}

@@ -1,0 +1,240 @@
+//! The backend whose nodes are run by standbys.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use event_log::plan::{Backend as Kind, node_name};
+use event_log::token::{self, Side, Token};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::protocol::{Command, Connection, Offer, Status};
+use crate::backend::{Backend, BackendError, NodeSpec};
+use crate::display::Display;
+
+/// Time limit for a response of a standby.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Most connections that have not proven the token yet.
+const GREETINGS_MAX: usize = 256;
+
+/// Least time between two rounds of questions for ended nodes.
+const ENDED_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+struct Standby {
+    offer: Offer,
+    connection: Connection,
+    is_started: bool,
+}
+
+impl Standby {
+    async fn call(&mut self, command: &Command) -> io::Result<Status> {
+        let exchange = async {
+            self.connection.send(command).await?;
+            self.connection.receive().await
+        };
+        timeout(RESPONSE_TIMEOUT, exchange).await?
+    }
+}
+
+/// The standbys, in the order of their nodes.
+#[derive(Debug)]
+pub(crate) struct Awaited {
+    control: SocketAddr,
+    standbys: Vec<Standby>,
+    asked_ended: Instant,
+    _tasks: [Task; 2],
+}
+
+/// A task that ends when this is dropped.
+#[derive(Debug)]
+struct Task(JoinHandle<()>);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+type Arrival = Result<Standby, String>;
+
+impl Awaited {
+    /// Waits at `listen` until `count` standbys have connected.
+    pub(crate) async fn gather(
+        listen: SocketAddr,
+        token: Token,
+        count: u32,
+        limit: Duration,
+        display: &mut Display,
+    ) -> Result<Self, BackendError> {
+        let fail = |why: String| BackendError::new(format!("await {count} standbys at {listen}"), why);
+        let control_port = listen.port().checked_add(1).ok_or_else(|| fail("the nodes need the next port".into()))?;
+        let listener = TcpListener::bind(listen).await.map_err(|why| fail(why.to_string()))?;
+        let (arrived, mut arrivals) = mpsc::channel(GREETINGS_MAX);
+        let accepting = Task(tokio::spawn(accept(listener, token, arrived)));
+        display.phase(&format!("waiting at {listen} for {count} standbys"), count.into());
+        let (deadline, mut standbys, mut warned) = (Instant::now() + limit, Vec::new(), BTreeSet::new());
+        while standbys.len() < count as usize {
+            let Ok(Some(arrival)) = timeout_at(deadline, arrivals.recv()).await else {
+                let advice = "start `gossip-master standby --master HOST` once for each node, or raise --await-timeout";
+                return Err(fail(format!("only {} have connected within {limit:?}: {advice}", standbys.len())));
+            };
+            if let Err(reason) = admit(&mut standbys, arrival).await
+                && warned.len() < GREETINGS_MAX
+                && warned.insert(reason.clone())
+            {
+                display.warn(&reason);
+            }
+            if standbys.len() == count as usize {
+                standbys = still_there(standbys).await;
+            }
+            display.progress(standbys.len() as u64);
+        }
+        // The same addresses then have the same names in every run.
+        standbys.sort_by_key(|standby| standby.offer.addr);
+        let dismissing = Task(tokio::spawn(async move {
+            while let Some(arrival) = arrivals.recv().await {
+                if let Ok(mut surplus) = arrival {
+                    let _ = surplus.connection.send(&Command::Finish).await;
+                }
+            }
+        }));
+        let control = SocketAddr::new(listen.ip(), control_port);
+        Ok(Self { control, standbys, asked_ended: Instant::now(), _tasks: [accepting, dismissing] })
+    }
+
+    /// Returns the backend that is closest to the standbys, and their description for the manifest.
+    pub(crate) fn describe(&self) -> (Kind, String) {
+        let kernels = self.standbys.iter().map(|standby| standby.offer.boot_id.split('/').next());
+        let machines = kernels.collect::<BTreeSet<_>>().len();
+        let are_containers = self.standbys.iter().all(|standby| standby.offer.is_container);
+        let (kind, noun) = if are_containers { (Kind::Docker, "containers") } else { (Kind::Local, "processes") };
+        (kind, format!("awaited {noun} on {machines} machine{}", if machines == 1 { "" } else { "s" }))
+    }
+
+    async fn call(&mut self, name: &str, command: &Command) -> Result<Status, BackendError> {
+        let index = (0..).zip(&mut self.standbys).find(|(index, _)| node_name(*index) == name);
+        let (_, standby) = index.ok_or_else(|| BackendError::new(format!("find {name}"), "it has no standby"))?;
+        standby.is_started = matches!(command, Command::Start { .. });
+        let what = format!("reach the standby of {name} ({})", standby.offer.addr);
+        standby.call(command).await.map_err(|why| BackendError::new(what, why))
+    }
+}
+
+/// Adds a standby, unless a living one has its address.
+async fn admit(standbys: &mut Vec<Standby>, arrival: Arrival) -> Result<(), String> {
+    let mut new = arrival?;
+    let addr = new.offer.addr;
+    if let Some(index) = standbys.iter().position(|standby| standby.offer.addr == addr) {
+        if standbys[index].call(&Command::Status).await.is_ok() {
+            let reason = format!("two standbys offer the address {addr}: give each its own --port or --bind");
+            let _ = new.connection.send(&Command::Reject(reason.clone())).await;
+            return Err(reason);
+        }
+        standbys.remove(index);
+    }
+    standbys.push(new);
+    Ok(())
+}
+
+async fn still_there(standbys: Vec<Standby>) -> Vec<Standby> {
+    let mut kept = Vec::new();
+    for mut standby in standbys {
+        if standby.call(&Command::Status).await.is_ok() {
+            kept.push(standby);
+        }
+    }
+    kept
+}
+
+async fn accept(listener: TcpListener, token: Token, arrived: mpsc::Sender<Arrival>) {
+    let mut greetings = JoinSet::new();
+    loop {
+        while greetings.try_join_next().is_some() {}
+        if greetings.len() >= GREETINGS_MAX {
+            greetings.join_next().await;
+        }
+        let Ok((stream, peer)) = listener.accept().await else {
+            // There are no free file descriptors, or the peer is gone. An immediate retry would not help.
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            continue;
+        };
+        let (token, arrived) = (token.clone(), arrived.clone());
+        greetings.spawn(async move {
+            let greeted =
+                timeout(RESPONSE_TIMEOUT, greet(stream, &token)).await.unwrap_or_else(|late| Err(late.into()));
+            let _ = arrived.send(greeted.map_err(|why| format!("refused a standby at {}: {why}", peer.ip()))).await;
+        });
+    }
+}
+
+async fn greet(stream: TcpStream, token: &Token) -> io::Result<Standby> {
+    let mut connection = Connection::new(stream)?;
+    let ours = token::challenge();
+    connection.send(&Command::Challenge(ours)).await?;
+    let offer: Offer = connection.receive().await?;
+    if offer.proof != token.prove(Side::Node, &offer.challenge, &ours) {
+        let reason = "its token differs from the master's";
+        connection.send(&Command::Reject(reason.to_owned())).await?;
+        return Err(io::Error::other(reason));
+    }
+    connection.send(&Command::Proof(token.prove(Side::Master, &offer.challenge, &ours))).await?;
+    Ok(Standby { offer, connection, is_started: false })
+}
+
+impl Backend for Awaited {
+    fn gossip_addr(&self, index: u32) -> Result<SocketAddr, BackendError> {
+        let addr = self.standbys.get(index as usize).map(|standby| standby.offer.addr);
+        addr.ok_or_else(|| BackendError::new(format!("an address for node {}", index + 1), "it has no standby"))
+    }
+
+    fn control_addr(&self) -> SocketAddr {
+        self.control
+    }
+
+    fn batch(&self) -> usize {
+        16
+    }
+
+    async fn start(&mut self, nodes: &[NodeSpec]) -> Result<(), BackendError> {
+        for node in nodes {
+            let start = Command::Start { arguments: node.arguments.clone(), control_port: self.control.port() };
+            if let Some(reason) = self.call(&node.name, &start).await? {
+                return Err(BackendError::new(format!("start {} at {}", node.name, node.addr), reason));
+            }
+        }
+        Ok(())
+    }
+
+    async fn kill(&mut self, name: &str) -> Result<(), BackendError> {
+        self.call(name, &Command::Kill).await.map(drop)
+    }
+
+    async fn ended(&mut self) -> Vec<(String, String)> {
+        if self.asked_ended.elapsed() < ENDED_INTERVAL {
+            return Vec::new();
+        }
+        let mut ended = Vec::new();
+        for (index, standby) in (0..).zip(&mut self.standbys).filter(|(_, standby)| standby.is_started) {
+            let status = standby.call(&Command::Status).await;
+            let reason =
+                status.unwrap_or_else(|why| Some(format!("its standby at {} is lost: {why}", standby.offer.addr)));
+            ended.extend(reason.map(|reason| (node_name(index), reason)));
+        }
+        self.asked_ended = Instant::now();
+        ended
+    }
+
+    async fn stop_all(&mut self) -> Result<(), BackendError> {
+        for mut standby in self.standbys.drain(..) {
+            // A standby that misses this ends its node when the connection closes.
+            let _ = standby.connection.send(&Command::Finish).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,196 @@
+//! `gossip-master standby`: runs one node for a master on another machine.
+
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use event_log::token::{self, Side, Token};
+use netem::spec::Span;
+use tokio::net::TcpStream;
+use tokio::process::Child;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::protocol::{Command, Connection, Offer, Status};
+use super::{PORT, shared_token};
+use crate::backend::{BackendError, GOSSIP_PORT};
+use crate::signals::Signals;
+
+/// Time limit for one attempt to connect, with the proofs.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time limit for a node that shall end by itself, before it is killed.
+const END_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The flags that a master may give to the node. Others would let it run programs or write files on this machine.
+const FLAGS: [&str; 7] = ["--name", "--bind", "--master", "--seed", "--protocol", "--orphan-timeout", "--log"];
+
+/// Parameters of a standby.
+#[derive(Debug, Clone, clap::Args)]
+#[non_exhaustive]
+pub struct Options {
+    /// Name or address of the master, which runs with --await-nodes. The default port is 7402.
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub master: String,
+    /// File with the token that the master has too [default: the variable HEARSAY_TOKEN]
+    #[arg(long, value_name = "FILE")]
+    pub token_file: Option<PathBuf>,
+    /// Gossip address of the node [default: the address from which the master is reached, with port 7400]
+    #[arg(long, value_name = "IP:PORT")]
+    pub bind: Option<SocketAddr>,
+    /// UDP port of the node, for several standbys on one machine.
+    #[arg(long, default_value_t = GOSSIP_PORT, conflicts_with = "bind", value_parser = clap::value_parser!(u16).range(1..))]
+    pub port: u16,
+    /// Exit with an error if no master responds within this time.
+    #[arg(long, value_name = "TIME", default_value = "10m")]
+    pub timeout: Span,
+}
+
+/// Serves one master until it has finished. `program` is the agent.
+///
+/// # Errors
+/// [`BackendError`]: there is no master, it refuses this standby, or it is lost.
+pub async fn run(options: &Options, program: &Path) -> Result<(), BackendError> {
+    let token = shared_token(options.token_file.as_deref())?;
+    let program = crate::launch::find_agent(program)?;
+    let fail = |why: io::Error| BackendError::new(format!("stand by for the master at {}", options.master), why);
+    let mut signals = Signals::install().map_err(fail)?;
+    let serve = async {
+        let (connection, master) = connect(options, &token).await?;
+        Host { program, token, master, node: None }.serve(connection).await
+    };
+    tokio::select! {
+        result = serve => result.map_err(fail),
+        name = signals.next() => Err(fail(io::Error::other(format!("interrupted by {name}")))),
+    }
+}
+
+/// Tries until the master responds. An engine may start the standbys before the master or its name exist.
+async fn connect(options: &Options, token: &Token) -> io::Result<(Connection, SocketAddr)> {
+    let master = match options.master.parse::<std::net::IpAddr>() {
+        Ok(ip) => SocketAddr::new(ip, PORT).to_string(),
+        Err(_) if options.master.contains(':') => options.master.clone(),
+        Err(_) => format!("{}:{PORT}", options.master),
+    };
+    let deadline = Instant::now() + options.timeout.get();
+    let mut reported = String::new();
+    loop {
+        let attempt = timeout(CONNECT_TIMEOUT, offer(&master, options, token)).await;
+        let error = match attempt.unwrap_or_else(|late| Err(late.into())) {
+            Ok(accepted) => return Ok(accepted),
+            Err(error) if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput) => {
+                return Err(error);
+            }
+            Err(error) => error.to_string(),
+        };
+        if Instant::now() >= deadline {
+            return Err(io::Error::other(format!("no master responded within {}: {error}", options.timeout)));
+        }
+        if error != reported {
+            say(&format!("waiting for the master at {master}: {error}"));
+            reported = error;
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+async fn offer(master: &str, options: &Options, token: &Token) -> io::Result<(Connection, SocketAddr)> {
+    let stream = TcpStream::connect(master).await?;
+    let (local, master) = (stream.local_addr()?, stream.peer_addr()?);
+    let addr = options.bind.unwrap_or(SocketAddr::new(local.ip(), options.port));
+    let mut connection = Connection::new(stream)?;
+    let Command::Challenge(theirs) = connection.receive().await? else {
+        return Err(io::Error::other("it sent no challenge"));
+    };
+    let challenge = token::challenge();
+    let proof = token.prove(Side::Node, &challenge, &theirs);
+    let is_container = Path::new("/.dockerenv").exists();
+    connection.send(&Offer { challenge, proof, addr, boot_id: event_log::clock::boot_id(), is_container }).await?;
+    let refusal = match connection.receive().await? {
+        Command::Proof(proof) if proof == token.prove(Side::Master, &challenge, &theirs) => {
+            say(&format!("standing by at {addr} for the master at {master}"));
+            return Ok((connection, master));
+        }
+        Command::Reject(reason) => format!("it refuses this standby: {reason}"),
+        _ => "it does not know the token".to_owned(),
+    };
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, refusal))
+}
+
+struct Host {
+    program: PathBuf,
+    token: Token,
+    master: SocketAddr,
+    /// Killed when it is dropped.
+    node: Option<Child>,
+}
+
+impl Host {
+    async fn serve(mut self, mut connection: Connection) -> io::Result<()> {
+        loop {
+            let status: Status = match connection.receive().await? {
+                Command::Start { arguments, control_port } => {
+                    self.end_node().await;
+                    self.start(&arguments, control_port).err().map(|error| error.to_string())
+                }
+                Command::Kill => {
+                    if let Some(node) = &mut self.node {
+                        node.kill().await?;
+                    }
+                    self.status()
+                }
+                Command::Status => self.status(),
+                Command::Finish => {
+                    self.end_node().await;
+                    return Ok(());
+                }
+                Command::Reject(reason) => return Err(io::Error::other(format!("it refuses this standby: {reason}"))),
+                Command::Challenge(_) | Command::Proof(_) => {
+                    return Err(io::Error::other("it introduced itself twice"));
+                }
+            };
+            connection.send(&status).await?;
+        }
+    }
+
+    fn start(&mut self, arguments: &[String], control_port: u16) -> io::Result<()> {
+        let mut command = tokio::process::Command::new(&self.program);
+        for pair in arguments.chunks(2) {
+            match pair {
+                // The master does not know the address at which this machine reaches it.
+                [flag, _] if flag == "--master" => {
+                    command.arg(format!("{flag}={}", SocketAddr::new(self.master.ip(), control_port)))
+                }
+                [flag, value] if FLAGS.contains(&flag.as_str()) => command.arg(format!("{flag}={value}")),
+                _ => return Err(io::Error::other(format!("a standby does not pass on {:?}", pair[0]))),
+            };
+        }
+        crate::backend::process::give_token(&mut command, &self.token);
+        self.node = Some(command.stdin(Stdio::null()).process_group(0).kill_on_drop(true).spawn()?);
+        Ok(())
+    }
+
+    fn status(&mut self) -> Status {
+        match self.node.as_mut().map(Child::try_wait) {
+            Some(Ok(None)) => None,
+            Some(Ok(Some(status))) => Some(format!("its process ended with {status}; its standby has its output")),
+            Some(Err(error)) => Some(error.to_string()),
+            None => Some("it was not started".to_owned()),
+        }
+    }
+
+    async fn end_node(&mut self) {
+        if let Some(mut node) = self.node.take()
+            && timeout(END_TIMEOUT, node.wait()).await.is_err()
+        {
+            let _ = node.kill().await;
+        }
+    }
+}
+
+fn say(text: &str) {
+    let _ = writeln!(io::stderr(), "{text}");
+}

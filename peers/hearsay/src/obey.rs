@@ -1,0 +1,46 @@
+//! Decides which datagrams are orders of the network that this node carries out.
+
+use event_log::control::datagram::DatagramOrder;
+use event_log::token::Token;
+
+/// State of a node with `--obey network`.
+#[derive(Debug)]
+pub(crate) struct Obedience {
+    token: Token,
+    /// Sequence number of the last order.
+    last: Option<u64>,
+}
+
+impl Obedience {
+    pub(crate) fn new(token: Token) -> Self {
+        Self { token, last: None }
+    }
+
+    /// Returns the order in a datagram, if it is proven, new, and meant for this life.
+    pub(crate) fn accept(&mut self, life: u64, datagram: &[u8]) -> Option<DatagramOrder> {
+        let order = DatagramOrder::decode(datagram, &self.token)?;
+        if order.life != life || self.last >= Some(order.sequence) {
+            return None;
+        }
+        self.last = Some(order.sequence);
+        Some(order)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use event_log::control::extended::Outage;
+
+    use super::*;
+
+    #[test]
+    fn an_order_counts_once_and_for_one_life() {
+        let token = Token::random();
+        let mut obedience = Obedience::new(token.clone());
+        let mut accepts = |life, sequence| {
+            obedience.accept(5, &DatagramOrder::new(life, sequence, 0, Outage::Leave).encode(&token)).is_some()
+        };
+        let accepted = [(4, 9), (5, 0), (5, 0), (5, 2), (5, 1)].map(|(life, sequence)| accepts(life, sequence));
+        assert_eq!(accepted, [false, true, false, true, false]);
+    }
+}
