@@ -23,6 +23,7 @@ mod input;
 pub mod laws;
 pub mod load;
 pub mod metrics;
+pub mod parts;
 pub mod peers;
 pub mod plot;
 pub mod report;

@@ -50,6 +50,15 @@ enum Task {
         #[arg(long, value_name = "PERCENT", allow_hyphen_values = true)]
         fail_if_slower: Option<Tolerance>,
     },
+    /// Joins the results of the parts of a sweep (`--part 3/20`) into a new result, and writes its report.
+    Merge {
+        /// Result folders of the parts, or folders that contain them.
+        #[arg(required = true, value_name = "PART")]
+        parts: Vec<PathBuf>,
+        /// Folder of results in which the new one is created.
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+    },
     /// Compares this agent with another one under the same plans: peers.html, peers.md, a plot.
     Peers {
         /// Result folders or logs of this agent.
@@ -109,6 +118,7 @@ fn main() -> ExitCode {
                 Err(message) => Err(message),
             }
         }
+        (Some(Task::Merge { parts, out }), _) => analysis::parts::merge(parts, out).and_then(|whole| run(&whole, None)),
         (Some(Task::Answer { tables, out }), _) => answer(tables, out),
         (None, Some(result)) => run(result, arguments.out.as_deref()),
         (None, None) => unreachable!("one of the two is required"),

@@ -11,7 +11,7 @@ use crate::input;
 use crate::stats::{Interval, percentile_interval};
 
 /// Name of the file in a result folder.
-const FILE: &str = "simulated.csv";
+pub(crate) const FILE: &str = "simulated.csv";
 
 /// The bands by size and setting.
 pub(crate) type Simulated = BTreeMap<RunKey, Band>;
@@ -61,7 +61,8 @@ impl fmt::Display for Absent {
             Self::Application => f.write_str("the simulator cannot run the plan's application."),
             Self::NoFile => write!(
                 f,
-                "the result has no {FILE}. gossip-sim times writes it from the plan, but cannot simulate foreign programs."
+                "the result has no {FILE}. gossip-sim times writes it from the plan, but cannot simulate foreign \
+                 programs."
             ),
             Self::Unusable(_) => write!(f, "{FILE} cannot be used, see the warning."),
         }

@@ -7,8 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use event_log::manifest::ExtendedManifest;
-use event_log::plan::{ExtendedPlan, Part, node_name};
+use event_log::manifest::{ExtendedManifest, Manifest};
+use event_log::plan::{Backend, ExtendedPlan, Part, node_name};
 use event_log::record::{APPLICATION_FAULTS, EventKey, FaultCounts, MemberState, RecordBody, Via};
 use synthetic::{MS, START, Script, addr, manifest};
 use tempfile::TempDir;
@@ -18,6 +18,7 @@ use tempfile::TempDir;
 struct Sweep {
     plan: ExtendedPlan,
     part: Option<Part>,
+    backend: Backend,
     script: Script,
     folder: TempDir,
 }
@@ -48,7 +49,13 @@ impl Sweep {
             "name = \"p\"\n{head}\n[cluster]\nsizes = [{size}]\n[events]\ncount = {events}\nlimit = \"1500ms\"\n{rest}"
         );
         let plan = ExtendedPlan::parse("plan.toml", &text).expect("a plan");
-        Self { plan, part: None, script: Script::default(), folder: TempDir::new().expect("a folder") }
+        Self {
+            plan,
+            part: None,
+            backend: Backend::Sim,
+            script: Script::default(),
+            folder: TempDir::new().expect("a folder"),
+        }
     }
 
     /// Adds a cluster whose node `node` receives event `event` after `ms(event, node)`. Each node sends 1,000 datagrams
@@ -94,7 +101,8 @@ impl Sweep {
     }
 
     fn write(&self) -> PathBuf {
-        let manifest = ExtendedManifest::new(manifest(self.plan.plan.clone()), self.plan.extensions.clone(), self.part);
+        let manifest = Manifest { backend: self.backend, ..manifest(self.plan.plan.clone()) };
+        let manifest = ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part);
         let lines = self.script.lines.iter().map(|line| serde_json::to_string(line).expect("JSON") + "\n");
         let text = serde_json::to_string(&manifest).expect("JSON") + "\n" + &lines.collect::<String>();
         fs::write(self.folder.path().join("records.jsonl"), text).expect("written");
@@ -203,7 +211,7 @@ fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
         1,
         |_, _| 5,
         |script| {
-            for incarnation in 0..200 {
+            for incarnation in 0..300 {
                 let what =
                     RecordBody::MemberChanged { member: addr(3), state: MemberState::Suspect, incarnation, from: None };
                 script.node(1, incarnation % 2, BEGIN, what);
@@ -212,7 +220,7 @@ fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
     );
     let (said, _) = sweep.analyse();
     has(&said, "warning: This is part 2/2, with 1 of the plan's 2 runs.");
-    has(&said, "suspicions flood the cluster. Each node suspected living nodes 2.00 times a second");
+    has(&said, "suspicions flood the cluster. Each node suspected living nodes 3.00 times a second");
 }
 
 #[test]
@@ -324,4 +332,31 @@ fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
     ]);
     has(&said, "two clusters of the candidate have the seed 1");
     assert_eq!(code, 2);
+}
+
+#[test]
+fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() {
+    let results = TempDir::new().expect("a folder");
+    let merge = || run(&["merge".as_ref(), results.path(), "--out".as_ref(), results.path()]);
+    has(&merge().1, "is no result and contains no part");
+    for (index, ms) in [(2, 110), (0, 90), (1, 100)] {
+        if index == 1 {
+            let (code, said) = merge();
+            assert!(code == 1 && said.contains("missing parts: 2 of 3"), "{said}");
+        }
+        let mut part = Sweep::new("repeat = 3", 4, 3, "");
+        part.part = Part::new(index + 1, 3);
+        part.backend = Backend::Local;
+        part.cluster(index, |_, _| ms, |_| {});
+        let folder = event_log::folder::create(results.path(), &format!("part-{index}"), "").expect("a folder");
+        fs::copy(part.write().join("records.jsonl"), folder.join("records.jsonl")).expect("copied");
+    }
+    let band = "size,setting,cluster,informed,ms\n4,no faults,1,4,80\n";
+    fs::write(results.path().join("part-1/simulated.csv"), band).expect("written");
+    // The second time, the folder also contains the whole.
+    for _ in 0..2 {
+        let (code, said) = merge();
+        has(&said, "4 no faults 100 75.2–125 110 80.0–80.0 ▲ ABOVE 3 9 100 % 0");
+        assert!(code == 0 && !said.contains("warning") && results.path().join("latest/report.html").exists(), "{said}");
+    }
 }

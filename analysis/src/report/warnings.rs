@@ -9,7 +9,7 @@ use crate::simulated::Absent;
 use crate::study::Study;
 
 /// Suspicions flood if each node hears of more false ones than this per second, and of [`FLOOD_COUNT`] in all.
-const FLOOD_RATE: f64 = 1.0;
+const FLOOD_RATE: f64 = 2.0;
 const FLOOD_COUNT: f64 = 10.0;
 
 /// Standard deviations between lost and expected datagrams that chance exceeds once in 16,000 runs.
@@ -21,7 +21,8 @@ pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
     let mut warnings = Vec::new();
     if experiment.truncated {
         warnings.push(
-            "The last line of the log is cut off: its writer was killed. All earlier lines are analysed; later records are lost.".to_owned(),
+            "The last line of the log is cut off: its writer was killed. All earlier lines are analysed; later records \
+             are lost.".to_owned(),
         );
     }
     let planned = supplement.extras.planned.len();
@@ -69,7 +70,8 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
     }
     if delivery.orphans > 0 {
         warnings.push(format!(
-            "Run {name}: {} deliveries are of events whose start is not in the log (the origin's records were lost). They are left out.",
+            "Run {name}: {} deliveries are of events whose start is not in the log (the origin's records were lost). \
+             They are left out.",
             delivery.orphans
         ));
     }
@@ -87,7 +89,8 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
     }
     if metrics.times.before_start > 0 {
         warnings.push(format!(
-            "Run {name}: {} stamps lie before their event's start, by the error of the clocks. They are kept as they are.",
+            "Run {name}: {} stamps lie before their event's start, by the error of the clocks. They are kept as they \
+             are.",
             metrics.times.before_start
         ));
     }
@@ -102,7 +105,8 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
     let mut warnings = Vec::new();
     if timely.in_time < timely.due {
         warnings.push(format!(
-            "Run {name}: only {} of {} deliveries were in time; {} came after the wait for their event (limit {}), and {} never.",
+            "Run {name}: only {} of {} deliveries were in time; {} came after the wait for their event (limit {}), and \
+             {} never.",
             count(timely.in_time),
             count(timely.due),
             count(timely.late),
@@ -114,8 +118,8 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
     let rate = each / ((run.to - run.first).max(1) as f64 / 1e9);
     if each >= FLOOD_COUNT && rate > FLOOD_RATE {
         warnings.push(format!(
-            "Run {name}: suspicions flood the cluster. Each node suspected living nodes {} times a second; this news takes \
-             room in the datagrams, so times and cost are not those of the events alone.",
+            "Run {name}: suspicions flood the cluster. Each node suspected living nodes {} times a second; this news \
+             takes room in the datagrams, so times and cost are not those of the events alone.",
             significant(rate)
         ));
     }

@@ -1,0 +1,46 @@
+//! Finds the parts of a sweep, and joins them into one result.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use event_log::folder::RECORDS;
+use event_log::read::extended_manifest_of;
+
+use crate::result::folder_of;
+use crate::simulated;
+
+/// Joins the parts at `given` into a new result in the folder `out`, and returns its folder. Each path is a part, or a
+/// folder that contains parts. The simulated clusters of a part are those of the whole plan, so they are copied.
+///
+/// # Errors
+/// The problem in words, such as the parts that are missing.
+pub fn merge(given: &[PathBuf], out: &Path) -> Result<PathBuf, String> {
+    let parts = given.iter().map(|path| find(path)).collect::<Result<Vec<_>, _>>()?.concat();
+    let whole = event_log::sweep::merge(&parts, out).map_err(|error| error.to_string())?;
+    if let Some(band) = parts.iter().map(|part| folder_of(part).join(simulated::FILE)).find(|band| band.is_file()) {
+        fs::copy(&band, whole.join(simulated::FILE)).map_err(|error| format!("{}: {error}", band.display()))?;
+    }
+    Ok(whole)
+}
+
+/// Returns the parts in the folder `path`, or `path` itself if it is no folder of results.
+fn find(path: &Path) -> Result<Vec<PathBuf>, String> {
+    if !path.is_dir() || path.join(RECORDS).exists() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let fail = |error: std::io::Error| format!("{}: {error}", path.display());
+    let mut parts = Vec::new();
+    for entry in fs::read_dir(path).map_err(fail)? {
+        let folder = entry.map_err(fail)?.path();
+        // A part whose log has no manifest yet is then named as missing.
+        let is_part = extended_manifest_of(&folder.join(RECORDS)).is_ok_and(|manifest| manifest.part.is_some());
+        if is_part && !folder.ends_with("latest") {
+            parts.push(folder);
+        }
+    }
+    if parts.is_empty() {
+        return Err(format!("{} is no result and contains no part: name the results of --part", path.display()));
+    }
+    parts.sort();
+    Ok(parts)
+}
