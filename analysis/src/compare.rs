@@ -1,8 +1,8 @@
 //! Compares results run by run: the same plan on two backends, above all a real cluster and the simulator.
 //!
-//! Each side may have several clusters: results of other seeds, or repetitions within a result. Then the permutation test exchanges whole
-//! clusters. Clusters of one kind differ by their phases and seeds, and the events of a single cluster do not show
-//! that difference.
+//! Each side may have several clusters: results of other seeds, or repetitions within a result. Then the permutation
+//! test exchanges whole clusters. Clusters of one kind differ by their phases and seeds, and the events of a single
+//! cluster do not show that difference.
 
 use event_log::plan::RunKey;
 

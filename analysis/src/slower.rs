@@ -103,7 +103,8 @@ impl fmt::Display for Verdict {
         };
         write!(
             f,
-            "ratio {ratio:.3}, 95 % interval {low:.3} to {high:.3} ({candidate} clusters against {baseline}): {judgement}"
+            "ratio {ratio:.3}, 95 % interval {low:.3} to {high:.3} ({candidate} clusters against {baseline}): \
+             {judgement}"
         )
     }
 }

@@ -231,7 +231,8 @@ fn failure_detection_is_that_of_the_script() {
     let words = words(&study);
     has(
         &words,
-        "0 of 1 crashes were detected by every survivor; living nodes were declared dead 1 times while awake, 1 times while asleep",
+        "0 of 1 crashes were detected by every survivor; living nodes were declared dead 1 times while awake, 1 times \
+         while asleep",
     );
     has(&words, "n002 declared n003 dead, which was alive and awake");
     has(&words, "n001 declared n009 dead, which was alive and asleep");

@@ -6,7 +6,9 @@ const INTERVAL_MS = 1000;
 // Seconds without a new line after which the page doubts that the experiment runs.
 const SILENCE_S = 60;
 const BELIEFS = { a: "alive", s: "suspect", d: "dead", l: "left", f: "forgotten", u: "unknown" };
-const SIGNS = { alive: "·", asleep: "z", suspect: "?", dead: "×", left: "L", stopped: "S", forgotten: "–", unknown: "" };
+const SIGNS = {
+  alive: "·", asleep: "z", suspect: "?", dead: "×", left: "L", stopped: "S", forgotten: "–", unknown: "",
+};
 
 const byId = (id) => document.getElementById(id);
 
@@ -94,7 +96,8 @@ function showMatrix({ members, rows }, sinceS) {
     const line = (name, className) =>
       row([element("th", name), element("td", "", "age"), ...names.map(() => element("td"))], className);
     const lines = rows.map(({ observer }) => line(observer));
-    return sections([element("th", "observer"), element("th", "age", "age"), ...heads], [line("truth", "truth"), ...lines]);
+    const head = [element("th", "observer"), element("th", "age", "age"), ...heads];
+    return sections(head, [line("truth", "truth"), ...lines]);
   });
   const lines = table.tBodies[0].rows;
   members.forEach(([name, truth], column) => setCell(lines[0].cells[column + 2], truth, false, `${name} is`));
@@ -124,7 +127,8 @@ function showCounts({ members, hidden, oldest_s }, sinceS) {
     return sections(heads, members.map(line));
   });
   return "For each member, how many other running nodes hold each belief; the most misjudged come first" +
-    `${hidden ? `, and ${hidden} more are not listed` : ""}. The oldest report is ${Math.round(oldest_s + sinceS)} s old.`;
+    `${hidden ? `, and ${hidden} more are not listed` : ""}. ` +
+    `The oldest report is ${Math.round(oldest_s + sinceS)} s old.`;
 }
 
 function show({ result, problem, reading, unchanged_s, report }) {

@@ -65,8 +65,9 @@ async fn serve(Arguments { folder, port, after }: Arguments) -> Result<(), Strin
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(refused)?;
     let address = listener.local_addr().map_err(refused)?;
     writeln!(std::io::stdout(), "http://{address}/").map_err(|error| format!("cannot print the address: {error}"))?;
+    let routes = server::router(Follower::new(folder, after));
     tokio::select! {
-        ended = axum::serve(listener, server::router(Follower::new(folder, after))) => ended.map_err(|error| error.to_string()),
+        ended = axum::serve(listener, routes) => ended.map_err(|error| error.to_string()),
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
     }

@@ -184,7 +184,7 @@ impl State {
             }
             RecordBody::EventReceived { event, .. } => self.curves.received(event, name, at),
             RecordBody::FaultApplied { fault, active } => {
-                self.applied(network_victim(name).unwrap_or(name), fault, active)
+                self.applied(network_victim(name).unwrap_or(name), fault, active);
             }
             RecordBody::NodeStopped => self.set(name, Truth::Stopped, Truth::runs),
             _ => {}

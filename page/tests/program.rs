@@ -54,7 +54,8 @@ impl Drop for Page {
 }
 
 fn added(name: &str) -> String {
-    let line = json!({"run": 0, "node": "master", "number": 0, "at_ns": 0, "what": "node_added", "name": name, "addr": "10.0.0.1:1"});
+    let line = json!({"run": 0, "node": "master", "number": 0, "at_ns": 0,
+        "what": "node_added", "name": name, "addr": "10.0.0.1:1"});
     format!("{line}\n")
 }
 
@@ -69,7 +70,7 @@ fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
     assert_eq!(page.state()["result"], Value::Null);
 
     let append = |text: &str| {
-        fs::File::options().create(true).append(true).open(&log).unwrap().write_all(text.as_bytes()).unwrap()
+        fs::File::options().create(true).append(true).open(&log).unwrap().write_all(text.as_bytes()).unwrap();
     };
     let line = added("a");
     append(&format!("{MANIFEST}{}", &line[..20]));

@@ -127,7 +127,8 @@ impl Loader {
     fn finish(mut self, truncated: bool, unknown: u64) -> (Experiment, Extras) {
         if unknown > 0 {
             let text = format!(
-                "{unknown} records are of kinds that this version does not know, and are ignored: a newer version wrote the log."
+                "{unknown} records are of kinds that this version does not know, and are ignored: a newer version \
+                 wrote the log."
             );
             self.notes.insert(0, text);
         }
@@ -389,7 +390,8 @@ impl Loader {
             } else {
                 current.life += 1;
                 self.notes.push(format!(
-                    "Node {} was started again in run {} although the master had not ended it: its process must have crashed.",
+                    "Node {} was started again in run {} although the master had not ended it: its process must have \
+                     crashed.",
                     line.node, line.run
                 ));
             }

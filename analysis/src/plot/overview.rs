@@ -65,9 +65,9 @@ pub(crate) fn informed(series: &[Series<'_>], groups: usize) -> Result<Figure, P
             &Axis { range: 0.0..top * 1.1, title: "informed nodes", label: &plain, labels: 8 },
         )?;
         for series in series {
-            let color = qualitative(series.group.setting).mix(0.2);
+            let color = qualitative(series.group.setting).mix(0.17);
             for curve in series.group.events.curves.iter().take(LINES_MAX) {
-                chart.draw_series(LineSeries::new(steps(&curve.reached_ms, end, 1.0), color.stroke_width(1)))?;
+                chart.draw_series(LineSeries::new(steps(&curve.reached_ms, end, 1.0), color.stroke_width(2)))?;
             }
         }
         for series in series {

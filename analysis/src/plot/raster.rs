@@ -114,6 +114,11 @@ fn text(element: Node<'_, '_>) -> Result<Option<Path>, String> {
     Ok(path.finish())
 }
 
+/// Returns the width of regular `text` at `pixels` height, in pixels.
+pub(super) fn text_width(text: &str, pixels: f64) -> i32 {
+    (f64::from(text.chars().map(|letter| glyph(REGULAR, letter).0).sum::<f32>() / UNITS) * pixels).ceil() as i32
+}
+
 /// Returns the advance and the outline of a letter. One that the font lacks leaves a gap.
 fn glyph(font: &'static str, letter: char) -> (f32, &'static str) {
     let line = font.lines().find_map(|line| line.strip_prefix(letter)?.strip_prefix('\t'));

@@ -5,12 +5,14 @@ use plotters::element::{PathElement, Text};
 use plotters::style::RGBColor;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
 
+use crate::plot::raster;
 use crate::plot::style::{
-    Area, Chart, Drawn, GREY, INK, Mark, SvgError, TOP_CENTER, TOP_LEFT, legend, stroke, text_style, width,
+    Area, Chart, Drawn, GREY, INK, MIDDLE_LEFT, Mark, SvgError, TOP_CENTER, TOP_LEFT, draw_mark, stroke, text_style,
+    width,
 };
 
 /// Size of the canvas.
-pub(crate) const SIZE: (u32, u32) = (880, 620);
+pub(crate) const SIZE: (u32, u32) = (880, 640);
 
 /// Height of labels, pixels.
 const TYPE: f64 = 22.0;
@@ -34,9 +36,18 @@ pub(crate) fn head<'a>(
         Some((end, _)) => format!("{}…", &name[..end]),
         None => name.to_owned(),
     };
-    let entries: Vec<_> = entries.iter().map(|(name, color, mark)| (short(name), *color, *mark)).collect();
-    let rest = legend(&area.split_vertically(48).1, &entries)?;
-    Ok(rest.margin(-20, 0, 0, 0))
+    let (mut x, mut y) = (30, 60);
+    for (name, color, mark) in entries {
+        let name = short(name);
+        let wide = 58 + raster::text_width(&name, TYPE);
+        if x > 30 && x + wide > SIZE.0 as i32 {
+            (x, y) = (30, y + 30);
+        }
+        draw_mark(area, (x, y), *color, *mark)?;
+        area.draw(&Text::new(name, (x + 58, y), text_style(TYPE, INK, false, MIDDLE_LEFT)))?;
+        x += wide + 26;
+    }
+    Ok(area.split_vertically(y + 16).1)
 }
 
 /// Returns the pixel of `area` at which `chart` has `point`.

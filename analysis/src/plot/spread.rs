@@ -38,8 +38,9 @@ impl RunSpread<'_> {
         let (end, cut) = axis_end(self.curves);
         let beyond = self.curves.iter().filter(|curve| curve.all_ms.last().is_some_and(|last| *last > end)).count();
         let mut caption = format!(
-            "Nodes that have received an event, N = {}, setting \"{}\": one thin line per event, the median over {} events and the band \
-             between their 10 % and 90 % quantiles. Time 0 is the event's start at its origin, which counts as informed.",
+            "Nodes that have received an event, N = {}, setting \"{}\": one thin line per event, the median over {} \
+             events and the band between their 10 % and 90 % quantiles. Time 0 is the event's start at its origin, \
+             which counts as informed.",
             self.size,
             self.setting,
             self.curves.len()
@@ -49,7 +50,8 @@ impl RunSpread<'_> {
         }
         if beyond > 0 {
             caption.push_str(&format!(
-                " {beyond} events reached more nodes after the right end of the axis ({cut} of them nodes that were awake)."
+                " {beyond} events reached more nodes after the right end of the axis ({cut} of them nodes that were \
+                 awake)."
             ));
         }
         let alt = format!("Step curves of informed nodes against time for N = {}, {}", self.size, self.setting);
@@ -111,8 +113,9 @@ impl Overlay<'_> {
         };
         let beyond: usize = self.series.iter().map(|(_, _, curves)| cut(curves)).sum();
         let mut caption = format!(
-            "Share of the nodes that have received an event against time, {}: median over the events of each {} and the band between their 10 % and \
-             90 % quantiles. Only nodes that were in the cluster and awake throughout are counted.",
+            "Share of the nodes that have received an event against time, {}: median over the events of each {} and \
+             the band between their 10 % and 90 % quantiles. Only nodes that were in the cluster and awake throughout \
+             are counted.",
             self.common, self.each
         );
         if beyond > 0 {
@@ -175,8 +178,8 @@ fn draw_median(chart: &mut Chart<'_, '_>, band: &Band, color: RGBColor, thick: u
     chart.draw_series(LineSeries::new(line, stroke(color, thick))).map(|_| ())
 }
 
-/// Returns the corners of a step curve that rises by `height` at each of `times`, up to `end`. Times that fall on one pixel of the
-/// canvas make one step.
+/// Returns the corners of a step curve that rises by `height` at each of `times`, up to `end`. Times that fall
+/// on one pixel of the canvas make one step.
 pub(super) fn steps(times: &[f64], end: f64, height: f64) -> Vec<(f64, f64)> {
     let pixel = end / f64::from(SIZE.0);
     let mut corners: Vec<(f64, f64)> = vec![(0.0, 0.0)];

@@ -20,7 +20,7 @@ pub fn write(comparison: &Comparison, folder: &Path) -> Result<PathBuf, ReportEr
     write_pages(&report(comparison)?, folder, "comparison")
 }
 
-/// Same as [`write`], beginning with the verdicts on whether the second side is slower.
+/// Same as [`write()`], beginning with the verdicts on whether the second side is slower.
 ///
 /// # Errors
 /// [`ReportError`].
@@ -63,22 +63,24 @@ pub fn report(comparison: &Comparison) -> Result<Report, PlotError> {
     let [one, whole] = [Unit::Event, Unit::Cluster].map(|unit| comparison.runs.iter().any(|run| run.unit() == unit));
     let unit = match (one, whole) {
         (true, _) => {
-            "The unit is the event. All events of a run share one cluster with its phases and seeds, and the nodes of a run share its \
-             events: p-values and intervals ignore that. Only results with other seeds would show its effect."
+            "The unit is the event. All events of a run share one cluster with its phases and seeds, and the nodes of \
+             a run share its events: p-values and intervals ignore that. Only results with other seeds would show its \
+             effect."
         }
         _ => {
-            "The unit is the cluster: its events stay together when units are exchanged, since they share its phases and seeds. \
-             Intervals are of clusters drawn again, on a side of one cluster of its events."
+            "The unit is the cluster: its events stay together when units are exchanged, since they share its phases \
+             and seeds. Intervals are of clusters drawn again, on a side of one cluster of its events."
         }
     };
     blocks.push(Block::Text(format!(
-        "{unit} Each event gives one curve, and one value for each time. p-values are shares of all ways to part the units between the \
-         sides, or of {PERMUTATIONS} random ones where there are more. Whole curves are compared by the energy test (Székely and Rizzo \
-         2004) under the L2 distance of curves, which decides at {LEVEL}; the times by Kolmogorov and Smirnov's distance, the greatest \
-         difference of the distribution functions of all events of a side, the five adjusted together by Holm's method. Differences are \
-         {b} less {a}, of medians over events (of means over nodes for traffic), with 95 % percentile bootstrap intervals. The area \
-         between the mean curves is given with what 95 % of the permutations stay below: chance alone makes as much. \"mean\" is the mean \
-         time at which the nodes learn of an event, the origin's 0 included."
+        "{unit} Each event gives one curve, and one value for each time. p-values are shares of all ways to part the \
+         units between the sides, or of {PERMUTATIONS} random ones where there are more. Whole curves are compared by \
+         the energy test (Székely and Rizzo 2004) under the L2 distance of curves, which decides at {LEVEL}; the times \
+         by Kolmogorov and Smirnov's distance, the greatest difference of the distribution functions of all events of \
+         a side, the five adjusted together by Holm's method. Differences are {b} less {a}, of medians over events (of \
+         means over nodes for traffic), with 95 % percentile bootstrap intervals. The area between the mean curves is \
+         given with what 95 % of the permutations stay below: chance alone makes as much. \"mean\" is the mean time at \
+         which the nodes learn of an event, the origin's 0 included."
     )));
     Ok(Report { title: format!("{a} against {b}"), blocks })
 }
@@ -92,8 +94,8 @@ pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
     let mut text = format!("The spread curves {found}: ");
     let _ = write!(
         text,
-        "energy distance {} √ms, p = {}{}, over {n} events of {a} and {m} of {b}. The mean curves are {} ms apart; chance alone makes up to \
-         {} ms.",
+        "energy distance {} √ms, p = {}{}, over {n} events of {a} and {m} of {b}. The mean curves are {} ms apart; \
+         chance alone makes up to {} ms.",
         significant(run.energy.statistic),
         p_value(run.energy.p),
         least(run),
@@ -183,8 +185,9 @@ fn dependence(comparison: &Comparison, run: &RunComparison) -> impl Iterator<Ite
             // Ten correlations are tested (five times, two results). This bound holds for all of them together.
             (lag.abs() > 2.81 / (n as f64).sqrt()).then(|| {
                 format!(
-                    "{} of {}: an event is correlated with the next one ({}, of independent ones less than {} with 95 % for all \
-                     ten such looks). The events are not independent, so p-values are too small and intervals too narrow.",
+                    "{} of {}: an event is correlated with the next one ({}, of independent ones less than {} with 95 \
+                     % for all ten such looks). The events are not independent, so p-values are too small and \
+                     intervals too narrow.",
                     time.name,
                     comparison.names[place],
                     significant(lag),

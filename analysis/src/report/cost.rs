@@ -50,15 +50,16 @@ pub(super) fn cost(study: &Study, extras: &Extras, blocks: &mut Vec<Block>) {
         blocks.push(Block::Text("The log holds no traffic counts.".to_owned()));
     } else {
         blocks.push(Block::Text(
-            "Sent datagrams and their UDP payload, processor time (user and system) and resident memory of a node's process, between the first \
-             and the last count of a run; means over the nodes unless said otherwise. Idle traffic is that of the same cluster just before \
-             the run, without events and faults; a dash means that the log has no idle time."
+            "Sent datagrams and their UDP payload, processor time (user and system) and resident memory of a node's \
+             process, between the first and the last count of a run; means over the nodes unless said otherwise. Idle \
+             traffic is that of the same cluster just before the run, without events and faults; a dash means that the \
+             log has no idle time."
                 .to_owned(),
         ));
         if study.experiment.manifest.backend == Backend::Sim {
             blocks.push(Block::Text(
-                "A simulated node has no process of its own, so that its processor time and its memory are not known; nor is there a kernel: \
-                 datagrams and bytes are what it gave to the simulated network."
+                "A simulated node has no process of its own, so that its processor time and its memory are not known; \
+                 nor is there a kernel: datagrams and bytes are what it gave to the simulated network."
                     .to_owned(),
             ));
         }

@@ -9,9 +9,9 @@ use crate::study::Study;
 pub(super) fn deliveries(study: &Study, blocks: &mut Vec<Block>) {
     blocks.push(Block::Heading(2, "Exactly once".to_owned()));
     blocks.push(Block::Text(
-        "A delivery is due to every node that was in the cluster from an event's start until the master stopped waiting for it; nodes that \
-         crashed or left in between are not waited for. Sleepers are counted apart: they have until the end of the log. A duplicate is a second \
-         delivery within one life of a node's process."
+        "A delivery is due to every node that was in the cluster from an event's start until the master stopped \
+         waiting for it; nodes that crashed or left in between are not waited for. Sleepers are counted apart: they \
+         have until the end of the log. A duplicate is a second delivery within one life of a node's process."
             .to_owned(),
     ));
     let mut table = Table::new(&[
@@ -56,7 +56,8 @@ pub(super) fn deliveries(study: &Study, blocks: &mut Vec<Block>) {
     if !sleepers.rows.is_empty() {
         blocks.push(Block::Heading(3, "Late learners".to_owned()));
         blocks.push(Block::Text(
-            "Each sleeper: the events that it had missed when it woke up, how many of them it received later, and how long that took."
+            "Each sleeper: the events that it had missed when it woke up, how many of them it received later, and how \
+             long that took."
                 .to_owned(),
         ));
         blocks.push(Block::Table(sleepers));

@@ -44,8 +44,9 @@ pub(super) fn with_places(study: &Study, extras: &Extras, blocks: &mut Vec<Block
         blocks.push(Block::Text("The plan has no faults.".to_owned()));
     } else {
         blocks.push(Block::Text(
-            "The configured faults and the evidence that they happened. Counts are those of the nodes' fault shims and the reflector over the whole run; faults of one \
-             kind share them. A node cannot report its own goodbye or crash as taking effect."
+            "The configured faults and the evidence that they happened. Counts are those of the nodes' fault shims and \
+             the reflector over the whole run; faults of one kind share them. A node cannot report its own goodbye or \
+             crash as taking effect."
                 .to_owned(),
         ));
         blocks.push(Block::Table(table));
@@ -74,8 +75,8 @@ fn reflector(study: &Study, extras: &Extras, blocks: &mut Vec<Block>) {
     if !table.rows.is_empty() {
         blocks.push(Block::Heading(3, "The reflector".to_owned()));
         blocks.push(Block::Text(
-            "Every frame of these runs passed the reflector, also without a fault. Lateness is the time that it added to \
-             the delay that was asked for."
+            "Every frame of these runs passed the reflector, also without a fault. Lateness is the time that it added \
+             to the delay that was asked for."
                 .to_owned(),
         ));
         blocks.push(Block::Table(table));
@@ -115,8 +116,8 @@ fn losses(study: &Study, blocks: &mut Vec<Block>) {
     if !table.rows.is_empty() {
         blocks.push(Block::Heading(3, "Loss".to_owned()));
         blocks.push(Block::Text(
-            "z is the number of standard deviations between lost and expected; beyond ±3 the shim does not do what was configured. \
-             Losses in bursts scatter more, and z and the interval allow for that.".to_owned(),
+            "z is the number of standard deviations between lost and expected; beyond ±3 the shim does not do what was \
+             configured. Losses in bursts scatter more, and z and the interval allow for that.".to_owned(),
         ));
         blocks.push(Block::Table(table));
     }
@@ -149,7 +150,8 @@ fn delays(study: &Study, blocks: &mut Vec<Block>) {
     if !table.rows.is_empty() {
         blocks.push(Block::Heading(3, "Delay".to_owned()));
         blocks.push(Block::Text(
-            "Mean and sd are those that the shim drew; the lateness of the timer is added to them. With several delays in one setting there is no single configured value."
+            "Mean and sd are those that the shim drew; the lateness of the timer is added to them. With several delays \
+             in one setting there is no single configured value."
                 .to_owned(),
         ));
         blocks.push(Block::Table(table));
@@ -198,8 +200,8 @@ pub fn detection(study: &Study, blocks: &mut Vec<Block>) {
         blocks.push(Block::Text("No node was killed.".to_owned()));
     } else {
         blocks.push(Block::Text(
-            "Crashes: time from the kill to the first and to the last survivor that declared the node dead. Survivors are the nodes that stayed until \
-             the end of the run."
+            "Crashes: time from the kill to the first and to the last survivor that declared the node dead. Survivors \
+             are the nodes that stayed until the end of the run."
                 .to_owned(),
         ));
         blocks.push(Block::Table(crashes));

@@ -43,8 +43,8 @@ pub fn growth(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
         return Ok(());
     }
     blocks.push(Block::Text(format!(
-        "How to read the fits. {CAVEAT} Intervals and p-values here take the events as independent, although those of one \
-         cluster share its phases, so they are too narrow and too small. Late deliveries count."
+        "How to read the fits. {CAVEAT} Intervals and p-values here take the events as independent, although those of \
+         one cluster share its phases, so they are too narrow and too small. Late deliveries count."
     )));
     for setting in &study.settings {
         blocks.push(Block::Heading(3, format!("Growth, setting \"{}\"", setting.name)));
@@ -158,14 +158,15 @@ fn prediction_note(setting: &SettingStudy) -> String {
             let model = &prediction.model;
             let slope = or_none(prediction.doubling_ms, |doubling| {
                 format!(
-                    " Without probes its growth phase takes {} ms per doubling of N (eigenvalue equation in analysis/src/theory/phases.rs).",
+                    " Without probes its growth phase takes {} ms per doubling of N (eigenvalue equation in \
+                     analysis/src/theory/phases.rs).",
                     significant(doubling)
                 )
             });
             format!(
-                "Rings: {} with random phases simulated node by node, no fitted parameter: fan-out {}, interval {} ms, loss {} %, one-way \
-                 latency {} ms, a probe per node every {} ms, an event told by a node as often as the protocol says, all from the plan. It does \
-                 not know processing time.{}",
+                "Rings: {} with random phases simulated node by node, no fitted parameter: fan-out {}, interval {} ms, \
+                 loss {} %, one-way latency {} ms, a probe per node every {} ms, an event told by a node as often as \
+                 the protocol says, all from the plan. It does not know processing time.{}",
                 model.how.name(),
                 FanoutLaw(model.fanout),
                 significant(model.interval_ms),
@@ -196,8 +197,8 @@ fn prediction(setting: &SettingStudy, note: &str, blocks: &mut Vec<Block>) {
         table.row(row);
     }
     blocks.push(Block::Text(format!(
-        "Theory beside the fit. {note} The p-values are of Kolmogorov and Smirnov's test of the measured times against the simulated ones: a \
-         small one says that the cluster does something that the model does not."
+        "Theory beside the fit. {note} The p-values are of Kolmogorov and Smirnov's test of the measured times against \
+         the simulated ones: a small one says that the cluster does something that the model does not."
     )));
     blocks.push(Block::Table(table));
 }

@@ -32,7 +32,8 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
     let _ = write!(
         out,
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>{}</title>\n<style>{STYLE}</style>\n\
+         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
+         <title>{}</title>\n<style>{STYLE}</style>\n\
          </head>\n<body>\n<main>\n<h1>{}</h1>\n",
         escape(&report.title),
         escape(&report.title)
@@ -187,7 +188,7 @@ th, td { padding: .35rem .55rem; text-align: left; vertical-align: top; border-b
 th { border-bottom: 2px solid #888; font-weight: 600; vertical-align: bottom; }
 th.n, td.n { text-align: right; }
 td.n, td.s { white-space: nowrap; }
-th { max-width: 6.5rem; }
+th { overflow-wrap: normal; }
 tbody tr:hover { background: #f6f8fa; }
 figure { margin: 1.5rem 0 2.5rem; max-width: 62rem; }
 figure svg { display: block; width: 100%; height: auto; }

@@ -15,22 +15,25 @@ pub(super) fn method(study: &Study, blocks: &mut Vec<Block>) {
     let clocks = match experiment.foreign_clocks {
         0 => "all nodes read one clock, the master's".to_owned(),
         nodes => format!(
-            "{nodes} nodes read other clocks than the master; their stamps are corrected by the latest offset measured over the control connection"
+            "{nodes} nodes read other clocks than the master; their stamps are corrected by the latest offset measured \
+             over the control connection"
         ),
     };
     blocks.push(Block::Text(format!(
-        "T0 is stamped by the node that starts an event, an arrival by the node that receives it, when the datagram has been read and has passed \
-         the fault models; nothing is stamped at the master. In this log {clocks}. Clock error bound: two stamps of different nodes are off by at \
-         most {} ms against each other{}.",
+        "T0 is stamped by the node that starts an event, an arrival by the node that receives it, when the datagram \
+         has been read and has passed the fault models; nothing is stamped at the master. In this log {clocks}. Clock \
+         error bound: two stamps of different nodes are off by at most {} ms against each other{}.",
         significant(experiment.clock_error_ns as f64 / 1e6),
         if experiment.clock_error_ns == 0 { " (one shared clock)" } else { "" }
     )));
     blocks.push(Block::Text(format!(
-        "The time to a share q is the moment at which node number ⌈q·n⌉ of the n expected nodes is informed, the origin counting as the first at \
-         time 0. An event that never got there ranks behind all others (censored): a median is given as long as more than half of the events got \
-         there, and is \"{NEVER}\" otherwise; nothing is dropped. Intervals of medians are 95 % percentile bootstrap intervals ({} resamples of \
-         the events). Fits are weighted by the inverse variance of each median; the laws have two parameters each and the variances are known, so \
-         AIC is χ² + 4. Everything random is seeded by the log's seed: the same log gives the same report.",
+        "The time to a share q is the moment at which node number ⌈q·n⌉ of the n expected nodes is informed, the \
+         origin counting as the first at time 0. An event that never got there ranks behind all others (censored): a \
+         median is given as long as more than half of the events got there, and is \"{NEVER}\" otherwise; nothing is \
+         dropped. Intervals of medians in this appendix are 95 % percentile bootstrap intervals ({} resamples of the \
+         events). Fits are weighted by the inverse variance of each median; the laws have two parameters each and the \
+         variances are known, so AIC is χ² + 4. Everything random is seeded by the log's seed: the same log gives the \
+         same report.",
         crate::metrics::times::REPLICATES
     )));
     let joins: Vec<String> = experiment

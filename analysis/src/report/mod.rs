@@ -123,7 +123,7 @@ pub fn write(study: &Study, folder: &Path) -> Result<PathBuf, ReportError> {
     write_with(study, &Supplement::plain(study), folder)
 }
 
-/// Same as [`write`], with everything that is known of the result.
+/// Same as [`write()`], with everything that is known of the result.
 pub(crate) fn write_with(study: &Study, supplement: &Supplement, folder: &Path) -> Result<PathBuf, ReportError> {
     let (report, layout) = sections::laid_out(study, supplement)?;
     let page = write_laid_out(&report, &layout, folder, "report")?;

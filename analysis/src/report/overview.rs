@@ -143,9 +143,9 @@ fn mark(value: f64, band: Interval) -> &'static str {
 pub(super) fn explanation(supplement: &Supplement) -> String {
     let groups = &supplement.groups;
     let mut text = format!(
-        "\"All know\" is a cluster's median time until every node that stayed and was awake knew an event; of several clusters, \
-         their mean. An event that a node still lacked at the end of its wait counts as infinitely slow. Beside it is the 99 % \
-         value, or the slowest of fewer than {TAIL_EVENTS} events. "
+        "\"All know\" is a cluster's median time until every node that stayed and was awake knew an event; of several \
+         clusters, their mean. An event that a node still lacked at the end of its wait counts as infinitely slow. \
+         Beside it is the 99 % value, or the slowest of fewer than {TAIL_EVENTS} events. "
     );
     if groups.iter().all(|group| group.clusters.len() < CLUSTERS_MIN) {
         text.push_str(&format!("An interval needs {CLUSTERS_MIN} clusters or more (the plan's key repeat). "));
@@ -159,8 +159,15 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
             "There is no band of simulated clusters: simulated.csv has other sizes or settings.".to_owned()
         }
         (Ok(_), Some(clusters)) => format!(
-            "The band holds the middle 95 % of {clusters} simulated clusters, so chance alone puts at least one row in twenty \
-             outside. A busy machine puts rows above it."
+            "The band holds the middle 95 % of {clusters} simulated clusters; chance alone puts {:.0} % of further \
+             clusters outside, and a busy machine puts them above it.",
+            100.0 * chance_outside(clusters)
         ),
     }
+}
+
+/// Returns the probability that one more cluster is outside the band of `clusters`. It is equally likely to fall into
+/// each gap between them, and the 2.5 % quantile has the rank 1 + 0.025 (C − 1).
+fn chance_outside(clusters: usize) -> f64 {
+    2.0 * (1.0 + 0.025 * (clusters as f64 - 1.0)) / (clusters as f64 + 1.0)
 }

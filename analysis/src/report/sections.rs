@@ -49,10 +49,11 @@ pub(super) fn laid_out(study: &Study, supplement: &Supplement) -> Result<(Report
     blocks.push(Block::List(summary(study)));
     blocks.push(Block::Table(headline(study)));
     blocks.push(Block::Text(
-        "Times are medians over the events of a run, milliseconds from the event's start at its origin until that share of the \
-         nodes was informed (nodes that were in the cluster and awake throughout), even after the wait for the event. Datagrams \
-         and bytes are what a node gave to its kernel, everything included: failure detection and idle rounds as well as events. \
-         \"Delivered\" counts late deliveries, and sleepers, who may catch up until the end; \"in time\" counts neither."
+        "Times are medians over the events of a run, milliseconds from the event's start at its origin until that \
+         share of the nodes was informed (nodes that were in the cluster and awake throughout), even after the wait \
+         for the event. Datagrams and bytes are what a node gave to its kernel, everything included: failure detection \
+         and idle rounds as well as events. \"Delivered\" counts late deliveries, and sleepers, who may catch up until \
+         the end; \"in time\" counts neither."
             .to_owned(),
     ));
     growth::growth(study, &mut blocks)?;
@@ -148,8 +149,8 @@ fn summary(study: &Study) -> Vec<String> {
     let sum = |of: fn(&RunMetrics) -> u64| metrics.iter().map(of).sum::<u64>();
     let once = with_events.iter().filter(|metrics| metrics.delivery.exactly_once()).count();
     let mut lines = vec![format!(
-        "Exactly once: in {once} of {} runs with events every event reached every node that was expected exactly once. {} of {} deliveries \
-         were made, {} were missed, {} were made twice.",
+        "Exactly once: in {once} of {} runs with events every event reached every node that was expected exactly once. \
+         {} of {} deliveries were made, {} were missed, {} were made twice.",
         with_events.len(),
         count(sum(|m| m.delivery.delivered())),
         count(sum(|m| m.delivery.expected())),
@@ -165,7 +166,8 @@ fn summary(study: &Study) -> Vec<String> {
         _ => format!("{found} of {crashes} crashes were detected by every survivor"),
     };
     lines.push(format!(
-        "Failure detection: {killed}; living nodes were declared dead {awake} times while awake, {asleep} times while asleep."
+        "Failure detection: {killed}; living nodes were declared dead {awake} times while awake, {asleep} times while \
+         asleep."
     ));
     for setting in &study.settings {
         let sizes: Vec<(u32, &[usize])> = by_size(&study.experiment, &setting.runs).collect();

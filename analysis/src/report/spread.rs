@@ -72,8 +72,8 @@ pub(super) fn applications(study: &Study, blocks: &mut Vec<Block>) -> Result<(),
     }
     blocks.push(Block::Heading(2, "Applications".to_owned()));
     blocks.push(Block::Text(format!(
-        "Each node ran \"{}\" beside its agent. An application counts as informed at its first note after an event's start and before the next \
-         event.",
+        "Each node ran \"{}\" beside its agent. An application counts as informed at its first note after an event's \
+         start and before the next event.",
         plan.application.join(" ")
     )));
     let mut table =

@@ -35,8 +35,9 @@ pub fn render(study: &Study) -> String {
     let mut table = headline(study);
     table.head = HEADS.map(str::to_owned).to_vec();
     format!(
-        "{}times: median over events, ms; dg, B: datagrams and bytes sent per node; crashes: detected by every survivor; \
-         false: living nodes declared dead; in_time, late: deliveries before and after the end of the wait\n",
+        "{}times: median over events, ms; dg, B: datagrams and bytes sent per node; crashes: detected by every \
+         survivor; false: living nodes declared dead; in_time, late: deliveries before and after the end of the \
+         wait\n",
         columns(&table)
     )
 }
