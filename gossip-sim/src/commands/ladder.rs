@@ -39,6 +39,9 @@ enum Step {
         /// Only 64 nodes, without 1,000.
         #[arg(long)]
         quick: bool,
+        /// Only this strategy. Push takes most of the time, because its rounds vary more.
+        #[arg(long, value_parser = ["push", "push-pull"])]
+        strategy: Option<String>,
     },
     /// Step 2: real code at random phases against the growth equation.
     Phases {
@@ -80,7 +83,7 @@ pub(crate) fn run(arguments: &Ladder) -> ExitCode {
 fn check(arguments: &Ladder) -> Result<bool, String> {
     let batch = Batch { noun: "batches of clusters", threads: super::run::threads(arguments.threads), show: Show::Yes };
     let Comparison { title, header, rows } = match &arguments.step {
-        Step::Chain { quick } => chain::compare(*quick, arguments.seed, batch)?,
+        Step::Chain { quick, strategy } => chain::compare(*quick, strategy.as_deref(), arguments.seed, batch)?,
         Step::Phases { quick } => phases::compare(*quick, arguments.seed, batch)?,
         Step::Containers { result, clusters } => {
             containers::compare(result, *clusters, arguments.seed, arguments.threads)?

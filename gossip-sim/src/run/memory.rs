@@ -10,12 +10,22 @@ use self::room::Room;
 /// Environment variable that switches the check off if it is `0`.
 const CHECK_VARIABLE: &str = "HEARSAY_MEMORY_CHECK";
 
-/// Bytes of a node without members and events.
-const NODE: f64 = 5_000.0;
-/// Bytes of each member in the table of a node that learnt it by joining.
-const MEMBER: f64 = 150.0;
+/// Bytes of a node without members and events. This and the following values are fitted to measured peaks.
+const NODE: f64 = 13_000.0;
+/// Further bytes of a node while many join.
+const JOINING: f64 = 45_000.0;
+/// Bytes of each member at a node that learnt it by joining, with its update.
+const JOINED_MEMBER: f64 = 150.0;
+/// Bytes of each member at a preloaded node, once a change has made it copy the shared table.
+const COPIED_MEMBER: f64 = 55.0;
+/// Bytes of the round trip to each member, if the protocol measures it.
+const ROUND_TRIP: f64 = 4.0;
 /// Bytes of a kept event at a node, without the payload.
-const EVENT: f64 = 400.0;
+const EVENT: f64 = 900.0;
+/// Bytes for each byte of the payload, with the copies on their way.
+const PAYLOAD: f64 = 1.3;
+/// Loss from which suspicions, and so changes of the members, are likely in a large cluster.
+const SUSPICIOUS_LOSS: f64 = 0.15;
 
 /// The number of threads whose runs fit into memory together.
 #[derive(Debug, Clone)]
@@ -30,8 +40,8 @@ pub struct Fit {
 /// A single run does not fit.
 #[derive(Debug, Error)]
 #[error(
-    "{size} nodes need about {} of memory, and {} are available ({limit}). {remedy}, or set {CHECK_VARIABLE}=0 to try \
-     it all the same",
+    "{size} nodes need about {} of memory, and {} are available ({limit}). {remedy}. {CHECK_VARIABLE}=0 skips \
+     this check",
     words(*needed),
     words(*available)
 )]
@@ -50,21 +60,67 @@ pub struct MemoryError {
 /// Estimates the greatest memory of one run, in bytes. `docs/lab/simulation.md` compares it with measurements.
 #[must_use]
 pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
-    let plan = &plan.plan;
-    let faults = plan.setting(&run.key.setting).into_iter().flat_map(|setting| &setting.faults);
-    let joins = |fault: &event_log::plan::Fault| match fault.action() {
-        Ok(Action::Churn(churn)) => churn.joins * churn.duration.get().as_secs_f64(),
-        _ => 0.0,
-    };
-    let newcomers: f64 = faults.map(joins).sum();
-    let nodes = f64::from(run.key.size) + newcomers;
-    let joined = if plan.cluster.start == Start::Preloaded { newcomers } else { nodes };
-    let kept = plan.protocol.config().map_or(0.0, |config| {
-        let gap = plan.events.every.unwrap_or(plan.events.quiet).get().as_secs_f64();
+    let events = &plan.plan.events;
+    let joins = |action| if let Action::Churn(it) = action { it.joins * it.duration.get().as_secs_f64() } else { 0.0 };
+    let nodes = f64::from(run.key.size) + actions(plan, run).map(joins).sum::<f64>();
+    let kept = plan.plan.protocol.config().map_or(0.0, |config| {
+        let gap = events.every.unwrap_or(events.quiet).get().as_secs_f64();
         (config.event_lifetime.as_secs_f64() / gap).ceil().min(config.events_max as f64)
     });
-    let events = kept.min(f64::from(plan.events.count)) * (EVENT + f64::from(plan.events.payload_bytes));
-    (nodes * (NODE + events) + joined * nodes * MEMBER) as u64
+    let events = kept.min(f64::from(events.count)) * (EVENT + PAYLOAD * f64::from(events.payload_bytes));
+    let members = match Members::of(plan, run) {
+        Members::Joined => JOINING + nodes * JOINED_MEMBER,
+        Members::Copied => nodes * (COPIED_MEMBER + ROUND_TRIP),
+        Members::SharedWithRoundTrips => nodes * ROUND_TRIP,
+        Members::Shared => 0.0,
+    };
+    (nodes * (NODE + events + members)) as u64
+}
+
+fn actions<'a>(plan: &'a ExtendedPlan, run: &Run) -> impl Iterator<Item = Action> + use<'a> {
+    plan.plan.setting(&run.key.setting).into_iter().flat_map(|setting| &setting.faults).filter_map(|it| it.action().ok())
+}
+
+/// What each node keeps about every member. This is the part that grows with N².
+#[derive(Debug, Clone, Copy)]
+enum Members {
+    Joined,
+    Copied,
+    SharedWithRoundTrips,
+    Shared,
+}
+
+impl Members {
+    fn of(extended: &ExtendedPlan, run: &Run) -> Self {
+        let plan = &extended.plan;
+        let changes = |action| match action {
+            Action::Loss(loss) => loss.probability.value() >= SUSPICIOUS_LOSS,
+            Action::Delay(_) | Action::DropNext(_) => false,
+            Action::Sleep(_) | Action::Partition(_) | Action::Leave | Action::Crash(_) | Action::Churn(_) => true,
+        };
+        let is_lossy = |setting| plan.network(setting).loss.value() >= SUSPICIOUS_LOSS;
+        if plan.cluster.start != Start::Preloaded {
+            Self::Joined
+        } else if actions(extended, run).any(changes) || plan.setting(&run.key.setting).is_some_and(is_lossy) {
+            Self::Copied
+        } else if plan.protocol.config().is_ok_and(|config| config.probe_timeout_min < config.probe_timeout) {
+            Self::SharedWithRoundTrips
+        } else {
+            Self::Shared
+        }
+    }
+
+    fn remedy(self) -> &'static str {
+        match self {
+            Self::Joined => "Choose fewer nodes, or start = \"preloaded\" in [cluster], so that they share their members",
+            Self::Copied => "Choose fewer nodes: a fault that changes a member makes every node copy all members",
+            Self::SharedWithRoundTrips => {
+                "Choose fewer nodes, or set probe_timeout_min to probe_timeout in [protocol], so that no node keeps a \
+                 round trip for each member"
+            }
+            Self::Shared => "Choose fewer nodes or events",
+        }
+    }
 }
 
 /// Returns how many of `threads` can work on `runs` at once.
@@ -77,10 +133,10 @@ pub fn fit(plan: &ExtendedPlan, runs: &[Run], threads: usize) -> Result<Fit, Mem
 }
 
 fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Room]) -> Result<Fit, MemoryError> {
-    let mut needs: Vec<(u64, u32)> = runs.iter().map(|run| (estimate(plan, run), run.key.size)).collect();
-    needs.sort_unstable_by(|one, other| other.cmp(one));
+    let mut needs: Vec<(u64, &Run)> = runs.iter().map(|run| (estimate(plan, run), run)).collect();
+    needs.sort_by_key(|&(needed, _)| std::cmp::Reverse(needed));
     let mut together = 0_u64;
-    for (before, &(needed, size)) in needs.iter().take(threads.max(1)).enumerate() {
+    for (before, &(needed, run)) in needs.iter().take(threads.max(1)).enumerate() {
         together = together.saturating_add(needed);
         let left = |room: &Room| room.bytes.saturating_sub(room.per_thread * (before as u64 + 1));
         let Some(room) = rooms.iter().min_by_key(|room| left(room)).filter(|room| left(room) < together) else {
@@ -88,11 +144,7 @@ fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Room]) -
         };
         let (available, limit) = (left(room), room.name);
         if before == 0 {
-            let remedy = if plan.plan.cluster.start == Start::Preloaded {
-                "Choose fewer nodes or events"
-            } else {
-                "Choose fewer nodes, or start = \"preloaded\" in [cluster], with which all share one table of members"
-            };
+            let (size, remedy) = (run.key.size, Members::of(plan, run).remedy());
             return Err(MemoryError { size, needed, available, limit, remedy });
         }
         let note = format!(

@@ -23,7 +23,8 @@ fn a_file_that_cannot_be_written_is_refused_before_the_work() {
 
 #[test]
 fn real_code_in_synchronous_rounds_follows_the_chain() {
-    assert_contains(&Desk::with_plan("").run("ladder chain --quick", 0), "holds");
+    let only = if cfg!(debug_assertions) { " --strategy push-pull" } else { "" };
+    assert_contains(&Desk::with_plan("").run(&format!("ladder chain --quick{only}"), 0), "holds");
 }
 
 #[test]
