@@ -47,8 +47,8 @@ pub fn create_folder(
 #[must_use]
 pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<String> {
     let facts = |it: &ExtendedManifest| {
-        let it = &it.manifest;
-        [it.seed.to_string(), it.backend.to_string(), it.version.clone(), it.commit.clone()]
+        let (backend, it) = (it.awaited.as_ref().map(|_| "--await-nodes".to_owned()), &it.manifest);
+        [it.seed.to_string(), backend.unwrap_or_else(|| it.backend.to_string()), it.version.clone(), it.commit.clone()]
     };
     let plan = |it: &ExtendedManifest| {
         let mut plan = it.plan();

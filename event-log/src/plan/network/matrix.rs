@@ -1,5 +1,7 @@
 //! Reads a labelled matrix of latencies between regions, as cloud providers publish it.
 
+use std::cmp::Ordering;
+
 use netem::spec::Span;
 
 use super::source::{Fault, Options, Unit, is_numeric, split_unit};
@@ -13,24 +15,48 @@ fn is_blank(cell: &str) -> bool {
     BLANKS.iter().any(|blank| cell.eq_ignore_ascii_case(blank))
 }
 
+/// Names of rows and columns that a spreadsheet computes.
+const SUMMARIES: [&str; 8] = ["total", "sum", "mean", "average", "avg", "median", "min", "max"];
+
+/// Returns true for the header and the rows of times, and false for titles and notes.
+fn has_several_cells(row: &Row) -> bool {
+    row.cells[1..].iter().any(|cell| !cell.is_empty())
+}
+
+/// Removes summaries, and columns of remarks: those without any time that no row is named after.
+fn drop_additions(rows: &mut Vec<Row>) {
+    let is_summary = |cell: &str| SUMMARIES.iter().any(|name| cell.eq_ignore_ascii_case(name));
+    let Some(header) = rows.iter().find(|row| has_several_cells(row)).cloned() else { return };
+    rows.retain(|row| row.line == header.line || !is_summary(&row.cells[0]));
+    for (column, name) in header.cells.iter().enumerate().skip(1).rev() {
+        let is_needed =
+            |row: &Row| is_numeric(&row.cells[column]) || place(&[label(&row.cells[0])], label(name)).is_some();
+        if is_summary(name) || !rows.iter().any(is_needed) {
+            rows.iter_mut().for_each(|row| drop(row.cells.remove(column)));
+        }
+    }
+}
+
 /// Reads a matrix whose rows are senders and whose columns are receivers. An empty cell takes the time of the opposite
 /// direction. The regions are in the order of the columns.
 pub(super) fn read(text: &str, options: Options) -> Result<Latency, Fault> {
-    let sheet = Sheet::parse(text);
-    let is_header = |row: &Row| row.cells[1..].iter().any(|cell| !cell.is_empty());
-    let Some((titles, [header, rows @ ..])) = sheet.rows.iter().position(is_header).map(|at| sheet.rows.split_at(at))
+    let mut sheet = Sheet::parse(text);
+    drop_additions(&mut sheet.rows);
+    let Some((titles, [header, rows @ ..])) =
+        sheet.rows.iter().position(has_several_cells).map(|at| sheet.rows.split_at(at))
     else {
         return Err((None, "expected one time per line, or a matrix with the names of the regions".to_owned()));
     };
-    if is_numeric(&header.cells[0]) || header.cells[1..].iter().any(|cell| cell.is_empty() || is_numeric(cell)) {
-        let message =
-            "the first row and the first column of a matrix must name the regions, with one cell in the corner";
+    let mut names = header.cells[1..].iter().chain(rows.iter().map(|row| &row.cells[0]));
+    if names.any(|cell| cell.is_empty() || is_numeric(cell)) {
+        let message = "the first row and the first column of a matrix must name the regions, with one cell in the \
+                       corner; a list of times must have only one column";
         return Err((Some(header.line), message.to_owned()));
     }
     let options = with_headings(options, text, titles, header).map_err(|message| (Some(header.line), message))?;
     let columns: Vec<&str> = header.cells[1..].iter().map(|cell| label(cell)).collect();
     // A last row with text in its first cell alone is a note, unless it names a region.
-    let is_note = |row: &&Row| !is_header(row) && place(&columns, label(&row.cells[0])).is_none();
+    let is_note = |row: &&Row| !has_several_cells(row) && place(&columns, label(&row.cells[0])).is_none();
     let rows: Vec<&Row> = rows.iter().filter(|row| !is_note(row)).collect();
     let (names, senders, receivers) = regions(&columns, &rows, header.line)?;
     let cells = || rows.iter().flat_map(|row| &row.cells[1..]).filter(|cell| !is_blank(cell));
@@ -95,7 +121,13 @@ fn regions<'a>(
     for (at, &name) in labels.iter().enumerate().filter(|(_, name)| place(columns, name).is_none()) {
         names.insert(if at == 0 { 0 } else { names.len() }, name);
     }
-    if names.len() > columns.len() + 1 {
+    let side = |(row, name): (&&Row, &&str)| {
+        let filled = row.cells[1..].iter().zip(columns).filter(|(cell, _)| !is_blank(cell));
+        filled.map(|(_, column)| place(&names, column).cmp(&place(&names, name))).collect::<Vec<Ordering>>()
+    };
+    let sides: Vec<Ordering> = rows.iter().zip(&labels).flat_map(side).collect();
+    let is_triangle = !(sides.contains(&Ordering::Less) && sides.contains(&Ordering::Greater));
+    if names.len() > columns.len() + usize::from(is_triangle) {
         let at = labels.iter().position(|name| place(columns, name).is_none()).unwrap_or(0);
         let message = format!("no column is called {:?}: rows and columns must have the same names", labels[at]);
         return Err((Some(rows[at].line), message));

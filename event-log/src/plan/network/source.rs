@@ -159,9 +159,15 @@ fn list(mut lines: &[(usize, &str)], mut options: Options) -> Result<Latency, Fa
             "`within` belongs to a matrix of regions, and this is a list of times: remove it".to_owned(),
         ));
     }
-    if let [(number, heading), rest @ ..] = lines
-        && heading.starts_with(char::is_alphabetic)
+    while let [(number, heading), rest @ ..] = lines
+        && heading.starts_with(|letter: char| letter.is_alphabetic() || letter == '(' || letter == '[')
+        && heading.parse::<f64>().is_err()
     {
+        if heading.contains(',') && rest.iter().any(|(_, line)| is_numeric(line) && line.contains(',')) {
+            let message = "these commas may separate columns or be decimal marks: a list of times must have only one \
+                           column, and no comma in its heading";
+            return Err((Some(*number), message.to_owned()));
+        }
         options = options.with_heading(heading).map_err(|message| (Some(*number), message))?;
         lines = rest;
     }
