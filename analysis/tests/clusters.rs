@@ -224,6 +224,20 @@ fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
 }
 
 #[test]
+fn warnings_beyond_three_are_folded_above_the_figures() {
+    let mut sweep = Sweep::new("", 4, 1, "");
+    sweep.cluster(
+        0,
+        |_, _| 5,
+        |script| (0..12).for_each(|n| script.master(0, BEGIN, RecordBody::Warning { text: format!("w{n}.") })),
+    );
+    has(&sweep.analyse().0, "w9.\nwarning: the report has 2 more\n");
+    let html = sweep.file("report.html");
+    let places = ["w2.", "<summary>More warnings: 9", "w3.", "w11.", "</details>", "<svg"].map(|part| html.find(part));
+    assert!(places[0].is_some() && places.is_sorted(), "{places:?}");
+}
+
+#[test]
 fn the_reflector_is_no_member_and_its_bursts_widen_the_check() {
     let setting =
         "[[setting]]\nname = \"s\"\n[[setting.fault]]\nloss = { probability = 0.1, burst = 5 }\nplace = \"network\"";

@@ -133,7 +133,7 @@ function showCounts({ members, hidden, oldest_s }, sinceS) {
 
 function show({ result, problem, reading, unchanged_s, report }) {
   const isOver = !result || result.phase === "finished" || result.phase === "broken_off";
-  const isSilent = !isOver && unchanged_s > SILENCE_S;
+  const isSilent = !isOver && !reading && unchanged_s > SILENCE_S;
   setList("warnings", [
     problem,
     reading && `Reading the log: ${Math.floor(reading * 100)} %.`,

@@ -145,7 +145,13 @@ impl State {
                 self.cluster.converged(at);
                 self.phase = Phase::Idle;
             }
-            RecordBody::RunStarted { .. } => (self.phase, self.curves) = (Phase::Events, Curves::default()),
+            RecordBody::RunStarted { .. } => {
+                // A preloaded cluster has no record of convergence.
+                if self.phase == Phase::Starting {
+                    self.cluster.converged(at);
+                }
+                (self.phase, self.curves) = (Phase::Events, Curves::default());
+            }
             RecordBody::EventCompleted { .. } => {
                 self.events = self.events.saturating_add(1);
                 if self.events >= self.manifest.manifest.plan.events.count {

@@ -91,6 +91,14 @@ fn a_crash_makes_beliefs_wrong_until_each_observer_has_noticed() {
 }
 
 #[test]
+fn preloaded_nodes_know_each_other_when_their_run_begins() {
+    let mut log = Log::new();
+    (0..2).for_each(|node| log.add(node));
+    log.tell(MASTER, RecordBody::RunStarted { key: RunKey { size: 2, setting: String::new() }, faults: Vec::new() });
+    assert_eq!(log.matrix(), "Alive Alive aa aa");
+}
+
+#[test]
 fn faults_are_listed_while_they_last_also_in_the_network() {
     let mut log = Log::begun(3);
     log.order(0, "sleep 3s of 1 node", 0);

@@ -277,7 +277,7 @@ impl Order {
     /// Returns the sleep, leave or crash that an application ordered. Only the text of the order names it.
     fn of_application(&self) -> Option<Action> {
         let mut words = self.text.split([' ', ',']);
-        match words.next().filter(|_| self.fault >= APPLICATION_FAULTS)? {
+        match words.next()? {
             "sleep" => {
                 let duration = words.find_map(|word| word.parse().ok()).unwrap_or_default();
                 Some(Action::Sleep(Sleep { duration }))
@@ -294,17 +294,10 @@ impl Run {
     /// ordered.
     #[must_use]
     pub fn action(&self, fault: u32) -> Option<Action> {
-        self.action_near(fault, self.from)
-    }
-
-    /// Same as [`action`](Self::action). All sleeps of applications have one number, so the order nearest to `at`
-    /// counts.
-    fn action_near(&self, fault: u32, at: Nanos) -> Option<Action> {
         if fault < APPLICATION_FAULTS {
             return self.setting.as_ref()?.faults.get(fault as usize)?.action().ok();
         }
-        let orders = self.orders.iter().filter(|order| order.fault == fault);
-        orders.min_by_key(|order| order.at.abs_diff(at))?.of_application()
+        self.orders.iter().find(|order| order.fault == fault)?.of_application()
     }
 
     /// Returns true if all nodes of this run were started for it.
@@ -317,7 +310,7 @@ impl Run {
     pub fn naps(&self) -> Vec<Nap> {
         let mut naps: Vec<Nap> = Vec::new();
         for applied in &self.applied {
-            let Some(Action::Sleep(sleep)) = self.action_near(applied.fault, applied.at) else { continue };
+            let Some(Action::Sleep(sleep)) = self.action(applied.fault) else { continue };
             if applied.active {
                 let asked = Nanos::try_from(sleep.duration.get().as_nanos()).unwrap_or(Nanos::MAX);
                 naps.push(Nap { node: applied.node, from: applied.at, to: None, asked });

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use event_log::manifest::Manifest;
-use event_log::plan::{Action, RunKey};
+use event_log::plan::{Action, RunKey, Start};
 use event_log::read::{Log, ReadError, Summary, Visit, extended_manifest_of, visit};
 use event_log::record::{EventKey, Line, MASTER, NETWORK, RecordBody, network_victim};
 
@@ -248,6 +248,10 @@ impl Loader {
                 run.fault_words.clone_from(faults);
                 run.begun = true;
                 run.from = at;
+                // A preloaded cluster has no record of convergence.
+                if self.manifest.plan.cluster.start == Start::Preloaded {
+                    self.fresh_cluster(line.run);
+                }
             }
             RecordBody::Converged { size, took_ns, joined } => {
                 let converged = Convergence { size: *size, joined: *joined, took_ns: *took_ns };

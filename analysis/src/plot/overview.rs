@@ -139,7 +139,8 @@ pub(crate) fn times(series: &[Series<'_>]) -> Result<Figure, PlotError> {
     let heights = series.iter().flat_map(|Series { group, band }| {
         [Some(group.all_know_ms()), group.interval().map(|it| it.high), band.map(|band| band.all_know.high)]
     });
-    let top = 1.1 * heights.flatten().filter(|time| time.is_finite()).fold(1e-3, f64::max);
+    let top =
+        heights.flatten().filter(|time| time.is_finite() && *time > 0.0).reduce(f64::max).map_or(1.0, |top| 1.1 * top);
     let ticks: Vec<(f64, String)> = sizes.iter().map(|size| (log_log(f64::from(*size)), size.to_string())).collect();
     let (low, high) = (ticks.first().map_or(0.0, |tick| tick.0), ticks.last().map_or(0.0, |tick| tick.0));
     let margin = 0.08 * (high - low).max(0.1);
