@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Builds the programs, runs a plan on a cluster of real nodes, and writes a report. The backend sim runs the same nodes in virtual
-# time.
+# Builds the programs, runs a plan on a cluster of real nodes or in virtual time (sim), and writes a report.
 #
-#   experiments/run.sh [PLAN] [--backend auto|docker|netns|local|sim] [--out DIR] [options of gossip-master run or gossip-sim run]
+#   experiments/run.sh [PLAN] [--backend auto|docker|netns|local|sim] [--out DIR] [--page [--port N]]
+#                      [--place node|network] [--resume FOLDER] [--part I/N] [--seed N] [--record-inputs]
 #
-# PLAN is a file or the name of one in experiments/plans (default: quick). The exit code is 0 if the result is complete.
+# PLAN is a file or the name of one in experiments/plans (default: overview). --page shows the run in a browser.
+# Further options are those of `gossip-master run` or `gossip-sim run`. The exit code is 0 if the result is complete.
 set -euo pipefail
 
 here=$(dirname -- "$(readlink -f -- "${BASH_SOURCE[0]}")")
@@ -13,8 +14,14 @@ plan=''
 backend=auto
 out=$here/results
 options=()
+resume=''
+part=''
+page=''
+# Set if the simulator cannot stand for the nodes.
+is_foreign=${HEARSAY_NODE:-}
+page_options=()
 
-usage() { sed -n '2,7s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; }
+usage() { sed -n '2,8s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; }
 # Ignores errors, so that a closed terminal does not end the run.
 say() { printf '%s\n' "$*" >&2 || true; }
 fail() {
@@ -25,17 +32,23 @@ fail() {
 while [ $# -gt 0 ]; do
     case $1 in
         -h | --help) usage; exit 0 ;;
-        --backend | --out | --seed | --threads | --instance | --subnet | --parent | --node-binary)
+        --await-nodes | --await-nodes=*) is_foreign=yes; options+=("$1") ;;
+        --record-inputs) options+=("$1") ;;
+        --page) page=yes ;;
+        --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}"; continue ;;
+        --backend | --out | --seed | --threads | --instance | --subnet | --parent | --node-binary | --place | \
+            --resume | --part | --port | --await-timeout | --token-file)
             [ $# -ge 2 ] || fail "$1 needs a value"
             case $1 in
                 --backend) backend=$2 ;;
                 --out) out=$2 ;;
+                --port) page_options=("$1" "$2") ;;
+                --resume) resume=$2; options+=("$1" "$2") ;;
+                --node-binary) is_foreign=yes; options+=("$1" "$2") ;;
+                --part) part=$2; options+=("$1" "$2") ;;
                 *) options+=("$1" "$2") ;;
             esac
             shift ;;
-        --record-inputs) options+=("$1") ;;
-        --backend=*) backend=${1#*=} ;;
-        --out=*) out=${1#*=} ;;
         -*) usage >&2; fail "unknown option $1" ;;
         *)
             [ -z "$plan" ] || fail "one plan at a time: $plan and $1 were given"
@@ -48,8 +61,18 @@ case $backend in
     auto | docker | netns | local | sim) ;;
     *) fail "--backend $backend: it is one of auto, docker, netns, local, sim" ;;
 esac
-if [ -z "$plan" ]; then
-    plan=$here/plans/quick.toml
+[ -n "$page" ] || [ "${#page_options[@]}" = 0 ] || fail '--port is the port of the page: add --page'
+if [ -n "$resume" ]; then
+    [ -s "$resume/records.jsonl" ] || fail "--resume $resume: this is not a result folder, it has no records.jsonl"
+    manifest=$(head -n 1 -- "$resume/records.jsonl")
+    [[ $backend != auto || $manifest != *'"backend":"sim"'* ]] || backend=sim
+    [[ $manifest != *'"part":"'* ]] || part=yes
+fi
+named=$plan
+if [ -z "$plan" ] && [ -n "$resume" ]; then
+    plan=$resume/plan.toml
+elif [ -z "$plan" ]; then
+    plan=$here/plans/overview.toml
 elif [ ! -f "$plan" ] && [ -f "$here/plans/$plan.toml" ]; then
     plan=$here/plans/$plan.toml
 fi
@@ -91,9 +114,14 @@ bin=${CARGO_TARGET_DIR:-$root/target}/release
 say 'building the programs, which takes some minutes the first time …'
 cargo build --manifest-path "$root/Cargo.toml" --release >&2 || fail 'the build failed: see above'
 # Only an application needs the agent's API. The other programs do not depend on it.
-if grep -q '^application *=' "$plan"; then
+if grep -Eq '^[^#=]*application"?[[:space:]]*=' "$plan"; then
+    is_foreign=yes
     cargo build --manifest-path "$root/Cargo.toml" --release -p hearsay-node --features application >&2 ||
         fail 'the build of the API for applications failed: see above'
+fi
+if [ -n "$page" ]; then
+    cargo build --manifest-path "$root/Cargo.toml" --release -p gossip-page >&2 ||
+        fail 'the build of the page failed: see above'
 fi
 
 # ---- run ----
@@ -106,12 +134,23 @@ if commit=$(git -C "$root" rev-parse HEAD 2>/dev/null); then
 fi
 mkdir -p -- "$out"
 before=$(readlink -- "$out/latest" || true)
-code=0
+if [ -n "$page" ]; then
+    [ -n "$resume" ] || [ -z "$before" ] || page_options+=(--after "$before")
+    # Its own session keeps Ctrl-C from ending it before the master has saved the records.
+    exec 3< <(exec setsid "$bin/gossip-page" "${resume:-$out}" ${page_options[@]+"${page_options[@]}"})
+    server=$!
+    trap 'kill "$server" 2>/dev/null || true' EXIT
+    read -r address <&3 || fail 'the page did not start: see above'
+    printf '%s\n' "$address"
+fi
 program=gossip-master
-run=("$bin/gossip-master" run "$plan" --backend "$backend" --out "$out")
+run=("$bin/gossip-master" run "$plan" --out "$out")
+[ "$backend" = auto ] || run+=(--backend "$backend")
 if [ "$backend" = sim ]; then
     program=gossip-sim
-    run=("$bin/gossip-sim" run "$plan" --out "$out")
+    run=("$bin/gossip-sim" run --out "$out")
+    # A result's manifest has the plan with the contents of its latency files.
+    [ -n "$resume" ] && [ -z "$named" ] || run+=("$plan")
 fi
 "${run[@]}" ${options[@]+"${options[@]}"} &
 master=$!
@@ -127,15 +166,33 @@ trap - INT TERM HUP
 
 # ---- analysis, also after a failure ----
 
-result=$(readlink -- "$out/latest" || true)
-if [ -z "$result" ] || [ "$result" = "$before" ] || [ ! -s "$out/$result/records.jsonl" ]; then
+if [ -n "$part" ]; then
+    [ "$code" -ne 0 ] || say "This part is complete. After the last one: $bin/gossip-analysis merge PART... --out DIR"
+    exit "$code"
+fi
+latest=$(readlink -- "$out/latest" || true)
+result=${resume:-$out/$latest}
+if [ -z "$resume" ] && { [ "$latest" = "$before" ] || [ ! -s "$result/records.jsonl" ]; }; then
     [ "$code" -ne 0 ] || code=1
     say "run.sh: nothing was recorded ($program ended with $code)"
     exit "$code"
 fi
-[ "$code" -eq 0 ] || say "run.sh: $program ended with $code; the report covers the records that were collected before"
-if ! "$bin/gossip-analysis" "$out/$result"; then
+if [ "$code" -ne 0 ]; then
+    say "run.sh: $program ended with $code; the report covers the records that were collected before"
+    say "run.sh: to continue: $0 --resume $result"
+fi
+# The report draws real clusters over simulated ones. It says so if there are none.
+if [ "$backend" != sim ] && [ -z "$is_foreign" ] && [ "$code" -eq 0 ]; then
+    "$bin/gossip-sim" times "$result" --clusters 40 >&2 || say 'run.sh: the report has no simulated band'
+fi
+if ! "$bin/gossip-analysis" "$result"; then
     [ "$code" -ne 0 ] || code=1
-    say "run.sh: the analysis failed; the records are in $out/$result"
+    say "run.sh: the analysis failed; the records are in $result"
+fi
+if [ -n "$page" ] && [ -t 0 ] && [ "$code" -eq 0 ]; then
+    say "$address stays open until you press Enter"
+    read -r || true
+elif [ -n "$page" ]; then
+    say "To see the page again: $bin/gossip-page $result"
 fi
 exit "$code"

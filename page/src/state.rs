@@ -227,7 +227,7 @@ impl State {
         View {
             name: manifest.name.clone(),
             question: manifest.plan.question.clone(),
-            backend: manifest.backend.to_string(),
+            backend: self.manifest.awaited.clone().unwrap_or_else(|| manifest.backend.to_string()),
             phase: self.phase,
             run: present.map(|run| (run.key.size, run.key.setting.clone())),
             runs: (self.complete.len(), self.planned.len()),

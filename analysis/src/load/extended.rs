@@ -18,6 +18,8 @@ pub(crate) struct Extras {
     pub planned: Vec<plan::Run>,
     /// Set if the log has only some of these.
     pub part: Option<Part>,
+    /// Description of the nodes, if another engine started them.
+    pub awaited: Option<String>,
     /// A node's counts at the beginning of the idle time before a run, by run and node.
     pub idle: BTreeMap<(u32, StayId), Snapshot<Traffic>>,
     /// The records of the reflector, by run.
@@ -36,7 +38,7 @@ pub(crate) struct Reflected {
 impl Extras {
     /// Returns the extras of a log of `plan` without records.
     pub(crate) fn new(plan: ExtendedPlan, part: Option<Part>) -> Self {
-        Self { planned: plan.runs(), plan, part, idle: BTreeMap::new(), reflected: BTreeMap::new() }
+        Self { planned: plan.runs(), plan, part, awaited: None, idle: BTreeMap::new(), reflected: BTreeMap::new() }
     }
 
     /// Returns the extras of a log whose plan has no extensions.

@@ -38,7 +38,7 @@ pub fn understand(log: Log) -> Experiment {
 /// whole.
 pub(super) fn load(path: &Path) -> Result<(Experiment, Extras), ReadError> {
     let extended = extended_manifest_of(path)?;
-    let extras = Extras::new(extended.plan(), extended.part);
+    let extras = Extras { awaited: extended.awaited.clone(), ..Extras::new(extended.plan(), extended.part) };
     let mut clocks = Clocks(Offsets::default());
     let Summary { manifest, .. } = visit(path, &mut clocks)?;
     let mut loader = Loader::new(extras, manifest, clocks.0);

@@ -37,7 +37,7 @@ pub(super) fn laid_out(study: &Study, supplement: &Supplement) -> Result<(Report
         blocks.push(Block::Table(overview::table(supplement)));
         blocks.push(Block::Text(overview::explanation(supplement)));
     }
-    blocks.push(Block::Text(origin(&study.experiment)));
+    blocks.push(Block::Text(origin(&study.experiment, supplement.extras.awaited.as_deref())));
     faults::with_places(study, &supplement.extras, &mut blocks);
     cost::cost(study, &supplement.extras, &mut blocks);
     faults::detection(study, &mut blocks);
@@ -129,13 +129,13 @@ pub fn headline(study: &Study) -> Table {
     table
 }
 
-fn origin(experiment: &Experiment) -> String {
+fn origin(experiment: &Experiment, awaited: Option<&str>) -> String {
     let manifest = &experiment.manifest;
     format!(
-        "Result {} of plan {}, run on backend {}, started {}, seed {}, commit {}{}.",
+        "Result {} of plan {}, run on {}, started {}, seed {}, commit {}{}.",
         manifest.name,
         manifest.plan.name,
-        manifest.backend,
+        awaited.map_or_else(|| format!("backend {}", manifest.backend), str::to_owned),
         manifest.started,
         manifest.seed,
         manifest.commit,

@@ -78,7 +78,11 @@ pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
 }
 
 fn actions<'a>(plan: &'a ExtendedPlan, run: &Run) -> impl Iterator<Item = Action> + use<'a> {
-    plan.plan.setting(&run.key.setting).into_iter().flat_map(|setting| &setting.faults).filter_map(|it| it.action().ok())
+    plan.plan
+        .setting(&run.key.setting)
+        .into_iter()
+        .flat_map(|setting| &setting.faults)
+        .filter_map(|it| it.action().ok())
 }
 
 /// What each node keeps about every member. This is the part that grows with N².
@@ -112,7 +116,9 @@ impl Members {
 
     fn remedy(self) -> &'static str {
         match self {
-            Self::Joined => "Choose fewer nodes, or start = \"preloaded\" in [cluster], so that they share their members",
+            Self::Joined => {
+                "Choose fewer nodes, or start = \"preloaded\" in [cluster], so that they share their members"
+            }
             Self::Copied => "Choose fewer nodes: a fault that changes a member makes every node copy all members",
             Self::SharedWithRoundTrips => {
                 "Choose fewer nodes, or set probe_timeout_min to probe_timeout in [protocol], so that no node keeps a \

@@ -24,7 +24,9 @@ const STRATEGIES: [(&str, Strategy, kernel::Strategy); 2] = [
 pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'_>) -> Result<Comparison, String> {
     let sizes: &[u32] = if quick { &[64] } else { &[64, 1_000] };
     let mut rows = Vec::new();
-    for (name, strategy, model) in STRATEGIES.into_iter().filter(|it| only.is_none_or(|only| it.0 == format!("{only} 1"))) {
+    for (name, strategy, model) in
+        STRATEGIES.into_iter().filter(|it| only.is_none_or(|only| it.0 == format!("{only} 1")))
+    {
         for (&nodes, loss) in sizes.iter().flat_map(|nodes| [(nodes, 0.0), (nodes, 0.2)]) {
             let seed = netem::seed::child(seed, &format!("ladder/chain/{name}/{nodes}/{loss}"));
             rows.push((name, strategy, Spec { strategy: model, nodes: nodes.into(), loss, seed }));

@@ -3,7 +3,13 @@
 //! The tests run one after the other and under instance names of their own, so that they do not disturb an
 //! experiment on the same machine.
 
+mod application;
+mod engines;
+mod network;
+mod standby;
+#[path = "../support/mod.rs"]
 mod support;
+mod sweeps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -24,19 +30,19 @@ const MASTER_PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-master");
 const PATIENCE: Duration = Duration::from_secs(120);
 
 const PLAN: &str = "name = \"short\"\n[cluster]\nsizes = [3, 5]\n[protocol]\npreset = \"local\"\n\
-                    [events]\ncount = 3\nquiet = \"300ms\"\nlimit = \"20s\"\n";
+                    [events]\ncount = 3\nquiet = \"300ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n";
 
 /// A plan with more events than the test waits for.
 const LONG_PLAN: &str = "name = \"long\"\n[cluster]\nsizes = [4]\n[protocol]\npreset = \"local\"\n\
-                         [events]\ncount = 1000\nquiet = \"200ms\"\nlimit = \"20s\"\n";
+                         [events]\ncount = 1000\nquiet = \"200ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n";
 
 /// A plan whose events leave time for the work that they cause.
 const WORK_PLAN: &str = "name = \"work\"\n[cluster]\nsizes = [3]\n[protocol]\npreset = \"local\"\n\
-                         [events]\ncount = 4\nquiet = \"1s\"\nlimit = \"20s\"\n";
+                         [events]\ncount = 4\nquiet = \"1s\"\nlimit = \"20s\"\nidle = \"200ms\"\n";
 
 /// A plan with constant loss, a killed node, and a second run for which it is started again.
 const LOSSY_PLAN: &str = "name = \"lossy\"\n[cluster]\nsizes = [8]\n[protocol]\npreset = \"local\"\n\
-                          [record]\ninputs = true\n[events]\ncount = 3\nquiet = \"300ms\"\nlimit = \"20s\"\n\
+                          [record]\ninputs = true\n[events]\ncount = 3\nquiet = \"300ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n\
                           [[setting]]\nname = \"crash\"\n[[setting.fault]]\nloss = { probability = 0.2 }\n\
                           [[setting.fault]]\ncrash = {}\nnodes = { named = [\"n004\"] }\n\
                           at = \"1s\"\n[[setting]]\nname = \"loss\"\n[[setting.fault]]\nloss = { probability = 0.2 }\n";
@@ -80,9 +86,15 @@ impl Place {
     }
 
     fn master(&self, backend: &str) -> Command {
+        let mut command = self.master_without_backend();
+        command.args(["--backend", backend]);
+        command
+    }
+
+    fn master_without_backend(&self) -> Command {
         let mut command = Command::new(MASTER_PROGRAM);
         command.arg("run").arg(self.folder.path().join("plan.toml"));
-        command.args(["--backend", backend, "--instance", &self.instance, "--out"]).arg(self.folder.path().join("out"));
+        command.args(["--instance", &self.instance, "--out"]).arg(self.folder.path().join("out"));
         // The folder of notes is part of the test's folder.
         command.env("XDG_RUNTIME_DIR", self.folder.path());
         command
@@ -131,6 +143,42 @@ impl Place {
         }
         found
     }
+}
+
+/// Runs a command that must succeed, and returns its output.
+fn succeed(command: &mut Command) -> String {
+    let output = command.output().expect("it starts");
+    assert!(output.status.success(), "{}", text(&output));
+    text(&output)
+}
+
+/// Runs a command that must fail with these words.
+fn refuse(command: &mut Command, words: &str) {
+    let output = command.output().expect("it starts");
+    assert!(!output.status.success() && text(&output).contains(words), "{words}: {}", text(&output));
+}
+
+/// Returns true if this machine lets the test run this command. Otherwise says that the test is skipped.
+fn can(command: &str) -> bool {
+    let is_possible = Command::new("sh").args(["-c", command]).output().is_ok_and(|output| output.status.success());
+    if !is_possible {
+        println!("skipped: this machine cannot run: {command}");
+    }
+    is_possible
+}
+
+fn has_macvlan() -> bool {
+    can("unshare --net sh -c 'ip link add a type veth peer name b && ip link add link a name c type macvlan'")
+}
+
+fn has_docker() -> bool {
+    has_macvlan() && can("docker version")
+}
+
+/// Removes the images of an instance, and these others.
+fn remove_images(place: &Place, others: &[&str]) {
+    let own = ["node", "master"].map(|kind| format!("hearsay-{kind}:{}", place.instance));
+    succeed(Command::new("docker").args(["image", "rm", "--force"]).args(own).args(others));
 }
 
 fn text(output: &Output) -> String {
@@ -341,9 +389,5 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
     assert!(removed.contains("1 master container, 4 node containers, 1 network"), "{removed}");
     assert_eq!(long.clean(), "removed: nothing\n");
     assert!(!long.log().lines.is_empty());
-    for kind in ["node", "master"] {
-        let image = format!("hearsay-{kind}:{}", place.instance);
-        let removed = Command::new("docker").args(["image", "rm", "--force", &image]).output();
-        assert!(removed.is_ok_and(|output| output.status.success()), "the test's image {image} stays");
-    }
+    remove_images(&place, &[]);
 }

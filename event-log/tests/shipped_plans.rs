@@ -1,0 +1,120 @@
+//! Tests the plans of this repository, and the example of its guide.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use event_log::plan::{Action, ExtendedPlan, Plan};
+
+/// Returns the plans of the repository.
+fn own_plans() -> Vec<(PathBuf, Plan)> {
+    plans_in("../experiments/plans")
+}
+
+fn plans_in(folder: &str) -> Vec<(PathBuf, Plan)> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
+    let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
+        .expect("the plans' folder")
+        .map(|entry| entry.expect("an entry of the folder").path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "toml"))
+        .collect();
+    files.sort();
+    files
+        .into_iter()
+        .map(|path| (path.clone(), ExtendedPlan::load(&path).unwrap_or_else(|error| panic!("{error}")).plan))
+        .collect()
+}
+
+#[test]
+fn every_plan_of_the_repository_is_good_and_asks_a_question() {
+    let plans = own_plans();
+    let names: Vec<&str> = plans.iter().map(|(_, plan)| plan.name.as_str()).collect();
+    assert_eq!(
+        names,
+        [
+            "delay",
+            "eager",
+            "large",
+            "leave",
+            "loss",
+            "mixed",
+            "network",
+            "overview",
+            "peers-crash",
+            "peers-idle",
+            "peers-join",
+            "peers",
+            "quick",
+            "reality-eager",
+            "reality",
+            "regions",
+            "scale",
+            "sleep",
+            "spread",
+            "worker"
+        ]
+    );
+    for (path, plan) in &plans {
+        assert_eq!(path.file_stem().and_then(|stem| stem.to_str()), Some(plan.name.as_str()), "{}", path.display());
+        assert!(plan.question.ends_with('?'), "{}: its question is {:?}", path.display(), plan.question);
+        // The default plan must be short. The others ask about crashes, and the cost of joining and of idle nodes.
+        let enough = plan.events.count >= 20
+            || ["overview", "peers-crash", "peers-idle", "peers-join"].contains(&plan.name.as_str());
+        assert!(enough, "{}: too few events for a band of 10 to 90 %", path.display());
+    }
+}
+
+#[test]
+fn the_plans_of_the_answer_have_the_events_that_their_tests_need() {
+    let plans = plans_in("../experiments/plans/answer");
+    assert!(plans.len() >= 17, "a plan without and one with loss for each strategy, and those in virtual time");
+    for (path, plan) in &plans {
+        let stem = path.file_stem().and_then(|stem| stem.to_str()).expect("a name");
+        assert_eq!(plan.name, format!("answer-{stem}"), "{}", path.display());
+        assert!(plan.question.ends_with('?'), "{}: its question is {:?}", path.display(), plan.question);
+        let simulated = stem.ends_with("-sim");
+        assert!(plan.events.count >= if simulated { 20 } else { 100 }, "{}", path.display());
+        assert_eq!(plan.settings.len(), if stem.ends_with("-loss") { 2 } else { 1 }, "{}", path.display());
+    }
+}
+
+/// A sleeper is suspected at the earliest a protocol period after it fell asleep, and declared dead after the
+/// shortest suspicion timeout (Lifeguard, LHA-Suspicion): α·max(1, log10 N)·T′ or `suspicion_min`. Its refutation
+/// needs half a second to spread.
+#[test]
+fn no_sleeper_of_the_plans_can_be_declared_dead() {
+    let mut sleeps = 0;
+    for (path, plan) in own_plans() {
+        let config = plan.protocol.config().expect("checked while it was read");
+        let smallest = plan.cluster.sizes.iter().copied().min().expect("at least one size");
+        let factor = f64::from(config.suspicion_multiplier) * f64::from(smallest).log10().max(1.0);
+        let shortest = config.probe_interval.mul_f64(factor).max(config.suspicion_min);
+        let spread = Duration::from_millis(500);
+        for fault in plan.settings.iter().flat_map(|setting| &setting.faults) {
+            if let Ok(Action::Sleep(sleep)) = fault.action() {
+                sleeps += 1;
+                let awake = sleep.duration.get() + spread;
+                assert!(awake <= shortest + config.probe_interval, "{}: {fault} reaches {shortest:?}", path.display());
+            }
+        }
+    }
+    assert!(sleeps >= 2, "sleep and mixed have sleepers");
+}
+
+/// The example in experiments/README.md must be a valid plan, and the errors that it quotes must be the real ones.
+#[test]
+fn the_guide_tells_the_truth() {
+    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/README.md");
+    let guide = std::fs::read_to_string(guide).expect("the guide");
+    let block = |kind: &str| {
+        let (_, rest) = guide.split_once(&format!("```{kind}\n")).expect("the block begins");
+        rest.split_once("```").expect("the block ends").0
+    };
+    let example = block("toml");
+    let plan = ExtendedPlan::parse("plan.toml", example).unwrap_or_else(|error| panic!("{error}")).plan;
+    let error = |text: &str| ExtendedPlan::parse("plan.toml", text).expect_err(text).to_string();
+    assert_eq!((plan.runs().len(), plan.settings[1].faults.len()), (4, 2));
+    let spoiled = [("probability = 0.1 }", "probability = 1.4 }"), ("random = 2", "random = 9")];
+    let errors: Vec<String> = spoiled.iter().map(|(good, bad)| error(&example.replace(good, bad))).collect();
+    let quoted: Vec<&str> = block("text").lines().collect();
+    assert_eq!(errors, quoted);
+}

@@ -1,0 +1,61 @@
+//! Outages that applications ask for.
+
+use event_log::record::APPLICATION_FAULTS;
+
+use super::*;
+
+/// The nodes with the last octets 1, 2 and 3 ask for an outage at once, before the run has begun.
+const SCRIPT: &str = r#"
+api() { curl --silent --show-error --fail --unix-socket "$HEARSAY_API" "http://agent/api/$@"; }
+case $(api self) in
+    *.0.1:7400*) api faults --json '{"sleep": "300ms"}' ;;
+    *.0.2:7400*) api faults --json '{"leave": true}' ;;
+    *.0.3:7400*) api faults --json '{"crash": true}' ;;
+esac
+"#;
+
+fn place(tag: &str, image: &str) -> Place {
+    let place =
+        Place::new(tag, &format!("{image}\napplication = [\"sh\", \"outage.sh\"]\n{}", PLAN.replace("3, 5", "5")));
+    fs::write(place.folder.path().join("outage.sh"), SCRIPT).unwrap();
+    place
+}
+
+fn assert_outages(log: &Log) {
+    let ordered = support::told(log).into_iter().filter_map(|what| match what {
+        RecordBody::FaultOrdered { fault, text, .. } if *fault >= APPLICATION_FAULTS => text.split(',').next(),
+        _ => None,
+    });
+    assert_eq!(ordered.collect::<BTreeSet<_>>(), ["crash of n003", "leave of n002", "sleep 300ms of n001"].into());
+    assert!(support::told(log).contains(&&RecordBody::NodeKilled { name: "n003".to_owned() }));
+    assert!(log.lines.iter().any(|line| line.node == "n002" && line.record.what == RecordBody::NodeStopped));
+    assert_eq!(support::told(log).last(), Some(&&RecordBody::RunEnded { complete: true }));
+    assert!(support::warnings(log).is_empty(), "{:?}", support::warnings(log));
+}
+
+#[test]
+fn the_master_expects_the_outages_that_applications_ask_for() {
+    let _turn = one_at_a_time();
+    if can("curl --help all | grep -e --json") {
+        let place = place("out", "");
+        succeed(&mut place.master("local"));
+        assert_outages(&place.log());
+    }
+}
+
+#[test]
+fn an_application_runs_in_its_image() {
+    let _turn = one_at_a_time();
+    if !has_docker() || !can("curl --help all | grep -e --json") {
+        return;
+    }
+    let image = format!("hearsay-application:t{}", std::process::id());
+    let place = place("img", &format!("image = \"{image}\""));
+    let import = "set -- /bin/sh $(command -v curl); { echo $@; ldd $@ | grep -o '/[^ :]* '; } | tr ' ' '\\n' | sort -u | \
+                  grep . | tar --create --dereference --files-from - | docker import - \"$0\"";
+    succeed(Command::new("sh").args(["-c", import, &image]));
+    let output = place.master("auto").output().unwrap();
+    remove_images(&place, &[&image]);
+    assert!(output.status.success() && text(&output).contains("backend: docker"), "{}", text(&output));
+    assert_outages(&place.log());
+}

@@ -1,0 +1,61 @@
+//! The choice of the container engine.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixListener;
+
+use super::*;
+
+/// Plays a rootless engine at a socket in `folder`, and returns its address.
+fn rootless_engine(folder: &Path) -> String {
+    let socket = folder.join("engine.sock");
+    let listener = UnixListener::bind(&socket).unwrap();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let head: Vec<String> =
+                BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+            let body = match head.first().and_then(|line| line.split(' ').nth(1)) {
+                Some("/version") => r#"{"ApiVersion": "1.52", "MinAPIVersion": "1.44"}"#,
+                Some("/v1.44/info") => r#"{"SecurityOptions": ["name=seccomp,profile=builtin", "name=rootless"]}"#,
+                _ => "[]",
+            };
+            let _ = write!(stream, "HTTP/1.0 200 OK\r\n\r\n{body}");
+        }
+    });
+    format!("unix://{}", socket.display())
+}
+
+#[test]
+fn docker_host_is_honoured_or_refused_by_name() {
+    let place = Place::new("host", PLAN);
+    for host in ["tcp://127.0.0.1:1", "ssh://nobody@127.0.0.1:1"] {
+        refuse(place.master("docker").env("DOCKER_HOST", host), &format!("DOCKER_HOST names {host}"));
+    }
+    refuse(place.master("docker").env("DOCKER_HOST", rootless_engine(place.folder.path())), "it is rootless");
+}
+
+#[test]
+fn a_context_is_honoured_or_refused_by_name() {
+    if !can("docker context ls") {
+        return;
+    }
+    let place = Place::new("ctx", PLAN);
+    let configure = |command: &mut Command| {
+        command.env("DOCKER_CONFIG", place.folder.path()).env_remove("DOCKER_HOST").env_remove("DOCKER_CONTEXT");
+    };
+    let docker = |arguments: &[&str]| {
+        let mut command = Command::new("docker");
+        configure(&mut command);
+        succeed(command.arg("context").args(arguments));
+    };
+    let master = || {
+        let mut command = place.master("docker");
+        configure(&mut command);
+        command
+    };
+    docker(&["create", "far", "--docker", "host=tcp://127.0.0.1:1"]);
+    docker(&["create", "own", "--docker", &format!("host={}", rootless_engine(place.folder.path()))]);
+    docker(&["use", "own"]);
+    refuse(&mut master(), "it is rootless");
+    refuse(master().env("DOCKER_CONTEXT", "far"), "the Docker context \"far\" names tcp://127.0.0.1:1");
+    refuse(master().env("DOCKER_CONTEXT", "gone"), "gone");
+}

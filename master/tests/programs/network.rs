@@ -1,0 +1,116 @@
+//! Faults in the network.
+
+use event_log::record::{FaultCounts, MemberState};
+
+use super::*;
+
+const PLAN: &str = r#"name = "network"
+[cluster]
+sizes = [6]
+[protocol]
+preset = "local"
+[events]
+count = 4
+quiet = "500ms"
+idle = "0s"
+[[setting]]
+name = "faults"
+fault = [
+    { loss = { probability = 0.1, burst = 3 } },
+    { delay = { mean = "20ms" } },
+    { sleep = { duration = "300ms" }, nodes = { named = ["n001"] }, at = "200ms" },
+    { leave = {}, nodes = { named = ["n002"] }, at = "600ms" },
+    { crash = {}, nodes = { named = ["n003"] }, at = "1s" },
+]
+"#;
+
+/// Returns the last counts of the fault models under each name that begins with `prefix`.
+fn counts(log: &Log, prefix: &str) -> Vec<FaultCounts> {
+    let each =
+        log.lines.iter().filter(|line| line.node.starts_with(prefix)).filter_map(|line| match line.record.what {
+            RecordBody::Faults(counts) => Some((&line.node, counts)),
+            _ => None,
+        });
+    each.collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+fn the_network_carries_out_all_faults(backend: &str) -> Place {
+    let place = Place::new(&backend[..2], PLAN);
+    succeed(place.master(backend).args(["--place", "network"]));
+    let log = place.log();
+    let network = counts(&log, "network/");
+    assert_eq!(network.len(), 6);
+    assert!(network.iter().all(|it| it.delayed > 0 && it.delay_sum_ns == it.delayed as f64 * 20e6), "{network:?}");
+    assert!(network.iter().any(|it| it.loss_dropped > 0), "{network:?}");
+    assert!(counts(&log, "n0").iter().all(|it| it.loss_trials + it.delayed == 0), "the nodes add nothing");
+
+    let mut started = BTreeMap::new();
+    for line in &log.lines {
+        if let RecordBody::EventStarted { event, .. } = &line.record.what {
+            started.insert(event, line.record.at_ns);
+        }
+    }
+    for line in &log.lines {
+        if let RecordBody::EventReceived { event, .. } = &line.record.what {
+            assert!(line.record.at_ns >= started[event] + 20_000_000, "{line:?}");
+        }
+    }
+    let has = |node: &str, wanted: &dyn Fn(&RecordBody) -> bool| {
+        log.lines.iter().any(|line| line.node == node && wanted(&line.record.what))
+    };
+    assert!(has("n001", &|what| *what == RecordBody::FaultApplied { fault: 2, active: false }), "it slept and woke");
+    assert!(has("n002", &|what| *what == RecordBody::NodeStopped), "it left");
+    assert!(has(MASTER, &|what| *what == RecordBody::NodeKilled { name: "n003".to_owned() }));
+    assert!(has("n004", &|what| matches!(what, RecordBody::MemberChanged { state: MemberState::Dead, .. })));
+    assert_eq!(place.clean(), "removed: nothing\n");
+    place
+}
+
+#[test]
+fn between_namespaces() {
+    let _turn = one_at_a_time();
+    if has_macvlan() {
+        the_network_carries_out_all_faults("netns");
+    }
+}
+
+#[test]
+fn between_containers() {
+    let _turn = one_at_a_time();
+    if has_docker() {
+        remove_images(&the_network_carries_out_all_faults("docker"), &[]);
+    }
+}
+
+#[test]
+fn an_echo_pair_suffers_the_faults_and_tcp_passes() {
+    let _turn = one_at_a_time();
+    if has_macvlan() && can("python3 --version") {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/reflector.py");
+        let output =
+            succeed(Command::new("python3").arg(script).args([MASTER_PROGRAM, "--count=12000", "--rate=3000"]));
+        assert!(output.contains("loss: asked 10.00 %") && output.contains("delay: asked 20.000 ms"), "{output}");
+    }
+}
+
+#[test]
+fn places_without_a_reflector_are_refused_by_name() {
+    let place = Place::new("no", PLAN);
+    refuse(place.master("local").args(["--place", "network"]), "backend local");
+    refuse(place.master("docker").args(["--place", "network", "--parent", "none0"]), "omit --parent");
+    refuse(place.master_without_backend().args(["--place", "network", "--await-nodes"]), "one machine only");
+    refuse(Command::new(MASTER_PROGRAM).args(["reflect", "--loss", "10"]), "write a percentage as 10%");
+    refuse(Command::new(MASTER_PROGRAM).args(["reflect", "--loss", "0.9", "--burst", "2"]), "raise burst to 9");
+    let mut node = Command::new(node_program());
+    refuse(node.args(["--bind", "127.0.0.1:1", "--obey", "network"]).env_remove("HEARSAY_TOKEN"), "needs a token");
+    assert!(!place.folder.path().join("out").exists());
+}
+
+#[test]
+fn nodes_lose_in_bursts_themselves() {
+    let _turn = one_at_a_time();
+    let place = Place::new("burst", PLAN);
+    succeed(&mut place.master("local"));
+    let counts = counts(&place.log(), "n0");
+    assert!(counts.iter().all(|it| it.loss_trials > 0) && counts.iter().any(|it| it.loss_dropped > 0), "{counts:?}");
+}

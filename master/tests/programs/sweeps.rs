@@ -1,0 +1,143 @@
+//! Repetitions, resumed results and parts on real nodes, and the measurements that real and simulated runs share.
+
+use event_log::plan::{ExtendedPlan, origins};
+
+use super::*;
+
+fn complete_runs(log: &Log) -> Vec<u32> {
+    let ends = log.lines.iter().filter(|line| line.record.what == RecordBody::RunEnded { complete: true });
+    ends.map(|line| line.run).collect()
+}
+
+#[test]
+fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
+    let _turn = one_at_a_time();
+    let place = Place::new("res", &format!("repeat = 2\n{PLAN}"));
+    let result = place.folder.path().join("out/latest");
+    let resume = || {
+        let mut command = place.master("auto");
+        command.arg("--resume").arg(&result);
+        command
+    };
+    let mut master = place.master("local").args(["--seed", "9"]).spawn().unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    let read = || fs::read_to_string(result.join("records.jsonl")).unwrap_or_default();
+    while read().matches("event_completed").count() < 4 {
+        assert!(Instant::now() < deadline);
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    master.kill().unwrap();
+    master.wait().unwrap();
+    let before = read();
+
+    refuse(resume().args(["--seed", "8"]), "--seed 9");
+    refuse(resume().args(["--part", "1/2"]), "all runs");
+    refuse(resume().env("HEARSAY_COMMIT", "other"), "and this is other");
+    refuse(place.master("netns").arg("--resume").arg(&result), "--backend local");
+    let other = Place::new("res", PLAN);
+    refuse(other.master("local").arg("--resume").arg(&result), "another plan");
+    assert_eq!(read(), before, "a refusal changes nothing");
+
+    assert!(succeed(&mut resume()).contains("1 runs are finished"));
+    assert_complete(&place.log(), &[3, 5, 3, 5], 3);
+    assert_eq!(complete_runs(&place.log()), [0, 1, 2, 3]);
+    let discarded = fs::read_to_string(result.join("discarded.jsonl")).unwrap();
+    assert!(before.lines().all(|line| read().contains(line) || discarded.contains(line)), "nothing is lost");
+    let finished = read();
+    succeed(&mut resume());
+    assert_eq!(read(), finished);
+}
+
+#[test]
+fn parts_of_real_runs_merge_into_the_whole() {
+    let _turn = one_at_a_time();
+    let place = Place::new("part", &PLAN.replace("3, 5", "3, 4, 5"));
+    let out = place.folder.path().join("out");
+    let parts = ["2/2", "1/2"].map(|part| {
+        succeed(place.master("local").args(["--part", part]));
+        out.join("latest").canonicalize().unwrap()
+    });
+    assert_eq!(complete_runs(&place.log()), [0, 2]);
+    event_log::sweep::merge(&parts, &out).unwrap();
+    assert_complete(&place.log(), &[3, 4, 5], 3);
+}
+
+#[test]
+fn a_failed_run_of_a_sweep_is_tried_once_more() {
+    let _turn = one_at_a_time();
+    let application = "application = [\"sh\", \"-c\", \"! mkdir once\"]\nrepeat = 2\n";
+    let place = Place::new("retry", &format!("{application}{}", PLAN.replace("3, 5", "3")));
+    succeed(&mut place.master("local"));
+    let log = place.log();
+    assert_eq!(complete_runs(&log), [0, 1]);
+    let warnings = support::warnings(&log);
+    assert!(warnings.len() == 1 && warnings[0].contains("run 1 is tried a second time"), "{warnings:?}");
+
+    let place = Place::new("retry", &format!("{}{PLAN}", application.replace("! mkdir once", "false")));
+    refuse(&mut place.master("local"), "ended early");
+}
+
+#[test]
+fn real_and_simulated_runs_have_the_same_origins_and_victims() {
+    let _turn = one_at_a_time();
+    let fault = "[[setting]]\nname = \"s\"\nfault = [{ loss = { probability = 0.1 }, nodes = { random = 2 } }, \
+                 { leave = {}, nodes = { random = 1 } }]\n";
+    let place = Place::new("same", &format!("{}{fault}", PLAN.replace("3, 5", "6").replace("count = 3", "count = 8")));
+    succeed(&mut place.master("local"));
+    let plan = ExtendedPlan::load(&place.folder.path().join("plan.toml")).unwrap();
+    let request = gossip_sim::run::Request {
+        plan: &plan.plan,
+        plan_text: "",
+        out: &place.folder.path().join("sim"),
+        build: event_log::circumstances::Build { commit: String::new(), dirty: false },
+        threads: 1,
+        show: gossip_sim::run::Show::No,
+    };
+    let (real, simulated) = (place.log(), support::read(&gossip_sim::run::run(&request).unwrap().folder));
+    let choices = |log: &Log| -> BTreeSet<String> {
+        let each = log.lines.iter().filter_map(|line| match &line.record.what {
+            RecordBody::EventStarted { index, .. } => Some(format!("event {index} at {}", line.node)),
+            RecordBody::FaultOrdered { text, target, .. } => Some(format!("{text}: {target}")),
+            _ => None,
+        });
+        each.collect()
+    };
+    assert_eq!(choices(&real).len(), 8 + 3);
+    assert_eq!(choices(&real), choices(&simulated));
+
+    // Each event waits for its own part of a round after the end of the one before.
+    let (key, round) = (&plan.runs()[0].key, plan.plan.protocol.config().unwrap().gossip_interval);
+    let mut completed_ns = 0;
+    for line in &real.lines {
+        match line.record.what {
+            RecordBody::EventCompleted { .. } => completed_ns = line.record.at_ns,
+            RecordBody::EventStarted { index, .. } => {
+                assert!(Duration::from_nanos(line.record.at_ns - completed_ns) >= origins::phase(1, key, index, round));
+            }
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn idle_traffic_is_measured_after_the_news_of_the_joins() {
+    let _turn = one_at_a_time();
+    let plan = "name = \"idle\"\n[cluster]\nsizes = [12]\n[events]\ncount = 1\nquiet = \"200ms\"\nidle = \"2s\"\n\
+                [[setting]]\nname = \"first\"\n[[setting]]\nname = \"later\"\n";
+    let place = Place::new("idle", plan);
+    succeed(&mut place.master("local"));
+    let log = place.log();
+    let idle_bytes = |run: u32| -> u64 {
+        let of_node = |node: String| {
+            let lines = log.lines.iter().filter(|line| line.run == run && line.node == node);
+            let mut sent = lines.filter_map(|line| match line.record.what {
+                RecordBody::Traffic { bytes_sent, .. } => Some(bytes_sent),
+                _ => None,
+            });
+            let first = sent.next().unwrap();
+            sent.next().unwrap() - first
+        };
+        (0..12).map(event_log::plan::node_name).map(of_node).sum()
+    };
+    assert!(0 < idle_bytes(0) && idle_bytes(0) < 2 * idle_bytes(1), "{} and {}", idle_bytes(0), idle_bytes(1));
+}
