@@ -56,6 +56,8 @@ impl Sheet {
         let is_skipped = |line: &str| line.trim_start().starts_with('#') || line.starts_with("sep=");
         let lines: Vec<&str> = text.lines().map(|line| if is_skipped(line) { "" } else { line }).collect();
         let separator = separator(&lines);
+        // The rows of a Markdown table begin with a bar, and the text around it does not.
+        let lines: Vec<&str> = lines.iter().map(|line| line.strip_prefix("| ").unwrap_or(line)).collect();
         let text = lines.join("\n");
         let mut builder = csv::ReaderBuilder::new();
         let reader = builder.delimiter(separator).has_headers(false).flexible(true).from_reader(text.as_bytes());

@@ -57,6 +57,7 @@ fn every_form_of_a_matrix_gives_the_same_regions() {
             ",Dallas,London,Tokyo,Mean,Remarks\nDallas,,111,140,125,ok\nLondon,111,,231,171,\nTotal,111,111,371,,\n",
             keys,
         ),
+        ("| Mean (ms) | A | B | C |\n| --- | :-: |\n| **A** | | 111 | 140 |\n| **B** | | | 231 |\nA caption\n", keys),
         ("Region,London,Tokyo\nDallas,111,140\nLondon,,231\n", keys),
         ("Region,Dallas,London\nLondon,111,\nTokyo,140,231\n", keys),
         ("RTT (ms),Dallas,London,Tokyo\ntokyo,140,231,-\nDALLAS,n/a,111,140\nLondon,111,—,231\n", ""),

@@ -41,6 +41,8 @@ fn drop_additions(rows: &mut Vec<Row>) {
 /// direction. The regions are in the order of the columns.
 pub(super) fn read(text: &str, options: Options) -> Result<Latency, Fault> {
     let mut sheet = Sheet::parse(text);
+    // A table from a web page may have its names in Markdown's bold type.
+    sheet.rows.iter_mut().flat_map(|row| &mut row.cells).for_each(|cell| *cell = cell.trim_matches('*').to_owned());
     drop_additions(&mut sheet.rows);
     let Some((titles, [header, rows @ ..])) =
         sheet.rows.iter().position(has_several_cells).map(|at| sheet.rows.split_at(at))
