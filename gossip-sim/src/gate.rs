@@ -17,7 +17,8 @@ use thiserror::Error;
 
 use self::table::HEADER;
 pub use self::table::{TableError, check_rows, from_csv, read_table, to_csv};
-use crate::run::{SimError, Sweep};
+use crate::meter::Meter;
+use crate::run::{Show, SimError, Sweep};
 
 /// Runs of the plan, each with a seed of its own: the plan's seed and those that follow it.
 pub const SEEDS: u64 = 40;
@@ -67,18 +68,20 @@ pub enum GateError {
 /// # Errors
 /// [`GateError`].
 pub fn measure(plan: &Plan, seeds: u64, threads: usize) -> Result<Vec<Cell>, GateError> {
-    measure_extended(&plan.clone().into(), seeds, threads)
+    measure_extended(&plan.clone().into(), seeds, threads, Show::No)
 }
 
 /// Same as [`measure`] for an extended plan. Its repetitions are further samples, and it has no idle time.
 ///
 /// # Errors
 /// [`GateError`].
-pub fn measure_extended(plan: &ExtendedPlan, seeds: u64, threads: usize) -> Result<Vec<Cell>, GateError> {
+pub fn measure_extended(plan: &ExtendedPlan, seeds: u64, threads: usize, show: Show) -> Result<Vec<Cell>, GateError> {
     let (mut plan, keys) = (plan.clone(), keys_of(plan));
     plan.extensions.idle = netem::spec::Span::default();
     let mut samples = vec![Samples::default(); keys.len()];
-    for _ in 0..seeds {
+    let mut meter = Meter::new(show);
+    for done in 0..seeds {
+        meter.update(done as f64 / seeds as f64, &format!("{done} of {seeds} seeds"));
         let out = tempfile::tempdir()?;
         let mut sweep = Sweep::new(&plan, Build { commit: String::new(), dirty: false });
         sweep.threads = threads;

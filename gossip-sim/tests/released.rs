@@ -169,3 +169,13 @@ fn renamed_items_work_under_their_old_names() {
     let node = gossip_core::Node::with_view(Instant::ZERO, Config::lan(), &gossip_core::Setup::new(1), &view).unwrap();
     assert_eq!(node.random_member(7).unwrap().addr, 2);
 }
+
+#[test]
+fn an_old_result_is_rerun_without_the_idle_time_that_it_never_had() {
+    let copy = unpack(LABS[1]);
+    // The exit code depends on whether the protocol has changed since.
+    let arguments = ["rerun", "results/sim", "--out", "again"];
+    std::process::Command::new(PROGRAM).args(arguments).current_dir(&copy).output().unwrap();
+    let log = fs::read_to_string(copy.path().join("again/latest/records.jsonl")).unwrap();
+    assert!(log.find("\"run_started\"").unwrap() < log.find("\"traffic\"").unwrap());
+}

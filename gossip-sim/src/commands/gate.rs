@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use gossip_sim::gate::{SEEDS, check_rows, compare, keys_of, measure_extended, read_table, table_of, to_csv};
+use gossip_sim::run::Show;
 
 use super::plans;
 
@@ -52,7 +53,7 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
         stored
     };
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
-    let measured = measure_extended(&plan, SEEDS, threads).map_err(|error| error.to_string())?;
+    let measured = measure_extended(&plan, SEEDS, threads, Show::Yes).map_err(|error| error.to_string())?;
     let table = to_csv(&measured);
     let _ = write!(std::io::stdout(), "{table}");
     if arguments.store {
