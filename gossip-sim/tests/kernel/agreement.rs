@@ -49,6 +49,7 @@ fn compare(name: &str, a: &[Outcome], b: &[Outcome], continuous: bool) {
 }
 
 #[test]
+#[ignore = "a long test of a frozen study: run it before a release"]
 fn the_chain_agrees_with_every_node_from_a_hundred_to_a_million() {
     // A tenth of forty runs tells nothing apart: a debug build plays more of smaller clusters, whose nodes still fill two chunks.
     let largest = if cfg!(debug_assertions) { (70_000, 200, 2000) } else { (1_000_000, 40, 1000) };
@@ -66,6 +67,7 @@ fn the_chain_agrees_with_every_node_from_a_hundred_to_a_million() {
 }
 
 #[test]
+#[ignore = "a long test of a frozen study: run it before a release"]
 fn calls_that_are_left_out_would_have_changed_nothing() {
     for strategy in &ALL[..8] {
         for loss in [0.0, 0.2] {
@@ -102,6 +104,7 @@ fn naive(strategy: Strategy, n: usize, loss: f64, stream: &mut Stream) -> brute:
 }
 
 #[test]
+#[ignore = "a long test of a frozen study: run it before a release"]
 fn every_strategy_does_what_its_naive_simulation_does() {
     let more = [
         Strategy::MedianCounter,
