@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Computes the numbers and figures of experiments/FINDINGS.md again, and compares the verdicts with those stated there.
+# Runs the older studies (docs/lab/old-studies.md), and compares their verdicts with experiments/verdicts.txt.
 #
 #   experiments/reproduce.sh [--quick] [--out DIR] [--backend auto|docker|netns|local] [--peers]
 #
@@ -125,4 +125,4 @@ if other=$(grep -Fxv -f "$here/verdicts.txt" "$out/verdicts.txt"); then
     echo "everything is in $out"
     exit 1
 fi
-echo "the verdicts agree with FINDINGS.md; everything is in $out"
+echo "the verdicts agree with experiments/verdicts.txt; everything is in $out"

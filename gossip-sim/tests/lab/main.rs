@@ -3,6 +3,7 @@
 mod answer;
 mod extended;
 mod inputs;
+mod script;
 mod sweeps;
 mod times;
 
