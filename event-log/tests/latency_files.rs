@@ -92,6 +92,8 @@ fn what_cannot_be_read_is_refused_with_its_place_and_a_remedy() {
         (",a,b\nc,,10\nd,10,\n", keys, "no column is called \"c\""),
         (",a,b\na,,10\nb,10,\nall,10,10\n", keys, "times:4: no column is called \"all\""),
         ("time,host\n5,7\n6,7\n", keys, "only one column"),
+        ("latency\nn/a\n5\n7\n", keys, "times:2:"),
+        ("about 3\n5\n7\n", keys, "times:1:"),
         ("NaN\n5\n7\n", keys, "times:1:"),
         ("0,10,20\n10,0,5\n20,5,0\n", keys, "must name the regions"),
         ("0.5\n0.7\n", "", "times:1: 0.5 has no unit"),

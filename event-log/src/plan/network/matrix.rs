@@ -11,7 +11,7 @@ use crate::sheet::{Row, Sheet};
 /// Cells that stand for no measurement.
 const BLANKS: [&str; 9] = ["", "-", "--", "–", "—", "x", "n/a", "na", "nan"];
 
-fn is_blank(cell: &str) -> bool {
+pub(super) fn is_blank(cell: &str) -> bool {
     BLANKS.iter().any(|blank| cell.eq_ignore_ascii_case(blank))
 }
 
@@ -73,8 +73,8 @@ pub(super) fn read(text: &str, options: Options) -> Result<Latency, Fault> {
     }
     let between = complete(&times, &names, options.within)?;
     if options.round_trip.is_none() {
-        let message = "the matrix does not say which times it has: add round_trip = true beside the file's name if they \
-                       are round trips, as most published ones are, or round_trip = false if they are one-way";
+        let message = "the matrix does not say which times it has: add round_trip = true beside the file's name if \
+                       they are round trips, as most published ones are, or round_trip = false if they are one-way";
         return Err((None, message.to_owned()));
     }
     Ok(Latency::Regions(Regions { between }))

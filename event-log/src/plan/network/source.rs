@@ -151,6 +151,14 @@ pub(super) fn read(folder: &Path, text: &str) -> Result<Latency, String> {
 /// The line of a fault in a file, if it has one, and the message.
 pub(super) type Fault = (Option<usize>, String);
 
+/// Returns true for a title or the name of a list's column. Just above the times, `n/a` and `about 5` are bad times.
+fn is_heading(line: &str, next: &str) -> bool {
+    let is_like_a_time =
+        || matrix::is_blank(line) || line.parse::<f64>().is_ok() || line.rsplit(' ').next().is_some_and(is_numeric);
+    line.starts_with(|letter: char| letter.is_alphabetic() || matches!(letter, '(' | '['))
+        && !(is_numeric(next) && is_like_a_time())
+}
+
 /// Returns the quantiles of a list of times, which may have a heading. Without any unit, whole numbers are nanoseconds.
 fn list(mut lines: &[(usize, &str)], mut options: Options) -> Result<Latency, Fault> {
     if options.within.is_some() {
@@ -160,8 +168,7 @@ fn list(mut lines: &[(usize, &str)], mut options: Options) -> Result<Latency, Fa
         ));
     }
     while let [(number, heading), rest @ ..] = lines
-        && heading.starts_with(|letter: char| letter.is_alphabetic() || letter == '(' || letter == '[')
-        && heading.parse::<f64>().is_err()
+        && is_heading(heading, rest.first().map_or("", |next| next.1))
     {
         if heading.contains(',') && rest.iter().any(|(_, line)| is_numeric(line) && line.contains(',')) {
             let message = "these commas may separate columns or be decimal marks: a list of times must have only one \
