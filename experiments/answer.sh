@@ -12,7 +12,8 @@
 #
 # A row of answer.csv is one value: the section of FINDINGS.md and the first cell of its table row (`label`); the
 # value and its tolerance, absolute or in %; the command that prints it as CSV; the first cells of its row there,
-# joined by `/`, and its column; and `docker` if it needs real containers. No cell may contain a comma.
+# joined by `/`, and its column; and `docker` if it needs real containers. No cell may contain a comma. In a
+# command, the word RESULT stands for the result of the containers.
 #
 # The exit code is 0 if nothing failed. Skipped rows are counted separately.
 set -euo pipefail
@@ -21,6 +22,7 @@ export LC_ALL=C
 here=$(dirname -- "$(readlink -f -- "${BASH_SOURCE[0]}")")
 root=$(dirname -- "$here")
 header=section,label,value,tolerance,command,row,column,needs
+containers='experiments/run.sh experiments/plans/ladder/containers.toml --backend docker'
 docker=yes result='' compute=yes store=no limit=1200 bin=''
 passed=0 failed=0 skipped=0
 
@@ -61,7 +63,8 @@ trap 'rm -rf -- "$work"' EXIT
 tr -d '\r' <"$here/answer.csv" | grep . >"$work/table" || fail "$here/answer.csv is missing or empty"
 [ "$(head -n 1 "$work/table")" = "$header" ] || fail "answer.csv must begin with $header"
 awk -F, 'NF != 8 || $4 !~ /^[0-9]+(\.[0-9]+)?%?$/ && NR > 1 || $8 !~ /^(docker|needs|)$/ { print; exit 1 }' \
-    "$work/table" >"$work/bad" || fail "answer.csv: expected 8 cells and a tolerance such as 0.1 or 5%: $(cat "$work/bad")"
+    "$work/table" >"$work/bad" ||
+    fail "answer.csv: expected 8 cells and a tolerance such as 0.1 or 5%: $(cat "$work/bad")"
 
 # Each row of a table in FINDINGS.md must have exactly the values that answer.csv has for it, in their order.
 check_text() {
@@ -112,7 +115,11 @@ run() {
         printf '=== %s (%s s)\n' "$1" "$SECONDS" >&2
         # Splits the words and expands their patterns.
         for word in $1; do
-            case $word in RESULT) words+=("$result") ;; WORK/*) words+=("$work/${word#WORK/}") ;; *) words+=("$word") ;; esac
+            case $word in
+                RESULT) words+=("$result") ;;
+                WORK/*) words+=("$work/${word#WORK/}") ;;
+                *) words+=("$word") ;;
+            esac
         done
         timeout --foreground --kill-after 30 "$limit" "${words[@]}" >"$output" </dev/null || code=$?
         case $code in
@@ -128,7 +135,7 @@ run() {
 run_containers() {
     trouble=''
     [ -z "$result" ] || return 0
-    run 'experiments/run.sh experiments/plans/ladder/containers.toml --backend docker --out WORK/results'
+    run "$containers --out WORK/results"
     [ -n "$trouble" ] || result=$work/results/latest
 }
 
@@ -204,7 +211,7 @@ store_data() {
         [ -z "$trouble" ] || fail "$trouble"
         manifest=$(head -n 1 "$result/records.jsonl")
         [[ $manifest =~ \"seed\":([0-9]+),\"backend\".*\"commit\":\"([^\"]+)\" ]] || fail "$result has no manifest"
-        keep "$result/curves.csv" containers.csv 'experiments/run.sh experiments/plans/ladder/containers.toml --backend docker' \
+        keep "$result/curves.csv" containers.csv "$containers" \
             "${BASH_REMATCH[1]}" "${BASH_REMATCH[2]}" "$result/plan.toml"
     fi
     if [ -f "$here/answer/containers.csv" ]; then

@@ -16,8 +16,8 @@ const HEADER: &str = "strategy,loss,all_know_ms,low_ms,high_ms,slowest_ms,datagr
 
 /// Prints the time until all know beside the traffic, for each size and setting of some plans.
 ///
-/// The time is the mean of the clusters' medians, with its 95 % interval, and that of the slowest event. Traffic is what
-/// a node sends per second, during the events and before them; the busiest node's includes what it receives.
+/// The time is the mean of the clusters' medians, with its 95 % interval, and that of the slowest event. Traffic is
+/// what a node sends per second, during the events and before them; the busiest node's includes what it receives.
 /// `strategy` is the name of the plan, and `loss` that of its network.
 #[derive(Debug, Args)]
 pub(crate) struct Cost {

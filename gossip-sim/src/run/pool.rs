@@ -15,8 +15,8 @@ pub(super) fn name(run: &Run) -> String {
     format!("N = {} · {}{repetition}", run.key.size, run.key.setting)
 }
 
-/// Calls `work` for each run on some thread, and `finished` on this thread as soon as a run ends. That may return a line
-/// for the terminal. After its first error no run begins.
+/// Calls `work` for each run on some thread, and `finished` on this thread as soon as a run ends. That may return a
+/// line for the terminal. After its first error no run begins.
 pub(super) fn conduct_all<R: Send, E>(
     runs: &[Run],
     threads: usize,

@@ -10,8 +10,8 @@ use crate::commands::estimate::{Estimate, Z_99};
 
 /// The 99 % interval of the difference must lie within so many rounds.
 const TOLERANCE: f64 = 0.15;
-/// Standard error of the real code's mean, in rounds. It sets the number of clusters. Equal means then fail in about one
-/// row of 300.
+/// Standard error of the real code's mean, in rounds. It sets the number of clusters. Equal means then fail in about
+/// one row of 300.
 const ERROR: f64 = 0.025;
 /// Runs of the chain.
 const CHAIN_RUNS: u64 = 30_000;
