@@ -60,3 +60,16 @@ fn comparisons_do_not_mistake_a_removed_strategy_for_a_current_one() {
     let screen = run(PROGRAM, &copy, "compare results/retired-key results/sqrt-tree", 0);
     assert_contains(&screen, "\"sqrt-tree\", which was removed");
 }
+
+/// The sample is a part of a real sweep with all faults in the network.
+#[test]
+fn a_log_of_schema_1_4_opens_with_its_extensions() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("records.jsonl.gz"), include_bytes!("data/schema-1.4.jsonl.gz")).unwrap();
+    run("gzip", &folder, "-d records.jsonl.gz", 0);
+    assert_contains(&run(PROGRAM, &folder, ".", 0), "This is part 2/3, with 1 of the plan's 4 runs");
+    let report = read_to_string(folder.path().join("report.md")).unwrap();
+    assert_contains(&report, "in bursts of 3 | 6 | 6 | 112 of 1406 datagrams tried were lost | yes | network |");
+    assert_contains(&report, "| 1 of 1 killed | yes | network |");
+    assert_contains(&report, "| 1661 | 0 | 23.6 | 91.1 |");
+}

@@ -83,6 +83,10 @@ impl<B: Backend> Conductor<B> {
         let living = owned(&self.fleet.living());
         self.collect(&living).await?;
         self.collect_network().await?;
+        if !self.requests.is_empty() {
+            let names = super::convergence::list(&self.requests.keys().map(String::as_str).collect::<Vec<_>>());
+            self.warn(format!("the applications of {names} asked for outages too late for this run"))?;
+        }
         self.run = None;
         self.run_start = None;
         self.store.tell(RecordBody::RunEnded { complete: true })?;
