@@ -2,7 +2,7 @@
 """Checks in Chromium that a crashed node's column is first alive, and turns dead while the experiment runs.
 
 Runs `experiments/run.sh PLAN --page`, or with --programs the built programs themselves. Needs Debian's packages
-chromium and chromium-driver.
+chromium and chromium-driver. With --shift it measures instead whether watching slows an experiment down.
 """
 
 import argparse
@@ -142,14 +142,32 @@ def watch(browser: Browser, experiment: Program, screenshot: Path | None) -> Non
         raise Failure(f"the browser reports errors: {errors}")
 
 
+def open_browser(work: Path, stack: contextlib.ExitStack) -> Browser:
+    driver = stack.enter_context(running(["chromedriver", "--port=0"], work / "chromedriver.log"))
+    browser = Browser(driver.printed(r"started successfully on port (\d+)", 60), work / "profile")
+    stack.callback(browser.order, "DELETE", "")
+    return browser
+
+
+def shift(arguments: argparse.Namespace, work: Path, stack: contextlib.ExitStack) -> None:
+    """Repeats a result while a browser watches. Fails if the whole interval of the time ratio is above 1."""
+    browser, unwatched, results = open_browser(work, stack), arguments.shift, work / "results"
+    flags = [str(unwatched / "plan.toml"), "--backend", arguments.backend, "--out", str(results), *arguments.options]
+    experiment = stack.enter_context(running([str(arguments.run_sh), *flags, "--page"], work / "run.sh.log"))
+    browser.order("POST", "/url", {"url": experiment.printed(r"(http://127\.0\.0\.1:\d+/)", 1800)})
+    experiment.wait_for("events on the page", lambda: browser.look()["phase"].startswith("Spreading"), 600)
+    if code := experiment.process.wait():
+        raise Failure(f"run.sh ended with {code}:\n{experiment.output()}")
+    analysis = Path(experiment.printed(r"To see the page again: (.*)gossip-page", 1)) / "gossip-analysis"
+    if subprocess.call([analysis, "compare", unwatched, results / "latest", "--fail-if-slower", "0%"]):
+        raise Failure("watched clusters are slower, or cannot be compared")
+
+
 def check(arguments: argparse.Namespace, work: Path, stack: contextlib.ExitStack) -> None:
     plan, results = work / "page.toml", work / "results"
     plan.write_text(PLAN)
     results.mkdir()
-    driver = stack.enter_context(running(["chromedriver", "--port=0"], work / "chromedriver.log"))
-    browser = Browser(driver.printed(r"started successfully on port (\d+)", 60), work / "profile")
-    stack.callback(browser.order, "DELETE", "")
-
+    browser = open_browser(work, stack)
     flags = [str(plan), "--backend", arguments.backend, "--out", str(results), *arguments.options]
     if arguments.programs:
         page = stack.enter_context(running([str(arguments.programs / "gossip-page"), str(results)], work / "page.log"))
@@ -175,13 +193,14 @@ def main() -> None:
     parser.add_argument("--run-sh", type=Path, default=Path(__file__).resolve().parent.parent / "experiments/run.sh")
     parser.add_argument("--programs", type=Path, help="folder with gossip-master, hearsay-node and gossip-page")
     parser.add_argument("--screenshot", type=Path, help="PNG file for the page just after the crash")
+    parser.add_argument("--shift", type=Path, metavar="RESULT", help="an unwatched result with three clusters or more")
     parser.add_argument("options", nargs="*", help="after --: more options of gossip-master run")
     arguments = parser.parse_args()
     if not shutil.which("chromedriver"):
         sys.exit("browser.py: chromedriver is missing. On Debian: apt-get install chromium chromium-driver")
     try:
         with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as work, contextlib.ExitStack() as stack:
-            check(arguments, Path(work), stack)
+            (shift if arguments.shift else check)(arguments, Path(work), stack)
     except (Failure, OSError, subprocess.TimeoutExpired) as failure:
         sys.exit(f"browser.py: {failure}")
 
