@@ -1,8 +1,5 @@
 //! Tests plan files: valid plans and error texts.
 
-use std::path::Path;
-use std::time::Duration;
-
 use event_log::plan::{Action, Backend, Nodes, Plan, PlanError};
 use netem::spec::Span;
 use proptest::prelude::*;
