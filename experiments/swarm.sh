@@ -36,7 +36,8 @@ done
 [ -f "$plan" ] || fail "there is no plan $plan"
 
 engine=${DOCKER_HOST:-$(docker context inspect --format '{{.Endpoints.docker.Host}}')}
-[[ $engine == unix://* ]] || fail "the engine is at $engine, but the master needs folders of this machine: start it there"
+[[ $engine == unix://* ]] ||
+    fail "the engine is at $engine, but the master needs folders of this machine: start it there"
 [ "$(docker info --format '{{.Swarm.ControlAvailable}}')" = true ] ||
     fail 'this engine manages no swarm: start this on a manager, or make one with: docker swarm init'
 [ -n "$image" ] || [ "$(docker node ls --quiet | wc -l)" = 1 ] ||

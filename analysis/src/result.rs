@@ -63,7 +63,7 @@ pub fn folder_of(result: &Path) -> PathBuf {
     log.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_path_buf()
 }
 
-/// What the report shows beyond a [`Study`].
+/// The parts of a report that a [`Study`] has no field for.
 #[derive(Debug, Clone)]
 pub(crate) struct Supplement {
     /// The rest of the log.

@@ -53,7 +53,8 @@ fn faults_have_their_place_and_bursts() {
 
 #[test]
 fn a_plan_without_the_keys_has_the_defaults_and_the_same_runs() {
-    let text = "name = \"p\"\n[cluster]\nsizes = [8, 4]\n[[setting]]\nname = \"a\"\nfault = [{ loss = { probability = 0.1 } }]";
+    let text = "name = \"p\"\n[cluster]\nsizes = [8, 4]\n[[setting]]\nname = \"a\"\n\
+                fault = [{ loss = { probability = 0.1 } }]";
     let (plain, extended) = (Plan::parse("p", text).unwrap(), parse(text).unwrap());
     assert_eq!((&extended.plan, &extended.extensions), (&plain, &Extensions::default()));
     assert_eq!(extended.runs().into_iter().map(|run| run.key).collect::<Vec<_>>(), plain.runs());
@@ -104,7 +105,8 @@ fn only_the_backend_local_refuses_faults_in_the_network() {
 #[test]
 fn the_network_of_a_setting_replaces_the_time_per_byte() {
     let text = "name = \"p\"\n[cluster]\nsizes = [4]\n[network]\ntime_per_byte = \"8ns\"\n[[setting]]\nname = \"a\"\n\
-                [[setting]]\nname = \"b\"\nnetwork = {}\n[[setting]]\nname = \"c\"\nnetwork = { time_per_byte = \"1us\" }";
+                [[setting]]\nname = \"b\"\nnetwork = {}\n[[setting]]\nname = \"c\"\n\
+                network = { time_per_byte = \"1us\" }";
     let plan = parse(text).unwrap();
     assert_eq!(["a", "b", "c"].map(|setting| plan.time_per_byte(setting).as_nanos()), [8, 0, 1_000]);
 }

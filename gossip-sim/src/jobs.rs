@@ -21,7 +21,7 @@ impl Batch<'_> {
     /// Returns the result of `work` for each job, in the order of the jobs. `cost` is a job's relative duration.
     ///
     /// # Errors
-    /// That of the earliest job that failed. No job begins after a failure.
+    /// The error of the earliest job that failed. No job begins after a failure.
     pub fn map<J: Sync, R: Send, E: Send>(
         self,
         jobs: &[J],

@@ -1,4 +1,4 @@
-//! Who believes what: the true state of each node, and the state that each other node last reported of it.
+//! The table of beliefs: the true state of each node, and the state that each other node last reported of it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ pub(crate) enum Truth {
     Stopped,
 }
 
-/// What an observer believes of a member. `None` if it has not heard of it.
+/// An observer's belief about a member. `None` if it has not heard of it.
 type Belief = Option<MemberState>;
 
 /// The beliefs in the order of [`Counted::counts`], each with its letter in [`Row::cells`].

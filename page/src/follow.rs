@@ -43,7 +43,7 @@ struct Log {
 pub(crate) struct Answer {
     /// The experiment, once its log has a manifest.
     pub result: Option<View>,
-    /// What is wrong with the log.
+    /// The problem with the log.
     pub problem: Option<String>,
     /// The share of the log that has been read, while more is waiting.
     pub reading: Option<f64>,

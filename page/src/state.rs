@@ -36,7 +36,7 @@ pub(crate) enum Phase {
     BrokenOff,
 }
 
-/// What the lines so far say.
+/// The state after the lines so far.
 #[derive(Debug)]
 pub(crate) struct State {
     manifest: ExtendedManifest,

@@ -26,7 +26,7 @@ pub(crate) struct Extras {
     pub reflected: BTreeMap<u32, Reflected>,
 }
 
-/// What the reflector recorded in one run.
+/// The reflector's records of one run.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reflected {
     /// First and last cumulative counts of the faults of each node, by its name.

@@ -61,7 +61,7 @@ enum Step {
 
 /// The outcome of a step.
 struct Comparison {
-    /// What is compared, and the tolerance.
+    /// The compared quantity, and the tolerance.
     title: String,
     /// Names of the columns, without the verdict.
     header: &'static str,

@@ -85,7 +85,7 @@ fn actions<'a>(plan: &'a ExtendedPlan, run: &Run) -> impl Iterator<Item = Action
         .filter_map(|it| it.action().ok())
 }
 
-/// What each node keeps about every member. This is the part that grows with N².
+/// The memory that each node needs for every member. This is the part that grows with N².
 #[derive(Debug, Clone, Copy)]
 enum Members {
     Joined,

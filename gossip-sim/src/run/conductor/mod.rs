@@ -86,7 +86,7 @@ impl Host {
     }
 }
 
-/// What happens between the formation of a cluster and its first event.
+/// The steps between the formation of a cluster and its first event.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Prelude {
     /// Nothing, as in logs before schema 1.4.

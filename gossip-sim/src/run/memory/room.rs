@@ -6,7 +6,7 @@ use std::path::Path;
 /// Address space that a thread takes without using it: its stack and an arena of the allocator.
 const THREAD_ADDRESSES: u64 = 70 << 20;
 
-/// What is left below one limit.
+/// The free memory below one limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Room {
     pub(super) name: &'static str,
