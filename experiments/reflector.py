@@ -2,7 +2,8 @@
 """Measures `gossip-master reflect` with programs that know nothing of it, in two network namespaces. It needs root.
 
 A UDP echo pair must lose 19 % ± 1 of its round trips under 10 % loss each way, and suffer a delay twice. TCP must pass
-intact. With --serf, two Serf agents must measure that delay too. Exits with 1 if one of these fails.
+intact. Fragments over IPv4 and IPv6 must share the fate of their datagram. With --serf, two Serf agents must measure
+the delay too. Exits with 1 if one of these fails.
 """
 
 import argparse
@@ -21,16 +22,21 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 ADDRESSES = ("10.79.0.1", "10.79.0.2")
+# Prefixes that turn these into IPv6 addresses: for IPv4 on the wire, and for IPv6.
+IPV4, IPV6 = "::ffff:", "fd79::"
 PORT = 7000
 DELAY_MS = 20
+# Bytes of a datagram with three fragments.
+LONG = 4000
 STREAM = bytes(range(256)) * 8192
 # Socket option of Linux that Python has no name for.
 SO_RCVBUFFORCE = 33
 
 
 def udp_socket() -> socket.socket:
-    """Returns a socket with so much buffer that a busy machine loses nothing."""
-    udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    """Returns a socket for IPv4 and IPv6, with so much buffer that a busy machine loses nothing."""
+    udp = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
+    udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
     udp.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 1 << 25)
     return udp
 
@@ -38,7 +44,7 @@ def udp_socket() -> socket.socket:
 def serve() -> None:
     """Echoes datagrams, and responds to one TCP stream with its hash."""
     udp, tcp = udp_socket(), socket.create_server((ADDRESSES[1], PORT))
-    udp.bind((ADDRESSES[1], PORT))
+    udp.bind(("::", PORT))
 
     def hash_stream() -> None:
         connection, _ = tcp.accept()
@@ -47,7 +53,7 @@ def serve() -> None:
     threading.Thread(target=hash_stream, daemon=True).start()
     print("ready", flush=True)
     while True:
-        udp.sendto(*udp.recvfrom(2000))
+        udp.sendto(*udp.recvfrom(LONG))
 
 
 def ask(count: int, rate: int) -> None:
@@ -58,14 +64,15 @@ def ask(count: int, rate: int) -> None:
         if tcp.recv(32) != hashlib.sha256(STREAM).digest():
             sys.exit("the TCP stream was damaged")
     udp, begin, sent = udp_socket(), time.monotonic(), 0
-    udp.connect((ADDRESSES[1], PORT))
     trips: list[float] = []
     while True:
         wait = begin + sent / rate - time.monotonic() if sent < count else 1.5
         if select.select([udp], [], [], max(wait, 0))[0]:
-            trips.append(time.monotonic() - struct.unpack_from("d", udp.recv(2000))[0])
+            trips.append(time.monotonic() - struct.unpack_from("d", udp.recv(LONG))[0])
         elif sent < count:
-            udp.send(struct.pack("d56x", time.monotonic()))
+            # One in ten is long, and every other long one goes over IPv6.
+            payload = struct.pack("d", time.monotonic()).ljust(64 if sent % 10 else LONG)
+            udp.sendto(payload, ((IPV4 if sent % 20 else IPV6) + ADDRESSES[1], PORT))
             sent += 1
         else:
             break
@@ -108,6 +115,7 @@ def network(master: str, *faults: str) -> Iterator[list[list[str]]]:
             stack.callback(ip, "netns", "delete", name)
             ip("link", "add", "link", parent, "name", "eth0", "netns", name, "type", "macvlan", "mode", "vepa")
             ip("-n", name, "address", "add", f"{address}/24", "dev", "eth0")
+            ip("-n", name, "address", "add", f"{IPV6}{address}/64", "dev", "eth0", "nodad")
             ip("-n", name, "link", "set", "eth0", "up")
             ip("-n", name, "link", "set", "lo", "up")
             hosts.append(["ip", "netns", "exec", name])

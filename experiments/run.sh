@@ -10,6 +10,7 @@ set -euo pipefail
 
 here=$(dirname -- "$(readlink -f -- "${BASH_SOURCE[0]}")")
 root=$(dirname -- "$here")
+arguments=("$@")
 plan=''
 backend=auto
 out=$here/results
@@ -20,6 +21,7 @@ page=''
 # Set if the simulator cannot stand for the nodes.
 is_foreign=${HEARSAY_NODE:-}
 page_options=()
+instance=()
 
 usage() { sed -n '2,8s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; }
 # Ignores errors, so that a closed terminal does not end the run.
@@ -42,6 +44,7 @@ while [ $# -gt 0 ]; do
             case $1 in
                 --backend) backend=$2 ;;
                 --out) out=$2 ;;
+                --instance) instance=("$1" "$2") ;;
                 --port) page_options=("$1" "$2") ;;
                 --resume) resume=$2; options+=("$1" "$2") ;;
                 --node-binary) is_foreign=yes; options+=("$1" "$2") ;;
@@ -118,6 +121,10 @@ if grep -Eq '^[^#=]*application"?[[:space:]]*=' "$plan"; then
     is_foreign=yes
     cargo build --manifest-path "$root/Cargo.toml" --release -p hearsay-node --features application >&2 ||
         fail 'the build of the API for applications failed: see above'
+    # The next build without the API replaces the program, perhaps while this run still starts nodes.
+    cp -- "$bin/hearsay-node" "$bin/.hearsay-node-$$"
+    mv -- "$bin/.hearsay-node-$$" "$bin/hearsay-node-application"
+    export HEARSAY_NODE=${HEARSAY_NODE:-$bin/hearsay-node-application}
 fi
 if [ -n "$page" ]; then
     cargo build --manifest-path "$root/Cargo.toml" --release -p gossip-page >&2 ||
@@ -144,7 +151,7 @@ if [ -n "$page" ]; then
     printf '%s\n' "$address"
 fi
 program=gossip-master
-run=("$bin/gossip-master" run "$plan" --out "$out")
+run=("$bin/gossip-master" run "$plan" --out "$out" ${instance[@]+"${instance[@]}"})
 [ "$backend" = auto ] || run+=(--backend "$backend")
 if [ "$backend" = sim ]; then
     program=gossip-sim
@@ -179,7 +186,8 @@ if [ -z "$resume" ] && { [ "$latest" = "$before" ] || [ ! -s "$result/records.js
 fi
 if [ "$code" -ne 0 ]; then
     say "run.sh: $program ended with $code; the report covers the records that were collected before"
-    say "run.sh: to continue: $0 --resume $result"
+    [ -n "$resume" ] || arguments+=(--resume "$result")
+    say "run.sh: to continue: $(printf '%q ' "$0" "${arguments[@]}")"
 fi
 # The report draws real clusters over simulated ones. It says so if there are none.
 if [ "$backend" != sim ] && [ -z "$is_foreign" ] && [ "$code" -eq 0 ]; then
@@ -193,6 +201,6 @@ if [ -n "$page" ] && [ -t 0 ] && [ "$code" -eq 0 ]; then
     say "$address stays open until you press Enter"
     read -r || true
 elif [ -n "$page" ]; then
-    say "To see the page again: $bin/gossip-page $result"
+    say "To see the page again: $(printf '%q ' "$bin/gossip-page" "$result")"
 fi
 exit "$code"

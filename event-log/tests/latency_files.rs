@@ -84,6 +84,7 @@ fn what_cannot_be_read_is_refused_with_its_place_and_a_remedy() {
         (",a,b\na,,10\nb,10,\n", ", round_trip = true", "times:2: from a to b: 10 has no unit"),
         (",a,b\na,,10\nb,10,\n", ", unit = \"ms\"", "add round_trip = true"),
         ("RTT (us),a,b\na,,10\nb,10,\n", keys, "times:1: the unit in \"RTT (us)\" contradicts"),
+        ("RTT (ms),a,b\na,,10\nb,10,\n", ", round_trip = false", "\"RTT (ms)\" contradicts `round_trip`"),
         (",a,b,c\na,,10,\nb,,,5\n", keys, "no time between a and c"),
         (",a,b\na,,10\n\nb,-3,\n", keys, "times:4: from b to a"),
         (",a,b\na,,inf\nb,3,\n", keys, "times:2: from a to b"),

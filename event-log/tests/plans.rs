@@ -546,7 +546,8 @@ fn a_member_table_that_is_too_small_for_the_cluster_is_refused() {
     let text = "name = \"x\"\n[cluster]\nsizes = [100000]\n[protocol]\nmembers_max = 70000\n";
     assert_eq!(
         error(text),
-        "plan.toml:5: protocol: members_max = 70000 is less than the 100000 nodes of the largest cluster"
+        "plan.toml:5: protocol: members_max = 70000 is less than the 100000 nodes of the largest cluster: raise it in \
+         [protocol]"
     );
 }
 

@@ -199,7 +199,7 @@ impl State {
 
     fn applied(&mut self, name: &str, fault: u32, active: bool) {
         // The master does not order the loss and delay of applications.
-        let unordered = || ("a fault of the application".to_owned(), BTreeSet::new());
+        let unordered = || ("a loss or delay that the application set".to_owned(), BTreeSet::new());
         let (text, nodes) = self.faults.entry(fault).or_insert_with(unordered);
         if active {
             nodes.insert(name.to_owned());

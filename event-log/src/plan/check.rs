@@ -183,7 +183,7 @@ fn events(plan: &Plan) -> Result<(), Fail> {
     let largest = plan.cluster.sizes.iter().copied().max().unwrap_or(0);
     if config.members_max < largest as usize {
         let message = format!(
-            "protocol: members_max = {} is less than the {largest} nodes of the largest cluster",
+            "protocol: members_max = {} is less than the {largest} nodes of the largest cluster: raise it in [protocol]",
             config.members_max
         );
         return fail(path!["protocol", "members_max"], message);

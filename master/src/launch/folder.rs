@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::time::SystemTime;
 
 use event_log::circumstances;
-use event_log::folder::{INPUTS, RECORDS};
+use event_log::folder::{INPUTS, PLAN, RECORDS};
 use event_log::manifest::ExtendedManifest;
 use event_log::plan::Backend as Kind;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -90,10 +90,16 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
         (job.plan.plan.seed != old.seed, format!("--seed {}", old.seed)),
         (job.part != stored.part, part),
         (job.plan.extensions.place != stored.extensions.place, format!("--place {}", stored.extensions.place)),
-        (job.plan != stored.plan(), format!("another plan, of which {} is a copy", result.join("plan.toml").display())),
+        (job.plan != stored.plan(), format!("another plan, of which {} is a copy", result.join(PLAN).display())),
     ];
     if let Some((_, made_with)) = differences.into_iter().find(|(differs, _)| *differs) {
         return Err(fail(format!("it was made with {made_with}: use the same, or begin a new result")));
+    }
+    let is_copy = request.plan.canonicalize().ok() == result.join(PLAN).canonicalize().ok();
+    if is_copy && !job.plan.plan.application.is_empty() {
+        return Err(fail(
+            "an application runs in the folder of its plan: name the original plan, not the copy".to_owned(),
+        ));
     }
     if (build.dirty || old.dirty) && !request.inside {
         say("warning: a build had local changes, so the commit does not prove that all runs have the same code");

@@ -328,6 +328,9 @@ async fn conduct<B: Backend>(backend: B, folder: Folder, signals: &mut Signals) 
     let stopped = conductor.shut_down().await;
     // A closed terminal does not change the outcome.
     let _ = writeln!(std::io::stdout(), "result: {}", path.display());
+    if outcome.is_err() {
+        say("to continue after the last complete run, repeat the command with --resume and this result");
+    }
     outcome?;
     Ok(stopped?)
 }

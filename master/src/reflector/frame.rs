@@ -36,12 +36,14 @@ pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
         LaxNetSlice::Ipv4(ip) => {
             let header = ip.header();
             let fragment = Fragment { id: header.identification().into(), is_last: !header.more_fragments() };
-            (header.source_addr().into(), header.destination_addr().into(), ip.payload().clone(), Some(fragment))
+            let fragment = header.is_fragmenting_payload().then_some(fragment);
+            (header.source_addr().into(), header.destination_addr().into(), ip.payload().clone(), fragment)
         }
         LaxNetSlice::Ipv6(ip) => {
             let fragment = ip.extensions().clone().into_iter().find_map(|extension| match extension {
                 Ipv6ExtensionSlice::Fragment(it) => {
-                    Some(Fragment { id: it.identification(), is_last: !it.more_fragments() })
+                    // The flag is the lowest bit (RFC 8200, 4.5). `more_fragments` of etherparse 0.19 reads the highest.
+                    Some(Fragment { id: it.identification(), is_last: it.slice()[3] & 1 == 0 })
                 }
                 _ => None,
             });
@@ -50,7 +52,7 @@ pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
         LaxNetSlice::Arp(_) => return None,
     };
     let is_udp = payload.ip_number == IpNumber::UDP;
-    Some(Packet { from, to, is_udp, fragment: fragment.filter(|_| payload.fragmented) })
+    Some(Packet { from, to, is_udp, fragment })
 }
 
 /// Builds a frame with one UDP datagram. `None` if the addresses are of different families or the payload is too long.

@@ -68,16 +68,33 @@ fn a_partition_cuts_both_directions_until_its_end() {
     assert_eq!(switch.judge(ms(60), &datagram(1, 2)).0, Verdict::Deliver(ms(0)));
 }
 
+/// Returns a fragment that begins at this multiple of 8 bytes.
+fn ipv4_fragment(id: u16, offset: u16, more: bool) -> Vec<u8> {
+    let mut frame = datagram(1, 2);
+    frame[18..22].copy_from_slice(&[id.to_be_bytes(), (u16::from(more) << 13 | offset).to_be_bytes()].concat());
+    frame
+}
+
+fn ipv6_fragment(id: u16, offset: u16, more: bool) -> Vec<u8> {
+    let (from, to) = ("[fd00::1]:1".parse().unwrap(), "[fd00::2]:1".parse().unwrap());
+    let mut frame = frame::build(([2; 6], from), ([4; 6], to), b"hello").unwrap();
+    (frame[19], frame[20]) = (frame[19] + 8, 44);
+    frame.splice(54..54, [[17, 0], (offset << 3 | u16::from(more)).to_be_bytes(), [0, 0], id.to_be_bytes()].concat());
+    frame
+}
+
 #[test]
 fn all_fragments_of_a_datagram_have_one_fate() {
+    fragments_have_one_fate(ipv4_fragment);
+    fragments_have_one_fate(ipv6_fragment);
+}
+
+fn fragments_have_one_fate(fragment: fn(u16, u16, bool) -> Vec<u8>) {
     let mut switch = Switch::new(OWN, 1);
     switch.impair_all(ms(0), loss(0.5));
     for id in 0..200_u16 {
-        let verdicts = [0x2000_u16, 0x2000 + 185, 370].map(|flags_and_offset| {
-            let mut frame = datagram(1, 2);
-            frame[18..22].copy_from_slice(&[id.to_be_bytes(), flags_and_offset.to_be_bytes()].concat());
-            switch.judge(ms(1), &frame).0
-        });
+        let verdicts = [(0, true), (181, true), (362, false)]
+            .map(|(offset, more)| switch.judge(ms(1), &fragment(id, offset, more)).0);
         assert_eq!(verdicts, [verdicts[0]; 3]);
     }
     let counts = switch.counts()[0].1;

@@ -4,13 +4,13 @@ use event_log::record::APPLICATION_FAULTS;
 
 use super::*;
 
-/// The nodes with the last octets 1, 2 and 3 ask for an outage at once, before the run has begun.
+/// Three nodes ask for an outage at once, before the run has begun.
 const SCRIPT: &str = r#"
 api() { curl --silent --show-error --fail --unix-socket "$HEARSAY_API" "http://agent/api/$@"; }
-case $(api self) in
-    *.0.1:7400*) api faults --json '{"sleep": "300ms"}' ;;
-    *.0.2:7400*) api faults --json '{"leave": true}' ;;
-    *.0.3:7400*) api faults --json '{"crash": true}' ;;
+case $LAB_NODE in
+    n001) api faults --json '{"sleep": "300ms"}' ;;
+    n002) api faults --json '{"leave": true}' ;;
+    n003) api faults --json '{"crash": true}' ;;
 esac
 "#;
 

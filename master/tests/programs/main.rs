@@ -375,6 +375,12 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
     assert!(fs::metadata(nodes.join("n005.log")).is_ok_and(|log| log.len() > 0), "what the nodes said is saved");
     assert_eq!(place.clean(), "removed: nothing\n");
 
+    let result = place.folder.path().join("out/latest");
+    let mut resume = Command::new(MASTER_PROGRAM);
+    resume.arg("run").arg(result.join("plan.toml")).arg("--resume").arg(&result).args(["--instance", &place.instance]);
+    resume.arg("--node-binary").arg(node_program()).env("XDG_RUNTIME_DIR", place.folder.path());
+    assert!(succeed(&mut resume).contains("2 runs are finished"));
+
     // The same again, but the host's master is killed. The containers are found by their labels.
     let long = Place { instance: place.instance.clone(), ..Place::new("dk", LONG_PLAN) };
     let mut host = long.master("docker").spawn().expect("it starts");

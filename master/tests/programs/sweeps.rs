@@ -73,6 +73,10 @@ fn a_failed_run_of_a_sweep_is_tried_once_more() {
     let warnings = support::warnings(&log);
     assert!(warnings.len() == 1 && warnings[0].contains("run 1 is tried a second time"), "{warnings:?}");
 
+    let result = place.folder.path().join("out/latest");
+    let mut copy = Command::new(MASTER_PROGRAM);
+    refuse(copy.arg("run").arg(result.join("plan.toml")).arg("--resume").arg(&result), "name the original plan");
+
     let place = Place::new("retry", &format!("{}{PLAN}", application.replace("! mkdir once", "false")));
     refuse(&mut place.master("local"), "ended early");
 }

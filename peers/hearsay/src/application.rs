@@ -21,6 +21,9 @@ use crate::node::NodeError;
 /// and kills the process group of the application, to which this script belongs.
 const GUARD: &str = r#"read -r _; rm -rf "$0"; kill -KILL 0"#;
 
+/// Variable with the name of the node in the plan. Variables that begin with `HEARSAY_` are settings of `hearsay`.
+const NODE_VARIABLE: &str = "LAB_NODE";
+
 /// The reports to the master, if there is one.
 pub(crate) type Master = Option<mpsc::Sender<ExtendedReport>>;
 
@@ -39,6 +42,7 @@ impl Application {
         agent: &Agent,
         laboratory: &Laboratory,
         master: Master,
+        node: &str,
         command: &[OsString],
     ) -> Result<Option<Self>, NodeError> {
         let Some((program, arguments)) = command.split_first() else { return Ok(None) };
@@ -55,7 +59,12 @@ impl Application {
         let socket = folder.join("agent.sock");
         let api = api::serve(agent, laboratory, master, &socket).await.map_err(|error| failed(&name, error))?;
         let mut command = Command::new(program);
-        command.args(arguments).env("HEARSAY_API", socket).env_remove(token::VARIABLE).stdin(Stdio::null());
+        command
+            .args(arguments)
+            .env("HEARSAY_API", socket)
+            .env(NODE_VARIABLE, node)
+            .env_remove(token::VARIABLE)
+            .stdin(Stdio::null());
         command.process_group(guard.as_ref().and_then(Child::id).map_or(0, u32::cast_signed));
         let program = command.spawn().map_err(|error| {
             failed(&name, format_args!("it cannot be started: {error}: name a program of PATH, or a file as ./NAME"))

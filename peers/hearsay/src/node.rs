@@ -109,10 +109,11 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<To
     let (agent, _) = compat::start(config.clone(), laboratory.clone(), overrides).await?;
 
     let (pid, boot_id, life) = (std::process::id(), boot_id(), laboratory.lock().life);
-    let hello = Report::Hello { schema: event_log::SCHEMA, name, addr: bind, pid, boot_id, life };
+    let hello = Report::Hello { schema: event_log::SCHEMA, name: name.clone(), addr: bind, pid, boot_id, life };
     let patience = options.orphan_timeout.get();
     let (mut messages, extended) = options.master.map(|master| link::connect_extended(master, hello)).unzip();
-    let mut application = Application::start(&agent, &laboratory, extended.clone(), &options.application).await?;
+    let mut application =
+        Application::start(&agent, &laboratory, extended.clone(), &name, &options.application).await?;
     let mut orphaned = tokio::time::Instant::now() + patience;
     let mut signals = Signals::new().map_err(NodeError::Signals)?;
     let mut node = Node { agent, laboratory, reports: Reports::default(), extended };

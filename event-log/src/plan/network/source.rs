@@ -89,13 +89,14 @@ impl Options {
             }
             self.unit = Some(unit);
         }
-        let heading = heading.to_lowercase();
-        let words: Vec<&str> = heading.split(|letter: char| !letter.is_alphabetic()).collect();
+        let lower_case = heading.to_lowercase();
+        let words: Vec<&str> = lower_case.split(|letter: char| !letter.is_alphabetic()).collect();
         let joined = words.concat();
-        if joined.contains("oneway") {
-            self.round_trip.get_or_insert(false);
-        } else if joined.contains("roundtrip") || words.contains(&"rtt") || words.contains(&"ping") {
-            self.round_trip.get_or_insert(true);
+        let is_one_way = joined.contains("oneway");
+        let is_round_trip = joined.contains("roundtrip") || words.contains(&"rtt") || words.contains(&"ping");
+        let is_stated = is_one_way || is_round_trip;
+        if is_stated && *self.round_trip.get_or_insert(!is_one_way) == is_one_way {
+            return Err(format!("{heading:?} contradicts `round_trip` or another heading: correct one"));
         }
         Ok(self)
     }

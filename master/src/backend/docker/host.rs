@@ -162,17 +162,15 @@ async fn prepare(
         image: &engine::image(&launch.instance, "master"),
         arguments: launch.arguments.clone(),
         ip: address,
-        binds: vec![
-            format!("{}:{SOCKET}", engine.socket()),
-            same_place(&launch.out, ""),
-            same_place(&launch.plan, ":ro"),
-        ],
+        binds: vec![format!("{}:{SOCKET}", engine.socket()), same_place(&launch.out, "")],
         environment: launch.environment.clone(),
         tty: std::io::stderr().is_terminal(),
         user: 0,
         // The results belong to the user who asked for them, so the master writes into foreign folders.
         capabilities: &["CHOWN", "DAC_OVERRIDE"],
     };
+    // The plan may be the copy in a result that is resumed, which must stay writable.
+    spec.binds.extend((!launch.plan.starts_with(&launch.out)).then(|| same_place(&launch.plan, ":ro")));
     spec.binds.extend(additions.reflector.then(|| format!("{}:{REFLECTOR_SOCKET}", socket.display())));
     engine::create(&engine, &launch.instance, spec).await?;
     Ok((engine, reflector))
