@@ -1,5 +1,6 @@
 //! One case for each rule about hosts, jobs, stages and tasks.
 
+mod options;
 mod support;
 
 use std::collections::BTreeMap;

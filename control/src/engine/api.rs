@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::model::event::{Event, What};
 use crate::model::host::Host;
 use crate::model::job::{Job, JobId, NewJob, Stage, Task};
+use crate::model::options::JobOptions;
 use crate::session::{Hello, TaskResult, ToHost};
 
 /// Most tasks that may be open at once.
@@ -126,6 +127,34 @@ pub enum Request {
         hello: Hello,
         /// The tasks of its open orders, as the database has them.
         former: Vec<Former>,
+    },
+}
+
+/// A request for [`Engine::call`](crate::engine::Engine::call). It is answered like a [`Request`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Call {
+    /// [`Request::Submit`] with options.
+    Submit(Submission, JobOptions),
+    /// [`Request::Plan`] with options.
+    Plan(NewJob, JobOptions),
+    /// [`Request::Retry`] for a job that may have options.
+    Retry {
+        /// Account that asks.
+        who: String,
+        /// The ended job as the database has it.
+        job: SavedJob,
+        /// Its options as the database has them.
+        options: JobOptions,
+    },
+    /// Changes some labels of a host, and keeps the others.
+    Relabel {
+        /// Account that asks.
+        who: String,
+        /// The host.
+        host: String,
+        /// The new value of each label. `None` removes it.
+        changes: BTreeMap<String, Option<String>>,
     },
 }
 

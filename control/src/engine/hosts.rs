@@ -106,6 +106,23 @@ impl Engine {
         Ok(Answer::Done)
     }
 
+    pub(super) fn relabel(
+        &mut self,
+        now: Now,
+        who: &str,
+        name: &str,
+        changes: BTreeMap<String, Option<String>>,
+    ) -> Result<Answer, Refusal> {
+        let mut labels = self.find_host(name)?.row.labels.clone();
+        for (label, value) in changes {
+            match value {
+                Some(value) => labels.insert(label, value),
+                None => labels.remove(&label),
+            };
+        }
+        self.label(now, who, name, labels)
+    }
+
     pub(super) fn find_host(&mut self, name: &str) -> Result<&mut Host, Refusal> {
         let missing =
             || refuse(Problem::Missing, format!("there is no host {name}: `hearsay host ls` lists the hosts"));

@@ -1,11 +1,44 @@
 //! The way of a job through its stages.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Answer, Change, Effect, Engine, Job, Place, Problem, Refusal, Stage, refuse};
 use crate::model::event::What;
 use crate::model::job::{self, JobId, State, Task};
+use crate::model::options::JobOptions;
 use crate::model::time::Now;
 
 impl Job {
+    pub(super) fn new(row: job::Job, stages: Vec<Stage>, options: JobOptions) -> Self {
+        let mut job = Self { row, stages, at: 0, is_stopped: false, options, dropped: BTreeMap::new() };
+        // A stage that stops its job stays RUNNING until the job ends.
+        while job.stages.get(job.at).is_some_and(|stage| !stage.row.state.is_open()) {
+            job.leave_stage();
+        }
+        job
+    }
+
+    /// Moves on from a stage that has ended.
+    fn leave_stage(&mut self) {
+        let stage = &self.stages[self.at];
+        for task in stage.tasks.iter().filter(|task| self.options.keep_going && task.state != State::Successful) {
+            self.dropped.entry(task.host.clone()).or_insert(stage.row.number);
+        }
+        self.at += 1;
+    }
+
+    /// Says why the job fails.
+    fn failure(&self) -> String {
+        let count = |stage: &Stage| stage.tasks.iter().filter(|task| task.state == State::Failed).count();
+        match self.stages.get(self.at) {
+            Some(stage) => format!("stage {} failed on {} of {} hosts", self.at + 1, count(stage), stage.tasks.len()),
+            None => {
+                let hosts: BTreeSet<&str> = self.hosts().collect();
+                format!("{} of {} hosts failed", self.dropped.len(), hosts.len())
+            }
+        }
+    }
+
     /// Returns the hosts of all its tasks. Those of several stages come several times.
     pub(super) fn hosts(&self) -> impl Iterator<Item = &str> {
         self.stages.iter().flat_map(|stage| &stage.tasks).map(|task| task.host.as_str())
@@ -30,7 +63,25 @@ impl Stage {
         let open = count(|task| task.state.is_open());
         let active = count(|task| task.state.is_open() && task.start_by.is_some());
         let failed = count(|task| !task.state.is_open() && task.state != State::Successful);
-        Self { row, tasks, next: 0, open, active, failed }
+        let skipped = count(|task| task.state == State::Canceled && task.start_by.is_none());
+        Self { row, tasks, next: 0, open, active, failed, skipped }
+    }
+
+    /// Returns whether so many tasks have failed that the job stops. With `keep_going` only a `tolerate` sets a limit.
+    fn stops_job(&self, keep_going: bool) -> bool {
+        let tolerate = self.row.tolerate as usize;
+        if keep_going { tolerate > 0 && self.failed - self.skipped > tolerate } else { self.failed > tolerate }
+    }
+
+    /// Returns the final state of a stage that has not stopped its job.
+    fn outcome(&self, keep_going: bool) -> State {
+        if self.skipped == self.tasks.len() {
+            State::Canceled
+        } else if keep_going && self.failed > self.skipped {
+            State::Failed
+        } else {
+            State::Successful
+        }
     }
 
     /// Returns the index of the next task that may become due.
@@ -69,7 +120,10 @@ impl Engine {
             self.record(now, "server", What::JobStarted, Some(id), None, String::new());
         }
         while let Some(job) = self.jobs.get_mut(&id) {
-            let Some(stage) = job.stages.get_mut(job.at) else { return self.end_job(now, id, State::Successful) };
+            let Some(stage) = job.stages.get_mut(job.at) else {
+                let state = if job.dropped.is_empty() { State::Successful } else { State::Failed };
+                return self.end_job(now, id, state);
+            };
             if job.row.cancelled_at.is_some() {
                 return self.stop(now, id);
             }
@@ -77,7 +131,8 @@ impl Engine {
                 stage.row.state = State::Running;
                 let change = Change::Stage(stage.row.clone());
                 self.save(change);
-            } else if stage.failed > stage.row.tolerate as usize {
+                self.skip_dropped_hosts(now, id);
+            } else if stage.stops_job(job.options.keep_going) {
                 return self.stop(now, id);
             } else if let Some(task) = stage.take_next() {
                 let place = Place { job: id, stage: job.at, task };
@@ -85,11 +140,24 @@ impl Engine {
             } else if stage.open > 0 {
                 return;
             } else {
-                stage.row.state = State::Successful;
-                job.at += 1;
+                stage.row.state = stage.outcome(job.options.keep_going);
                 let change = Change::Stage(stage.row.clone());
+                job.leave_stage();
                 self.save(change);
             }
+        }
+    }
+
+    /// Cancels the tasks of the stage that starts, on the hosts that failed in an earlier one.
+    fn skip_dropped_hosts(&mut self, now: Now, id: JobId) {
+        let job = &self.jobs[&id];
+        let skip = |(task, row): (usize, &Task)| {
+            let reason = format!("skipped: {} failed in stage {}", row.host, job.dropped.get(&row.host)?);
+            Some((Place { job: id, stage: job.at, task }, reason))
+        };
+        let skipped: Vec<_> = job.stages[job.at].tasks.iter().enumerate().filter_map(skip).collect();
+        for (place, reason) in skipped {
+            self.end_task(now, place, State::Canceled, Some(reason));
         }
     }
 
@@ -135,10 +203,7 @@ impl Engine {
 
     fn end_job(&mut self, now: Now, id: JobId, state: State) {
         let Some(job) = self.jobs.get(&id) else { return };
-        let failure = job.stages.get(job.at).filter(|_| state == State::Failed).map(|stage| {
-            let failed = stage.tasks.iter().filter(|task| task.state == State::Failed).count();
-            format!("stage {} failed on {failed} of {} hosts", stage.row.number, stage.tasks.len())
-        });
+        let failure = (state == State::Failed).then(|| job.failure());
         if job.row.exclusive {
             for host in job.hosts() {
                 let Some(queue) = self.exclusive.get_mut(host) else { continue };

@@ -1,25 +1,35 @@
 //! Loading what was saved.
 
+use std::collections::BTreeMap;
+
 use super::tasks::GRACE;
 use super::{Engine, Host, Job, Place, Saved, SavedJob, Stage, Timer};
-use crate::model::job::{NewStage, State, Task};
+use crate::model::job::{JobId, NewStage, Task};
+use crate::model::options::JobOptions;
 use crate::model::time::Now;
 
 impl Engine {
     /// Returns an engine that goes on from what was saved. No host has a session. An empty [`Saved`] starts from nothing.
     #[must_use]
     pub fn load(now: Now, saved: Saved) -> Self {
+        Self::load_with(now, saved, BTreeMap::new())
+    }
+
+    /// Like [`load`](Self::load), with the options that were saved for the open jobs.
+    #[must_use]
+    pub fn load_with(now: Now, saved: Saved, mut options: BTreeMap<JobId, JobOptions>) -> Self {
         let Saved { hosts, jobs, last_job, last_event } = saved;
         let hosts = hosts.into_iter().map(|row| (row.name.clone(), Host::new(now, row))).collect();
         let mut engine = Self { hosts, last_job, last_event, ..Self::default() };
         for job in jobs {
-            engine.load_job(now, job);
+            let options = options.remove(&job.job.id).unwrap_or_default();
+            engine.load_job(now, job, options);
         }
         engine.settle(now);
         engine
     }
 
-    fn load_job(&mut self, now: Now, saved: SavedJob) {
+    fn load_job(&mut self, now: Now, saved: SavedJob, options: JobOptions) {
         let SavedJob { job: row, mut stages, mut tasks } = saved;
 
         stages.sort_by_key(|stage| stage.number);
@@ -31,8 +41,7 @@ impl Engine {
                 Stage::new(stage, tasks)
             })
             .collect();
-        let at = stages.iter().take_while(|stage| stage.row.state == State::Successful).count();
-        let job = Job { row, stages, at, is_stopped: false };
+        let job = Job::new(row, stages, options);
         let open = job.open_tasks(|_| true);
         self.open_tasks += open.len();
         self.add(job);

@@ -17,8 +17,8 @@ mod tasks;
 mod timers;
 
 pub use api::{
-    Answer, Change, Effect, Enrolment, Former, Input, OPEN_TASKS_MAX, Plan, Problem, Refusal, Request, Saved, SavedJob,
-    Submission,
+    Answer, Call, Change, Effect, Enrolment, Former, Input, OPEN_TASKS_MAX, Plan, Problem, Refusal, Request, Saved,
+    SavedJob, Submission,
 };
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,6 +27,7 @@ use std::time::Duration;
 use crate::model::event::{Event, What};
 use crate::model::host;
 use crate::model::job::{self, JobId, Task};
+use crate::model::options::JobOptions;
 use crate::model::time::Now;
 use crate::session::ToHost;
 use timers::{Timer, Timers};
@@ -42,6 +43,10 @@ use timers::{Timer, Timers};
 ///
 /// If the transaction fails, throw the engine away, end all sessions, refuse the requests that wait, and [`load`](Self::load) the engine
 /// again. Nothing was sent, so nothing is lost.
+///
+/// A driver that passes options to [`call`](Self::call) also takes those of new jobs with
+/// [`poll_options`](Self::poll_options), writes them in the same transaction, and restarts with
+/// [`load_with`](Self::load_with).
 ///
 /// # What it keeps
 /// All hosts, and the open jobs. Inputs about ended ones bring their rows from the database.
@@ -61,6 +66,8 @@ pub struct Engine {
     last_event: u64,
     timers: Timers,
     effects: VecDeque<Effect>,
+    /// Options of new jobs that the driver has yet to save.
+    new_options: VecDeque<(JobId, JobOptions)>,
 }
 
 #[derive(Debug)]
@@ -91,6 +98,9 @@ struct Job {
     at: usize,
     /// True if no further task of this job may start.
     is_stopped: bool,
+    options: JobOptions,
+    /// With `keep_going`: the hosts that failed in a stage before `at`, with the number of that stage.
+    dropped: BTreeMap<String, u32>,
 }
 
 #[derive(Debug)]
@@ -106,6 +116,8 @@ struct Stage {
     active: usize,
     /// Number of tasks that ended without success.
     failed: usize,
+    /// Number of those that were cancelled before their turn.
+    skipped: usize,
 }
 
 /// Position of a task.
@@ -119,12 +131,7 @@ struct Place {
 impl Engine {
     /// Processes something that happened at `now`.
     pub fn handle(&mut self, now: Now, input: Input) {
-        if self.effects.is_empty() {
-            // The driver has saved all that came before.
-            for job in std::mem::take(&mut self.ended) {
-                self.jobs.remove(&job);
-            }
-        }
+        self.forget_saved_jobs();
         match input {
             Input::Request { id, request } => self.on_request(now, id, request),
             Input::Closed { host } => self.on_closed(now, &host),
@@ -136,6 +143,33 @@ impl Engine {
             Input::Timeout => self.on_timeout(now),
         }
         self.settle(now);
+    }
+
+    /// Processes a request that [`Request`] cannot express. [`Effect::Answer`] answers it once, with this `id`.
+    pub fn call(&mut self, now: Now, id: u64, call: Call) {
+        self.forget_saved_jobs();
+        let answer = match call {
+            Call::Submit(submission, options) => self.submit(now, submission, options),
+            Call::Plan(job, options) => self.plan(now, job, &options),
+            Call::Retry { who, job, options } => self.retry(now, who, job, &options),
+            Call::Relabel { who, host, changes } => self.relabel(now, &who, &host, changes),
+        };
+        self.effects.push_back(Effect::Answer { id, answer });
+        self.settle(now);
+    }
+
+    /// Returns the options of a new job. They are saved after its rows, in the same transaction, and never change.
+    pub fn poll_options(&mut self) -> Option<(JobId, JobOptions)> {
+        self.new_options.pop_front()
+    }
+
+    fn forget_saved_jobs(&mut self) {
+        if self.effects.is_empty() {
+            // The driver has saved all that came before.
+            for job in std::mem::take(&mut self.ended) {
+                self.jobs.remove(&job);
+            }
+        }
     }
 
     /// Returns the next effect.
@@ -152,10 +186,10 @@ impl Engine {
 
     fn on_request(&mut self, now: Now, id: u64, request: Request) {
         let answer = match request {
-            Request::Submit(submission) => self.submit(now, submission),
-            Request::Plan(job) => self.plan(now, job),
+            Request::Submit(submission) => self.submit(now, submission, JobOptions::default()),
+            Request::Plan(job) => self.plan(now, job, &JobOptions::default()),
             Request::Cancel { who, job } => self.cancel(now, &who, job),
-            Request::Retry { who, job } => self.retry(now, who, job),
+            Request::Retry { who, job } => self.retry(now, who, job, &JobOptions::default()),
             Request::Enrol(enrolment) => self.enrol(now, enrolment),
             Request::Remove { who, host } => self.remove(now, &who, &host),
             Request::Label { who, host, labels } => self.label(now, &who, &host, labels),

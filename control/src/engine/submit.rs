@@ -8,17 +8,21 @@ use super::{
 };
 use crate::model::event::What;
 use crate::model::job::{self, JobId, NewJob, NewStage, State, Task};
+use crate::model::options::{HostOptions, JobOptions, LEVEL};
 use crate::model::text;
 use crate::model::time::Now;
 
 /// Longest name of a job and longest key of a request, in bytes.
 const TEXT_MAX: usize = 256;
 
+/// Most hosts that a refusal names.
+const NAMED_MAX: usize = 100;
+
 /// A stage and the names of its hosts.
 type StageHosts = (job::Stage, Vec<String>);
 
 impl Engine {
-    pub(super) fn submit(&mut self, now: Now, submission: Submission) -> Result<Answer, Refusal> {
+    pub(super) fn submit(&mut self, now: Now, submission: Submission, options: JobOptions) -> Result<Answer, Refusal> {
         let Submission { author, job: new, key, former } = submission;
         if let Some((key, hash)) = &key {
             text::check("the key of the request", key, TEXT_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
@@ -36,7 +40,7 @@ impl Engine {
             }
         }
         let name = new.name.clone();
-        let (exclusive, stages) = self.resolve(new)?;
+        let (exclusive, stages) = self.resolve(new, &options)?;
         let (request_key, request_hash) = key.unzip();
         let row = job::Job {
             id: 0,
@@ -53,12 +57,12 @@ impl Engine {
             cancelled_at: None,
             ended_at: None,
         };
-        Ok(self.create(now, row, stages))
+        Ok(self.create(now, row, stages, options))
     }
 
     /// Tells what a job would do and wait for, and starts nothing.
-    pub(super) fn plan(&self, now: Now, new: NewJob) -> Result<Answer, Refusal> {
-        let (exclusive, stages) = self.resolve(new)?;
+    pub(super) fn plan(&self, now: Now, new: NewJob, options: &JobOptions) -> Result<Answer, Refusal> {
+        let (exclusive, stages) = self.resolve(new, options)?;
         let hosts: Vec<Vec<String>> = stages.into_iter().map(|(_, hosts)| hosts).collect();
         // For each job the first host.
         let mut jobs = BTreeMap::new();
@@ -75,7 +79,7 @@ impl Engine {
     }
 
     /// Checks a new job. Returns whether it is exclusive, and its stages with their hosts.
-    fn resolve(&self, new: NewJob) -> Result<(bool, Vec<StageHosts>), Refusal> {
+    fn resolve(&self, new: NewJob, options: &JobOptions) -> Result<(bool, Vec<StageHosts>), Refusal> {
         text::check("`name`", &new.name, TEXT_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
         if new.stage.is_empty() {
             return Err(refuse(Problem::Invalid, "the job has no stage: add one with `on` and an action"));
@@ -84,21 +88,55 @@ impl Engine {
         let (mut stages, mut count) = (Vec::new(), 0);
         for (i, stage) in new.stage.into_iter().enumerate() {
             let at = |detail| refuse(Problem::Invalid, format!("stage {}: {detail}", i + 1));
-            stage.action.check().map_err(at)?;
+            let options = options.stage(i);
+            stage.action.check().and_then(|()| options.check(&stage.action)).map_err(at)?;
             if stage.timeout.is_zero() {
                 return Err(at("`timeout` is 0: leave it out, or give the action some time".to_owned()));
             }
             let hosts = stage.on.choose(self.hosts.values().map(|host| &host.row)).map_err(at)?;
             count += hosts.len();
             self.check_room(count)?;
+            self.check_agents(&hosts, &options.host)?;
             let NewStage { on: _, parallel, tolerate, wait, timeout, action } = stage;
+            let share = |percent| u32::try_from(hosts.len() * percent as usize / 100).unwrap_or(u32::MAX).max(1);
+            let parallel = options.parallel_percent.map_or(parallel, share);
             let (job, number, state) = (0, 0, State::Pending);
             stages.push((job::Stage { job, number, state, action, parallel, tolerate, wait, timeout }, hosts));
         }
         Ok((exclusive, stages))
     }
 
-    pub(super) fn retry(&mut self, now: Now, who: String, old: SavedJob) -> Result<Answer, Refusal> {
+    /// Refuses options that the agent of a host does not implement. One that has not sent its facts refuses the order.
+    fn check_agents(&self, hosts: &[String], options: &HostOptions) -> Result<(), Refusal> {
+        let names = options.names();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let is_old = |name: &&str| {
+            let facts = self.hosts.get(*name).and_then(|host| serde_json::from_str(&host.row.facts).ok());
+            facts.is_some_and(|facts: serde_json::Value| facts["options"].as_u64().unwrap_or(0) < LEVEL)
+        };
+        let old: Vec<&str> = hosts.iter().map(String::as_str).filter(is_old).collect();
+        let more = match old.len() {
+            0 => return Ok(()),
+            count if count > NAMED_MAX => format!(" and {} more", count - NAMED_MAX),
+            _ => String::new(),
+        };
+        let (old, names) = (old[..old.len().min(NAMED_MAX)].join(", "), names.join("`, `"));
+        let detail = format!(
+            "the agent is too old for `{names}` on {old}{more}: upgrade it there, or exclude those hosts with `!NAME`. \
+             Nothing was started"
+        );
+        Err(refuse(Problem::Conflict, detail))
+    }
+
+    pub(super) fn retry(
+        &mut self,
+        now: Now,
+        who: String,
+        old: SavedJob,
+        old_options: &JobOptions,
+    ) -> Result<Answer, Refusal> {
         let SavedJob { job: old, stages: old_stages, tasks } = old;
         if self.jobs.get(&old.id).map_or(old.state, |job| job.row.state).is_open() {
             return Err(refuse(
@@ -107,21 +145,27 @@ impl Engine {
             ));
         }
         let mut stages: Vec<StageHosts> = Vec::new();
-        for stage in old_stages.into_iter().skip_while(|stage| stage.state == State::Successful) {
-            // Only the first of these stages has tasks that succeeded.
+        let mut options = JobOptions { keep_going: old_options.keep_going, stages: Vec::new() };
+        for (i, stage) in old_stages.into_iter().enumerate().skip_while(|(_, stage)| stage.state == State::Successful) {
             let left = tasks.iter().filter(|task| task.stage == stage.number && task.state != State::Successful);
             let hosts: BTreeSet<String> = left.map(|task| task.host.clone()).collect();
             if let Some(host) = hosts.iter().find(|&host| !self.hosts.contains_key(host)) {
                 return Err(refuse(Problem::Conflict, format!("{host} was removed: submit a new job without it")));
             }
             if !hosts.is_empty() {
-                stages.push((stage, hosts.into_iter().collect()));
+                let hosts: Vec<String> = hosts.into_iter().collect();
+                self.check_agents(&hosts, &old_options.stage(i).host)?;
+                stages.push((stage, hosts));
+                options.stages.push(old_options.stage(i).clone());
             }
         }
         if stages.is_empty() {
+            let has_failures = tasks.iter().any(|task| task.state != State::Successful);
+            let hint = ". `tolerate` accepted its failures: with `keep_going` they can be retried";
+            let hint = if has_failures { hint } else { "" };
             return Err(refuse(
                 Problem::Conflict,
-                format!("job {} has nothing to retry: all its stages succeeded", old.id),
+                format!("job {} has nothing to retry: all its stages succeeded{hint}", old.id),
             ));
         }
         let row = job::Job {
@@ -138,7 +182,7 @@ impl Engine {
             ..old
         };
         self.check_room(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
-        Ok(self.create(now, row, stages))
+        Ok(self.create(now, row, stages, options))
     }
 
     /// Refuses a job whose first `count` tasks are too many already.
@@ -154,14 +198,17 @@ impl Engine {
     }
 
     /// Adds a job with the hosts of each stage. This function sets all numbers.
-    fn create(&mut self, now: Now, mut row: job::Job, stages: Vec<StageHosts>) -> Answer {
+    fn create(&mut self, now: Now, mut row: job::Job, stages: Vec<StageHosts>, options: JobOptions) -> Answer {
         self.open_tasks += stages.iter().map(|(_, hosts)| hosts.len()).sum::<usize>();
         self.last_job += 1;
         let id = self.last_job;
         row.id = id;
         self.save(Change::Job(row.clone()));
         self.record(now, &row.author, What::JobSubmitted, Some(id), None, row.name.clone());
-        let mut job = Job { row, stages: Vec::new(), at: 0, is_stopped: false };
+        if !options.is_empty() {
+            self.new_options.push_back((id, options.clone()));
+        }
+        let mut job = Job::new(row, Vec::new(), options);
         for (number, (stage, hosts)) in (1..).zip(stages) {
             let row = job::Stage { job: id, number, state: State::Pending, ..stage };
             self.save(Change::Stage(row.clone()));

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{Change, Engine, Place, Timer};
 use crate::model::event::What;
 use crate::model::job::{NewStage, State, Task};
+use crate::model::options::Work;
 use crate::model::time::{Now, Time};
 use crate::session::{Order, ToHost};
 
@@ -63,7 +64,7 @@ impl Engine {
         let variables = [("HEARSAY_INDEX", place.task), ("HEARSAY_COUNT", stage.tasks.len())];
         let order = Order {
             number,
-            action: stage.row.action.to_json(),
+            action: Work::json(&stage.row.action, &job.options.stage(place.stage).host),
             variables: variables.map(|(name, value)| (name.to_owned(), value.to_string())).into(),
             timeout_seconds: u32::try_from(stage.row.timeout.as_secs()).unwrap_or(u32::MAX),
             exclusive: job.row.exclusive,
@@ -131,6 +132,7 @@ impl Engine {
         stage.open -= 1;
         stage.active -= usize::from(was_due);
         stage.failed += usize::from(state != State::Successful);
+        stage.skipped += usize::from(state == State::Canceled && !was_due);
         self.open_tasks -= 1;
         self.touched.insert(place.job);
         let task = task.clone();

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 
-use super::action::{Action, Exec, File, Reboot};
-use super::command::Command;
+use super::action::Action;
 use super::select::Select;
+use super::spec::{JobSpec, StageSpec};
 use super::time::Time;
 
 /// Number of a job.
@@ -49,9 +48,10 @@ impl State {
     }
 }
 
-/// A job that a user asks for: the body of a request and the content of a job file. A [`Command`] is read as one, too.
+/// A job that a user asks for: the body of a request and the content of a job file. A
+/// [`Command`](super::command::Command) is read as one, too. [`JobSpec`] also reads options.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "JobFields")]
+#[serde(try_from = "JobSpec")]
 pub struct NewJob {
     /// Name for people. May be empty.
     pub name: String,
@@ -64,7 +64,7 @@ pub struct NewJob {
 
 /// One action on some hosts, as a user writes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "StageFields")]
+#[serde(try_from = "StageSpec")]
 pub struct NewStage {
     /// The hosts.
     pub on: Select,
@@ -96,71 +96,6 @@ impl NewStage {
     pub fn new(on: Select, action: Action) -> Self {
         let timeout = if matches!(action, Action::Reboot(_)) { Self::REBOOT } else { Self::TIMEOUT };
         Self { on, parallel: 0, tolerate: 0, wait: None, timeout, action }
-    }
-}
-
-/// The keys of a job. What is none of them may be a command.
-#[derive(Deserialize)]
-struct JobFields {
-    #[serde(default)]
-    name: String,
-    exclusive: Option<bool>,
-    stage: Option<Vec<NewStage>>,
-    #[serde(flatten)]
-    others: Map<String, Value>,
-}
-
-impl TryFrom<JobFields> for NewJob {
-    type Error = String;
-
-    fn try_from(fields: JobFields) -> Result<Self, String> {
-        let JobFields { name, exclusive, stage, others } = fields;
-        match (stage, others.keys().next()) {
-            (Some(stage), None) => Ok(Self { name, exclusive, stage }),
-            (None, _) if others.contains_key("command") => {
-                let command: Command = serde_json::from_value(others.into()).map_err(|error| error.to_string())?;
-                let job = Self::from(command);
-                let name = if name.is_empty() { job.name } else { name };
-                Ok(Self { name, exclusive: exclusive.or(job.exclusive), stage: job.stage })
-            }
-            (_, Some(key)) => Err(format!("unknown field `{key}`: a job has `name`, `exclusive` and `stage`")),
-            (None, None) => Err("the job has no `stage`".to_owned()),
-        }
-    }
-}
-
-/// The keys of a stage. With a flattened enum serde could not refuse unknown ones.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct StageFields {
-    on: Select,
-    #[serde(default)]
-    parallel: u32,
-    #[serde(default)]
-    tolerate: u32,
-    #[serde(default, with = "super::duration::option")]
-    wait: Option<Duration>,
-    #[serde(default, with = "super::duration::option")]
-    timeout: Option<Duration>,
-    exec: Option<Exec>,
-    file: Option<File>,
-    reboot: Option<Reboot>,
-}
-
-impl TryFrom<StageFields> for NewStage {
-    type Error = &'static str;
-
-    fn try_from(fields: StageFields) -> Result<Self, Self::Error> {
-        let StageFields { on, parallel, tolerate, wait, timeout, exec, file, reboot } = fields;
-        let actions = [exec.map(Action::Exec), file.map(Action::File), reboot.map(Action::Reboot)];
-        let mut actions = actions.into_iter().flatten();
-        let action =
-            actions.next().ok_or("a stage needs an action, such as exec = { command = [\"uname\", \"-r\"] }")?;
-        if actions.next().is_some() {
-            return Err("a stage has one action: write a stage for each");
-        }
-        let usual = Self::new(on, action);
-        Ok(Self { parallel, tolerate, wait, timeout: timeout.unwrap_or(usual.timeout), ..usual })
     }
 }
 

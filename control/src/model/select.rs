@@ -1,26 +1,42 @@
-//! Which hosts a stage means: `all`, names with `*`, or `label=value`, joined by commas.
+//! Which hosts a stage means: `role=web,&env=test,!h3`.
+//!
+//! Terms are joined by commas: `all`, a name with `*` or ranges, or `label=value`. The plain terms form a union, each
+//! `&` term restricts it, and each `!` term excludes hosts, in whatever order they stand.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 use super::host::Host;
-use super::text;
+use super::{ranges, text};
 
-/// A choice of hosts. A host is chosen if any part of it fits.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+/// A choice of hosts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(into = "String")]
 pub struct Select {
-    parts: Vec<Part>,
+    terms: Vec<Term>,
     /// Clusters outside of which no host is chosen. The text does not have them.
     clusters: Option<BTreeSet<String>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+struct Term {
+    operator: Operator,
+    part: Part,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Operator {
+    Union,
+    Restrict,
+    Exclude,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Part {
     All,
-    /// A name, in which `*` stands for any characters.
+    /// A name, which may have ranges, and in which `*` stands for any characters.
     Name(String),
     Label(String, String),
 }
@@ -37,35 +53,70 @@ impl Select {
     /// Returns the names of the chosen hosts, in the order of `hosts`.
     ///
     /// # Errors
-    /// A part fits no host.
+    /// No host is left, or a term fits no host. That includes exclusions: a mistyped one would widen the choice.
     pub fn choose<'a>(&self, hosts: impl Iterator<Item = &'a Host> + Clone) -> Result<Vec<String>, String> {
         let is_near = |host: &&Host| self.clusters.as_ref().is_none_or(|clusters| clusters.contains(&host.cluster));
-        let hosts = hosts.filter(is_near);
-        for part in &self.parts {
-            if !hosts.clone().any(|host| part.fits(host)) {
-                return Err(match part {
-                    Part::All => "there is no host yet: `hearsay host add` tells how to add one".to_owned(),
-                    Part::Name(name) if !name.contains('*') => {
-                        format!(
-                            "there is no host {name}: `hearsay host ls` lists the hosts, `hearsay host add` adds one"
-                        )
-                    }
-                    _ => format!("no host fits `{part}`: `hearsay host ls` lists the hosts with their labels"),
-                });
+        let hosts: Vec<&Host> = hosts.filter(is_near).collect();
+        let all: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
+        let with = |operator| self.terms.iter().filter(move |term| term.operator == operator);
+        let mut chosen = if with(Operator::Union).next().is_none() { all.clone() } else { BTreeSet::new() };
+        for term in with(Operator::Union) {
+            chosen.extend(term.part.find(&hosts, &all)?);
+        }
+        for term in with(Operator::Restrict) {
+            chosen = &chosen & &term.part.find(&hosts, &all)?;
+        }
+        for term in with(Operator::Exclude) {
+            for name in term.part.find(&hosts, &all)? {
+                chosen.remove(name);
             }
         }
-        Ok(hosts.filter(|host| self.parts.iter().any(|part| part.fits(host))).map(|host| host.name.clone()).collect())
+        if chosen.is_empty() {
+            let shown = text::clean(&self.to_string(), 200);
+            return Err(format!("`{shown}` leaves no host: `hearsay host ls` lists the hosts with their labels"));
+        }
+        Ok(hosts.iter().filter(|host| chosen.contains(host.name.as_str())).map(|host| host.name.clone()).collect())
     }
 }
 
 impl Part {
-    fn fits(&self, host: &Host) -> bool {
+    /// Returns the hosts that fit. `all` has the names of `hosts`.
+    fn find<'a>(&self, hosts: &[&'a Host], all: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, String> {
+        let none_fits = |what: &dyn fmt::Display| {
+            format!("no host fits `{what}`: `hearsay host ls` lists the hosts with their labels")
+        };
+        let mut found = BTreeSet::new();
         match self {
-            Self::All => true,
-            Self::Name(pattern) => fits(pattern, &host.name),
-            Self::Label(name, value) => host.labels.get(name) == Some(value),
+            Self::All if all.is_empty() => {
+                return Err("there is no host yet: `hearsay host add` tells how to add one".to_owned());
+            }
+            Self::All => found.clone_from(all),
+            Self::Label(name, value) => {
+                let is_cluster = name == "cluster" && hosts.iter().all(|host| !host.labels.contains_key(name));
+                let own = |host: &'a Host| if is_cluster { Some(&host.cluster) } else { host.labels.get(name) };
+                found.extend(hosts.iter().filter(|host| own(host) == Some(value)).map(|host| host.name.as_str()));
+            }
+            Self::Name(pattern) => {
+                for name in ranges::expand(pattern)? {
+                    if name.contains('*') {
+                        let mut fitting = all.iter().copied().filter(|host| fits(&name, host)).peekable();
+                        fitting.peek().ok_or_else(|| none_fits(&name))?;
+                        found.extend(fitting);
+                    } else {
+                        found.insert(all.get(name.as_str()).ok_or_else(|| no_host(&name))?);
+                    }
+                }
+            }
         }
+        if found.is_empty() { Err(none_fits(self)) } else { Ok(found) }
     }
+}
+
+fn no_host(name: &str) -> String {
+    if name.contains([':', ';', ' ']) {
+        return format!("there is no host {name}: separate hosts by commas");
+    }
+    format!("there is no host {name}: `hearsay host ls` lists the hosts, `hearsay host add` adds one")
 }
 
 /// Returns whether `name` fits a pattern, in which `*` stands for any characters.
@@ -85,16 +136,76 @@ impl TryFrom<String> for Select {
 
     fn try_from(text: String) -> Result<Self, String> {
         text::check("`on`", &text, Self::BYTES_MAX)?;
-        let parts = text.split(',').map(|part| match part.trim() {
-            "" => Err("`on` has an empty part: write `all`, names such as `web-*`, or `label=value`, joined by commas"
-                .to_owned()),
-            "all" => Ok(Part::All),
-            part => Ok(match part.split_once('=') {
-                Some((name, value)) => Part::Label(name.to_owned(), value.to_owned()),
-                None => Part::Name(part.to_owned()),
-            }),
-        });
-        Ok(Self { parts: parts.collect::<Result<_, _>>()?, clusters: None })
+        let mut is_in_range = false;
+        let is_separator = |character| {
+            is_in_range = character == '[' || (is_in_range && character != ']');
+            character == ',' && !is_in_range
+        };
+        let (mut terms, mut names) = (Vec::new(), 0);
+        for term in text.split(is_separator) {
+            let term = Term::parse(term)?;
+            if let Part::Name(pattern) = &term.part {
+                names += ranges::expand(pattern)?.len();
+            }
+            if names > ranges::NAMES_MAX {
+                return Err(format!("`on` has more than {} names: use `*` or labels", ranges::NAMES_MAX));
+            }
+            terms.push(term);
+        }
+        Ok(Self { terms, clusters: None })
+    }
+}
+
+impl Term {
+    fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        let (operator, text) = match (text.strip_prefix('&'), text.strip_prefix('!')) {
+            (Some(rest), _) => (Operator::Restrict, rest.trim_start()),
+            (_, Some(rest)) => (Operator::Exclude, rest.trim_start()),
+            _ => (Operator::Union, text),
+        };
+        let part = match (text, text.split_once('=')) {
+            ("", _) => {
+                let forms = "`all`, names such as `web-*`, or `label=value`";
+                return Err(format!("`on` has an empty part: write {forms}, joined by commas"));
+            }
+            ("all", _) => Part::All,
+            _ if text.starts_with('@') => return Err(format!("only the command line reads `{text}`: list the hosts")),
+            (_, Some((name, value))) => Part::Label(name.to_owned(), value.to_owned()),
+            (_, None) => Part::Name(text.to_owned()),
+        };
+        Ok(Self { operator, part })
+    }
+}
+
+impl<'de> Deserialize<'de> for Select {
+    /// Reads a text, or a list of texts as if they were joined by commas.
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Visitor;
+
+        impl<'de> de::Visitor<'de> for Visitor {
+            type Value = Select;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("hosts, such as \"h1,h2\" or [\"h1\", \"h2\"]")
+            }
+
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<Select, E> {
+                Select::try_from(text.to_owned()).map_err(E::custom)
+            }
+
+            fn visit_seq<A: de::SeqAccess<'de>>(self, terms: A) -> Result<Select, A::Error> {
+                let terms = Vec::<String>::deserialize(de::value::SeqAccessDeserializer::new(terms))?;
+                self.visit_str(&terms.join(","))
+            }
+        }
+
+        // Binary formats do not tell a text from a list.
+        if deserializer.is_human_readable() {
+            deserializer.deserialize_any(Visitor)
+        } else {
+            deserializer.deserialize_str(Visitor)
+        }
     }
 }
 
@@ -106,8 +217,13 @@ impl From<Select> for String {
 
 impl fmt::Display for Select {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, part) in self.parts.iter().enumerate() {
-            write!(f, "{}{part}", if i == 0 { "" } else { "," })?;
+        for (i, Term { operator, part }) in self.terms.iter().enumerate() {
+            let operator = match operator {
+                Operator::Union => "",
+                Operator::Restrict => "&",
+                Operator::Exclude => "!",
+            };
+            write!(f, "{}{operator}{part}", if i == 0 { "" } else { "," })?;
         }
         Ok(())
     }
@@ -125,7 +241,82 @@ impl fmt::Display for Part {
 
 #[cfg(test)]
 mod tests {
-    use super::fits;
+    use super::*;
+    use crate::model::time::Time;
+
+    fn host(name: &str, cluster: &str, labels: &[(&str, &str)]) -> Host {
+        Host {
+            name: name.to_owned(),
+            cluster: cluster.to_owned(),
+            machine: name.to_owned(),
+            key_hash: String::new(),
+            labels: labels.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            facts: String::new(),
+            next_order: 1,
+            seen_order: 0,
+            gossip_address: String::new(),
+            enrolled_at: Time(0),
+            seen_at: Time(0),
+        }
+    }
+
+    fn hosts() -> Vec<Host> {
+        vec![
+            host("h1", "eu", &[("role", "web"), ("env", "test")]),
+            host("h2", "eu", &[("role", "web"), ("env", "prod")]),
+            host("h3", "us", &[("role", "web"), ("env", "test")]),
+            host("h4", "us", &[("role", "db"), ("env", "test")]),
+        ]
+    }
+
+    fn choose(text: &str, hosts: &[Host]) -> Result<String, String> {
+        let select = Select::try_from(text.to_owned())?;
+        assert_eq!(Select::try_from(select.to_string()).as_ref(), Ok(&select));
+        select.choose(hosts.iter()).map(|names| names.join(" "))
+    }
+
+    #[test]
+    fn unions_come_before_restrictions_and_exclusions() {
+        for (text, expected) in [
+            ("role=web,env=test", "h1 h2 h3 h4"),
+            ("role=web,&env=test,!h3", "h1"),
+            (" ! h3 , & env=test , role=web", "h1"),
+            ("!h3,h3,h4", "h4"),
+            ("!h[2-3]", "h1 h4"),
+            ("&role=web,&env=test", "h1 h3"),
+            ("h[1,3-4],!role=db", "h1 h3"),
+            ("h[1:2]", "h1 h2"),
+            ("*[1-2]", "h1 h2"),
+            ("cluster=us", "h3 h4"),
+        ] {
+            assert_eq!(choose(text, &hosts()).as_deref(), Ok(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_label_named_cluster_keeps_its_meaning() {
+        let mut hosts = hosts();
+        hosts[0].labels.insert("cluster".to_owned(), "us".to_owned());
+        assert_eq!(choose("cluster=us", &hosts).as_deref(), Ok("h1"));
+    }
+
+    #[test]
+    fn a_term_that_fits_nothing_is_refused() {
+        for (text, expected) in [
+            ("all,!h33", "there is no host h33"),
+            ("all,!env=prdo", "no host fits `env=prdo`"),
+            ("h[3-5]", "there is no host h5"),
+            ("role=db,&env=prod", "leaves no host"),
+            ("!all", "leaves no host"),
+            ("h1:h2", "separate hosts by commas"),
+            ("h1,!", "empty part"),
+            ("@hosts.txt", "only the command line"),
+            ("a[1-60000],b[1-60000]", "more than 100000 names"),
+        ] {
+            let error = choose(text, &hosts()).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
 
     #[test]
     fn a_star_stands_for_any_characters() {

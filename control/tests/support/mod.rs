@@ -7,6 +7,7 @@ use control::engine::{Change, Effect, Engine, Former, Input, Saved, SavedJob};
 use control::model::event::Event;
 use control::model::host::Host;
 use control::model::job::{Job, JobId, Stage, Task};
+use control::model::options::JobOptions;
 use control::model::time::{Now, Time};
 
 /// The tables. Writing checks what a database would check, and that final states stay.
@@ -17,6 +18,7 @@ pub(crate) struct Store {
     pub(crate) stages: BTreeMap<(JobId, u32), Stage>,
     pub(crate) tasks: BTreeMap<(JobId, u32, String), Task>,
     pub(crate) events: Vec<Event>,
+    pub(crate) options: BTreeMap<JobId, JobOptions>,
     /// Tasks by host and order.
     orders: BTreeMap<(String, u64), (JobId, u32, String)>,
 }
@@ -109,12 +111,13 @@ impl Server {
                 other => others.push(other),
             }
         }
+        self.store.options.extend(std::iter::from_fn(|| self.engine.poll_options()));
         others
     }
 
     /// Loads the engine from the store, as after a crash.
     pub(crate) fn restart(&mut self) {
-        self.engine = Engine::load(self.now, self.store.saved());
+        self.engine = Engine::load_with(self.now, self.store.saved(), self.store.options.clone());
     }
 
     pub(crate) fn sleep(&mut self, duration: Duration) {

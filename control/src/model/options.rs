@@ -1,0 +1,287 @@
+//! Options of jobs, stages and actions that [`NewJob`](super::job::NewJob) and [`Action`] have no field for.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::action::Action;
+use super::text;
+
+/// Level of [`HostOptions`] that this version implements. An agent reports it as `options` in its facts.
+pub const LEVEL: u64 = 1;
+
+/// Longest name of a stage, and longest user or owner, in bytes.
+const NAME_MAX: usize = 256;
+
+/// Longest working directory, in bytes.
+const PATH_MAX: usize = 4096;
+
+/// The options of a job.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct JobOptions {
+    /// True if a failure stops only its own host: that host skips the later stages, and the job fails at its end.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keep_going: bool,
+    /// The options of each stage, in order. Stages past the end of the list have none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stages: Vec<StageOptions>,
+}
+
+/// The options of a stage.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct StageOptions {
+    /// Name for people.
+    #[serde(skip_serializing_if = "is_default")]
+    pub name: Option<String>,
+    /// Percentage of the stage's hosts that run at once, in place of `parallel`. Rounded down, but at least one host.
+    #[serde(skip_serializing_if = "is_default")]
+    pub parallel_percent: Option<u32>,
+    /// The options that the hosts implement.
+    #[serde(skip_serializing_if = "is_default")]
+    pub host: HostOptions,
+}
+
+/// The options of an action. They travel in orders, beside the action's own keys.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct HostOptions {
+    /// `exec`: name or number of the user that runs the command.
+    #[serde(skip_serializing_if = "is_default")]
+    pub user: Option<String>,
+    /// `exec`: working directory.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cwd: Option<String>,
+    /// `exec`: environment variables. Their values are secret.
+    #[serde(skip_serializing_if = "is_default")]
+    pub env: BTreeMap<String, String>,
+    /// `exec`: standard input, which is secret.
+    #[serde(rename = "stdin_base64", with = "base64_option", skip_serializing_if = "is_default")]
+    pub stdin: Option<Vec<u8>>,
+    /// `exec`: text of a script, which is secret. The command then is the script's name and its arguments.
+    #[serde(skip_serializing_if = "is_default")]
+    pub script: Option<String>,
+    /// `file`: `USER`, `USER:GROUP` or `:GROUP`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub owner: Option<String>,
+}
+
+/// An action with its options: the content of an order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Work {
+    /// The action.
+    pub action: Action,
+    /// Its options.
+    pub options: HostOptions,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl JobOptions {
+    /// Returns whether no option is set.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        !self.keep_going && self.stages.iter().all(is_default)
+    }
+
+    /// Returns the options of the stage with this index, counted from 0.
+    #[must_use]
+    pub fn stage(&self, index: usize) -> &StageOptions {
+        static NONE: StageOptions = StageOptions {
+            name: None,
+            parallel_percent: None,
+            host: HostOptions { user: None, cwd: None, env: BTreeMap::new(), stdin: None, script: None, owner: None },
+        };
+        self.stages.get(index).unwrap_or(&NONE)
+    }
+}
+
+impl StageOptions {
+    pub(crate) fn check(&self, action: &Action) -> Result<(), String> {
+        self.name.iter().try_for_each(|name| text::check("`name`", name, NAME_MAX))?;
+        if let Some(percent) = self.parallel_percent.filter(|percent| !(1..=100).contains(percent)) {
+            return Err(format!("`parallel` is {percent}%: use 1% to 100%"));
+        }
+        self.host.check(action)
+    }
+}
+
+impl HostOptions {
+    /// The keys that these options add to the JSON of an action.
+    const KEYS: [&str; 6] = ["user", "cwd", "env", "stdin_base64", "script", "owner"];
+
+    /// Returns the names of the options that are set.
+    #[must_use]
+    pub fn names(&self) -> Vec<&'static str> {
+        let Self { user, cwd, env, stdin, script, owner } = self;
+        let options = [
+            ("user", user.is_some()),
+            ("cwd", cwd.is_some()),
+            ("env", !env.is_empty()),
+            ("stdin", stdin.is_some()),
+            ("script", script.is_some()),
+            ("owner", owner.is_some()),
+        ];
+        options.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
+    }
+
+    fn check(&self, action: &Action) -> Result<(), String> {
+        let belongs = |name: &&str| action.name() == if *name == "owner" { "file" } else { "exec" };
+        if let Some(name) = self.names().into_iter().find(|name| !belongs(name)) {
+            return Err(format!("`{}` has no option `{name}`: remove it", action.name()));
+        }
+        let is_account = |name: &str| {
+            (1..=NAME_MAX).contains(&name.len()) && !name.starts_with('-') && !name.contains(is_account_separator)
+        };
+        if let Some(user) = self.user.as_ref().filter(|user| !is_account(user)) {
+            return Err(format!("`user` is {:?}: write the name or number of a user", text::clean(user, NAME_MAX)));
+        }
+        let is_owner = |owner: &str| match owner.split_once(':') {
+            Some((user, group)) => (user.is_empty() || is_account(user)) && is_account(group),
+            None => is_account(owner),
+        };
+        if let Some(owner) = self.owner.as_ref().filter(|owner| !is_owner(owner)) {
+            return Err(format!("`owner` is {:?}: write USER, USER:GROUP or :GROUP", text::clean(owner, NAME_MAX)));
+        }
+        if let Some(cwd) = &self.cwd {
+            text::check("`cwd`", cwd, PATH_MAX)?;
+            if !cwd.starts_with('/') {
+                return Err(format!("`cwd` is {cwd:?}: write an absolute path, such as /srv/app"));
+            }
+        }
+        self.script.iter().try_for_each(|script| text::check("`script`", script, Action::BYTES_MAX))?;
+        if let Some(length) = self.stdin.as_ref().map(Vec::len).filter(|&length| length > Action::BYTES_MAX) {
+            return Err(format!("`stdin` has {length} bytes, and may have {}", Action::BYTES_MAX));
+        }
+        self.check_env()
+    }
+
+    fn check_env(&self) -> Result<(), String> {
+        for (name, value) in &self.env {
+            let is_name = name.starts_with(|first: char| !first.is_ascii_digit())
+                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+            let shown = text::clean(name, text::NAME_MAX);
+            if !is_name {
+                return Err(format!("`env` has the name {shown:?}: use letters, digits and `_`, with no digit first"));
+            }
+            if ["HEARSAY_HOST", "HEARSAY_INDEX", "HEARSAY_COUNT", "HEARSAY_TASK"].contains(&name.as_str()) {
+                return Err(format!("`env` has {name}, which the host sets itself: choose another name"));
+            }
+            text::check(&format!("the value of {shown}"), value, Action::BYTES_MAX)?;
+        }
+        // Linux limits each `NAME=value` to 128 KiB, with its terminator.
+        if self.env.iter().map(|(name, value)| name.len() + value.len() + 2).sum::<usize>() > Action::BYTES_MAX {
+            return Err(format!("`env` is longer than {} bytes: use `env_file`", Action::BYTES_MAX));
+        }
+        Ok(())
+    }
+}
+
+fn is_account_separator(character: char) -> bool {
+    character == ':' || character.is_control()
+}
+
+impl std::fmt::Debug for HostOptions {
+    /// Leaves out the values, some of which are secret.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("HostOptions").field(&self.names()).finish()
+    }
+}
+
+impl Work {
+    /// Reads the action of an order.
+    ///
+    /// # Errors
+    /// The text is not an action, or has a key that this version does not know.
+    pub fn from_json(json: &str) -> Result<Self, serde_json::Error> {
+        let mut action: BTreeMap<String, Map<String, Value>> = serde_json::from_str(json)?;
+        let mut options = Map::new();
+        for keys in action.values_mut() {
+            options.extend(HostOptions::KEYS.iter().filter_map(|&key| keys.remove_entry(key)));
+        }
+        let action = serde_json::from_value(serde_json::to_value(action)?)?;
+        Ok(Self { action, options: serde_json::from_value(options.into())? })
+    }
+
+    /// Returns the action of an order. An agent that predates an option refuses the unknown key, and runs nothing.
+    pub(crate) fn json(action: &Action, options: &HostOptions) -> String {
+        if is_default(options) {
+            return action.to_json();
+        }
+        let (mut json, options) = (serde_json::json!(action), serde_json::json!(options));
+        if let (Some(keys), Value::Object(options)) = (json[action.name()].as_object_mut(), options) {
+            keys.extend(options);
+        }
+        json.to_string()
+    }
+}
+
+/// Optional bytes as base64. For `#[serde(with = "…")]`.
+pub(super) mod base64_option {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer, de};
+
+    #[allow(clippy::ref_option, reason = "serde asks for this signature")]
+    pub(crate) fn serialize<S: Serializer>(bytes: &Option<Vec<u8>>, serializer: S) -> Result<S::Ok, S::Error> {
+        bytes.as_ref().map(|bytes| STANDARD.encode(bytes)).serialize(serializer)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<u8>>, D::Error> {
+        let decode = |text| STANDARD.decode(text).map_err(|_| de::Error::custom("`stdin_base64` is not base64"));
+        Option::<String>::deserialize(deserializer)?.map(decode).transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::action::Exec;
+
+    fn exec() -> Action {
+        Action::Exec(Exec { command: vec!["id".to_owned()], env_file: None })
+    }
+
+    #[test]
+    fn an_order_carries_options_in_a_form_that_an_older_agent_refuses() {
+        let options = HostOptions {
+            user: Some("www-data".to_owned()),
+            cwd: Some("/srv".to_owned()),
+            env: [("A".to_owned(), "secret".to_owned())].into(),
+            stdin: Some(vec![0, 255]),
+            script: Some("id\n".to_owned()),
+            owner: Some(":adm".to_owned()),
+        };
+        let json = Work::json(&exec(), &options);
+        assert!(serde_json::from_str::<Action>(&json).is_err());
+        assert!(!format!("{options:?}").contains("secret"));
+        assert_eq!(Work::from_json(&json).unwrap(), Work { action: exec(), options });
+        assert_eq!(Work::json(&exec(), &HostOptions::default()), r#"{"exec":{"command":["id"]}}"#);
+        assert!(Work::from_json(r#"{"exec":{"command":["id"],"nice":5}}"#).is_err());
+    }
+
+    #[test]
+    fn invalid_options_are_named() {
+        for (json, expected) in [
+            (r#"{"owner":"root"}"#, "`exec` has no option `owner`"),
+            (r#"{"user":""}"#, "`user` is \"\""),
+            (r#"{"user":"a:b"}"#, "`user` is \"a:b\""),
+            (r#"{"cwd":"srv"}"#, "write an absolute path"),
+            (r#"{"env":{"1A":""}}"#, "the name \"1A\""),
+            (r#"{"env":{"":""}}"#, "the name \"\""),
+            (r#"{"env":{"HEARSAY_HOST":"h2"}}"#, "the host sets itself"),
+            (r#"{"env":{"A":"\u0000"}}"#, "the value of A has the character U+0000"),
+        ] {
+            let error = serde_json::from_str::<HostOptions>(json).unwrap().check(&exec()).unwrap_err();
+            assert!(error.contains(expected), "{json}: {error}");
+        }
+    }
+}

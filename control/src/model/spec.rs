@@ -1,0 +1,353 @@
+//! A job as users write it, in a request or in a job file: [`NewJob`] together with its options.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde_json::{Map, Value, json};
+
+use super::action::{Action, Exec, File, Reboot};
+use super::command::Command;
+use super::job::{NewJob, NewStage};
+use super::options::{HostOptions, JobOptions, StageOptions, base64_option};
+use super::select::Select;
+
+/// A job with its options. Without any, its JSON is that of [`NewJob`].
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "JobFields")]
+#[non_exhaustive]
+pub struct JobSpec {
+    /// The job.
+    pub job: NewJob,
+    /// Its options.
+    pub options: JobOptions,
+}
+
+/// A stage with its options.
+#[derive(Deserialize)]
+#[serde(try_from = "StageFields")]
+pub(super) struct StageSpec(NewStage, StageOptions);
+
+/// The keys of a job. What is none of them may be a command.
+#[derive(Deserialize)]
+struct JobFields {
+    #[serde(default)]
+    name: String,
+    exclusive: Option<bool>,
+    #[serde(default)]
+    keep_going: bool,
+    stage: Option<Vec<StageSpec>>,
+    #[serde(flatten)]
+    others: Map<String, Value>,
+}
+
+/// The keys of a stage. With a flattened enum serde could not refuse unknown ones.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StageFields {
+    name: Option<String>,
+    on: Select,
+    #[serde(default)]
+    parallel: Parallel,
+    #[serde(default)]
+    tolerate: u32,
+    #[serde(default, with = "super::duration::option")]
+    wait: Option<Duration>,
+    #[serde(default, with = "super::duration::option")]
+    timeout: Option<Duration>,
+    exec: Option<ExecFields>,
+    file: Option<FileFields>,
+    reboot: Option<Reboot>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExecFields {
+    #[serde(default, deserialize_with = "words")]
+    command: Option<Vec<String>>,
+    shell: Option<String>,
+    script: Option<String>,
+    script_name: Option<String>,
+    args: Option<Vec<String>>,
+    env_file: Option<String>,
+    #[serde(default)]
+    env: BTreeMap<String, String>,
+    user: Option<String>,
+    cwd: Option<String>,
+    stdin: Option<String>,
+    #[serde(default, with = "base64_option")]
+    stdin_base64: Option<Vec<u8>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FileFields {
+    to: String,
+    content: Option<String>,
+    from: Option<String>,
+    #[serde(default, deserialize_with = "mode")]
+    mode: Option<String>,
+    owner: Option<String>,
+    check: Option<String>,
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// Limit on the hosts of a stage that run at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Parallel {
+    /// A number of hosts. 0 means all.
+    Hosts(u32),
+    /// A percentage of the stage's hosts.
+    Percent(u32),
+}
+
+impl JobSpec {
+    /// Returns a job with these options.
+    #[must_use]
+    pub fn new(job: NewJob, options: JobOptions) -> Self {
+        Self { job, options }
+    }
+}
+
+impl TryFrom<JobFields> for JobSpec {
+    type Error = String;
+
+    fn try_from(fields: JobFields) -> Result<Self, String> {
+        let JobFields { name, exclusive, keep_going, stage, others } = fields;
+        let (job, stages) = match (stage, others.keys().next()) {
+            (Some(stages), None) => {
+                let (stage, options) = stages.into_iter().map(|StageSpec(stage, options)| (stage, options)).unzip();
+                (NewJob { name, exclusive, stage }, options)
+            }
+            (None, _) if others.contains_key("command") => {
+                let command: Command = serde_json::from_value(others.into()).map_err(|error| error.to_string())?;
+                let job = NewJob::from(command);
+                let name = if name.is_empty() { job.name } else { name };
+                (NewJob { name, exclusive: exclusive.or(job.exclusive), stage: job.stage }, Vec::new())
+            }
+            (_, Some(key)) => {
+                let keys = "`name`, `exclusive` and `stage`, and may have `keep_going`";
+                return Err(format!("unknown field `{key}`: a job has {keys}"));
+            }
+            (None, None) => return Err("the job has no `stage`".to_owned()),
+        };
+        Ok(Self { job, options: JobOptions { keep_going, stages } })
+    }
+}
+
+impl TryFrom<StageFields> for StageSpec {
+    type Error = &'static str;
+
+    fn try_from(fields: StageFields) -> Result<Self, Self::Error> {
+        let StageFields { name, on, parallel, tolerate, wait, timeout, exec, file, reboot } = fields;
+        let (action, host) = match (exec, file, reboot) {
+            (Some(exec), None, None) => exec.split()?,
+            (None, Some(file), None) => file.split(),
+            (None, None, Some(reboot)) => (Action::Reboot(reboot), HostOptions::default()),
+            (None, None, None) => {
+                return Err("a stage needs an action, such as exec = { command = [\"uname\", \"-r\"] }");
+            }
+            _ => return Err("a stage has one action: write a stage for each"),
+        };
+        let (parallel, parallel_percent) = parallel.split();
+        let usual = NewStage::new(on, action);
+        let stage = NewStage { parallel, tolerate, wait, timeout: timeout.unwrap_or(usual.timeout), ..usual };
+        Ok(Self(stage, StageOptions { name, parallel_percent, host }))
+    }
+}
+
+impl ExecFields {
+    fn split(self) -> Result<(Action, HostOptions), &'static str> {
+        let Self { command, shell, script, script_name, args, env_file, env, user, cwd, stdin, stdin_base64 } = self;
+        if script.is_none() && (args.is_some() || script_name.is_some()) {
+            return Err("`args` and `script_name` belong to `script`: `command` has its arguments after the program");
+        }
+        if stdin.is_some() && stdin_base64.is_some() {
+            return Err("`exec` has `stdin` and `stdin_base64`: remove one");
+        }
+        let command = match (command, shell, &script) {
+            (Some(command), None, None) => command,
+            (None, Some(line), None) => vec!["sh".to_owned(), "-c".to_owned(), line],
+            (None, None, Some(_)) => {
+                let name = script_name.unwrap_or_else(|| "script".to_owned());
+                std::iter::once(name).chain(args.into_iter().flatten()).collect()
+            }
+            _ => return Err("`exec` needs exactly one of `command`, `shell` and `script`"),
+        };
+        let stdin = stdin.map(String::into_bytes).or(stdin_base64);
+        Ok((Action::Exec(Exec { command, env_file }), HostOptions { user, cwd, env, stdin, script, owner: None }))
+    }
+}
+
+impl FileFields {
+    fn split(self) -> (Action, HostOptions) {
+        let Self { to, content, from, mode, owner, check, dry_run } = self;
+        let file = File { to, content, from, mode, check, dry_run };
+        (Action::File(file), HostOptions { owner, ..HostOptions::default() })
+    }
+}
+
+impl Serialize for JobSpec {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.options.is_empty() {
+            return self.job.serialize(serializer);
+        }
+        let mut json = json!(self.job);
+        if self.options.keep_going {
+            json["keep_going"] = true.into();
+        }
+        for (i, (stage, options)) in self.job.stage.iter().zip(&self.options.stages).enumerate() {
+            let json = &mut json["stage"][i];
+            if let Some(name) = &options.name {
+                json["name"] = name.as_str().into();
+            }
+            if let Some(percent) = options.parallel_percent {
+                json["parallel"] = format!("{percent}%").into();
+            }
+            let (Some(keys), Value::Object(host)) = (json[stage.action.name()].as_object_mut(), json!(options.host))
+            else {
+                continue;
+            };
+            keys.extend(host);
+            if let (Action::Exec(exec), Some(_)) = (&stage.action, &options.host.script) {
+                keys.remove("command");
+                keys.insert("script_name".to_owned(), json!(exec.command.first()));
+                keys.insert("args".to_owned(), json!(exec.command.get(1..)));
+            }
+        }
+        json.serialize(serializer)
+    }
+}
+
+const OPTIONS_LOST: &str = "this job has options, which only `JobSpec` keeps: read it as that type";
+
+impl TryFrom<JobSpec> for NewJob {
+    type Error = &'static str;
+
+    fn try_from(spec: JobSpec) -> Result<Self, Self::Error> {
+        if spec.options.is_empty() { Ok(spec.job) } else { Err(OPTIONS_LOST) }
+    }
+}
+
+impl TryFrom<StageSpec> for NewStage {
+    type Error = &'static str;
+
+    fn try_from(StageSpec(stage, options): StageSpec) -> Result<Self, Self::Error> {
+        if options == StageOptions::default() { Ok(stage) } else { Err(OPTIONS_LOST) }
+    }
+}
+
+impl Parallel {
+    /// Returns the values for [`NewStage::parallel`] and [`StageOptions::parallel_percent`].
+    #[must_use]
+    pub fn split(self) -> (u32, Option<u32>) {
+        match self {
+            Self::Hosts(hosts) => (hosts, None),
+            Self::Percent(percent) => (0, Some(percent)),
+        }
+    }
+}
+
+impl Default for Parallel {
+    fn default() -> Self {
+        Self::Hosts(0)
+    }
+}
+
+impl std::str::FromStr for Parallel {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parallel = match text.strip_suffix('%') {
+            Some(percent) => percent.trim().parse().ok().filter(|it| (1..=100).contains(it)).map(Self::Percent),
+            None => text.parse().ok().map(Self::Hosts),
+        };
+        parallel.ok_or_else(|| format!("`parallel` is {text}: write a number of hosts, or \"1%\" to \"100%\""))
+    }
+}
+
+impl<'de> Deserialize<'de> for Parallel {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match Value::deserialize(deserializer)? {
+            Value::String(text) => text.parse(),
+            other => other.to_string().parse(),
+        }
+        .map_err(de::Error::custom)
+    }
+}
+
+/// Reads `command`, with a remedy for a command line in one string.
+fn words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
+    struct Visitor;
+
+    impl<'de> de::Visitor<'de> for Visitor {
+        type Value = Vec<String>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a list such as [\"uname\", \"-r\"]. For a line of shell, write `shell` in place of `command`")
+        }
+
+        fn visit_seq<A: de::SeqAccess<'de>>(self, words: A) -> Result<Self::Value, A::Error> {
+            Vec::deserialize(de::value::SeqAccessDeserializer::new(words))
+        }
+    }
+
+    deserializer.deserialize_seq(Visitor).map(Some)
+}
+
+/// Reads `mode`. A number is refused: 600 and 0o600 are different numbers, and both are meant as the same mode.
+fn mode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    match Value::deserialize(deserializer)? {
+        Value::String(mode) => Ok(Some(mode)),
+        Value::Null => Ok(None),
+        _ => Err(de::Error::custom("`mode` needs octal digits in quotes, such as mode = \"600\"")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_survive_the_way_to_the_server() {
+        let text = r#"
+            keep_going = true
+            stage = [
+                { name = "one", on = ["h1", "!h2"], parallel = "25%", exec = { script = "id", args = ["-u"], stdin = "x" } },
+                { on = "all", exec = { shell = "df | tail -1", user = "olga", cwd = "/srv", env = { A = "1" } } },
+                { on = "all", file = { to = "/a", content = "", owner = "olga:adm" } },
+            ]"#;
+        let spec: JobSpec = toml::from_str(text).unwrap();
+        let command = |stage: &NewStage| json!(stage.action)["exec"]["command"].clone();
+        assert_eq!(command(&spec.job.stage[0]), json!(["script", "-u"]));
+        assert_eq!(command(&spec.job.stage[1]), json!(["sh", "-c", "df | tail -1"]));
+        assert_eq!(spec.options.stage(0).parallel_percent, Some(25));
+        assert_eq!(serde_json::from_value::<JobSpec>(json!(spec)).unwrap(), spec);
+        assert!(toml::from_str::<NewJob>(text).unwrap_err().message().contains("`JobSpec`"));
+    }
+
+    /// The server hashes this text for `Idempotency-Key`, and has hashes of earlier releases.
+    #[test]
+    fn a_job_without_options_keeps_its_json() {
+        let text = r#"{"name":"","stage":[{"on":"h1,a=b","parallel":0,"tolerate":0,"timeout":"1h","exec":{"command":["id"]}}]}"#;
+        assert_eq!(serde_json::to_string(&serde_json::from_str::<JobSpec>(text).unwrap()).unwrap(), text);
+    }
+
+    #[test]
+    fn usual_mistakes_get_a_remedy() {
+        for (keys, expected) in [
+            ("exec.command = 'uname -r'", "write `shell` in place of `command`"),
+            ("file = { to = '/a', mode = 0o600 }", "mode = \"600\""),
+            ("exec = { command = ['a'], shell = 'b' }", "exactly one of"),
+            ("exec = { command = ['a'], args = ['b'] }", "belong to `script`"),
+            ("parallel = '0%'\nreboot = {}", "\"1%\" to \"100%\""),
+            ("parallel = -1\nreboot = {}", "a number of hosts"),
+        ] {
+            let error = toml::from_str::<JobSpec>(&format!("[[stage]]\non = 'all'\n{keys}")).unwrap_err();
+            assert!(error.message().contains(expected), "{keys}: {error}");
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The rules for jobs with options.
+
+use control::engine::{Answer, Call, Effect, Input, Refusal, Submission};
+use control::model::job::JobId;
+use control::model::job::State::{self, Canceled, Failed, Pending, Running, Successful};
+use control::model::spec::JobSpec;
+use control::session::{Outcome, ToHost};
+
+use super::World;
+
+/// Returns the response to a call, and the actions of the orders that it causes.
+fn call(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<String>) {
+    world.server.engine.call(world.server.now, 1, call);
+    let (mut response, mut actions) = (None, Vec::new());
+    for effect in world.server.handle([]) {
+        match effect {
+            Effect::Answer { answer, .. } => response = Some(answer),
+            Effect::Send { message: ToHost::Order(order), .. } => actions.push(order.action),
+            _ => {}
+        }
+    }
+    (response.unwrap(), actions)
+}
+
+fn submit(world: &mut World, text: &str) -> Result<Vec<String>, Refusal> {
+    let JobSpec { job, options, .. } = toml::from_str(text).unwrap();
+    let submission = Submission { author: "olga".to_owned(), job, key: None, former: None };
+    let (response, actions) = call(world, Call::Submit(submission, options));
+    response.map(|_| actions)
+}
+
+fn states(world: &World, job: JobId, stage: u32) -> (State, Vec<State>) {
+    let saved = world.server.store.job(job);
+    let tasks = saved.tasks.iter().filter(|task| task.stage == stage).map(|task| task.state);
+    (saved.stages[stage as usize - 1].state, tasks.collect())
+}
+
+#[test]
+fn keep_going_runs_all_hosts_skips_failed_ones_and_fails_the_job() {
+    let mut world = World::connected(3);
+    let job = "keep_going = true
+        stage = [
+            { on = 'all', parallel = 1, exec.command = ['one'] },
+            { on = 'all', exec.command = ['two'] },
+            { on = 'h1', exec.command = ['three'] },
+        ]";
+    submit(&mut world, job).unwrap();
+    world.result("h1", 1, Outcome::Failed);
+    assert_eq!(states(&world, 1, 1), (Running, vec![Failed, Running, Pending]));
+    world.result("h2", 1, Outcome::Successful);
+    world.result("h3", 1, Outcome::Successful);
+    assert_eq!(states(&world, 1, 1), (Failed, vec![Failed, Successful, Successful]));
+    assert_eq!(states(&world, 1, 2), (Running, vec![Canceled, Running, Running]));
+
+    world.server.restart();
+    for host in ["h2", "h3"] {
+        world.hello(host, 2, &[2]).unwrap();
+        world.result(host, 2, Outcome::Successful);
+    }
+    assert_eq!(states(&world, 1, 2), (Successful, vec![Canceled, Successful, Successful]));
+    assert_eq!(states(&world, 1, 3), (Canceled, vec![Canceled]));
+    let saved = world.server.store.job(1);
+    assert_eq!((saved.job.state, saved.job.reason.as_deref()), (Failed, Some("1 of 3 hosts failed")));
+    assert_eq!(saved.tasks[6].reason.as_deref(), Some("skipped: h1 failed in stage 1"));
+
+    let options = world.server.store.options[&1].clone();
+    call(&mut world, Call::Retry { who: "olga".to_owned(), job: saved, options }).0.unwrap();
+    let tasks = world.server.store.job(2).tasks;
+    let tasks: Vec<_> = tasks.iter().map(|task| (task.stage, task.host.as_str())).collect();
+    assert_eq!(tasks, [(1, "h1"), (2, "h1"), (3, "h1")]);
+    assert!(world.server.store.options[&2].keep_going);
+}
+
+#[test]
+fn tolerate_limits_the_failures_of_a_job_that_keeps_going() {
+    let mut world = World::connected(3);
+    let job = "keep_going = true\nstage = [{ on = 'all', parallel = 1, tolerate = 1, exec.command = ['one'] }]";
+    submit(&mut world, job).unwrap();
+    world.result("h1", 1, Outcome::Failed);
+    world.result("h2", 1, Outcome::Failed);
+    assert_eq!(states(&world, 1, 1), (Failed, vec![Failed, Failed, Canceled]));
+}
+
+#[test]
+fn a_percentage_is_rounded_down_to_at_least_one_host() {
+    for (percent, expected) in [(1, 1), (25, 2), (100, 10)] {
+        let job = format!("stage = [{{ on = 'all', parallel = '{percent}%', exec.command = ['one'] }}]");
+        assert_eq!(submit(&mut World::connected(10), &job).unwrap().len(), expected);
+    }
+}
+
+#[test]
+fn hosts_that_are_too_old_are_named_before_anything_runs() {
+    let mut world = World::connected(3);
+    for (host, json) in [("h1", r#"{"options":1}"#), ("h2", "{}"), ("h3", "{}")] {
+        world.input(Input::Facts { host: host.to_owned(), json: json.to_owned() });
+    }
+    let job = |on| {
+        format!(
+            "stage = [{{ on = 'h1', exec.command = ['a'] }}, {{ on = '{on}', exec = {{ shell = 'b', cwd = '/srv' }} }}]"
+        )
+    };
+    let refusal = submit(&mut world, &job("all")).unwrap_err();
+    assert!(refusal.detail.starts_with("the agent is too old for `cwd` on h2, h3:"), "{refusal}");
+    assert!(world.server.store.jobs.is_empty());
+
+    // The options stay with their stage, which is the first one of the retry.
+    submit(&mut world, &job("h1")).unwrap();
+    world.result("h1", 1, Outcome::Successful);
+    world.result("h1", 2, Outcome::Failed);
+    let (job, options) = (world.server.store.job(1), world.server.store.options[&1].clone());
+    let (_, actions) = call(&mut world, Call::Retry { who: "olga".to_owned(), job, options });
+    assert_eq!(actions, [r#"{"exec":{"command":["sh","-c","b"],"cwd":"/srv"}}"#]);
+}
+
+#[test]
+fn relabelling_keeps_the_other_labels() {
+    let mut world = World::new(1);
+    for changes in [[("role", Some("web")), ("rack", Some("3"))], [("rack", None), ("env", Some("test"))]] {
+        let changes = changes.map(|(name, value)| (name.to_owned(), value.map(str::to_owned))).into();
+        call(&mut world, Call::Relabel { who: "olga".to_owned(), host: "h1".to_owned(), changes }).0.unwrap();
+    }
+    let labels = serde_json::to_string(&world.server.store.hosts["h1"].labels).unwrap();
+    assert_eq!(labels, r#"{"env":"test","role":"web"}"#);
+}
