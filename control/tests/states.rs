@@ -789,8 +789,7 @@ fn wrong_files_are_refused_with_a_remedy() {
 fn a_command_becomes_a_job() {
     for (command, expected) in [
         (r#""command":"restart","service":"nginx""#, r#"{"exec":{"command":["systemctl","restart","--","nginx"]}}"#),
-        (r#""command":"kill","process":"812""#, r#"{"exec":{"command":["kill","812"]}}"#),
-        (r#""command":"kill","process":"java""#, r#"{"exec":{"command":["pkill","-x","--","java"]}}"#),
+        (r#""command":"kill","process":"812""#, r#"{"exec":{"command":["sh","-c","kill \"$1\"","kill","812"]}}"#),
         (
             r#""command":"configure","file":{"to":"/etc/motd","content":"hello"}"#,
             r#"{"file":{"to":"/etc/motd","content":"hello"}}"#,

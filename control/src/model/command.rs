@@ -14,6 +14,37 @@ else
     dnf upgrade --assumeyes -- \"$@\"
 fi";
 
+/// Sends SIGTERM to the processes with the name that follows, except itself and its runner. It needs no procps.
+///
+/// Linux keeps 15 bytes of a name (proc_pid_comm(5)). The rest is in the path of the program, or among the arguments: in the
+/// first one that begins alike, which for a script follows its interpreter.
+const KILL: &str = r#"name=$1 found= failed= LC_ALL=C
+is_named() {
+    { IFS= read -r short <"$1/comm"; } 2>/dev/null || return 1
+    [ "$short" = "$name" ] && return
+    [ ${#short} = 15 ] || return 1
+    case $name in "$short"*) ;; *) return 1 ;; esac
+    { tr '\0' '\n' <"$1/cmdline"; readlink "$1/exe"; } 2>/dev/null | {
+        while IFS= read -r word; do
+            word=${word% (deleted)}
+            case ${word##*/} in "$name") exit 0 ;; "$short"*) exit 1 ;; esac
+        done
+        exit 1
+    }
+}
+for process in /proc/[0-9]*; do
+    pid=${process#/proc/}
+    [ "$pid" != $$ ] && [ "$pid" != "$PPID" ] && is_named "$process" || continue
+    if error=$(kill "$pid" 2>&1); then
+        found=1
+    elif [ -d "$process" ]; then
+        printf 'cannot end process %s: %s\n' "$pid" "$error" >&2
+        failed=1
+    fi
+done
+[ -n "$found$failed" ] || printf 'no process is named %s\n' "$name" >&2
+[ -n "$found" ] && [ -z "$failed" ]"#;
+
 /// A command for some hosts. Each one becomes a job with one stage.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(tag = "command", rename_all = "lowercase", deny_unknown_fields)]
@@ -79,8 +110,11 @@ impl From<Command> for NewJob {
             Command::Restart { on, service } => systemctl("restart", on, service),
             Command::Kill { on, process } => {
                 // 0 would be the runner itself.
-                let is_number = process.parse::<u32>().is_ok_and(|number| number > 1);
-                let action = if is_number { exec(&["kill", &process]) } else { exec(&["pkill", "-x", "--", &process]) };
+                let action = match process.parse::<i32>() {
+                    // The program `kill` belongs to procps, so this is that of the shell.
+                    Ok(number @ 2..) => exec(&["sh", "-c", "kill \"$1\"", "kill", &number.to_string()]),
+                    _ => exec(&["sh", "-c", KILL, "kill", &process]),
+                };
                 (format!("kill {process}"), on, action)
             }
             Command::Update { on, package } => {

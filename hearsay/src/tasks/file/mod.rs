@@ -1,0 +1,136 @@
+//! The action `file`: puts a file in its place, and brings the old one back if a check fails.
+//!
+//! - `target`: the file that is there, and what it should become. `attributes` are its ACL, labels and the like.
+//! - `lock`: one change of a file at a time, also among hosts that share its folder.
+//! - `change`: the steps of a replacement, and the way back from each of them.
+//! - `compare`: the text of a dry run.
+
+mod attributes;
+mod change;
+mod compare;
+mod compat;
+mod lock;
+mod target;
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use control::model::action::File;
+
+use super::account::Owner;
+use super::command::Launch;
+use super::task::{Stop, Task};
+use change::Change;
+use lock::Lock;
+use target::{Old, Target, Wanted};
+
+/// The first and the longest time between two attempts to take a lock. It doubles each time.
+const RETRY_FIRST: Duration = Duration::from_millis(2);
+const RETRY_LONGEST: Duration = Duration::from_millis(50);
+
+pub(super) fn run(file: &File, owner: Option<&str>, task: &mut Task<'_>) -> Result<(), Stop> {
+    let wanted = Wanted {
+        content: file.content.as_deref().unwrap_or_default(),
+        mode: file.mode_bits()?,
+        owner: owner.map_or(Ok(Owner::default()), Owner::find)?,
+    };
+    compat::mark(task.folder.path());
+    let target = Target::find(&file.to)?;
+    let old = target.open()?;
+    if file.dry_run {
+        task.write(compare::describe(&file.to, old.as_ref(), &wanted)?.as_bytes());
+        return Ok(());
+    }
+    // Without a check, an equal file needs no write at all, not even that of a lock.
+    let settled = || old.as_ref().filter(|old| old.is(&wanted) && Lock::is_absent(&target) && target.still_is(old));
+    if let (None, Some(old)) = (&file.check, settled()) {
+        return keep(file, old, task);
+    }
+    let lock = match wait_for_lock(&target, task)? {
+        Ok(lock) => lock,
+        // The folder may be read-only.
+        Err(error) => return keep(file, settled().ok_or_else(|| format!("cannot write {}: {error}", file.to))?, task),
+    };
+    match target.open()? {
+        Some(old) if old.is(&wanted) => keep(file, &old, task),
+        old => replace(file, Change::new(&target, lock), old.as_ref(), &wanted, task),
+    }
+}
+
+/// Ends what a runner left that has died: the old file comes back, unless the check had succeeded.
+pub(super) fn recover(file: &File, order: &Path) -> Result<(), String> {
+    let target = Target::find(&file.to)?;
+    compat::undo(&target, order)?;
+    if Lock::is_absent(&target) {
+        return Ok(());
+    }
+    // If another host has the lock, that one has undone the change first.
+    match Lock::clear_abandoned(&target, |journal| change::undo_abandoned(&target, journal)) {
+        Ok(warning) => warning.flatten().map_or(Ok(()), Err),
+        Err(error) => Err(format!("cannot bring back {}: {error}", file.to)),
+    }
+}
+
+/// Takes the lock of a file. The change of a holder that has died is undone first.
+fn wait_for_lock(target: &Target, task: &mut Task<'_>) -> Result<io::Result<Lock>, Stop> {
+    let mut pause = RETRY_FIRST;
+    loop {
+        if let Some(lock) = Lock::try_take(target).transpose() {
+            return Ok(lock);
+        }
+        match Lock::clear_abandoned(target, |journal| change::undo_abandoned(target, journal)) {
+            Ok(Some(warning)) => warning.iter().for_each(|warning| task.warn(warning)),
+            Ok(None) => {
+                task.wait(pause.min(task.time_left()), []);
+                pause = RETRY_LONGEST.min(pause * 2);
+            }
+            Err(error) => return Ok(Err(error)),
+        }
+        task.check_cancel("cancelled before it started")?;
+        if task.time_left().is_zero() {
+            let (lock, seconds) = (Lock::path(target), task.order.timeout_seconds);
+            let reason = format!("another task still holds {} after {seconds} s: try again later", lock.display());
+            return Err(reason.into());
+        }
+    }
+}
+
+/// Leaves an equal file alone.
+fn keep(file: &File, old: &Old, task: &mut Task<'_>) -> Result<(), Stop> {
+    check(file, task).map_err(|stop| Stop { reason: format!("{}: {} is as before", stop.reason, file.to), ..stop })?;
+    task.say(&format!("unchanged (mode {:03o})", old.mode()));
+    Ok(())
+}
+
+fn replace(
+    file: &File,
+    mut change: Change<'_>,
+    old: Option<&Old>,
+    wanted: &Wanted<'_>,
+    task: &mut Task<'_>,
+) -> Result<(), Stop> {
+    let cannot_write = |error| Stop::from(format!("cannot write {}: {error}", file.to));
+    let installed = change.install(old, wanted, file.check.is_some()).map_err(cannot_write);
+    let mode = match installed.and_then(|mode| check(file, task).map(|()| mode)) {
+        Ok(mode) => mode,
+        Err(stop) => {
+            let end = change.undo().map_or_else(|error| error, |()| format!("{} is as before", file.to));
+            return Err(Stop { reason: format!("{}: {end}", stop.reason), ..stop });
+        }
+    };
+    change.commit().map_err(|error| format!("{} has the new content, but may lose it again: {error}", file.to))?;
+    if old.is_some_and(Old::has_other_names) {
+        task.warn(&format!("the other hard links of {} keep the old file", file.to));
+    }
+    task.say(&format!("changed ({}mode {mode:03o})", if old.is_some() { "" } else { "new file, " }));
+    Ok(())
+}
+
+/// Runs the check, if there is one.
+fn check(file: &File, task: &mut Task<'_>) -> Result<(), Stop> {
+    match file.check.as_deref().map_or(Ok(0), |check| Launch::new(&["sh", "-c", check]).run(task))? {
+        0 => Ok(()),
+        code => Err(format!("the check ended with exit code {code}").into()),
+    }
+}
