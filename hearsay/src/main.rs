@@ -9,6 +9,7 @@ mod commands;
 mod error;
 mod event;
 mod handlers;
+mod help;
 mod output;
 mod socket;
 mod stored;
@@ -26,7 +27,7 @@ use crate::error::Error;
 
 /// A member of a gossip cluster, and the commands that talk to it.
 #[derive(Debug, Parser)]
-#[command(name = "hearsay", version, max_term_width = 100)]
+#[command(name = "hearsay", version, max_term_width = help::WIDTH_MAX)]
 struct Arguments {
     /// Unix socket of the agent. Default: the first of /run/hearsay/agent.sock, $XDG_RUNTIME_DIR/hearsay/agent.sock and
     /// /tmp/hearsay-UID/agent.sock.
@@ -40,15 +41,7 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    let Arguments { api, json, command } = Arguments::parse();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let result = runtime.map_err(Error::failed).and_then(|runtime| {
-        let result = runtime.block_on(command.run(api.map(PathBuf::from), json));
-        // A blocked read of standard input or of a name server must not delay the end.
-        runtime.shutdown_background();
-        result
-    });
-    match result {
+    match run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if !matches!(error, Error::Closed) {
@@ -57,4 +50,17 @@ fn main() -> ExitCode {
             error.exit_code()
         }
     }
+}
+
+fn run() -> Result<(), Error> {
+    #[cfg(feature = "tasks")]
+    if let Some(runner) = tasks::runner::Arguments::from_agent() {
+        return runner.run();
+    }
+    let Arguments { api, json, command } = help::parse();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Error::failed)?;
+    let result = runtime.block_on(command.run(api.map(PathBuf::from), json));
+    // A blocked read of standard input or of a name server must not delay the end.
+    runtime.shutdown_background();
+    result
 }

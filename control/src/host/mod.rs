@@ -10,7 +10,7 @@ pub use system::System;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tracing::{info, warn};
@@ -27,7 +27,7 @@ pub const FACTS: Duration = Duration::from_secs(60);
 ///
 /// # How to drive it
 /// Call [`connect`](Self::connect) when a session begins, and [`handle`](Self::handle) with all that the server says, in its order. Call
-/// [`work`](Self::work) after that, and often while the host [is busy](Self::is_busy). Then send all messages that
+/// [`work`](Self::work) after that, and whenever a [running](Self::running) order may have written or ended. Then send all messages that
 /// [`poll_message`](Self::poll_message) returns.
 #[derive(Debug)]
 pub struct Host<S: System> {
@@ -145,7 +145,7 @@ impl<S: System> Host<S> {
         }
     }
 
-    /// Cancels an order. Its runner sees that within a second, and before it starts the command.
+    /// Cancels an order. Its runner is woken, and also looks before it starts the command.
     fn cancel(&self, number: u64) {
         if self.tasks.contains_key(&number)
             && let Err(error) = self.orders.folder(number).cancel()
@@ -172,6 +172,12 @@ impl<S: System> Host<S> {
     /// Returns whether a command may write or end at any time.
     pub fn is_busy(&self) -> bool {
         self.tasks.values().any(|task| !matches!(task.state, State::Ended(_)))
+    }
+
+    /// Returns the folders of the orders that have started and not ended.
+    pub fn running(&self) -> impl Iterator<Item = PathBuf> {
+        let running = self.tasks.iter().filter(|(_, task)| matches!(task.state, State::Running(_)));
+        running.map(|(&number, _)| self.orders.folder(number).path().to_owned())
     }
 
     /// Looks for orders that have ended, starts those that may, and sends what there is to tell.
@@ -287,8 +293,7 @@ fn end_of<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) -> io::Res
     match system.has_restarted(folder.path())? {
         Some(true) => {
             let result = without_code(number, Outcome::Successful, "", system.log_length(folder.path())?);
-            folder.write_result(&result)?;
-            return Ok(Some(result));
+            return conclude(folder, result);
         }
         Some(false) if !folder.is_cancelled() => return Ok(None),
         _ => {}
@@ -299,8 +304,16 @@ fn end_of<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) -> io::Res
     let undone = system.undo(folder.path());
     let reason = undone.map_or_else(|error| format!("interrupted, and {error}"), |()| "interrupted".to_owned());
     let result = without_code(number, Outcome::Failed, &reason, system.log_length(folder.path())?);
-    folder.write_result(&result)?;
-    Ok(Some(result))
+    conclude(folder, result)
+}
+
+/// Saves a result that the agent has worked out itself.
+fn conclude<S: System>(folder: &Folder<'_, S>, result: TaskResult) -> io::Result<Option<TaskResult>> {
+    match folder.write_result(&result) {
+        // A power failure may have taken the result's room. The next agent comes to the same outcome without the file.
+        Err(error) if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => Err(error),
+        _ => Ok(Some(result)),
+    }
 }
 
 /// Returns the next part of a log that was not sent yet.

@@ -98,10 +98,10 @@ impl<S: System> Orders<S> {
             system.remove_folder(new)?;
         }
         system.create_folder(new)?;
-        let file = system.create(&new.join("order"), &serde_json::to_vec(order)?)?;
         // A full disk must not keep an order from ending.
-        system.create(&new.join("result.new"), &[b' '; RESULT_MAX])?;
-        system.create(&new.join("cancel.new"), &[])?;
+        system.reserve(&new.join("result.new"), &[b' '; RESULT_MAX])?;
+        system.reserve(&new.join("cancel.new"), &[])?;
+        let file = system.create(&new.join("order"), &serde_json::to_vec(order)?)?;
         system.sync(new)?;
         system.rename(new, folder)?;
         system.sync(&self.path)?;
@@ -170,7 +170,9 @@ impl<'a, S: System> Folder<'a, S> {
         if self.is_cancelled() {
             return Ok(());
         }
-        self.system.rename(&self.path.join("cancel.new"), &self.path.join("cancel"))
+        self.system.rename(&self.path.join("cancel.new"), &self.path.join("cancel"))?;
+        self.system.wake_runner(&self.path);
+        Ok(())
     }
 
     /// Returns whether the order is cancelled.

@@ -34,6 +34,11 @@ pub trait System {
     /// Creates a file, locks it, and makes its content safe.
     fn create(&self, file: &Path, content: &[u8]) -> io::Result<Self::File>;
 
+    /// Creates a file that only reserves room on the disk. A power failure may take its content.
+    fn reserve(&self, file: &Path, content: &[u8]) -> io::Result<()> {
+        self.create(file, content).map(drop)
+    }
+
     /// Replaces the content of a file by one of the same length, which needs no room on the disk, and makes it safe.
     fn overwrite(&self, file: &Path, content: &[u8]) -> io::Result<()>;
 
@@ -57,6 +62,9 @@ pub trait System {
 
     /// Starts the runner of an order. It gets the open file of the order, and so the lock.
     fn start_runner(&self, folder: &Path, order: Self::File) -> io::Result<Self::Runner>;
+
+    /// Makes the runner of an order look for its cancellation now, and not only within a second.
+    fn wake_runner(&self, _folder: &Path) {}
 
     /// Cleans up after a runner that has ended.
     fn reap(&self, runner: &mut Self::Runner);

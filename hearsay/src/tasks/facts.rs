@@ -17,6 +17,7 @@ pub(super) fn read(folder: &Path) -> Value {
         "kernel": machine.release().to_string_lossy(),
         "architecture": machine.machine().to_string_lossy(),
         "agent": env!("CARGO_PKG_VERSION"),
+        "options": control::model::options::LEVEL,
         "processors": std::thread::available_parallelism().ok(),
         "load": load.loads[0] as f64 / 65536.0,
         "memory_bytes": load.totalram * unit,

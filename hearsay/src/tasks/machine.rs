@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use control::host::System;
 use rustix::process::Signal;
 
-use super::{facts, file, log, processes, reboot};
+use super::{facts, log, processes, reboot, runner, wake};
 use crate::stored;
 
 /// This machine.
@@ -66,6 +66,10 @@ impl System for Machine {
         Ok(file)
     }
 
+    fn reserve(&self, file: &Path, content: &[u8]) -> io::Result<()> {
+        File::create_new(file)?.write_all(content)
+    }
+
     fn overwrite(&self, file: &Path, content: &[u8]) -> io::Result<()> {
         let mut file = File::options().write(true).open(file)?;
         file.write_all(content)?;
@@ -100,7 +104,12 @@ impl System for Machine {
         // An upgrade removes the program at its usual path.
         let mut command = Command::new("/proc/self/exe");
         command.arg0("hearsay").arg("runner").arg(folder);
-        command.env_clear().current_dir("/").stdin(order).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+        let output = wake::create_for_agent(folder).map_or_else(|_| Stdio::null(), Stdio::from);
+        command.env_clear().current_dir("/").stdin(order).stdout(output).stderr(Stdio::null()).spawn()
+    }
+
+    fn wake_runner(&self, folder: &Path) {
+        wake::runner(folder);
     }
 
     fn reap(&self, runner: &mut Child) {
@@ -118,7 +127,7 @@ impl System for Machine {
     }
 
     fn undo(&self, folder: &Path) -> Result<(), String> {
-        file::recover(&Folder::new(self, folder.to_owned()))
+        runner::recover(&Folder::new(self, folder.to_owned()))
     }
 
     fn facts(&self, folder: &Path) -> String {

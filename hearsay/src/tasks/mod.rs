@@ -7,25 +7,35 @@
 //! - `identity`: the agent's folder, its key, and how a machine becomes a host.
 //! - `session`: the stream to the server, which is opened again whenever it breaks.
 //! - [`Host`] decides what happens to each order. `machine` gives it the files and processes, `log` the output, `facts` what the machine is.
-//! - `runner`: the process that runs one order. `processes` finds and ends what it started.
-//! - `exec`, `file`, `reboot`: the actions.
+//! - `runner`: the process that runs one order, its `task`. It and the agent `wake` each other.
+//! - `command` starts and ends a command, perhaps under another `account`. `processes` finds what that started.
+//! - `exec`, `file`, `reboot`: the actions. `env_file` and `script` serve `exec`.
 //!
 //! No order runs twice: one whose runner has died without a result ends as "interrupted". Neither the end of the agent nor that of the server
 //! disturbs a command.
 
+mod account;
+mod command;
+mod env_file;
 mod exec;
 mod facts;
 mod file;
 mod identity;
 mod log;
 mod machine;
+mod names;
 mod processes;
 mod reboot;
 pub(crate) mod runner;
+mod script;
 mod session;
+mod task;
+mod wake;
 
+use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::task::Poll;
+use std::time::Instant;
 
 use control::host::{self, Host};
 use control::session::{FromHost, ToHost};
@@ -37,9 +47,7 @@ use crate::error::Error;
 use identity::Identity;
 pub(crate) use identity::join_network;
 use machine::Machine;
-
-/// Time between two looks at the orders while commands run.
-const LOOK: Duration = Duration::from_millis(100);
+use wake::Watches;
 
 /// Most messages of the server that wait for the disk.
 const INPUTS_MAX: usize = 64;
@@ -83,7 +91,9 @@ impl Tasks {
 }
 
 fn work(mut host: Host<Machine>, mut inputs: Receiver<Input>) {
-    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_time().build() else { return };
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
+    let _context = runtime.enter();
+    let mut watches = Watches::default();
     let begin = Instant::now();
     let mut session: Option<UnboundedSender<FromHost>> = None;
     loop {
@@ -94,8 +104,12 @@ fn work(mut host: Host<Machine>, mut inputs: Receiver<Input>) {
                 let _ = session.send(message);
             }
         }
-        let time = if host.is_busy() { LOOK } else { host::FACTS };
-        match runtime.block_on(async { timeout(time, inputs.recv()).await }) {
+        let time = watches.update(host.running()).unwrap_or(host::FACTS);
+        let woken = poll_fn(|context| match inputs.poll_recv(context) {
+            Poll::Pending => watches.poll(context).map(Err),
+            input => input.map(Ok),
+        });
+        match runtime.block_on(timeout(time, woken)).unwrap_or(Err(())) {
             Ok(None) => return,
             Ok(Some(Input::Connected(messages, address))) => {
                 host.connect(address.to_string());
@@ -103,7 +117,7 @@ fn work(mut host: Host<Machine>, mut inputs: Receiver<Input>) {
             }
             Ok(Some(Input::Received(message))) => host.handle(message),
             Ok(Some(Input::Removed)) => host.cancel_all(),
-            Err(_) => {}
+            Err(()) => {}
         }
     }
 }

@@ -3,10 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::io::{Errno, retry_on_intr};
+use rustix::process::{
+    Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, kill_process, pidfd_open, pidfd_send_signal, waitid,
+};
 
 /// Name of the file with the process of an order's command.
 const COMMAND: &str = "command";
@@ -39,10 +43,14 @@ impl Process {
     }
 
     /// Sends a signal to this very process. One that has ended needs none.
+    ///
+    /// Linux before 5.3 has no pidfd, and a seccomp filter may forbid it. Then the number is used, just after checking it.
     pub(super) fn signal(self, signal: Signal) {
-        let Ok(pidfd) = pidfd_open(self.pid, PidfdFlags::empty()) else { return };
-        if Self::read(self.pid).is_some_and(|process| process.started == self.started) {
-            let _ = pidfd_send_signal(pidfd, signal);
+        let pidfd = pidfd_open(self.pid, PidfdFlags::empty());
+        if Self::read(self.pid).is_some_and(|process| process.started == self.started)
+            && pidfd.and_then(|pidfd| pidfd_send_signal(pidfd, signal)).is_err_and(|error| error != Errno::SRCH)
+        {
+            let _ = kill_process(self.pid, signal);
         }
     }
 
@@ -60,6 +68,18 @@ pub(super) fn machine_start() -> io::Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     let first = Process::read(Pid::INIT).ok_or_else(|| io::Error::other("cannot read /proc/1/stat"))?;
     Ok(format!("{} {}", boot.trim(), first.started))
+}
+
+/// Returns a file that becomes readable when a child exits. The child is not reaped.
+pub(super) fn watch_exit(child: Pid) -> io::Result<OwnedFd> {
+    pidfd_open(child, PidfdFlags::empty()).or_else(|_| {
+        let (reader, writer) = io::pipe()?;
+        std::thread::Builder::new().spawn(move || {
+            let _ = retry_on_intr(|| waitid(WaitId::Pid(child), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT));
+            drop(writer);
+        })?;
+        Ok(reader.into())
+    })
 }
 
 /// Returns all processes below `root`.

@@ -3,33 +3,27 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
-use control::host::without_code;
-use control::session::{Order, Outcome, TaskResult};
-
+use super::command::Launch;
 use super::machine::{Folder, sync};
-use super::{processes, runner};
+use super::processes;
+use super::task::{Stop, Task};
 use crate::stored;
 
-pub(super) fn run(order: &Order, folder: &Folder<'_>) -> Result<TaskResult, String> {
-    let begin = Instant::now();
-    check_machine(folder)?;
-    save(folder).map_err(|error| format!("cannot note the present start of the machine: {error}"))?;
-    let result = runner::run_command(&["reboot".to_owned()], &[], order, folder)?;
-    if result.outcome != Outcome::Successful {
-        return Ok(result);
+/// Returns only if the machine does not restart: the exit code of `reboot`, or another reason.
+pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
+    check_machine(task.folder)?;
+    save(task.folder).map_err(|error| format!("cannot note the present start of the machine: {error}"))?;
+    let exit_code = Launch::new(&["reboot"]).run(task)?;
+    if exit_code != 0 {
+        return Ok(exit_code);
     }
     // The shutdown ends this process.
-    while begin.elapsed() < Duration::from_secs(order.timeout_seconds.into()) {
-        if folder.is_cancelled() {
-            return Ok(without_code(order.number, Outcome::Canceled, "cancelled after `reboot`", result.log_bytes));
-        }
-        sleep(runner::LOOK);
+    while !task.time_left().is_zero() {
+        task.check_cancel("cancelled after `reboot`")?;
+        task.wait(task.time_left(), []);
     }
-    let reason = format!("`reboot` succeeded, but the machine still runs after {} s", order.timeout_seconds);
-    Ok(without_code(order.number, Outcome::Failed, &reason, result.log_bytes))
+    Err(format!("`reboot` succeeded, but the machine still runs after {} s", task.order.timeout_seconds).into())
 }
 
 /// Refuses to restart a machine that several agents share, such as those of `hearsay demo`. They have identities of their own.

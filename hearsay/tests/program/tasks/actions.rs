@@ -13,13 +13,17 @@ use super::server::{Report, Session, order};
 use super::{Pair, processes};
 use crate::support::{Process, Signal, clean, until};
 
-/// Runs an action to its end.
-fn run(session: &mut Session, number: u64, action: &Value) -> Report {
+pub(super) fn send(session: &Session, number: u64, action: &Value) {
     session.send(ToHost::Order(Order { action: action.to_string(), ..order(number, "") }));
+}
+
+/// Runs an action to its end.
+pub(super) fn run(session: &mut Session, number: u64, action: &Value) -> Report {
+    send(session, number, action);
     session.report(number)
 }
 
-fn names(folder: &Path) -> Vec<String> {
+pub(super) fn names(folder: &Path) -> Vec<String> {
     let names = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let mut names: Vec<String> = names.collect();
     names.sort();
@@ -45,7 +49,7 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
     let check = format!("grep good {}", file.display());
     let action = |content: &str| json!({ "file": { "to": link, "content": content, "check": check } });
     let report = run(&mut session, 1, &action("good\n"));
-    assert_eq!((report.result.outcome, report.text()), (Outcome::Successful, "good\n"));
+    assert_eq!((report.result.outcome, report.text()), (Outcome::Successful, "good\nchanged (mode 640)\n"));
     assert_eq!((fs::read_to_string(&file).unwrap().as_str(), rights(&file)), ("good\n", before));
     assert!(link.is_symlink());
 
@@ -112,7 +116,10 @@ fn a_dry_run_prints_the_difference_and_changes_nothing() {
     assert_eq!(fs::read_to_string(&old).unwrap(), "a\nb\nc\n");
     let new = pair.place.path("new");
     let report = run(&mut session, 3, &json!({ "file": { "to": new, "content": "x\n", "dry_run": true } }));
-    assert_eq!(report.text(), format!("--- /dev/null\n+++ {}\n@@ -0,0 +1 @@\n+x\n", new.display()));
+    assert_eq!(
+        report.text(),
+        format!("--- /dev/null\n+++ {}\n@@ -0,0 +1 @@\n+x\nwould create (mode 644)\n", new.display())
+    );
     assert!(!new.exists());
 }
 

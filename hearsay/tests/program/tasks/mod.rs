@@ -1,8 +1,11 @@
 //! Agents that run commands for a server.
 
 mod actions;
+mod files;
+mod options;
 mod released;
 mod server;
+mod signals;
 mod unreadable;
 
 use std::fs::{self, File};

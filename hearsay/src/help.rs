@@ -1,0 +1,80 @@
+//! The screen of `hearsay --help`, with the commands grouped by topic.
+
+use std::fmt::Write as _;
+
+use clap::builder::StyledStr;
+use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser as _};
+
+use crate::Arguments;
+
+/// Most columns of a help text.
+pub(crate) const WIDTH_MAX: usize = 100;
+
+/// The topics and their commands. Descriptions come from the commands, and a build may lack some of them.
+const TOPICS: [(&str, &[&str]); 6] = [
+    ("Run jobs on hosts", &["exec", "put", "reboot", "job", "history", "stats"]),
+    ("Set up a server and its hosts", &["demo", "server", "login", "host", "account", "token"]),
+    ("Run an agent", &["agent", "keygen", "join", "leave", "reload", "tags"]),
+    ("Inspect the cluster", &["members", "info", "counters", "watch", "page", "remove"]),
+    ("Send and handle messages", &["event", "query", "send", "on"]),
+    ("Other commands", &["completions", "help"]),
+];
+
+/// Parses the command line. Prints help or an error and exits, if that is the result.
+pub(crate) fn parse() -> Arguments {
+    // Only a command line that ends in a text pays for the layout.
+    Arguments::try_parse().unwrap_or_else(|_| {
+        Arguments::from_arg_matches(&with_topics(Arguments::command()).get_matches())
+            .unwrap_or_else(|error| error.exit())
+    })
+}
+
+fn with_topics(program: Command) -> Command {
+    let (commands, heading) = (visible(&program), *program.get_styles().get_header());
+    let width = commands.iter().map(|command| command.get_name().len()).max().unwrap_or(0);
+    let mut template = StyledStr::from("{about-with-newline}\n{usage-heading} {usage}\n\n");
+    for (topic, names) in TOPICS {
+        // A command with only this topic lets clap wrap the descriptions for the terminal.
+        let rows = names.iter().filter_map(|name| commands.iter().find(|command| command.get_name() == *name));
+        let rows = rows.map(|command| {
+            Command::new(format!("{:width$}", command.get_name()))
+                .about(command.get_about().cloned().unwrap_or_default())
+        });
+        let list = Command::new("").subcommands(rows).disable_help_subcommand(true).max_term_width(WIDTH_MAX);
+        let list = list.help_template("{subcommands}").render_help();
+        let _ = writeln!(template, "{heading}{topic}:{heading:#}\n{}", list.ansi());
+    }
+    let _ = write!(template, "{heading}Options:{heading:#}\n{{options}}");
+    program.help_template(template)
+}
+
+/// Returns the commands that help lists, with `help` itself.
+fn visible(program: &Command) -> Vec<Command> {
+    let mut program = program.clone();
+    program.build();
+    program.get_subcommands().filter(|command| !command.is_hide_set()).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_is_listed_under_one_topic() {
+        let screen = with_topics(Arguments::command()).render_help().to_string();
+        for command in visible(&Arguments::command()) {
+            let name = command.get_name();
+            let rows = screen.lines().filter(|line| line.starts_with(&format!("  {name} "))).count();
+            assert_eq!(rows, 1, "`{name}` needs exactly one place in TOPICS:\n{screen}");
+        }
+    }
+
+    #[test]
+    #[cfg(all(feature = "server", feature = "tasks"))]
+    fn every_topic_lists_only_commands() {
+        let commands = visible(&Arguments::command());
+        for name in TOPICS.iter().flat_map(|(_, names)| *names) {
+            assert!(commands.iter().any(|command| command.get_name() == *name), "there is no command `{name}`");
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The format of env files: lines `NAME=value`. Nothing in them is expanded or executed.
+//!
+//! An unquoted value is the literal rest of its line. A value that begins with a quote is one word of sh.
+
+#[cfg(test)]
+mod tests;
+
+use std::str::Chars;
+
+const NO_ASSIGNMENT: &str = "this is no line NAME=value";
+const NOT_UTF_8: &str = "this line is not UTF-8: save the file as UTF-8";
+const NUL: &str = "this line has a NUL character, as in UTF-16 without a byte order mark: save the file as UTF-8";
+const BAD_UTF_16: &str = "the file begins like UTF-16, but is not: save it as UTF-8";
+const UNCLOSED: &str =
+    "a quote of this value is not closed: close it, or put the whole value in the other kind of quotes";
+const TRAILING: &str = "only a comment may follow a quoted value: put the whole value in quotes";
+const HASH: &str = "` #` and what follows are part of this value: if that is a comment, put the value in quotes";
+const INNER_QUOTES: &str =
+    "sh would not read this as one value, so all between its outer quotes is taken literally: escape the inner ones";
+const SPANS: &str = "this value continues on the next line, although its line ends with a quote: check its quotes";
+
+/// The content of an env file.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct EnvFile {
+    /// In the order of the file.
+    pub(super) variables: Vec<(String, String)>,
+    pub(super) warnings: Vec<Note>,
+}
+
+/// An error or a warning. It never quotes the file, which is secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Note {
+    pub(super) line: usize,
+    pub(super) text: &'static str,
+}
+
+/// The value of an assignment.
+struct Value {
+    text: String,
+    /// Bytes that it takes in the file, up to the end of its last line.
+    length: usize,
+    warning: Option<&'static str>,
+}
+
+pub(super) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
+    let text = decode(bytes)?;
+    let (mut rest, mut line, mut file) = (text.as_str(), 1, EnvFile::default());
+    loop {
+        let entry = rest.trim_start_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
+        line += rest[..rest.len() - entry.len()].matches('\n').count();
+        if entry.is_empty() {
+            return Ok(file);
+        }
+        rest = file.read_entry(entry, line).map_err(|text| Note { line, text })?;
+        line += entry[..entry.len() - rest.len()].matches('\n').count();
+    }
+}
+
+impl EnvFile {
+    /// Reads a comment or an assignment. Returns the text after it.
+    fn read_entry<'a>(&mut self, text: &'a str, line: usize) -> Result<&'a str, &'static str> {
+        let exported = text.strip_prefix("export").filter(|rest| rest.starts_with(is_blank));
+        let entry = exported.map_or(text, |rest| rest.trim_start_matches(is_blank));
+        let first = first_line(entry);
+        let is_set = |name: &str| self.variables.iter().any(|(known, _)| known == name);
+        let only_exports = || {
+            let mut names = first.split_whitespace().take_while(|word| !word.starts_with('#')).peekable();
+            exported.is_some() && names.peek().is_some() && names.all(|name| is_name(name) && is_set(name))
+        };
+        if text.starts_with('#') || only_exports() {
+            return Ok(&entry[first.len()..]);
+        }
+        let (name, _) = first.split_once('=').filter(|(name, _)| is_name(name)).ok_or(NO_ASSIGNMENT)?;
+        let rest = &entry[name.len() + 1..];
+        let value = read_value(rest)?;
+        self.variables.push((name.to_owned(), value.text));
+        self.warnings.extend(value.warning.map(|text| Note { line, text }));
+        Ok(&rest[value.length..])
+    }
+}
+
+/// Returns the text of a file, with `\n` for each kind of line end.
+fn decode(bytes: &[u8]) -> Result<String, Note> {
+    let utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, odd) = bytes.as_chunks();
+        let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
+        text.ok().filter(|_| odd.is_empty()).ok_or(Note { line: 1, text: BAD_UTF_16 })
+    };
+    let unify = |text: &str| text.replace("\r\n", "\n").replace('\r', "\n");
+    let after = |before: &str, text| Note { line: before.matches('\n').count() + 1, text };
+    let text = match bytes {
+        [0xff, 0xfe, rest @ ..] => unify(&utf_16(rest, u16::from_le_bytes)?),
+        [0xfe, 0xff, rest @ ..] => unify(&utf_16(rest, u16::from_be_bytes)?),
+        _ => {
+            let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+            if valid.len() < bytes.len() && !valid.contains('\0') {
+                return Err(after(&unify(valid), NOT_UTF_8));
+            }
+            unify(valid)
+        }
+    };
+    match text.split_once('\0') {
+        Some((before, _)) => Err(after(before, NUL)),
+        None => Ok(text),
+    }
+}
+
+/// Reads the value at the start of a text.
+fn read_value(text: &str) -> Result<Value, &'static str> {
+    let line = first_line(text);
+    let literal = |value: &str, warning| Value { text: value.to_owned(), length: line.len(), warning };
+    let trimmed = line.trim_end();
+    let Some(quote) = trimmed.chars().next().filter(|first| matches!(first, '"' | '\'')) else {
+        return Ok(literal(trimmed, (trimmed.contains(" #") || trimmed.contains("\t#")).then_some(HASH)));
+    };
+    // Release 5318529 took all between the outer quotes of a line. Its files, such as `A='it's'`, still open.
+    let enclosed = trimmed[1..].strip_suffix(quote);
+    match read_word(text) {
+        Ok((text, length)) => {
+            Ok(Value { text, length, warning: (enclosed.is_some() && length > line.len()).then_some(SPANS) })
+        }
+        Err(problem) => enclosed.map(|value| literal(value, Some(INNER_QUOTES))).ok_or(problem),
+    }
+}
+
+/// Reads a word of sh and the comment after it. Returns the word's value, and the length of both.
+fn read_word(text: &str) -> Result<(String, usize), &'static str> {
+    let (mut value, mut characters) = (String::new(), text.chars());
+    loop {
+        let rest = characters.as_str();
+        match characters.next() {
+            Some(quote @ ('"' | '\'')) => read_quoted(quote, &mut characters, &mut value)?,
+            Some('\\') => value.extend(Some(characters.next().unwrap_or('\\')).filter(|&next| next != '\n')),
+            Some(';' | '&' | '|' | '<' | '>' | '(' | ')' | '`') => return Err(TRAILING),
+            Some(character) if !character.is_whitespace() => value.push(character),
+            _ => {
+                let tail = first_line(rest);
+                let is_comment = tail.trim_start().chars().next().is_none_or(|first| first == '#');
+                return if is_comment { Ok((value, text.len() - rest.len() + tail.len())) } else { Err(TRAILING) };
+            }
+        }
+    }
+}
+
+/// Reads up to and including the closing quote (POSIX, Shell Command Language, 2.2).
+fn read_quoted(quote: char, characters: &mut Chars<'_>, value: &mut String) -> Result<(), &'static str> {
+    loop {
+        match characters.next().ok_or(UNCLOSED)? {
+            character if character == quote => return Ok(()),
+            '\\' if quote == '"' => match characters.next().ok_or(UNCLOSED)? {
+                '\n' => {}
+                escaped @ ('$' | '`' | '"' | '\\') => value.push(escaped),
+                other => value.extend(['\\', other]),
+            },
+            character => value.push(character),
+        }
+    }
+}
+
+fn first_line(text: &str) -> &str {
+    text.split('\n').next().unwrap_or_default()
+}
+
+fn is_name(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
+fn is_blank(character: char) -> bool {
+    matches!(character, ' ' | '\t')
+}

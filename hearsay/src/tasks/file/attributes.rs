@@ -1,0 +1,73 @@
+//! Extended attributes of a file: its ACL, its SELinux label, its capabilities, and those of users (xattr(7)).
+
+use std::fs::File;
+use std::io;
+
+use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
+use rustix::io::Errno;
+
+/// Longest value, and longest list of names, in bytes. These are the limits of Linux.
+const BYTES_MAX: usize = 64 << 10;
+
+const ACL: &[u8] = b"system.posix_acl_access";
+
+/// These vouch for the old content. The kernel computes them anew.
+const NOT_COPIED: [&[u8]; 2] = [b"security.ima", b"security.evm"];
+
+/// Tags of the entries of an ACL (`include/uapi/linux/posix_acl.h`).
+const OWNER: u8 = 0x01;
+const GROUP: u8 = 0x04;
+const MASK: u8 = 0x10;
+const OTHER: u8 = 0x20;
+
+/// Gives a new file the attributes of the old one, and no ACL from its folder. The ACL is adjusted to `mode`.
+pub(super) fn copy(old: &File, new: &File, mode: u32) -> io::Result<()> {
+    let failed = |name: &[u8], error: Errno| {
+        io::Error::other(format!("cannot keep its attribute {}: {}", name.escape_ascii(), io::Error::from(error)))
+    };
+    let mut names = list(old)?;
+    names.retain(|name| !NOT_COPIED.contains(&name.as_slice()));
+    // An ACL may take away the permission to write the others.
+    names.sort_by_key(|name| name.starts_with(b"system."));
+    if list(new)?.iter().any(|name| name == ACL) {
+        fremovexattr(new, ACL).map_err(|error| failed(ACL, error))?;
+    }
+    for name in &names {
+        let mut value = read(old, name).map_err(|error| failed(name, error))?;
+        if name == ACL {
+            apply_mode(&mut value, mode);
+        }
+        // A policy may forbid setting even the label that a file has.
+        if read(new, name).as_ref() != Ok(&value) {
+            fsetxattr(new, name.as_slice(), &value, XattrFlags::empty()).map_err(|error| failed(name, error))?;
+        }
+    }
+    Ok(())
+}
+
+fn list(file: &File) -> io::Result<Vec<Vec<u8>>> {
+    let mut names = vec![0; BYTES_MAX];
+    let length = match flistxattr(file, &mut names[..]) {
+        Err(Errno::NOTSUP) => 0,
+        length => length?,
+    };
+    Ok(names[..length].split(|&byte| byte == 0).filter(|name| !name.is_empty()).map(<[u8]>::to_vec).collect())
+}
+
+fn read(file: &File, name: &[u8]) -> Result<Vec<u8>, Errno> {
+    let mut value = vec![0; BYTES_MAX];
+    let length = fgetxattr(file, name, &mut value[..])?;
+    value.truncate(length);
+    Ok(value)
+}
+
+/// Changes an ACL as `chmod` does (acl(5)). Setting the old one first would open the new content to the old readers.
+///
+/// After a header of four bytes, each entry is a tag and permissions of two bytes each, and an id, all little-endian.
+fn apply_mode(acl: &mut [u8], mode: u32) {
+    let (entries, _) = acl.get_mut(4..).unwrap_or_default().as_chunks_mut::<8>();
+    let group = if entries.iter().any(|entry| entry[0] == MASK) { MASK } else { GROUP };
+    for (tag, shift) in [(OWNER, 6), (group, 3), (OTHER, 0)] {
+        entries.iter_mut().filter(|entry| entry[0] == tag).for_each(|entry| entry[2] = (mode >> shift & 7) as u8);
+    }
+}

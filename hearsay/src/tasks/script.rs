@@ -1,0 +1,113 @@
+//! The script of an order, as a file for its interpreter.
+//!
+//! ```text
+//! /dev/shm/hearsay-script-ORDER-RANDOM/deploy.sh
+//! ```
+//!
+//! The file is read and never executed, so `noexec` does not matter. It has a path, since interpreters such as Node.js
+//! cannot load a file without one.
+
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+
+use rustix::process::geteuid;
+
+use super::account::Account;
+use super::names;
+
+/// Where a script may be. The first place is memory: it works when the disk is full, and a power failure clears it.
+const PLACES: [&str; 2] = ["/dev/shm", "/tmp"];
+
+/// Longest name of a file, in bytes.
+const NAME_MAX: usize = 255;
+
+/// A script that only its user can read. Dropping it removes it.
+#[derive(Debug)]
+pub(super) struct Script {
+    folder: PathBuf,
+    /// The interpreter, its argument if it has one, and the file.
+    pub(super) words: Vec<OsString>,
+}
+
+impl Script {
+    /// Saves the script of the order with this folder.
+    pub(super) fn save(name: &str, text: &str, user: Option<&Account>, order: &Path) -> Result<Self, String> {
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let interpreter = interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
+        let file = Path::new(name).file_name().filter(|name| name.len() <= NAME_MAX).unwrap_or("script".as_ref());
+        let save = |place: &str| {
+            let folder = Path::new(place).join(prefix(order) + &names::random()?);
+            DirBuilder::new().mode(0o700).create(&folder)?;
+            let path = folder.join(file);
+            let words = interpreter.iter().map(OsString::from).chain([path.clone().into()]).collect();
+            let script = Self { folder, words };
+            let mut file = File::options().write(true).create_new(true).mode(0o500).open(path)?;
+            file.write_all(text.as_bytes())?;
+            if let Some(user) = user {
+                fchown(&file, Some(user.uid()), None)?;
+                fs::set_permissions(&script.folder, Permissions::from_mode(0o711))?;
+            }
+            Ok(script)
+        };
+        let [first, second] = PLACES;
+        save(first).or_else(|_| save(second)).map_err(|error: io::Error| {
+            format!("cannot save the script in {first} or {second}: {error}. Make room in one of them")
+        })
+    }
+}
+
+impl Drop for Script {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.folder);
+    }
+}
+
+/// Removes the script of an order whose runner has died.
+pub(super) fn remove_left(order: &Path) -> Result<(), String> {
+    let prefix = prefix(order);
+    let is_left = |entry: &fs::DirEntry| {
+        entry.file_name().to_string_lossy().starts_with(&prefix)
+            && entry.metadata().is_ok_and(|folder| folder.is_dir() && folder.uid() == geteuid().as_raw())
+    };
+    let entries = PLACES.iter().filter_map(|place| fs::read_dir(place).ok()).flatten().flatten();
+    entries.filter(is_left).map(|entry| entry.path()).try_for_each(|folder| {
+        fs::remove_dir_all(&folder).map_err(|error| format!("cannot remove {}: {error}", folder.display()))
+    })
+}
+
+fn prefix(order: &Path) -> String {
+    format!("hearsay-script-{}-", names::digest(order.as_os_str().as_encoded_bytes()))
+}
+
+/// Returns the interpreter of a script. As for Linux, all that follows it in the first line is one argument (execve(2)).
+fn interpreter(text: &str) -> Result<Vec<&str>, &'static str> {
+    const BLANKS: [char; 2] = [' ', '\t'];
+    let first = text.split('\n').next().unwrap_or_default();
+    if first.contains('\r') {
+        return Err("the line has a carriage return: save the script with Unix line ends");
+    }
+    let Some(line) = first.strip_prefix("#!").map(|line| line.trim_matches(BLANKS)) else { return Ok(vec!["/bin/sh"]) };
+    match line.split_once(BLANKS) {
+        Some((program, argument)) => Ok(vec![program, argument.trim_start_matches(BLANKS)]),
+        None if line.is_empty() => Err("`#!` names no interpreter: write one, such as #!/bin/sh"),
+        None => Ok(vec![line]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::interpreter;
+
+    #[test]
+    fn the_first_line_names_the_interpreter() {
+        assert_eq!(interpreter(""), Ok(vec!["/bin/sh"]));
+        assert_eq!(interpreter("true\n#!/bin/bash"), Ok(vec!["/bin/sh"]));
+        assert_eq!(interpreter("#! /bin/bash \ntrue"), Ok(vec!["/bin/bash"]));
+        assert_eq!(interpreter("#!/usr/bin/env \t-S perl -w \n"), Ok(vec!["/usr/bin/env", "-S perl -w"]));
+        assert!(interpreter("#!\n").is_err_and(|error| error.contains("no interpreter")));
+        assert!(interpreter("#!/bin/sh\r\n").is_err_and(|error| error.contains("Unix line ends")));
+    }
+}

@@ -1,0 +1,128 @@
+//! An order as its runner sees it: its log, its time limit, and its cancellation.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::time::{Duration, Instant};
+
+use control::host::without_code;
+use control::session::{Order, Outcome, TaskResult};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+use super::log::Writer;
+use super::machine::Folder;
+use super::wake;
+
+/// Longest time between two looks for `cancel`, in case nothing wakes the runner.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Shortest time between two announcements of output, so that many small writes do not become as many messages.
+const PACE: Duration = Duration::from_millis(10);
+
+/// The order of this runner.
+pub(super) struct Task<'a> {
+    pub(super) order: &'a Order,
+    pub(super) folder: &'a Folder<'a>,
+    begin: Instant,
+    log: Writer,
+    /// False while the last line of the log is unfinished.
+    is_at_line_start: bool,
+    /// Length of the log that the agent was woken for.
+    announced: u64,
+    next_announcement: Instant,
+    /// The pipe by which the agent wakes this runner.
+    bell: Option<File>,
+}
+
+/// The end of an order that did not succeed, and has no exit code.
+#[derive(Debug)]
+pub(super) struct Stop {
+    pub(super) outcome: Outcome,
+    pub(super) reason: String,
+}
+
+impl From<String> for Stop {
+    fn from(reason: String) -> Self {
+        Self { outcome: Outcome::Failed, reason }
+    }
+}
+
+impl<'a> Task<'a> {
+    pub(super) fn new(order: &'a Order, folder: &'a Folder<'a>) -> Self {
+        let (begin, bell) = (Instant::now(), wake::create_for_runner(folder.path()).ok());
+        let log = Writer::new(folder.path());
+        Self { order, folder, begin, log, is_at_line_start: true, announced: 0, next_announcement: begin, bell }
+    }
+
+    /// Appends output to the log.
+    pub(super) fn write(&mut self, bytes: &[u8]) {
+        if let Some(&last) = bytes.last() {
+            self.is_at_line_start = last == b'\n';
+            self.log.write(bytes);
+        }
+    }
+
+    /// Appends a line of its own to the log.
+    pub(super) fn say(&mut self, line: &str) {
+        let before = if self.is_at_line_start { "" } else { "\n" };
+        self.write(format!("{before}{line}\n").as_bytes());
+    }
+
+    pub(super) fn warn(&mut self, warning: &str) {
+        self.say(&format!("hearsay: warning: {warning}"));
+    }
+
+    /// Returns the rest of the order's time.
+    pub(super) fn time_left(&self) -> Duration {
+        Duration::from_secs(self.order.timeout_seconds.into()).saturating_sub(self.begin.elapsed())
+    }
+
+    /// Fails with this reason if the order is cancelled.
+    pub(super) fn check_cancel(&self, reason: &str) -> Result<(), Stop> {
+        if self.folder.is_cancelled() {
+            return Err(Stop { outcome: Outcome::Canceled, reason: reason.to_owned() });
+        }
+        Ok(())
+    }
+
+    /// Waits for a cancellation or until a source is readable, at most for `time`. It may return earlier. Returns which
+    /// sources are readable.
+    pub(super) fn wait<const N: usize>(&mut self, time: Duration, sources: [Option<BorrowedFd<'_>>; N]) -> [bool; N] {
+        let time = time.min(self.announce());
+        let time = Timespec { tv_sec: time.as_secs().cast_signed(), tv_nsec: time.subsec_nanos().into() };
+        let all = sources.iter().copied().chain([self.bell.as_ref().map(File::as_fd)]).flatten();
+        let mut all: Vec<_> = all.map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN)).collect();
+        let _ = poll(&mut all, Some(&time));
+        let mut ready = all.iter().map(|source| !source.revents().is_empty());
+        let readable = sources.map(|source| source.is_some() && ready.next() == Some(true));
+        if let (Some(true), Some(mut bell)) = (ready.next(), self.bell.as_ref()) {
+            let _ = bell.read(&mut [0; 64]);
+        }
+        readable
+    }
+
+    /// Wakes the agent for new output, unless that is too soon. Returns the longest time until the next call.
+    fn announce(&mut self) -> Duration {
+        let now = Instant::now();
+        if self.announced < self.log.length() {
+            if now < self.next_announcement {
+                return self.next_announcement - now;
+            }
+            wake::agent();
+            (self.announced, self.next_announcement) = (self.log.length(), now + PACE);
+        }
+        LOOK
+    }
+
+    /// Returns the result for an exit code, or for the lack of one.
+    pub(super) fn result(&self, end: Result<i32, Stop>) -> TaskResult {
+        let (order, log_bytes) = (self.order.number, self.log.length());
+        match end {
+            Ok(exit_code) => {
+                let outcome = if exit_code == 0 { Outcome::Successful } else { Outcome::Failed };
+                TaskResult { order, outcome, exit_code, reason: String::new(), log_bytes }
+            }
+            Err(Stop { outcome, reason }) => without_code(order, outcome, &reason, log_bytes),
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! The action `file` keeps what a file had, and is safe in a folder that hosts share.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use control::session::{Order, Outcome, ToHost};
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+use rustix::process::{geteuid, kill_process};
+use serde_json::{Value, json};
+
+use super::actions::{names, run, send};
+use super::server::{Session, order};
+use super::{Mounted, Pair, processes};
+use crate::support::{Agent, Signal, until};
+
+const ACL: &str = "system.posix_acl_access";
+
+/// A host with a folder for files.
+struct Host {
+    session: Session,
+    agent: Agent,
+    folder: PathBuf,
+    last: u64,
+    pair: Pair,
+}
+
+impl Host {
+    fn new(network: u8) -> Self {
+        let pair = Pair::new(network);
+        let folder = pair.place.path("etc");
+        fs::create_dir(&folder).unwrap();
+        Self { agent: pair.agent(), session: pair.server.session(), folder, last: 0, pair }
+    }
+
+    /// Starts an order for a file, and returns its number.
+    fn start(&mut self, file: &Value) -> u64 {
+        self.last += 1;
+        send(&self.session, self.last, &json!({ "file": file }));
+        self.last
+    }
+
+    /// Returns the log of an order that succeeds, or the reason of its failure.
+    fn put(&mut self, file: &Value) -> Result<String, String> {
+        self.last += 1;
+        let report = run(&mut self.session, self.last, &json!({ "file": file }));
+        if report.result.outcome == Outcome::Successful {
+            Ok(report.text().to_owned())
+        } else {
+            Err(report.result.reason)
+        }
+    }
+
+    fn write(&self, name: &str, mode: u32) -> PathBuf {
+        let file = self.folder.join(name);
+        fs::write(&file, "old").unwrap();
+        fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
+        file
+    }
+
+    /// Leaves the content `unchecked` in a file: agent and runner die during the check.
+    fn die_in_check(&mut self, file: &Path) {
+        let check = "echo ready; while kill -0 $PPID; do sleep 0.05; done";
+        let number = self.start(&json!({ "to": file, "content": "unchecked", "check": check }));
+        self.session.wait_for(number, "ready");
+        self.agent.process.0.kill().unwrap();
+        self.agent.process.end();
+        let runner = format!("hearsay runner {}/orders/{number}", self.pair.data());
+        kill_process(processes(&runner)[0], Signal::KILL).unwrap();
+        until("the end of the runner", || processes(&runner).is_empty());
+    }
+
+    /// Starts the agent again, and returns the reason of its last order.
+    fn recover(&mut self) -> String {
+        (self.agent, self.session) = (self.pair.agent(), self.pair.server.session());
+        self.session.report(self.last).result.reason
+    }
+}
+
+fn text(file: &Path) -> String {
+    fs::read_to_string(file).unwrap()
+}
+
+fn attribute(file: &Path, name: &str) -> Option<Vec<u8>> {
+    let mut value = [0; 256];
+    getxattr(file, name, &mut value).ok().map(|length| value[..length].to_vec())
+}
+
+/// Returns the ACL `user::rw-, user:33:rw-, group::---, mask::MASK, other::---`.
+fn acl(mask: u16) -> Vec<u8> {
+    let entries = [(1u16, 6, u32::MAX), (2, 6, 33), (4, 0, u32::MAX), (0x10, mask, u32::MAX), (0x20, 0, u32::MAX)];
+    let entry = |(tag, rights, id): (u16, u16, u32)| {
+        [&tag.to_le_bytes()[..], &rights.to_le_bytes(), &id.to_le_bytes()].concat()
+    };
+    2u32.to_le_bytes().into_iter().chain(entries.into_iter().flat_map(entry)).collect()
+}
+
+#[test]
+fn an_equal_file_is_left_alone_and_still_checked() {
+    let mut host = Host::new(200);
+    let file = host.folder.join("n".repeat(255));
+    let identity = || fs::metadata(&file).map(|it| (it.ino(), it.modified().unwrap())).unwrap();
+    assert_eq!(host.put(&json!({ "to": file, "content": "a" })).unwrap(), "changed (new file, mode 644)\n");
+    let first = identity();
+    assert_eq!(host.put(&json!({ "to": file, "content": "a" })).unwrap(), "unchanged (mode 644)\n");
+    let checked = json!({ "to": file, "content": "a", "mode": "644", "check": "printf ok" });
+    assert_eq!(host.put(&checked).unwrap(), "ok\nunchanged (mode 644)\n");
+    let reason = host.put(&json!({ "to": file, "content": "a", "check": "false" })).unwrap_err();
+    assert!(reason.starts_with("the check ended with exit code 1"), "{reason}");
+    assert_eq!(identity(), first);
+    assert_eq!(host.put(&json!({ "to": file, "content": "a", "mode": "40" })).unwrap(), "changed (mode 040)\n");
+    assert_eq!(names(&host.folder).len(), 1);
+
+    let (file, link) = (host.write("a", 0o600), host.folder.join("b"));
+    fs::hard_link(&file, &link).unwrap();
+    let warning = format!("hearsay: warning: the other hard links of {} keep the old file", file.display());
+    assert_eq!(host.put(&json!({ "to": file, "content": "new" })).unwrap(), format!("{warning}\nchanged (mode 600)\n"));
+    assert_eq!([text(&file), text(&link)], ["new", "old"]);
+}
+
+#[test]
+fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
+    let mut host = Host::new(201);
+    let (file, plain) = (host.write("a", 0o600), host.write("plain", 0o640));
+    let set = |path: &Path, name: &str, value: &[u8]| setxattr(path, name, value, XattrFlags::empty());
+    if set(&file, "user.origin", b"x\0y").and_then(|()| set(&file, ACL, &acl(6))).is_err() {
+        // The file system has no such attributes.
+        return;
+    }
+    // `cap_net_bind_service=ep`, which only root may set.
+    let _ = set(&file, "security.capability", &[1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
+    set(&host.folder, "system.posix_acl_default", &acl(7)).unwrap();
+    let all = || [ACL, "user.origin", "security.capability"].map(|name| attribute(&file, name));
+    let before = all();
+    assert_eq!(host.put(&json!({ "to": file, "content": "1" })).unwrap(), "changed (mode 660)\n");
+    assert_eq!(all(), before);
+    host.put(&json!({ "to": file, "content": "2", "mode": "600", "check": "false" })).unwrap_err();
+    assert_eq!((all(), text(&file).as_str()), (before, "1"));
+    assert_eq!(host.put(&json!({ "to": file, "content": "1", "mode": "640" })).unwrap(), "changed (mode 640)\n");
+    assert_eq!(attribute(&file, ACL), Some(acl(4)));
+
+    assert_eq!(host.put(&json!({ "to": plain, "content": "1" })).unwrap(), "changed (mode 640)\n");
+    assert_eq!(attribute(&plain, ACL), None);
+}
+
+#[test]
+fn a_file_gets_its_owner() {
+    let mut host = Host::new(202);
+    let file = host.write("a", 0o644);
+    let reason = host.put(&json!({ "to": file, "content": "x", "owner": ":no-such-group" })).unwrap_err();
+    assert_eq!(reason, "this host has no group no-such-group: create it, or name another one");
+    if !geteuid().is_root() {
+        // Only root may give files away.
+        return;
+    }
+    chown(&file, Some(54321), Some(54322)).unwrap();
+    fs::set_permissions(&file, Permissions::from_mode(0o4755)).unwrap();
+    let owner = |file: &Path| fs::metadata(file).map(|it| (it.uid(), it.gid())).unwrap();
+    let log = host.put(&json!({ "to": file, "content": "old", "owner": "root", "dry_run": true })).unwrap();
+    assert_eq!(log, "mode 4755 becomes 755\nowner 54321:54322 becomes root:54322\n");
+    for (given, log, expected) in [
+        (":54323", "changed (mode 4755)\n", (54321, 54323)),
+        ("root", "changed (mode 755)\n", (0, 54323)),
+        ("0:54323", "unchanged (mode 755)\n", (0, 54323)),
+    ] {
+        assert_eq!(host.put(&json!({ "to": file, "content": "old", "owner": given })).unwrap(), log);
+        assert_eq!(owner(&file), expected);
+    }
+    let new = host.folder.join("new");
+    let log = host.put(&json!({ "to": new, "content": "", "owner": "54321:root", "dry_run": true })).unwrap();
+    assert_eq!(log, "a new file without content\nowner becomes 54321:root\nwould create (mode 644)\n");
+    host.put(&json!({ "to": new, "content": "", "owner": "54321:root" })).unwrap();
+    assert_eq!(owner(&new), (54321, 0));
+}
+
+#[test]
+fn hosts_that_share_a_folder_take_turns() {
+    let mut hosts = [203, 204, 205].map(Host::new);
+    let folder = hosts[0].folder.clone();
+    let (old, new) = (hosts[0].write("old", 0o644), folder.join("new"));
+    let mut on_all = |file: Value| {
+        let numbers = hosts.each_mut().map(|host| host.start(&file));
+        let reports = hosts.iter_mut().zip(numbers).map(|(host, number)| host.session.report(number));
+        let mut ends: Vec<String> = reports.map(|report| report.text().to_owned() + &report.result.reason).collect();
+        ends.sort();
+        ends
+    };
+    for file in [&old, &new] {
+        let check = format!("sleep 0.05; cat {}; false", file.display());
+        let expected = format!("badthe check ended with exit code 1: {} is as before", file.display());
+        assert_eq!(on_all(json!({ "to": file, "content": "bad", "check": check })), [expected.as_str(); 3]);
+    }
+    assert_eq!((text(&old).as_str(), names(&folder)), ("old", vec!["old".to_owned()]));
+    for round in 0..10 {
+        let changed = if round == 0 { "changed (new file, mode 644)\n" } else { "changed (mode 644)\n" };
+        let ends = on_all(json!({ "to": new, "content": round.to_string() }));
+        assert_eq!(ends, [changed, "unchanged (mode 644)\n", "unchanged (mode 644)\n"]);
+    }
+    assert_eq!(names(&folder), ["new", "old"]);
+}
+
+#[test]
+fn waiting_for_the_lock_ends_with_a_timeout_or_a_cancellation() {
+    let mut host = Host::new(206);
+    let file = host.write("a", 0o644);
+    let holder = host.start(&json!({ "to": file, "content": "new", "check": "echo ready; exec sleep 60" }));
+    host.session.wait_for(holder, "ready");
+    // The file is equal, but only until that check fails.
+    let action = json!({ "file": { "to": file, "content": "new" } }).to_string();
+    host.session.send(ToHost::Order(Order { action: action.clone(), ..order(2, "") }));
+    host.session.send(ToHost::Order(Order { action, timeout_seconds: 1, ..order(3, "") }));
+    let expected = format!("another task still holds {}/.a.hearsay-lock after 1 s", host.folder.display());
+    assert_eq!(host.session.report(3).result.reason, expected + ": try again later");
+    for number in [2, holder] {
+        host.session.send(ToHost::Cancel(number));
+        assert_eq!(host.session.report(number).result.outcome, Outcome::Canceled);
+    }
+    assert_eq!((text(&file).as_str(), names(&host.folder).len()), ("old", 1));
+}
+
+#[test]
+fn another_host_undoes_the_change_of_a_dead_one() {
+    let [mut dying, mut other] = [207, 208].map(Host::new);
+    let file = dying.write("a", 0o644);
+    dying.die_in_check(&file);
+    other.put(&json!({ "to": file, "content": "unchecked", "check": "false" })).unwrap_err();
+    assert_eq!(text(&file), "old");
+    other.put(&json!({ "to": file, "content": "good" })).unwrap();
+    assert_eq!((dying.recover().as_str(), text(&file).as_str()), ("interrupted", "good"));
+    assert_eq!(names(&dying.folder), ["a"]);
+
+    // What somebody has written by hand meanwhile stays, and so does the old file.
+    dying.die_in_check(&file);
+    fs::write(&file, "by hand").unwrap();
+    let reason = dying.recover();
+    let kept = reason.split_once("and stays: the former file is ").expect(&reason).1;
+    assert_eq!([text(&file), text(Path::new(kept))], ["by hand", "good"]);
+}
+
+#[test]
+fn a_change_that_5318529_left_half_done_is_undone() {
+    let pair = Pair::new(209);
+    for (number, name) in [(1, "a"), (2, "b")] {
+        let action = json!({ "file": { "to": pair.place.write(name, "new"), "content": "new", "check": "true" } });
+        let order = Order { action: action.to_string(), ..order(number, "") };
+        fs::create_dir_all(pair.place.path(&format!("data/orders/{number}"))).unwrap();
+        pair.place.write(&format!("data/orders/{number}/order"), &serde_json::to_string(&order).unwrap());
+        pair.place.write(&format!("data/orders/{number}/result.new"), &" ".repeat(4096));
+    }
+    pair.place.write(".a.1.old", "old");
+    pair.place.write("data/orders/2/absent", "");
+    let _agent = pair.agent();
+    let mut session = pair.server.session();
+    assert_eq!([1, 2].map(|number| session.report(number).result.reason), ["interrupted"; 2]);
+    assert_eq!(text(&pair.place.path("a")), "old");
+    assert!(!pair.place.path("b").exists() && !pair.place.path(".a.1.old").exists());
+}
+
+#[test]
+fn a_mounted_file_and_a_read_only_folder_are_not_damaged() {
+    let mut host = Host::new(210);
+    let (source, file) = (host.write("source", 0o644), host.write("a", 0o644));
+    let mount = |flags: &[&str], from: &Path, to: &Path| {
+        let is_mounted = Command::new("mount").args(flags).args([from, to]).output().unwrap().status.success();
+        is_mounted.then(|| Mounted(to.to_str().unwrap().to_owned()))
+    };
+    // Only root can mount.
+    let Some(mounted) = mount(&["--bind"], &source, &file) else { return };
+    for check in [json!(null), json!("true")] {
+        let reason = host.put(&json!({ "to": file, "content": "new", "check": check })).unwrap_err();
+        assert!(reason.contains("it is a mount point") && reason.ends_with("is as before"), "{reason}");
+        assert_eq!((text(&file).as_str(), names(&host.folder).len()), ("old", 2));
+    }
+    drop(mounted);
+    let _mounted = mount(&["--bind", "-r"], &host.folder, &host.folder).unwrap();
+    assert_eq!(host.put(&json!({ "to": file, "content": "old", "check": "true" })).unwrap(), "unchanged (mode 644)\n");
+    let reason = host.put(&json!({ "to": file, "content": "new" })).unwrap_err();
+    assert!(reason.contains("Read-only file system"), "{reason}");
+}
