@@ -17,8 +17,9 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::login;
-use crate::client::{Client, parse};
+use crate::client::{Client, Url, parse};
 use crate::error::Error;
+use crate::tls::Trust;
 use crate::{output, stored};
 
 /// Longest time until everything runs, or has ended.
@@ -193,11 +194,11 @@ impl Demo {
     /// Waits for the server, and logs in unless that was done before.
     async fn log_in(&self) -> Result<Client, Error> {
         let [http, _] = self.ports().map_err(Error::failed)?;
-        let address = format!("127.0.0.1:{http}");
+        let url: Url = format!("127.0.0.1:{http}").parse().map_err(Error::failed)?;
+        let client = Client::server(url.clone(), Trust::System, String::new());
         let password = self.folder.join("server/first-password");
         let until = Instant::now() + PATIENCE;
         loop {
-            let client = Client::Server { address: address.clone(), certificate: None, token: String::new() };
             match client.get("/healthz").await {
                 Ok(_) => break,
                 Err(error) if Instant::now() > until => {
@@ -209,7 +210,7 @@ impl Demo {
         }
         if !login::exists(&self.login)? {
             let password = fs::read_to_string(&password).map_err(|error| self.cannot_write(&error))?;
-            login::log_in_here(&self.login, &address, "admin", password.trim()).await?;
+            login::log_in_here(&self.login, url, "admin", password.trim()).await?;
         }
         login::client()
     }

@@ -1,0 +1,137 @@
+//! The file of a login.
+//!
+//! | key | version 1, without the key `version` | version 2 |
+//! |---|---|---|
+//! | `server` | `HOST:PORT`; HTTPS if there is a certificate | a URL |
+//! | `certificate` | the pinned one, as base64 | the same |
+//! | `authorities` | | those of `--ca`, as base64. With neither key, the system's authorities apply. |
+//!
+//! Version 1 is written where it suffices, so that such token files work on machines with an older release.
+
+use std::fs::DirBuilder;
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use tokio_rustls::rustls::pki_types::CertificateDer;
+
+use crate::client::Url;
+use crate::error::Error;
+use crate::stored;
+use crate::tls::Trust;
+
+const VERSION: i64 = 2;
+
+/// Access to a server.
+#[derive(Debug, PartialEq)]
+pub(super) struct Login {
+    pub(super) url: Url,
+    pub(super) trust: Trust,
+    pub(super) account: String,
+    pub(super) token: String,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Stored {
+    version: Option<i64>,
+    server: String,
+    certificate: Option<String>,
+    authorities: Option<Vec<String>>,
+    account: String,
+    token: String,
+}
+
+impl Login {
+    /// Reads a login, or returns `None` if its file is missing or blank.
+    pub(super) fn find(path: &Path) -> Result<Option<Self>, Error> {
+        let text = stored::read_unless_blank(path).map_err(|error| error.to_string());
+        text.and_then(|text| text.as_deref().map(Self::parse).transpose()).map_err(|problem| {
+            Error::Failed(format!(
+                "cannot read {}: {problem}. Move it away and log in again, or name another file with HEARSAY_LOGIN",
+                path.display()
+            ))
+        })
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let wrong = |error: toml::de::Error| error.message().to_owned();
+        let table: toml::Table = text.trim_start_matches('\u{feff}').parse().map_err(wrong)?;
+        if let Some(version) = table.get("version").and_then(toml::Value::as_integer).filter(|&it| it > VERSION) {
+            return Err(format!("it has version {version}, which needs a newer release of this program"));
+        }
+        let Stored { server, certificate, authorities, account, token, .. } = table.try_into().map_err(wrong)?;
+        let decode = |text: &String| {
+            let bytes = STANDARD.decode(text).map_err(|error| format!("the certificate of the login: {error}"));
+            bytes.map(CertificateDer::from)
+        };
+        let trust = match (&certificate, &authorities) {
+            (None, None) => Trust::System,
+            (Some(pinned), None) => Trust::Pinned(decode(pinned)?),
+            (None, Some(authorities)) => Trust::Authorities(authorities.iter().map(decode).collect::<Result<_, _>>()?),
+            (Some(_), Some(_)) => return Err("it has both a certificate and authorities".to_owned()),
+        };
+        let mut url: Url =
+            server.parse().map_err(|reason| format!("{server:?} is no address of a server: {reason}"))?;
+        url.is_https |= trust != Trust::System;
+        if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err("its token is damaged".to_owned());
+        }
+        Ok(Self { url, trust, account, token })
+    }
+
+    pub(super) fn text(&self) -> Result<String, Error> {
+        let (certificate, authorities) = match &self.trust {
+            Trust::System => (None, None),
+            Trust::Pinned(pinned) => (Some(STANDARD.encode(pinned)), None),
+            Trust::Authorities(all) => (None, Some(all.iter().map(|it| STANDARD.encode(it)).collect())),
+        };
+        let fits_version_1 = self.url.path.is_empty() && self.url.is_https == certificate.is_some();
+        let (version, server) =
+            if fits_version_1 { (None, self.url.address()) } else { (Some(VERSION), self.url.to_string()) };
+        let (account, token) = (self.account.clone(), self.token.clone());
+        toml::to_string(&Stored { version, server, certificate, authorities, account, token }).map_err(Error::failed)
+    }
+
+    /// Writes the file, which only its owner can read.
+    pub(super) fn save(&self, path: &Path) -> Result<(), Error> {
+        let (text, folder) = (self.text()?, path.parent().unwrap_or(Path::new(".")));
+        let write = || {
+            DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+            stored::write(path, text.as_bytes())
+        };
+        write().map_err(|error: io::Error| Error::Failed(format!("cannot write {}: {error}", path.display())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_login_is_read_as_it_was_written_also_with_crlf_and_a_bom() {
+        let certificate = || CertificateDer::from(vec![48, 1]);
+        for (url, trust, is_version_1) in [
+            ("http://h1:7480", Trust::System, true),
+            ("https://h1", Trust::Pinned(certificate()), true),
+            ("http://h1/a", Trust::System, false),
+            ("https://h1", Trust::System, false),
+            ("https://h1/a", Trust::Pinned(certificate()), false),
+            ("https://[::1]:7", Trust::Authorities(vec![certificate(), certificate()]), false),
+        ] {
+            let login = Login { url: url.parse().unwrap(), trust, account: "a".to_owned(), token: "t".to_owned() };
+            let text = login.text().unwrap();
+            assert_eq!(!text.starts_with("version = 2\n"), is_version_1, "{text}");
+            assert_eq!(Login::parse(&text).as_ref(), Ok(&login));
+            assert_eq!(Login::parse(&format!("\u{feff}{}", text.replace('\n', "\r\n"))), Ok(login));
+        }
+    }
+
+    #[test]
+    fn a_newer_version_is_named() {
+        assert!(Login::parse("version = 3\nnew = 1").unwrap_err().contains("version 3"));
+    }
+}

@@ -1,0 +1,120 @@
+//! `hearsay login`, and the login that the other commands use.
+
+mod certificate;
+mod file;
+mod password;
+
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::client::{Client, Url, parse};
+use crate::error::Error;
+use crate::output;
+use crate::tls::Trust;
+use certificate::Proof;
+use file::Login;
+pub(crate) use password::read_new_password;
+
+/// Environment variable that names the file of the login.
+const VARIABLE: &str = "HEARSAY_LOGIN";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Address of the server, such as http://127.0.0.1:7480, https://10.0.0.1:7480 or https://example.org/hearsay.
+    server: String,
+    /// Name of the account.
+    #[arg(long, default_value = "admin")]
+    name: String,
+    #[command(flatten)]
+    proof: Proof,
+}
+
+#[derive(Debug, Deserialize)]
+struct Token {
+    token: String,
+}
+
+impl Arguments {
+    /// Logs in with a password from standard input.
+    pub(crate) async fn run(self) -> Result<(), Error> {
+        let Self { server, name, proof } = self;
+        let url: Url = server.parse().map_err(|reason| {
+            Error::Usage(format!(
+                "{server} is no address of a server: {reason}. Write http://HOST:PORT or https://HOST[:PORT][/PATH]"
+            ))
+        })?;
+        let path = file()?;
+        let old = Login::find(&path)?.filter(|old| old.url.is_https && old.url.address() == url.address());
+        let trust = proof.establish(&url, old.map(|old| old.trust)).await?;
+        if !url.is_https && !url.is_loopback() {
+            output::complain(format_args!("warning: {url} is not encrypted, so the network can read the password"));
+        }
+        let password = password::read_password(&format!("password of {name}: "))?;
+        log_in(&path, Login { url, trust, account: name, token: String::new() }, &password).await
+    }
+}
+
+/// Logs in to a server on this machine.
+pub(crate) async fn log_in_here(path: &Path, url: Url, name: &str, password: &str) -> Result<(), Error> {
+    log_in(path, Login { url, trust: Trust::System, account: name.to_owned(), token: String::new() }, password).await
+}
+
+/// Logs in, and writes the file of the login.
+async fn log_in(path: &Path, login: Login, password: &str) -> Result<(), Error> {
+    let body = json!({ "name": login.account, "password": password }).to_string();
+    let client = Client::server(login.url.clone(), login.trust.clone(), String::new());
+    let Token { token } = parse(&client.send("POST", "/api/login", &body).await?)?;
+    Login { token, ..login }.save(path)
+}
+
+/// Logs in again if this account has a new password, since that has ended its logins.
+pub(crate) async fn renew(name: &str, password: &str) -> Result<(), Error> {
+    let login = read()?;
+    if login.account == name { log_in(&file()?, login, password).await } else { Ok(()) }
+}
+
+/// Returns the file of a login for a program, which has a token of its own.
+pub(crate) fn for_program(account: Option<String>, answer: &str) -> Result<String, Error> {
+    let (login, Token { token }) = (read()?, parse(answer)?);
+    Login { account: account.unwrap_or(login.account), token, ..login }.text()
+}
+
+/// Returns the place of the login.
+pub(crate) fn file() -> Result<PathBuf, Error> {
+    let usual = || {
+        let folder = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")))?;
+        Some(folder.join("hearsay/login.toml"))
+    };
+    let file = variable(VARIABLE).or_else(usual);
+    file.ok_or_else(|| Error::Usage(format!("there is no HOME for the login: name a file with {VARIABLE}")))
+}
+
+fn variable(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+}
+
+/// Returns access to the server of the login.
+pub(crate) fn client() -> Result<Client, Error> {
+    let Login { url, trust, token, .. } = read()?;
+    Ok(Client::server(url, trust, token))
+}
+
+/// Returns whether a file holds a login. Fails if it holds anything else.
+pub(crate) fn exists(path: &Path) -> Result<bool, Error> {
+    Ok(Login::find(path)?.is_some())
+}
+
+fn read() -> Result<Login, Error> {
+    let path = file()?;
+    Login::find(&path)?.ok_or_else(|| {
+        let (state, path) = (if path.exists() { "is empty" } else { "does not exist" }, path.display());
+        Error::Failed(match variable(VARIABLE) {
+            Some(_) => {
+                format!("no login yet: {VARIABLE} names {path}, which {state}. Correct it, or: hearsay login URL")
+            }
+            None => format!("no login yet: {path} {state}. Log in: hearsay login http://HOST:PORT"),
+        })
+    })
+}

@@ -1,0 +1,40 @@
+//! Passwords from standard input.
+
+use std::io::{self, IsTerminal as _};
+
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+
+use crate::error::Error;
+use crate::output;
+
+/// Reads a new password: twice from a terminal, where nobody sees it.
+pub(crate) fn read_new_password(name: &str) -> Result<String, Error> {
+    let password = read_password(&format!("new password of {name}: "))?;
+    if io::stdin().is_terminal() && read_password("the same again: ")? != password {
+        return Err(Error::Failed("these were two different passwords: try again".to_owned()));
+    }
+    Ok(password)
+}
+
+pub(super) fn read_password(question: &str) -> Result<String, Error> {
+    read_secret(question).map_err(|error| Error::Failed(format!("cannot read a password: {error}")))
+}
+
+/// Reads a line, which a terminal does not show.
+fn read_secret(question: &str) -> io::Result<String> {
+    let input = io::stdin();
+    let mut line = String::new();
+    if !input.is_terminal() {
+        input.read_line(&mut line)?;
+        return Ok(line.trim_end_matches(['\r', '\n']).to_owned());
+    }
+    output::ask(question);
+    let old = tcgetattr(&input)?;
+    let mut hidden = old.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(&input, OptionalActions::Flush, &hidden)?;
+    let read = input.read_line(&mut line);
+    tcsetattr(&input, OptionalActions::Flush, &old)?;
+    output::ask("\n");
+    read.map(|_| line.trim_end_matches(['\r', '\n']).to_owned())
+}

@@ -1,0 +1,119 @@
+//! The body of a response, read whole or line by line. One that is cut off is an error.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use http_body_util::BodyExt as _;
+use hyper::body::{Bytes, Incoming};
+use hyper::{HeaderMap, Response};
+use tokio::time::timeout;
+
+use super::PATIENCE;
+use super::connection::{Remote, Sender};
+
+/// Longest line, bytes: 1 MiB and its end.
+pub(super) const LINE_MAX: usize = (1 << 20) + 2;
+
+/// An answer whose body has not been read.
+#[derive(Debug)]
+pub(crate) struct Answer {
+    headers: HeaderMap,
+    body: Incoming,
+    /// What has arrived and is not part of `line` yet.
+    chunk: Bytes,
+    /// The part of a line that has arrived, so that a cancelled read loses nothing.
+    line: Vec<u8>,
+    /// Why the body is incomplete. hyper says so only once.
+    failure: Option<String>,
+    /// The connection to a server, which serves another request after the whole body.
+    connection: Option<(Arc<Remote>, Sender)>,
+}
+
+impl Answer {
+    pub(super) fn new(response: Response<Incoming>, connection: Option<(Arc<Remote>, Sender)>) -> Self {
+        let (head, body) = response.into_parts();
+        Self { headers: head.headers, body, chunk: Bytes::new(), line: Vec::new(), failure: None, connection }
+    }
+
+    /// Returns the value of a header.
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    pub(super) fn is_html(&self) -> bool {
+        self.header("content-type").is_some_and(|kind| kind.to_ascii_lowercase().starts_with("text/html"))
+    }
+
+    /// Reads a line without its end. Returns `None` at the end of the answer. Cancelling it loses nothing.
+    ///
+    /// A last line without an end is an error: a proxy may present a body that was cut off as a complete one.
+    pub(crate) async fn line(&mut self) -> io::Result<Option<String>> {
+        let line = self.bytes().await?;
+        match line.last() {
+            None => Ok(None),
+            Some(b'\n') => Ok(Some(String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned())),
+            Some(_) if line.len() == LINE_MAX => Err(io::Error::new(ErrorKind::InvalidData, "a line exceeds 1 MiB")),
+            Some(_) => Err(io::Error::new(ErrorKind::UnexpectedEof, "the answer ends within a line")),
+        }
+    }
+
+    /// Reads a line as it is, or the next part of a very long one. It is empty at the end of the answer. Cancelling it
+    /// loses nothing.
+    pub(crate) async fn bytes(&mut self) -> io::Result<Vec<u8>> {
+        while self.line.last() != Some(&b'\n') && self.line.len() < LINE_MAX && self.fill().await? {
+            let room = self.chunk.len().min(LINE_MAX - self.line.len());
+            let length = self.chunk[..room].iter().position(|&byte| byte == b'\n').map_or(room, |end| end + 1);
+            self.line.extend_from_slice(&self.chunk.split_to(length));
+        }
+        Ok(std::mem::take(&mut self.line))
+    }
+
+    /// Waits for the next event of a stream. Returns `None` when it has ended or broken.
+    pub(crate) async fn next(&mut self) -> Option<String> {
+        loop {
+            if let Some(data) = self.line().await.ok()??.strip_prefix("data:") {
+                return Some(data.trim_ascii().to_owned());
+            }
+        }
+    }
+
+    /// Reads the whole body.
+    pub(super) async fn text(&mut self) -> io::Result<String> {
+        String::from_utf8(self.up_to(usize::MAX).await?).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+    }
+
+    /// Reads the body until it ends, or until this many bytes have arrived.
+    pub(super) async fn up_to(&mut self, length: usize) -> io::Result<Vec<u8>> {
+        let mut body = Vec::new();
+        while body.len() < length && timeout(PATIENCE, self.fill()).await?? {
+            body.extend_from_slice(&std::mem::take(&mut self.chunk));
+        }
+        Ok(body)
+    }
+
+    /// Waits until `chunk` has bytes. Returns false at the end of the body.
+    async fn fill(&mut self) -> io::Result<bool> {
+        while self.chunk.is_empty() {
+            if let Some(reason) = &self.failure {
+                return Err(io::Error::new(ErrorKind::UnexpectedEof, format!("the answer was cut off: {reason}")));
+            }
+            match self.body.frame().await {
+                Some(Ok(frame)) => self.chunk = frame.into_data().unwrap_or_default(),
+                Some(Err(error)) => self.failure = Some(cause(&error)),
+                None => {
+                    if let Some((remote, sender)) = self.connection.take() {
+                        remote.keep(sender);
+                    }
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Returns the innermost cause of an error. The outer ones say only in which step it happened.
+pub(super) fn cause(error: &hyper::Error) -> String {
+    let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
+    causes.last().map(ToString::to_string).unwrap_or_default()
+}

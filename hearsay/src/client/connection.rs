@@ -1,0 +1,161 @@
+//! Sockets, handshakes, and the connection to a server that is kept for the next request.
+
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http_body_util::Full;
+use hyper::body::Bytes;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::{Instant, timeout_at};
+use tokio_rustls::client::TlsStream;
+
+use super::Url;
+use crate::error::Error;
+use crate::tls::{self, Chain, Trust};
+
+/// Time for the name server, TCP and TLS together.
+const CONNECT_MAX: Duration = Duration::from_secs(10);
+
+/// Time for which an unused connection is kept. A firewall may forget an older one without telling anybody.
+const IDLE_MAX: Duration = Duration::from_secs(5);
+
+/// Time between probes of a silent connection. Three without an answer end it.
+const PROBE: Duration = Duration::from_secs(10);
+
+/// The side of a connection that takes requests.
+pub(super) type Sender = http1::SendRequest<Full<Bytes>>;
+
+/// A server, and what is needed to talk to it.
+#[derive(Debug)]
+pub(crate) struct Remote {
+    pub(super) url: Url,
+    trust: Trust,
+    pub(super) token: String,
+    /// A connection, and the time at which its last response ended.
+    idle: Mutex<Option<(Sender, Instant)>>,
+}
+
+impl Remote {
+    pub(super) fn new(url: Url, trust: Trust, token: String) -> Self {
+        Self { url, trust, token, idle: Mutex::default() }
+    }
+
+    /// Opens a new connection.
+    pub(super) async fn connect(&self) -> Result<Sender, Error> {
+        let until = Instant::now() + CONNECT_MAX;
+        let stream = dial(&self.url, until).await?;
+        if self.url.is_https {
+            begin(encrypt(stream, &self.url, Some(self.trust.clone()), until).await?).await
+        } else {
+            begin(stream).await
+        }
+    }
+
+    /// Keeps a connection whose response was read to its end.
+    pub(super) fn keep(&self, sender: Sender) {
+        *self.idle.lock().unwrap_or_else(PoisonError::into_inner) = Some((sender, Instant::now()));
+    }
+
+    /// Takes the connection that was kept.
+    pub(super) fn take(&self) -> Option<Sender> {
+        let (sender, since) = self.idle.lock().unwrap_or_else(PoisonError::into_inner).take()?;
+        (since.elapsed() < IDLE_MAX).then_some(sender)
+    }
+}
+
+/// Opens a connection to the agent at a socket.
+pub(super) async fn to_agent(socket: &Path) -> Result<Sender, Error> {
+    match UnixStream::connect(socket).await {
+        Ok(stream) => begin(stream).await,
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            let socket = socket.display();
+            Err(Error::Failed(format!("you may not use {socket}: ask its owner to add you to its group")))
+        }
+        Err(_) => Err(Error::NoAgent(socket.to_owned())),
+    }
+}
+
+/// Asks a server for its certificates, without judging them.
+pub(crate) async fn certificates(url: &Url) -> Result<Chain, Error> {
+    let until = Instant::now() + CONNECT_MAX;
+    let stream = encrypt(dial(url, until).await?, url, None, until).await?;
+    let chain = stream.get_ref().1.peer_certificates().and_then(Chain::new);
+    chain.ok_or_else(|| Error::Failed(format!("{} has no certificate", url.address())))
+}
+
+async fn dial(url: &Url, until: Instant) -> Result<TcpStream, Error> {
+    let stream = timeout_at(until, TcpStream::connect(url.address())).await.unwrap_or_else(|_| Err(too_slow()));
+    let stream = stream.map_err(|error| Error::NoServer(url.place(), error))?;
+    // A failure means that the connection is gone already, which its first use reports.
+    let _ = stream.set_nodelay(true);
+    let probes = TcpKeepalive::new().with_time(PROBE).with_interval(PROBE).with_retries(3);
+    let _ = SockRef::from(&stream).set_tcp_keepalive(&probes);
+    Ok(stream)
+}
+
+async fn encrypt(
+    stream: TcpStream,
+    url: &Url,
+    trust: Option<Trust>,
+    until: Instant,
+) -> Result<TlsStream<TcpStream>, Error> {
+    match timeout_at(until, tls::encrypt(stream, url.name(), trust)).await {
+        Ok(Ok(stream)) => Ok(stream),
+        Ok(Err(error)) => Err(match tls::refusal(&error) {
+            Some(reason) => Error::Failed(format!("cannot use {url}: {reason}")),
+            None => Error::Lost(format!("no answer from the server at {} to HTTPS: {error}", url.place())),
+        }),
+        Err(_) => Err(Error::NoServer(url.place(), too_slow())),
+    }
+}
+
+fn too_slow() -> io::Error {
+    io::Error::new(ErrorKind::TimedOut, format!("no connection within {} s", CONNECT_MAX.as_secs()))
+}
+
+/// Begins HTTP on a stream. Its task ends when the sender and the last response are dropped.
+async fn begin(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Sender, Error> {
+    let (sender, connection) = http1::handshake(TokioIo::new(Lenient(stream))).await.map_err(Error::failed)?;
+    // The request or its body reports a failure.
+    tokio::spawn(connection);
+    Ok(sender)
+}
+
+/// A stream that discards what the other side no longer takes. A server answers a request that is too long before it
+/// has read it, and an error in writing would hide that answer.
+struct Lenient<S>(S);
+
+fn unless_closed<T>(result: io::Result<T>, pretended: T) -> io::Result<T> {
+    match result {
+        Err(error) if matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) => Ok(pretended),
+        result => result,
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(context, into)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Lenient<S> {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(context, bytes).map(|result| unless_closed(result, bytes.len()))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(context).map(|result| unless_closed(result, ()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,68 @@
+//! Errors for responses that are not what was asked for. They come from the API, or from a proxy in front of it.
+
+use hyper::StatusCode;
+use serde::Deserialize;
+
+use super::{Answer, Client};
+use crate::error::Error;
+use crate::output;
+
+/// Most bytes that are read of such a response.
+const BODY_MAX: usize = 1 << 20;
+
+/// Most characters that are quoted from a response of another program.
+const QUOTE_MAX: usize = 200;
+
+/// The form of the API's errors.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Problem {
+    title: String,
+    detail: String,
+}
+
+/// Returns the error for the response to `request`, which is a method and a path.
+pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, mut answer: Answer) -> Error {
+    if let Some(location) = answer.header("location").filter(|_| status.is_redirection()) {
+        return Error::Failed(format!(
+            "{request}: {client} redirects to {location}. Redirects are not followed: log in with the final address"
+        ));
+    }
+    let body = answer.up_to(BODY_MAX).await.unwrap_or_default();
+    let Problem { title, detail } = serde_json::from_slice(&body).unwrap_or_default();
+    let reason = [detail, title].into_iter().find(|text| !text.is_empty());
+    let foreign = || format!("{request}: {client} answers {status}{}", describe(status, &body, answer.is_html()));
+    match (client, status.as_u16(), reason) {
+        (Client::Server(_), 502..=504, Some(reason)) => Error::Lost(reason),
+        (Client::Server(_), 502..=504, None) => client.lost(&format_args!("its proxy answers {status}")),
+        (_, 401, Some(_)) if client.token().is_some() => {
+            Error::Failed(format!("the login at {client} has ended: hearsay login"))
+        }
+        (Client::Agent(_), 400, Some(reason)) if reason.starts_with("unknown field") => {
+            Error::Failed(format!("{client} runs an older release: upgrade it ({reason})"))
+        }
+        (_, _, reason) => Error::Failed(reason.unwrap_or_else(foreign)),
+    }
+}
+
+/// Describes a body that is not an error of the API.
+fn describe(status: StatusCode, body: &[u8], is_html: bool) -> String {
+    let body = String::from_utf8_lossy(body);
+    let quote = |text: &str| {
+        let line: String = text.trim().lines().next().unwrap_or_default().chars().take(QUOTE_MAX).collect();
+        if line.is_empty() || line == status.to_string() {
+            String::new()
+        } else {
+            format!(" ({})", output::escape(&line))
+        }
+    };
+    if !is_html {
+        return quote(&body);
+    }
+    let title = body.split_once("<title>").and_then(|(_, rest)| rest.split_once("</title>"));
+    let remedy = match status {
+        StatusCode::PAYLOAD_TOO_LARGE => "raise the proxy's limit for the size of requests",
+        _ => "check the scheme, port and path of the address, and the proxy's settings",
+    };
+    format!(" with a web page{}, not with the API: {remedy}", quote(title.map_or("", |(title, _)| title)))
+}

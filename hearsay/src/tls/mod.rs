@@ -1,0 +1,89 @@
+//! Encrypted connections to a server. `trust` decides which certificates are accepted.
+
+mod trust;
+
+use std::io;
+use std::sync::Arc;
+
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, OtherError, SignatureScheme};
+
+pub(crate) use trust::{Chain, Distrust, Trust};
+
+/// Encrypts a connection to the server with a name or IP address. Without `trust` any certificate is accepted.
+pub(crate) async fn encrypt(stream: TcpStream, name: &str, trust: Option<Trust>) -> io::Result<TlsStream<TcpStream>> {
+    let provider = Arc::new(provider());
+    let verifier = Arc::new(Verifier { trust, name: name.to_owned(), provider: Arc::clone(&provider) });
+    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let config =
+        config.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+    // A host that has no valid name can still have a pinned certificate. An address is not sent.
+    let name = ServerName::try_from(name.to_owned()).or_else(|_| stream.peer_addr().map(|peer| peer.ip().into()))?;
+    TlsConnector::from(Arc::new(config)).connect(name, stream).await
+}
+
+/// Returns why a handshake failed, unless it may succeed when it is tried again.
+pub(crate) fn refusal(error: &io::Error) -> Option<String> {
+    Some(match error.get_ref()?.downcast_ref()? {
+        Error::Other(OtherError(distrust)) => distrust.to_string(),
+        Error::InvalidMessage(_) => "it does not speak HTTPS. Does the address begin with http://?".to_owned(),
+        error @ Error::AlertReceived(_) => format!("it refuses HTTPS ({error}). Has it a certificate for this name?"),
+        error => format!("HTTPS fails: {error}"),
+    })
+}
+
+#[allow(deprecated, reason = "gRPC brings ring, and a second library of this kind would take long to compile")]
+fn provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
+#[derive(Debug)]
+struct Verifier {
+    trust: Option<Trust>,
+    name: String,
+    provider: Arc<CryptoProvider>,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if let Some(trust) = &self.trust {
+            let checked = trust.check(&Chain::of(own, issuers), &self.name);
+            checked.map_err(|distrust| Error::Other(OtherError(Arc::new(distrust))))?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}

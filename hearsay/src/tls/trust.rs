@@ -1,0 +1,163 @@
+//! Which certificates a login accepts from its server.
+
+use std::sync::LazyLock;
+use std::time::{Duration, UNIX_EPOCH};
+
+use sha2::{Digest as _, Sha256};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
+use webpki::{EndEntityCert, Error, KeyUsage, anchor_from_trusted_cert};
+
+/// The system's authorities, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. Reading them takes longer than a request.
+static SYSTEM: LazyLock<Vec<CertificateDer<'static>>> =
+    LazyLock::new(|| rustls_native_certs::load_native_certs().certs);
+
+/// The reason to believe a certificate. None accepts one outside of its period of validity.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Trust {
+    /// One of the system's authorities has issued it for the server's name.
+    System,
+    /// One of these authorities has issued it for the server's name.
+    Authorities(Vec<CertificateDer<'static>>),
+    /// It is this certificate, or a renewal of it: see [`Chain::renews`].
+    Pinned(CertificateDer<'static>),
+}
+
+/// The certificates that a server presents.
+#[derive(Debug)]
+pub(crate) struct Chain {
+    pub(crate) own: CertificateDer<'static>,
+    issuers: Vec<CertificateDer<'static>>,
+}
+
+/// Reason why a certificate is not accepted.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Distrust {
+    #[error("its certificate expired at {}: renew it, and reload the server or its proxy", date(*.0))]
+    Expired(UnixTime),
+    #[error("its certificate is not valid before {}: check this machine's clock", date(*.0))]
+    Early(UnixTime),
+    #[error("its certificate is not for {name}, but for {}: use such a name", list(names))]
+    Name { name: String, names: Vec<String> },
+    #[error(
+        "its certificate, {0}, is not from a trusted authority. Log in with --ca FILE, or with --fingerprint if the \
+         server's log shows the same"
+    )]
+    Authority(String),
+    #[error(
+        "it has a new certificate, {0}, with another key and no known authority. If the server's log shows the same, \
+         log in again with --fingerprint; or name the authority's file in SSL_CERT_FILE"
+    )]
+    Changed(String),
+    #[error("its certificate cannot be used ({0}): issue a server certificate of X.509 version 3")]
+    Unusable(Error),
+}
+
+fn date(time: UnixTime) -> impl std::fmt::Display {
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time.as_secs()))
+}
+
+fn list(names: &[String]) -> String {
+    if names.is_empty() { "no DNS name".to_owned() } else { names.join(", ") }
+}
+
+impl Trust {
+    /// Judges the certificates of the server with a name or IP address.
+    pub(crate) fn check(&self, chain: &Chain, name: &str) -> Result<(), Distrust> {
+        chain.check_period()?;
+        match self {
+            Self::System => chain.check_issued(&SYSTEM, name),
+            Self::Authorities(authorities) => chain.check_issued(authorities, name),
+            Self::Pinned(pinned) if chain.renews(pinned, name) => Ok(()),
+            Self::Pinned(_) => Err(Distrust::Changed(chain.fingerprint())),
+        }
+    }
+}
+
+impl Chain {
+    /// Takes certificates in the order in which a server sends them.
+    pub(crate) fn new(certificates: &[CertificateDer<'_>]) -> Option<Self> {
+        certificates.split_first().map(|(own, issuers)| Self::of(own, issuers))
+    }
+
+    pub(super) fn of(own: &CertificateDer<'_>, issuers: &[CertificateDer<'_>]) -> Self {
+        let copy = |certificate: &CertificateDer<'_>| certificate.clone().into_owned();
+        Self { own: copy(own), issuers: issuers.iter().map(copy).collect() }
+    }
+
+    /// Returns the fingerprint of the server's own certificate, as the server's log shows it.
+    pub(crate) fn fingerprint(&self) -> String {
+        Sha256::digest(&self.own).iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":")
+    }
+
+    /// Fails outside of the certificate's period of validity.
+    pub(crate) fn check_period(&self) -> Result<(), Distrust> {
+        // The period is checked before an issuer is looked for.
+        match verify(&self.parse()?, &[], &[], UnixTime::now()) {
+            Err(Error::CertExpired { not_after, .. }) => Err(Distrust::Expired(not_after)),
+            Err(Error::CertNotValidYet { not_before, .. }) => Err(Distrust::Early(not_before)),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_issued(&self, authorities: &[CertificateDer<'_>], name: &str) -> Result<(), Distrust> {
+        let own = self.parse()?;
+        match verify(&own, authorities, &self.issuers, UnixTime::now()) {
+            Ok(()) if is_for(&own, name) => Ok(()),
+            Ok(()) => {
+                Err(Distrust::Name { name: name.to_owned(), names: own.valid_dns_names().map(str::to_owned).collect() })
+            }
+            Err(_) => Err(Distrust::Authority(self.fingerprint())),
+        }
+    }
+
+    /// Returns true if the certificate has the key of the pinned one, or is for the same server and comes from one of
+    /// the system's authorities or from the issuer of the pinned one. Only a server that presents this issuer can prove
+    /// the latter.
+    fn renews(&self, pinned: &CertificateDer<'_>, name: &str) -> bool {
+        let (Ok(own), Ok(old)) = (self.parse(), EndEntityCert::try_from(pinned)) else { return false };
+        if own.subject_public_key_info() == old.subject_public_key_info() {
+            return true;
+        }
+        // A login may use an address or a tunnel. The names in a self-signed certificate prove nothing.
+        let has_old_names = old.issuer() != old.subject()
+            && old.valid_dns_names().next().is_some()
+            && old.valid_dns_names().all(|old| own.valid_dns_names().any(|new| new.eq_ignore_ascii_case(old)));
+        let now = UnixTime::now();
+        // Without intermediates: anybody can issue one that leads from the true issuer's key to their own.
+        let issued_both = |issuer| {
+            let issuer = std::slice::from_ref(issuer);
+            verify(&own, issuer, &[], now).is_ok() && verify(&old, issuer, &[], valid_from(&old)).is_ok()
+        };
+        (is_for(&own, name) || has_old_names)
+            && (self.issuers.iter().any(issued_both) || verify(&own, &SYSTEM, &self.issuers, now).is_ok())
+    }
+
+    fn parse(&self) -> Result<EndEntityCert<'_>, Distrust> {
+        EndEntityCert::try_from(&self.own).map_err(Distrust::Unusable)
+    }
+}
+
+fn verify(
+    certificate: &EndEntityCert<'_>,
+    authorities: &[CertificateDer<'_>],
+    intermediates: &[CertificateDer<'_>],
+    time: UnixTime,
+) -> Result<(), Error> {
+    let anchors: Vec<TrustAnchor<'_>> = authorities.iter().filter_map(|it| anchor_from_trusted_cert(it).ok()).collect();
+    let algorithms = super::provider().signature_verification_algorithms.all;
+    let usage = KeyUsage::server_auth();
+    certificate.verify_for_usage(algorithms, &anchors, intermediates, time, usage, None, None).map(drop)
+}
+
+fn is_for(certificate: &EndEntityCert<'_>, name: &str) -> bool {
+    ServerName::try_from(name).is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
+}
+
+/// Returns the beginning of a certificate's period of validity.
+fn valid_from(certificate: &EndEntityCert<'_>) -> UnixTime {
+    let epoch = UnixTime::since_unix_epoch(Duration::ZERO);
+    match verify(certificate, &[], &[], epoch) {
+        Err(Error::CertNotValidYet { not_before, .. }) => not_before,
+        _ => epoch,
+    }
+}
