@@ -6,10 +6,12 @@
 //!  people ── HTTP ─▶ api ──────┘
 //! ```
 //!
-//! Readers of the API have their own connection to the database.
+//! Readers of the API have their own connections to the database.
 
 mod api;
 mod driver;
+mod feed;
+mod follower;
 mod identity;
 mod logs;
 mod page;
@@ -27,7 +29,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
-use control::engine::Saved;
 use gossip_node::Agent;
 use rustix::fs::{FlockOperation, flock};
 use tokio::net::TcpListener;
@@ -39,7 +40,8 @@ use api::listener::{self, Tls};
 use driver::{Driver, Message, Shared};
 use identity::Identity;
 use sessions::Sessions;
-use store::{Place, Store};
+use store::readers::Readers;
+use store::{Loaded, Place, Store};
 
 /// File in the data folder with the password of the first account.
 const FIRST_PASSWORD: &str = "first-password";
@@ -111,8 +113,8 @@ impl Server {
         let shared = Arc::new(Shared::default());
         let app = App {
             driver: driver.clone(),
-            store: Mutex::new(reader),
-            place,
+            readers: Readers::new(place, reader),
+            streams: api::stream_permits(),
             shared: Arc::clone(&shared),
             data: data.clone(),
             agents: agents.clone(),
@@ -202,7 +204,7 @@ fn lock(data: &Path) -> Result<File, Error> {
 }
 
 /// Opens the database for the driver, with what the engine needs, and for readers. It waits, so a task must not call it.
-fn open(data: &Path, place: &Place) -> Result<(Store, Saved, Store), Error> {
+fn open(data: &Path, place: &Place) -> Result<(Store, Loaded, Store), Error> {
     // All of these are written after the tables.
     let was_used = [FIRST_PASSWORD, "keyring", "logs", "snapshot"].iter().any(|name| data.join(name).exists());
     store::preflight::check(place, was_used)?;

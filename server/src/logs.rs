@@ -3,6 +3,7 @@
 //! A log is a row of pieces. `h4.0` is the first one of host h4, and the number is the offset of its first byte. The first and the last two
 //! pieces stay, so the beginning and the end of an endless log can be read. An empty log has no file.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
@@ -16,10 +17,12 @@ const PIECE: u64 = 8 << 20;
 const OFFSET_MAX: u64 = 1 << 62;
 
 /// Log of one task.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Log {
+    pub(crate) job: JobId,
+    pub(crate) stage: u32,
+    pub(crate) host: String,
     folder: PathBuf,
-    host: String,
     /// Offsets of its pieces.
     pieces: Vec<u64>,
     /// Offset behind the last byte.
@@ -57,25 +60,41 @@ pub(crate) fn has_room(data: &Path) -> bool {
 }
 
 impl Log {
+    /// Returns the log of a task that has written nothing yet.
+    pub(crate) fn empty(data: &Path, task: &Task) -> Self {
+        let folder = folder(data, task.job).join(task.stage.to_string());
+        Self { job: task.job, stage: task.stage, host: task.host.clone(), folder, pieces: Vec::new(), end: 0 }
+    }
+
     /// Finds the log of a task.
     pub(crate) fn open(data: &Path, task: &Task) -> io::Result<Self> {
-        let folder = folder(data, task.job).join(task.stage.to_string());
-        let mut log = Self { folder, host: task.host.clone(), pieces: Vec::new(), end: 0 };
-        let files = match fs::read_dir(&log.folder) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(log),
-            files => files?,
+        Ok(Self::open_all(data, std::slice::from_ref(task))?.remove(0))
+    }
+
+    /// Finds the logs of tasks of one stage, in their order. It lists their folder once.
+    pub(crate) fn open_all(data: &Path, tasks: &[Task]) -> io::Result<Vec<Self>> {
+        let mut logs: Vec<Self> = tasks.iter().map(|task| Self::empty(data, task)).collect();
+        let files = match logs.first().map(|log| fs::read_dir(&log.folder)) {
+            Some(Ok(files)) => files,
+            Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => return Ok(logs),
         };
+        let indices: BTreeMap<&str, usize> = tasks.iter().map(|task| task.host.as_str()).zip(0..).collect();
         for file in files {
             let name = file?.file_name();
-            let offset: Option<u64> =
-                name.to_str().and_then(|name| name.strip_prefix(&log.host)?.strip_prefix('.')?.parse().ok());
-            log.pieces.extend(offset);
+            if let Some((host, offset)) = name.to_str().and_then(|name| name.rsplit_once('.'))
+                && let Some(&index) = indices.get(host)
+            {
+                logs[index].pieces.extend(offset.parse::<u64>());
+            }
         }
-        log.pieces.sort_unstable();
-        if let Some(&last) = log.pieces.last() {
-            log.end = last + fs::metadata(log.piece(last))?.len();
+        for log in &mut logs {
+            log.pieces.sort_unstable();
+            if let Some(&last) = log.pieces.last() {
+                log.end = last + fs::metadata(log.piece(last))?.len();
+            }
         }
-        Ok(log)
+        Ok(logs)
     }
 
     fn piece(&self, offset: u64) -> PathBuf {

@@ -2,6 +2,7 @@
 
 mod access;
 mod released;
+mod stream;
 mod support;
 mod unreadable;
 

@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use control::model::account::{ALL, Role, Roles};
+use control::model::action::Action;
 use control::model::host::Host;
 use control::model::job::{JobId, NewJob};
 use gossip_node::http::Problem;
@@ -25,6 +26,21 @@ pub(super) struct Account {
     token: String,
     /// True if a person logged in. A program has a token of `POST /api/tokens`.
     is_login: bool,
+}
+
+/// How much of a job an account may see.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sight {
+    /// Neither scripts nor the diffs of files.
+    Viewer,
+    Operator,
+}
+
+impl Sight {
+    /// Returns whether the output of an action is hidden. A dry run prints the content of files.
+    pub(super) fn hides_output(self, action: &Action) -> bool {
+        self == Self::Viewer && matches!(action, Action::File(file) if file.dry_run)
+    }
 }
 
 /// Lets a request with a valid token pass.
@@ -112,12 +128,19 @@ impl App {
     }
 
     /// Refuses a job unless the account has a role on all its hosts. One that it does not see is not there.
-    pub(super) async fn check_job(self: &Arc<Self>, account: &Account, id: JobId, role: Role) -> Result<(), Problem> {
+    pub(super) async fn check_job(
+        self: &Arc<Self>,
+        account: &Account,
+        id: JobId,
+        role: Role,
+    ) -> Result<Sight, Problem> {
         let clusters = self.read(move |store| store.clusters_of_job(id)).await?;
         if clusters.is_empty() || !clusters.iter().all(|cluster| account.roles.have(Role::Viewer, cluster)) {
             return Err(problem(no_job(id)));
         }
-        clusters.iter().try_for_each(|cluster| account.need(role, cluster))
+        clusters.iter().try_for_each(|cluster| account.need(role, cluster))?;
+        let operates = clusters.iter().all(|cluster| account.roles.have(Role::Operator, cluster));
+        Ok(if operates { Sight::Operator } else { Sight::Viewer })
     }
 
     /// Lets a new job choose only among the hosts that the account may operate.

@@ -1,13 +1,13 @@
 //! Hosts and join tokens.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use control::engine::Request;
+use control::engine::{Call, Request};
 use control::model::account::Role;
 use control::model::host::Host;
 use control::model::select::Select;
@@ -55,6 +55,7 @@ pub(super) async fn list(
     hosts.retain(|host| account.sees(host) && cluster.as_ref().is_none_or(|cluster| host.cluster == *cluster));
     if let Some(on) = on {
         let chosen = on.choose(hosts.iter()).map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?;
+        let chosen = BTreeSet::from_iter(chosen);
         hosts.retain(|host| chosen.contains(&host.name));
     }
     hosts.retain(|host| after.as_ref().is_none_or(|after| host.name > *after));
@@ -74,7 +75,10 @@ pub(super) async fn show(
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Labels {
-    labels: BTreeMap<String, String>,
+    /// Replaces all labels.
+    labels: Option<BTreeMap<String, String>>,
+    /// Sets or removes some labels.
+    merge: Option<BTreeMap<String, Option<String>>>,
 }
 
 /// `PATCH /api/hosts/{name}`
@@ -82,11 +86,15 @@ pub(super) async fn label(
     State(app): Shares,
     Extension(account): Extension<Account>,
     Segment(host): Segment,
-    Body(Labels { labels }): Body<Labels>,
+    Body(Labels { labels, merge }): Body<Labels>,
 ) -> Result<Json<View>, Problem> {
     app.host(&account, &host, Role::Operator).await?;
     let (who, name) = (account.name.clone(), host.clone());
-    app.ask(|reply| Message::Request(Request::Label { who, host, labels }, reply)).await?;
+    match (labels, merge) {
+        (Some(labels), None) => app.ask(|reply| Message::Request(Request::Label { who, host, labels }, reply)).await?,
+        (None, Some(changes)) => app.ask(|reply| Message::Call(Call::Relabel { who, host, changes }, reply)).await?,
+        _ => return Err(Problem::new(400, "not valid", "send either `labels` or `merge`").at("labels")),
+    };
     show(State(app), Extension(account), Segment(name)).await
 }
 

@@ -6,32 +6,29 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use control::engine::{Answer, Request, SavedJob, Submission};
+use control::engine::{Answer, Call, Request, Submission};
 use control::model::account::Role;
-use control::model::action::Action;
-use control::model::job::{Job, JobId, NewJob, Stage, Task};
+use control::model::job::{self, Job, JobId};
+use control::model::spec::JobSpec;
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
-use super::access::Account;
+use super::access::{Account, Sight};
+use super::job_view::View;
 use super::{App, Shares, limit, problem};
 use crate::driver::{Message, no_job};
 use crate::secret;
-use crate::store::JobFilter;
+use crate::store::readers::Lane;
+use crate::store::{JobFilter, Store};
 
-/// A job with its stages, as the API shows it.
+/// A job in a list.
 #[derive(Serialize)]
-pub(super) struct View {
+pub(super) struct Row {
     #[serde(flatten)]
     job: Job,
-    stages: Vec<StageView>,
-}
-
-#[derive(Serialize)]
-struct StageView {
-    #[serde(flatten)]
-    stage: Stage,
-    tasks: Vec<Task>,
+    /// In the list of one host: the state of that host's part of the job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host_state: Option<job::State>,
 }
 
 type Accepted = Result<(StatusCode, Json<View>), Problem>;
@@ -42,23 +39,15 @@ pub(super) fn job_id(text: &str) -> Result<JobId, Problem> {
 }
 
 impl App {
-    async fn job(self: &Arc<Self>, id: JobId) -> Result<Json<View>, Problem> {
-        let saved = self.read(move |store| store.job(id)).await?;
-        let SavedJob { job, stages, mut tasks } = saved.ok_or_else(|| problem(no_job(id)))?;
-        let view = |mut stage: Stage| {
-            if let Action::File(file) = &mut stage.action {
-                file.content = None;
-            }
-            let tasks = tasks.extract_if(.., |task| task.stage == stage.number).collect();
-            StageView { stage, tasks }
-        };
-        Ok(Json(View { job, stages: stages.into_iter().map(view).collect() }))
+    async fn job(self: &Arc<Self>, id: JobId, sight: Sight) -> Result<Json<View>, Problem> {
+        let (saved, options) = self.read(move |store| Ok((store.job(id)?, store.options(id)?))).await?;
+        Ok(Json(View::new(saved.ok_or_else(|| problem(no_job(id)))?, &options, sight)))
     }
 
     /// Returns the job of an answer.
     async fn accepted(self: &Arc<Self>, answer: Answer, asked: JobId) -> Accepted {
         let id = if let Answer::Job(id) = answer { id } else { asked };
-        Ok((StatusCode::ACCEPTED, self.job(id).await?))
+        Ok((StatusCode::ACCEPTED, self.job(id, Sight::Operator).await?))
     }
 }
 
@@ -67,9 +56,22 @@ pub(super) async fn list(
     State(app): Shares,
     Extension(account): Extension<Account>,
     Parameters(filter): Parameters<JobFilter>,
-) -> Result<Json<Vec<Job>>, Problem> {
+) -> Result<Json<Vec<Row>>, Problem> {
     let limit = limit(filter.limit);
-    app.read(move |store| store.jobs(&filter, limit, &account.name)).await.map(Json)
+    let read = move |store: &Store| {
+        let row = |job: Job| {
+            let states = filter.host.as_ref().map(|host| store.task_states(job.id, host)).transpose()?;
+            Ok(Row { job, host_state: states.as_deref().map(combine) })
+        };
+        store.jobs(&filter, limit, &account.name)?.into_iter().map(row).collect()
+    };
+    app.read_in(Lane::List, read).await.map(Json)
+}
+
+/// Returns one state for the tasks of a host.
+fn combine(states: &[job::State]) -> job::State {
+    use job::State::{Canceled, Failed, Pending, Running, Successful};
+    [Failed, Running, Pending, Canceled].into_iter().find(|state| states.contains(state)).unwrap_or(Successful)
 }
 
 /// `GET /api/jobs/{id}`
@@ -79,8 +81,8 @@ pub(super) async fn show(
     Segment(id): Segment,
 ) -> Result<Json<View>, Problem> {
     let id = job_id(&id)?;
-    app.check_job(&account, id, Role::Viewer).await?;
-    app.job(id).await
+    let sight = app.check_job(&account, id, Role::Viewer).await?;
+    app.job(id, sight).await
 }
 
 #[derive(Deserialize)]
@@ -96,22 +98,23 @@ pub(super) async fn submit(
     Extension(account): Extension<Account>,
     Parameters(Options { dry_run }): Parameters<Options>,
     headers: HeaderMap,
-    Body(mut job): Body<NewJob>,
+    Body(spec): Body<JobSpec>,
 ) -> Result<Response, Problem> {
     let key = headers.get("idempotency-key").map(|key| key.to_str());
     let key = key.transpose().ok().filter(|key| *key != Some("")).ok_or_else(|| {
         let detail = "the key is empty, or has characters other than printable ASCII";
         Problem::new(400, "not valid", detail).at("Idempotency-Key")
     })?;
-    let hash = || secret::hash(&serde_json::to_string(&job).unwrap_or_default());
+    let hash = || secret::hash(&serde_json::to_string(&spec).unwrap_or_default());
     let key = key.map(|key| (key.to_owned(), hash()));
+    let JobSpec { mut job, options, .. } = spec;
     app.narrow(&account, &mut job).await?;
-    let request = if dry_run {
-        Request::Plan(job)
+    let call = if dry_run {
+        Call::Plan(job, options)
     } else {
-        Request::Submit(Submission { author: account.name, job, key, former: None })
+        Call::Submit(Submission { author: account.name, job, key, former: None }, options)
     };
-    match app.ask(|reply| Message::Request(request, reply)).await? {
+    match app.ask(|reply| Message::Call(call, reply)).await? {
         Answer::Plan(plan) => Ok(Json(plan).into_response()),
         answer => Ok(app.accepted(answer, 0).await?.into_response()),
     }

@@ -2,16 +2,19 @@
 
 mod access;
 mod accounts;
+mod events;
 mod hosts;
+mod job_view;
 mod jobs;
 pub(crate) mod listener;
 mod login;
+mod output;
 mod statistics;
 mod streams;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use axum::http::header::CONTENT_TYPE;
@@ -19,12 +22,13 @@ use axum::routing::{MethodRouter, delete, get, patch, post};
 use axum::{Router, middleware};
 use control::engine::{Answer, Problem as Kind, Refusal};
 use gossip_node::http::Problem;
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::spawn_blocking;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::driver::{Message, Reply, Shared};
 use crate::page;
-use crate::store::{self, Place, Store};
+use crate::store::readers::{Lane, Readers};
+use crate::store::{self, Store};
+pub(crate) use streams::stream_permits;
 
 /// Most elements of a list, and how many there are without a limit.
 const LIST_MAX: u64 = 1000;
@@ -33,9 +37,9 @@ const LIST: u64 = 100;
 /// State of the routes.
 pub(crate) struct App {
     pub(crate) driver: mpsc::Sender<Message>,
-    /// For reading only.
-    pub(crate) store: Mutex<Store>,
-    pub(crate) place: Place,
+    pub(crate) readers: Readers,
+    /// One for each response that follows something.
+    pub(crate) streams: Arc<Semaphore>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) data: PathBuf,
     /// Address for agents.
@@ -51,19 +55,20 @@ pub(crate) struct App {
 type Shares = axum::extract::State<Arc<App>>;
 
 /// The routes that need a token.
-fn table() -> [(&'static str, MethodRouter<Arc<App>>); 16] {
+fn table() -> [(&'static str, MethodRouter<Arc<App>>); 17] {
     let document = async || ([(CONTENT_TYPE, "application/json")], include_str!("openapi.json"));
     [
         ("/api/accounts", get(accounts::list).post(accounts::add)),
         ("/api/accounts/{name}", patch(accounts::change).delete(accounts::remove)),
-        ("/api/events", get(streams::events)),
+        ("/api/events", get(events::list)),
         ("/api/hosts", get(hosts::list)),
         ("/api/hosts/{name}", get(hosts::show).patch(hosts::label).delete(hosts::remove)),
         ("/api/jobs", get(jobs::list).post(jobs::submit)),
         ("/api/jobs/{id}", get(jobs::show)),
         ("/api/jobs/{id}/cancel", post(jobs::cancel)),
-        ("/api/jobs/{id}/log", get(streams::log)),
+        ("/api/jobs/{id}/log", get(output::log)),
         ("/api/jobs/{id}/retry", post(jobs::retry)),
+        ("/api/jobs/{id}/stream", get(output::stream)),
         ("/api/join-tokens", post(hosts::add_token)),
         ("/api/openapi.json", get(document)),
         ("/api/statistics", get(statistics::statistics)),
@@ -94,15 +99,16 @@ impl App {
         self: &Arc<Self>,
         question: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
-        let app = Arc::clone(self);
-        let answer = spawn_blocking(move || {
-            let mut store = app.store.lock().unwrap_or_else(PoisonError::into_inner);
-            if store.check().is_err() {
-                *store = Store::open_reader(&app.place)?;
-            }
-            question(&store)
-        });
-        answer.await.map_err(broken)?.map_err(broken)
+        self.read_in(Lane::Lookup, question).await
+    }
+
+    /// Asks the database something that may take longer.
+    async fn read_in<T: Send + 'static>(
+        &self,
+        lane: Lane,
+        question: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
+    ) -> Result<T, Problem> {
+        self.readers.read(lane, question).await.map_err(broken)
     }
 
     /// Lets the driver do something.

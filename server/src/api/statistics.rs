@@ -18,6 +18,7 @@ use super::Shares;
 use super::access::Account;
 use crate::driver::wall;
 use crate::store::Store;
+use crate::store::readers::Lane;
 use crate::store::statistics::{By, Statistic};
 
 #[derive(Deserialize)]
@@ -35,7 +36,7 @@ pub(super) async fn statistics(
     Parameters(Wish { by, since }): Parameters<Wish>,
 ) -> Result<Json<Vec<Statistic>>, Problem> {
     let since = since.map_or(0, |since| wall().0.saturating_sub(since.as_millis() as u64));
-    app.read(move |store| store.statistics(by, Time(since), &account.name)).await.map(Json)
+    app.read_in(Lane::Report, move |store| store.statistics(by, Time(since), &account.name)).await.map(Json)
 }
 
 /// `GET /metrics`
@@ -45,7 +46,7 @@ pub(super) async fn metrics(
 ) -> Result<impl IntoResponse, Problem> {
     account.need(Role::Viewer, ALL)?;
     let read = |store: &Store| Ok((store.hosts()?, store.jobs_by_state()?, store.open_tasks_by_state()?));
-    let (hosts, jobs, tasks) = app.read(read).await?;
+    let (hosts, jobs, tasks) = app.read_in(Lane::List, read).await?;
     let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).len();
     let alive = app.shared.alive.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let dead = hosts.iter().filter(|host| alive.get(&host.name) == Some(&false)).count();

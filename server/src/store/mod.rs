@@ -5,15 +5,20 @@ mod database;
 #[cfg(feature = "postgres")]
 mod postgres;
 pub(crate) mod preflight;
+pub(crate) mod readers;
 mod rows;
 mod sqlite;
 pub(crate) mod statistics;
 
-use control::engine::{Change, Former, Saved, SavedJob};
+use std::collections::BTreeMap;
+
+use control::engine::{Change, Engine, Former, Saved, SavedJob};
 use control::model::event::Event;
 use control::model::host::Host;
 use control::model::job::{Job, JobId, State, Task};
-use control::model::time::Time;
+use control::model::options::JobOptions;
+use control::model::time::{Now, Time};
+use serde::{Deserialize as _, Deserializer, de};
 
 use crate::Error;
 use database::{Database, Row, Value, params};
@@ -21,7 +26,7 @@ pub(crate) use database::{Failure, Place, Result};
 use rows::{EVENT, HOST, JOB, STAGE, TASK, number, some_number, word};
 
 /// Changes of the tables since version 0, in order.
-const MIGRATIONS: [&str; 1] = [include_str!("0001.sql")];
+const MIGRATIONS: [&str; 2] = [include_str!("0001.sql"), include_str!("0002.sql")];
 
 /// Finds the schema version. There is no such row before the first migration.
 const VERSION_QUERY: &str = "SELECT value FROM meta WHERE name = 'schema'";
@@ -36,10 +41,24 @@ pub(crate) struct Store(Database);
 pub(crate) enum Write {
     /// One that the engine decided.
     Change(Change),
+    /// The options of a new job.
+    Options(JobId, JobOptions),
     /// One of accounts or tokens.
     Access(accounts::Change),
     /// Uses up the join token with this hash once.
     UseToken(String),
+}
+
+/// What the engine needs after a start.
+pub(crate) struct Loaded {
+    saved: Saved,
+    options: BTreeMap<JobId, JobOptions>,
+}
+
+impl Loaded {
+    pub(crate) fn into_engine(self, now: Now) -> Engine {
+        Engine::load_with(now, self.saved, self.options)
+    }
 }
 
 /// A secret that somebody has. The database knows its hash.
@@ -67,6 +86,7 @@ pub(crate) enum Purpose {
 #[derive(Debug, Default, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct JobFilter {
+    #[serde(default, deserialize_with = "state_in_any_case")]
     pub(crate) state: Option<State>,
     pub(crate) host: Option<String>,
     pub(crate) author: Option<String>,
@@ -82,9 +102,21 @@ pub(crate) struct EventFilter {
     pub(crate) host: Option<String>,
     pub(crate) who: Option<String>,
     pub(crate) after: Option<u64>,
+    pub(crate) before: Option<u64>,
     pub(crate) limit: Option<u64>,
     #[serde(default)]
     pub(crate) follow: bool,
+    /// True if a quiet stream has empty lines, which keep proxies from closing it.
+    #[serde(default)]
+    pub(crate) heartbeat: bool,
+}
+
+fn state_in_any_case<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<State>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let name = text.to_ascii_uppercase().replace("CANCELLED", "CANCELED");
+    let states = [State::Pending, State::Running, State::Successful, State::Failed, State::Canceled];
+    let unknown = || de::Error::custom(format!("{text:?} is none of {}", states.map(State::name).join(", ")));
+    states.into_iter().find(|state| state.name() == name).map(Some).ok_or_else(unknown)
 }
 
 /// Parses the row of [`VERSION_QUERY`].
@@ -150,6 +182,7 @@ impl Store {
         self.0.transaction(|| {
             writes.iter().try_for_each(|write| match write {
                 Write::Change(change) => rows::write(&self.0, change),
+                Write::Options(job, options) => rows::write_options(&self.0, *job, options),
                 Write::Access(change) => accounts::write(&self.0, change),
                 Write::UseToken(hash) => {
                     self.0.execute("UPDATE token SET uses_left = uses_left - 1 WHERE hash = ?1", params![hash])
@@ -183,12 +216,13 @@ impl Store {
     }
 
     /// Returns what the engine needs after a start.
-    pub(crate) fn load(&self) -> Result<Saved> {
+    pub(crate) fn load(&self) -> Result<Loaded> {
         let open = self.all("SELECT id FROM job WHERE ended_at IS NULL ORDER BY id", &[], |row| number(row, 0))?;
+        let options = open.iter().map(|&id| Ok((id, self.options(id)?))).collect::<Result<_>>()?;
         let jobs = open.into_iter().filter_map(|id| self.job(id).transpose()).collect::<Result<_>>()?;
         let last = |sql| self.one(sql, &[], |row| some_number(row, 0)).map(|last| last.flatten().unwrap_or(0));
         let (last_job, last_event) = (last("SELECT max(id) FROM job")?, last("SELECT max(id) FROM event")?);
-        Ok(Saved { hosts: self.hosts()?, jobs, last_job, last_event })
+        Ok(Loaded { saved: Saved { hosts: self.hosts()?, jobs, last_job, last_event }, options })
     }
 
     pub(crate) fn hosts(&self) -> Result<Vec<Host>> {
@@ -207,8 +241,23 @@ impl Store {
         Ok(Some(SavedJob { job, stages, tasks }))
     }
 
-    pub(crate) fn has_job(&self, id: JobId) -> Result<bool> {
-        Ok(self.one("SELECT id FROM job WHERE id = ?1", params![word(id)], |_| Ok(()))?.is_some())
+    pub(crate) fn options(&self, id: JobId) -> Result<JobOptions> {
+        let sql = "SELECT options FROM job_options WHERE job_id = ?1";
+        Ok(self.one(sql, params![word(id)], |row| rows::from_json(row, 0))?.unwrap_or_default())
+    }
+
+    /// Returns one task with its job and its stage.
+    pub(crate) fn job_around(&self, task: Task) -> Result<Option<SavedJob>> {
+        let job = self.one(&format!("SELECT {JOB} FROM job WHERE id = ?1"), params![word(task.job)], rows::job)?;
+        let sql = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 AND number = ?2");
+        let stages = self.all(&sql, params![word(task.job), task.stage], rows::stage)?;
+        Ok(job.map(|job| SavedJob { job, stages, tasks: vec![task] }))
+    }
+
+    /// Returns the states of a host's tasks in a job.
+    pub(crate) fn task_states(&self, job: JobId, host: &str) -> Result<Vec<State>> {
+        let sql = "SELECT state FROM task WHERE host = ?1 AND job_id = ?2";
+        self.all(sql, params![host, word(job)], |row| rows::from_name(row, 0))
     }
 
     /// Returns the job that is a retry of this one, if there is any.
@@ -284,14 +333,18 @@ impl Store {
 
     /// Returns events that an account sees after a number, the oldest first. Without a number these are the newest.
     pub(crate) fn events(&self, filter: &EventFilter, limit: u64, account: &str) -> Result<Vec<Event>> {
-        let EventFilter { job, host, who, after, limit: _, follow: _ } = filter;
+        let EventFilter { job, host, who, after, before, .. } = filter;
         let order = if after.is_some() { "ASC" } else { "DESC" };
+        // With `IS NULL OR` the database would not use its index.
+        let of_job = if job.is_some() { "job_id = ?2" } else { "(?2 IS NULL OR job_id = ?2)" };
+        let of_host = if host.is_some() { "host = ?3" } else { "(?3 IS NULL OR host = ?3)" };
         let sql = format!(
-            "SELECT {EVENT} FROM event WHERE id > ?1 AND (?2 IS NULL OR job_id = ?2) AND (?3 IS NULL OR host = ?3)
+            "SELECT {EVENT} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host}
              AND (?4 IS NULL OR who = ?4) AND {} ORDER BY id {order} LIMIT ?5",
             accounts::sees_event("?6")
         );
-        let params = params![word(after.unwrap_or(0)), job.map(word), host, who, word(limit), account];
+        let (first, last) = (word(after.unwrap_or(0)), before.map_or(i64::MAX, word));
+        let params = params![first, job.map(word), host, who, word(limit), account, last];
         let mut events = self.all(&sql, params, rows::event)?;
         if after.is_none() {
             events.reverse();
@@ -331,13 +384,12 @@ mod test_database;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::engine::{Effect, Engine, Input, Request, Submission};
-    use control::model::time::Now;
+    use control::engine::{Effect, Input, Request, Submission};
 
     /// Writes an ended job without tasks, as the engine makes it for a host that is not there.
     fn add_job(store: &mut Store, at: u64) {
         let now = Now { wall: Time(at), steady: std::time::Duration::from_millis(at) };
-        let mut engine = Engine::load(now, store.load().unwrap());
+        let mut engine = store.load().unwrap().into_engine(now);
         let job = r#"{"stage":[{"on":"h1","wait":"0s","exec":{"command":["true"]}}]}"#;
         let job = serde_json::from_str(job).unwrap();
         let submission = Submission { author: "olga".to_owned(), job, key: None, former: None };
@@ -371,7 +423,7 @@ mod tests {
         let other = Host { name: "H2".to_owned(), machine: "n".to_owned(), key_hash: "l".to_owned(), ..host.clone() };
         let hosts = [other, host];
         store.write(&hosts.clone().map(|host| Write::Change(Change::Host(host)))).unwrap();
-        assert_eq!(store.load().unwrap().hosts, hosts, "in the order of bytes");
+        assert_eq!(store.hosts().unwrap(), hosts, "in the order of bytes");
         for at in [10, 20, 30] {
             add_job(&mut store, at);
         }

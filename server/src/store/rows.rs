@@ -5,7 +5,8 @@ use std::time::Duration;
 use control::engine::Change;
 use control::model::event::Event;
 use control::model::host::Host;
-use control::model::job::{Job, Stage, Task};
+use control::model::job::{Job, JobId, Stage, Task};
+use control::model::options::JobOptions;
 use control::model::time::Time;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -74,6 +75,10 @@ fn write_job(database: &Database, row: &Job) -> Result<()> {
         time(row.ended_at)
     ];
     put(database, "job", 1, JOB, values)
+}
+
+pub(super) fn write_options(database: &Database, job: JobId, options: &JobOptions) -> Result<()> {
+    put(database, "job_options", 1, "job_id, options", params![word(job), json(options)])
 }
 
 fn write_stage(database: &Database, row: &Stage) -> Result<()> {
@@ -244,7 +249,7 @@ pub(super) fn from_name<T: DeserializeOwned>(row: &Row, column: usize) -> Result
     serde_json::from_value(serde_json::Value::String(row.get(column)?)).map_err(|error| wrong(column, &error))
 }
 
-fn from_json<T: DeserializeOwned>(row: &Row, column: usize) -> Result<T> {
+pub(super) fn from_json<T: DeserializeOwned>(row: &Row, column: usize) -> Result<T> {
     serde_json::from_str(&row.get::<String>(column)?).map_err(|error| wrong(column, &error))
 }
 

@@ -48,9 +48,10 @@ impl Store {
                      row_number() OVER (PARTITION BY name ORDER BY CASE WHEN took IS NULL THEN 1 ELSE 0 END, took) AS place
                    FROM (SELECT {name} AS name, task.state AS state, task.ended_at - task.started_at AS took
                          FROM task JOIN job ON job.id = task.job_id JOIN stage ON stage.job_id = task.job_id AND stage.number = task.stage
-                         WHERE task.ended_at >= ?1 AND task.state IN ('SUCCESSFUL', 'FAILED') AND {}) AS ended) AS placed
+                         WHERE task.ended_at >= ?1 AND task.state IN ('SUCCESSFUL', 'FAILED') AND task.job_id IN (
+                           SELECT id FROM job AS seen WHERE (ended_at IS NULL OR ended_at >= ?1) AND {})) AS ended) AS placed
              GROUP BY name ORDER BY name",
-            sees_job("?2", "job.id")
+            sees_job("?2", "seen.id")
         );
         self.all(&sql, params![word(since.0), account], |row| {
             let (count, failures) = (number(row, 1)?, number(row, 2)?);

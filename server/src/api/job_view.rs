@@ -1,0 +1,90 @@
+//! A job as the API shows it: without the content of files, standard input and the values of variables.
+
+use control::engine::SavedJob;
+use control::model::action::Action;
+use control::model::job::{Job, Stage, Task};
+use control::model::options::{HostOptions, JobOptions};
+use serde::Serialize;
+
+use super::access::Sight;
+
+#[derive(Serialize)]
+pub(super) struct View {
+    #[serde(flatten)]
+    job: Job,
+    keep_going: bool,
+    stages: Vec<StageWithTasks>,
+}
+
+#[derive(Serialize)]
+struct StageWithTasks {
+    #[serde(flatten)]
+    stage: StageView,
+    tasks: Vec<Task>,
+}
+
+#[derive(Serialize)]
+pub(super) struct StageView {
+    #[serde(flatten)]
+    stage: Stage,
+    name: Option<String>,
+    /// Beside the action, which earlier command lines parse strictly.
+    options: OptionsView,
+    output_hidden: bool,
+}
+
+#[derive(Serialize)]
+struct OptionsView {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cwd: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    env_names: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stdin_bytes: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    script_bytes: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    script: Option<String>,
+}
+
+impl View {
+    pub(super) fn new(saved: SavedJob, options: &JobOptions, sight: Sight) -> Self {
+        let SavedJob { job, stages, tasks } = saved;
+        let mut tasks = tasks.into_iter().peekable();
+        let view = |stage: Stage| {
+            let tasks = std::iter::from_fn(|| tasks.next_if(|task| task.stage == stage.number)).collect();
+            StageWithTasks { stage: StageView::new(stage, options, sight), tasks }
+        };
+        Self { job, keep_going: options.keep_going, stages: stages.into_iter().map(view).collect() }
+    }
+}
+
+impl StageView {
+    pub(super) fn new(mut stage: Stage, options: &JobOptions, sight: Sight) -> Self {
+        if let Action::File(file) = &mut stage.action {
+            file.content = None;
+        }
+        let options = options.stage((stage.number as usize).saturating_sub(1));
+        let HostOptions { user, cwd, env, stdin, script, owner, .. } = &options.host;
+        let shown = OptionsView {
+            user: user.clone(),
+            cwd: cwd.clone(),
+            owner: owner.clone(),
+            env_names: env.keys().cloned().collect(),
+            stdin_bytes: stdin.as_ref().map(Vec::len),
+            script_bytes: script.as_ref().map(String::len),
+            script: script.clone().filter(|_| sight == Sight::Operator),
+        };
+        Self { name: options.name.clone(), options: shown, output_hidden: sight.hides_output(&stage.action), stage }
+    }
+
+    /// Leaves out the script, which would make a line of a stream too long.
+    pub(super) fn without_script(mut self) -> Self {
+        self.options.script = None;
+        self
+    }
+}

@@ -1,0 +1,261 @@
+//! The output of jobs: one stream for a whole job, and the plain log of one task.
+
+use std::io::{self, Write as _};
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::HeaderName;
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use control::engine::SavedJob;
+use control::model::account::Role;
+use control::model::job::{Job, JobId, Task};
+use control::model::options::JobOptions;
+use futures_util::stream::try_unfold;
+use gossip_node::http::{Parameters, Problem, Segment};
+use serde::{Deserialize, Serialize};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout_at;
+
+use super::access::{Account, Sight};
+use super::job_view::StageView;
+use super::jobs::job_id;
+use super::streams::{HEARTBEAT, NDJSON, abort, respond};
+use super::{App, Shares, broken, problem};
+use crate::driver::no_job;
+use crate::feed::Subscriber;
+use crate::follower::{Follower, Item, Until};
+
+/// Header with the offset of the first byte of a log.
+const OFFSET: HeaderName = HeaderName::from_static("log-offset");
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct StreamFilter {
+    host: Option<String>,
+    stage: Option<u32>,
+    /// First stage, for a client that resumes.
+    #[serde(default)]
+    from_stage: u32,
+    /// Most bytes of each task's output.
+    max_bytes: Option<u64>,
+    #[serde(default)]
+    follow: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LogFilter {
+    host: Option<String>,
+    stage: Option<u32>,
+    /// First byte. A negative number counts from the end.
+    #[serde(default)]
+    offset: i64,
+    #[serde(default)]
+    follow: bool,
+}
+
+/// A line of the stream.
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Frame {
+    Job(Job),
+    Stage {
+        #[serde(flatten)]
+        view: StageView,
+        hosts: usize,
+    },
+    Task(Task),
+    Output {
+        stage: u32,
+        host: String,
+        offset: u64,
+        #[serde(flatten)]
+        data: Data,
+    },
+    Gap {
+        stage: u32,
+        host: String,
+        offset: u64,
+        bytes: u64,
+    },
+    End {},
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Data {
+    Text(String),
+    Base64(String),
+}
+
+enum Format {
+    Frames(JobOptions),
+    Plain,
+}
+
+/// One client of either route.
+struct Reader {
+    app: Arc<App>,
+    account: Account,
+    sight: Sight,
+    job: JobId,
+    subscriber: Arc<Subscriber>,
+    /// Absent after the end, and while it reads the disk.
+    follower: Option<Follower>,
+    format: Format,
+    checked_at: Instant,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// `GET /api/jobs/{id}/stream`
+pub(super) async fn stream(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+    Parameters(filter): Parameters<StreamFilter>,
+) -> Result<Response, Problem> {
+    let (job, StreamFilter { host, stage, from_stage, max_bytes, follow }) = (job_id(&id)?, filter);
+    let mut reader = Reader::new(app, account, job, host.clone()).await?;
+    let (saved, options) = reader.app.read(move |store| Ok((store.job(job)?, store.options(job)?))).await?;
+    let mut saved = saved.ok_or_else(|| problem(no_job(job)))?;
+    saved
+        .tasks
+        .retain(|task| host.as_ref().is_none_or(|it| *it == task.host) && stage.is_none_or(|it| it == task.stage));
+    if saved.tasks.is_empty() {
+        return Err(no_task(job, host.as_deref(), stage));
+    }
+    saved.tasks.retain(|task| task.stage >= from_stage);
+    let until = match (follow, host.is_some() || stage.is_some()) {
+        (false, _) => Until::Now,
+        (true, true) => Until::TasksEnd,
+        (true, false) => Until::JobEnds,
+    };
+    reader.open(saved, until, max_bytes.unwrap_or(u64::MAX)).await?;
+    reader.format = Format::Frames(options);
+    Ok(respond(NDJSON, try_unfold(reader, Reader::next)))
+}
+
+/// `GET /api/jobs/{id}/log`
+pub(super) async fn log(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+    Parameters(filter): Parameters<LogFilter>,
+) -> Result<Response, Problem> {
+    let (job, LogFilter { host, stage, offset, follow }) = (job_id(&id)?, filter);
+    let mut reader = Reader::new(app, account, job, host.clone()).await?;
+    let named = host.clone();
+    let saved = reader
+        .app
+        .read(move |store| store.task(job, named.as_deref(), stage)?.map_or(Ok(None), |task| store.job_around(task)));
+    let saved = saved.await?.ok_or_else(|| match host {
+        Some(host) => no_task(job, Some(&host), stage),
+        None => {
+            Problem::new(400, "no such task", format!("job {job} has several hosts: name one with `host`")).at("host")
+        }
+    })?;
+    if saved.stages.iter().any(|stage| reader.sight.hides_output(&stage.action)) {
+        let detail = "the output of a dry run shows the content of files, so it needs the role operator";
+        return Err(Problem::new(403, "not allowed", detail));
+    }
+    let offset = reader.open(saved, if follow { Until::TasksEnd } else { Until::Now }, u64::MAX).await?.seek(offset);
+    let response = respond("text/plain; charset=utf-8", try_unfold(reader, Reader::next));
+    Ok(([(OFFSET, offset.to_string())], response).into_response())
+}
+
+fn no_task(job: JobId, host: Option<&str>, stage: Option<u32>) -> Problem {
+    let (what, field) = match host {
+        Some(host) => (format!("such task on {host}"), "host"),
+        None => (format!("stage {}", stage.unwrap_or_default()), "stage"),
+    };
+    let detail = format!("job {job} has no {what}: `hearsay job show {job}` lists its tasks");
+    Problem::new(400, "no such task", detail).at(field)
+}
+
+impl Reader {
+    async fn new(app: Arc<App>, account: Account, job: JobId, host: Option<String>) -> Result<Self, Problem> {
+        let subscriber = app.shared.feed.subscribe(job, host);
+        let sight = app.check_job(&account, job, Role::Viewer).await?;
+        let (_permit, checked_at) = (app.admit_stream()?, Instant::now());
+        Ok(Self { app, account, sight, job, subscriber, follower: None, format: Format::Plain, checked_at, _permit })
+    }
+
+    async fn open(&mut self, saved: SavedJob, until: Until, limit: u64) -> Result<&mut Follower, Problem> {
+        let data = self.app.data.clone();
+        let opened = spawn_blocking(move || Follower::open(&data, saved, until, limit)).await.map_err(broken)?;
+        let unreadable = |error| Problem::new(500, "no logs", format!("the server cannot read the logs: {error}"));
+        let mut follower = opened.map_err(unreadable)?;
+        follower.hide(|stage| self.sight.hides_output(&stage.action));
+        Ok(self.follower.insert(follower))
+    }
+
+    /// Refuses an account that has lost a right that it had when its request began.
+    async fn check_access(&mut self) -> Result<(), Problem> {
+        let account = self.app.check_again(&self.account).await?;
+        let role = if self.sight == Sight::Operator { Role::Operator } else { Role::Viewer };
+        self.checked_at = Instant::now();
+        self.app.check_job(&account, self.job, role).await.map(drop)
+    }
+
+    /// Waits for the next bytes of the response.
+    async fn next(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
+        let Some(mut follower) = self.follower.take() else { return Ok(None) };
+        let (mut bytes, mut heartbeat) = (Vec::new(), Instant::now() + HEARTBEAT);
+        while bytes.is_empty() {
+            let changes = self.subscriber.take();
+            if changes.access || self.checked_at.elapsed() >= HEARTBEAT {
+                self.check_access().await.map_err(abort)?;
+            }
+            follower.apply(changes, Instant::now());
+            let items;
+            (items, follower) = spawn_blocking(move || (follower.poll(Instant::now()), follower)).await?;
+            let items = items?;
+            let (is_idle, has_ended) = (items.is_empty(), matches!(items.last(), Some(Item::End)));
+            items.into_iter().try_for_each(|item| self.write(item, &mut bytes))?;
+            if has_ended {
+                return Ok(Some((bytes, self)));
+            }
+            if Instant::now() >= heartbeat {
+                heartbeat = Instant::now() + HEARTBEAT;
+                if matches!(self.format, Format::Frames(_)) {
+                    bytes.push(b'\n');
+                }
+            } else if is_idle {
+                let deadline = follower.deadline().map_or(heartbeat, |deadline| deadline.min(heartbeat));
+                let _ = timeout_at(deadline.into(), self.subscriber.changed()).await;
+            }
+        }
+        self.follower = Some(follower);
+        Ok(Some((bytes, self)))
+    }
+
+    fn write(&self, item: Item, out: &mut Vec<u8>) -> io::Result<()> {
+        let Format::Frames(options) = &self.format else {
+            return match item {
+                Item::Output { data, .. } => out.write_all(&data),
+                Item::Gap { bytes, .. } => write!(out, "\n[{bytes} bytes are missing]\n"),
+                _ => Ok(()),
+            };
+        };
+        let frame = match item {
+            Item::Job(job) => Frame::Job(job),
+            Item::Stage(stage, hosts) => {
+                Frame::Stage { view: StageView::new(stage, options, self.sight).without_script(), hosts }
+            }
+            Item::Task(task) => Frame::Task(task),
+            Item::Output { stage, host, offset, data } => {
+                let base64 = |error: std::string::FromUtf8Error| Data::Base64(STANDARD.encode(error.as_bytes()));
+                Frame::Output { stage, host, offset, data: String::from_utf8(data).map_or_else(base64, Data::Text) }
+            }
+            Item::Gap { stage, host, offset, bytes } => Frame::Gap { stage, host, offset, bytes },
+            Item::End => Frame::End {},
+        };
+        serde_json::to_writer(&mut *out, &frame)?;
+        out.write_all(b"\n")
+    }
+}

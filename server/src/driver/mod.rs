@@ -1,0 +1,321 @@
+//! The thread that drives the engine: it saves what the engine decided, and only then lets anybody know.
+
+mod enrolment;
+mod message;
+mod retention;
+mod sessions;
+mod task_logs;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::PathBuf;
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use control::engine::{self, Answer, Call, Effect, Engine, Input, Problem, Refusal, Request};
+use control::model::job::{Job, JobId, State};
+use control::model::time::{Now, Time};
+use control::session::ToHost;
+use tokio::runtime::Runtime;
+use tokio::sync::mpsc;
+use tonic::Status;
+use tracing::{error, warn};
+
+use crate::feed::Feed;
+use crate::logs::{self, Log};
+use crate::store::{self, Loaded, Store, Write};
+pub(crate) use message::{Message, Opened, Opening, Outgoing, Reply, SessionId, no_job, status};
+use sessions::{Candidate, Session};
+pub(crate) use task_logs::save_logs;
+
+/// Most messages that wait for the driver, and most that share a transaction.
+pub(crate) const BATCH: usize = 64;
+
+/// Pause after a failure of the database.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Somebody who waits for an answer of the engine.
+enum Waiting {
+    Reply(Reply<Answer>),
+    /// With the hash of the join token.
+    Enrol(String, Reply<Answer>),
+    Open(Candidate),
+}
+
+/// News of the driver for the API.
+#[derive(Debug, Default)]
+pub(crate) struct Shared {
+    /// Hosts with a session.
+    pub(crate) connected: Mutex<BTreeSet<String>>,
+    /// Members of the gossip network, with whether they are alive.
+    pub(crate) alive: Mutex<BTreeMap<String, bool>>,
+    /// What was saved, for those who follow it.
+    pub(crate) feed: Feed,
+}
+
+pub(crate) struct Driver {
+    engine: Engine,
+    store: Store,
+    data: PathBuf,
+    start: Instant,
+    inputs: mpsc::Receiver<Message>,
+    shared: Arc<Shared>,
+    sessions: HashMap<String, Session>,
+    waiting: HashMap<u64, Waiting>,
+    /// Changes that the engine does not know, with those who wait for them.
+    writes: Vec<(Write, Reply<Answer>)>,
+    /// Complete logs, on their way to the thread that makes them safe.
+    finished: Sender<(SessionId, u64, Log)>,
+    /// Time of the last clean-up.
+    cleaned: Option<Instant>,
+    /// Number of the last request or session.
+    last: u64,
+    is_ending: bool,
+}
+
+/// Returns the time of the wall clock.
+pub(crate) fn wall() -> Time {
+    let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Time(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
+}
+
+impl Driver {
+    pub(crate) fn new(
+        store: Store,
+        saved: Loaded,
+        data: PathBuf,
+        inputs: mpsc::Receiver<Message>,
+        finished: Sender<(SessionId, u64, Log)>,
+        shared: Arc<Shared>,
+    ) -> Self {
+        let engine = saved.into_engine(Now { wall: wall(), steady: Duration::ZERO });
+        let (sessions, waiting) = (HashMap::new(), HashMap::new());
+        let start = Instant::now();
+        let writes = Vec::new();
+        Self {
+            engine,
+            store,
+            data,
+            start,
+            inputs,
+            shared,
+            sessions,
+            waiting,
+            writes,
+            last: 0,
+            finished,
+            cleaned: None,
+            is_ending: false,
+        }
+    }
+
+    fn now(&self) -> Now {
+        Now { wall: wall(), steady: self.start.elapsed() }
+    }
+
+    /// Works until the server ends. `runtime` is this thread's own.
+    pub(crate) fn run(mut self, runtime: &Runtime) {
+        self.flush();
+        while !self.is_ending {
+            let mut batch = Vec::new();
+            let next = self.engine.poll_timeout().map(|at| tokio::time::Instant::from_std(self.start + at));
+            runtime.block_on(async {
+                let received = self.inputs.recv_many(&mut batch, BATCH);
+                match next {
+                    Some(next) => drop(tokio::time::timeout_at(next, received).await),
+                    None => drop(received.await),
+                }
+            });
+            for message in batch {
+                if let Err(error) = self.take(message) {
+                    self.recover(&error);
+                }
+            }
+            self.engine.handle(self.now(), Input::Timeout);
+            self.flush();
+        }
+    }
+
+    fn take(&mut self, message: Message) -> store::Result<()> {
+        match message {
+            Message::Request(request, reply) => self.ask(request, Waiting::Reply(reply)),
+            Message::Call(mut call, reply) => {
+                if let Call::Submit(submission, _) = &mut call
+                    && let Some((key, _)) = &submission.key
+                {
+                    submission.former = self.store.request(&submission.author, key)?;
+                }
+                self.call(call, reply);
+            }
+            Message::Retry(who, id, reply) => self.retry(who, id, reply)?,
+            Message::Access(who, change, reply) => {
+                // An earlier change may forbid this one.
+                self.flush();
+                if let Some(refusal) = self.store.refuse(&change)? {
+                    let _ = reply.send(Err(refusal));
+                    return Ok(());
+                }
+                if let Some((what, detail)) = change.event() {
+                    self.engine.handle(self.now(), Input::Note { who, what, detail });
+                }
+                self.writes.push((Write::Access(change), reply));
+            }
+            Message::Enrol(request, reply) => {
+                // Another machine may just have used the same token.
+                self.flush();
+                self.enrol(request, reply)?;
+            }
+            Message::Open(opening) => self.open(opening)?,
+            Message::FromHost(id, message) => {
+                if self.is_current(&id) {
+                    self.hear(&id.host, message)?;
+                }
+            }
+            Message::LogSafe(id, order) => {
+                if self.is_current(&id) {
+                    self.send(&id.host, ToHost::Forget(order));
+                }
+            }
+            Message::Members(members) => {
+                self.store.check()?;
+                for (host, is_alive) in members {
+                    self.engine.handle(self.now(), Input::Membership { host, is_alive });
+                }
+                self.clean();
+            }
+            Message::End => self.is_ending = true,
+            Message::Closed(id) => {
+                if self.is_current(&id) {
+                    self.forget_session(&id.host);
+                    self.engine.handle(self.now(), Input::Closed { host: id.host.to_string() });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn ask(&mut self, request: Request, waiting: Waiting) {
+        self.last += 1;
+        self.waiting.insert(self.last, waiting);
+        self.engine.handle(self.now(), Input::Request { id: self.last, request });
+    }
+
+    fn call(&mut self, call: Call, reply: Reply<Answer>) {
+        self.last += 1;
+        self.waiting.insert(self.last, Waiting::Reply(reply));
+        self.engine.call(self.now(), self.last, call);
+    }
+
+    /// Retries a job, but only once: the answer to the first request may have been lost.
+    fn retry(&mut self, who: String, id: JobId, reply: Reply<Answer>) -> store::Result<()> {
+        // The rows must be there in their last state.
+        self.flush();
+        let refusal = match (self.store.retry_of(id)?, self.store.job(id)?) {
+            (None, Some(job)) => {
+                let options = self.store.options(id)?;
+                self.call(Call::Retry { who, job, options }, reply);
+                return Ok(());
+            }
+            (Some(newer), _) => {
+                let detail = format!("job {id} was retried as job {newer} already: look at that one, or retry it");
+                Refusal { problem: Problem::Conflict, detail }
+            }
+            (None, None) => no_job(id),
+        };
+        let _ = reply.send(Err(refusal));
+        Ok(())
+    }
+
+    /// Saves all that the engine decided, and then carries it out.
+    fn flush(&mut self) {
+        let (mut changes, mut others) = (Vec::new(), Vec::new());
+        while let Some(effect) = self.engine.poll_effect() {
+            match effect {
+                Effect::Save(change) => changes.push(Write::Change(change)),
+                other => {
+                    if let Effect::Answer { id, answer: Ok(_) } = &other
+                        && let Some(Waiting::Enrol(token, _)) = self.waiting.get(id)
+                    {
+                        changes.push(Write::UseToken(token.clone()));
+                    }
+                    others.push(other);
+                }
+            }
+        }
+        changes.extend(std::iter::from_fn(|| self.engine.poll_options()).map(|(job, it)| Write::Options(job, it)));
+        let (writes, replies): (Vec<Write>, Vec<Reply<Answer>>) = self.writes.drain(..).unzip();
+        changes.extend(writes);
+        if let Err(error) = self.store.write(&changes) {
+            return self.recover(&error);
+        }
+        for change in &changes {
+            // Another database may have had a job with this number.
+            if let Write::Change(engine::Change::Job(Job { id, state: State::Pending, .. })) = change
+                && let Err(error) = logs::remove(&self.data, *id)
+            {
+                warn!(job = id, %error, "cannot delete the logs of another job with this number");
+            }
+        }
+        self.shared.feed.publish(&changes);
+        for reply in replies {
+            let _ = reply.send(Ok(Answer::Done));
+        }
+        for effect in others {
+            self.carry_out(effect);
+        }
+    }
+
+    fn carry_out(&mut self, effect: Effect) {
+        match effect {
+            Effect::Save(_) => {}
+            Effect::Send { host, message: ToHost::Forget(order) } => self.finish_log(&host, order),
+            Effect::Send { host, message: ToHost::Order(mut order) } => {
+                order.variables.insert("HEARSAY_HOST".to_owned(), host.clone());
+                self.send(&host, ToHost::Order(order));
+            }
+            Effect::Send { host, message } => self.send(&host, message),
+            Effect::Close { host, reason } => {
+                if let Some(session) = self.forget_session(&host) {
+                    let _ = session.outgoing.try_send(Err(Status::permission_denied(reason)));
+                }
+            }
+            Effect::Answer { id, answer } => match self.waiting.remove(&id) {
+                Some(Waiting::Reply(reply) | Waiting::Enrol(_, reply)) => drop(reply.send(answer)),
+                Some(Waiting::Open(candidate)) => self.begin_session(candidate, answer),
+                None => {}
+            },
+        }
+    }
+
+    /// Goes on from what was saved last. Nobody was told anything else.
+    fn recover(&mut self, error: &store::Failure) {
+        if self.store.check().is_err() {
+            // The lock is lost with the connection, so another server may use the database by now.
+            if !std::mem::replace(&mut self.is_ending, true) {
+                error!(%error, "the connection to the database is lost: this server ends");
+            }
+            return;
+        }
+        error!(%error, "cannot use the database: all sessions end, and changes are refused until it works");
+        self.writes.clear();
+        self.waiting.clear();
+        self.connected().clear();
+        for (_, session) in self.sessions.drain() {
+            let _ = session.outgoing.try_send(Err(Status::unavailable("the server cannot save: see its log")));
+        }
+        loop {
+            thread::sleep(PAUSE);
+            // Their senders learn it from the dropped answers.
+            while let Ok(message) = self.inputs.try_recv() {
+                self.is_ending |= matches!(message, Message::End);
+            }
+            match self.store.load() {
+                Ok(saved) => return self.engine = saved.into_engine(self.now()),
+                Err(_) if self.is_ending => return,
+                Err(error) if self.store.check().is_err() => return self.recover(&error),
+                Err(error) => error!(%error, "cannot read the database"),
+            }
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Deletes old jobs, events and logs.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use control::model::time::Time;
+use tracing::warn;
+
+use super::{Driver, wall};
+use crate::logs;
+use crate::store::JOBS_MAX;
+
+/// Time for which ended jobs and events are kept, and between two clean-ups.
+const KEPT: Duration = Duration::from_secs(90 * 86_400);
+const CLEAN: Duration = Duration::from_secs(600);
+
+impl Driver {
+    /// Deletes old jobs with their logs, if it is time.
+    pub(super) fn clean(&mut self) {
+        if self.cleaned.is_some_and(|last| last.elapsed() < CLEAN) {
+            return;
+        }
+        // A late report about an old job may wait to be saved.
+        self.flush();
+        let now = wall();
+        let jobs = match self.store.clean(Time(now.0.saturating_sub(KEPT.as_millis() as u64)), now) {
+            Ok(jobs) => jobs,
+            Err(error) => {
+                warn!(%error, "cannot delete old jobs");
+                Vec::new()
+            }
+        };
+        // There may be more.
+        self.cleaned = (jobs.len() < JOBS_MAX).then(Instant::now);
+        let data = self.data.clone();
+        // The disk may be slow, and nobody writes these logs any more.
+        thread::spawn(move || {
+            for job in jobs {
+                if let Err(error) = logs::remove(&data, job) {
+                    warn!(job, %error, "cannot delete the logs of an old job");
+                }
+            }
+        });
+    }
+}

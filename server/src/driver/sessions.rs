@@ -1,0 +1,140 @@
+//! The sessions of agents: how they open, carry messages and end.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, PoisonError};
+
+use control::engine::{Answer, Input, OPEN_TASKS_MAX, Refusal, Request};
+use control::session::{FromHost, Log as LogPart, LogSaved, ToHost, Welcome};
+use tokio::sync::{mpsc, oneshot};
+use tonic::Status;
+use tracing::info;
+
+use super::{Driver, Opened, Opening, Outgoing, SessionId, Waiting, status};
+use crate::logs::Log;
+use crate::secret;
+use crate::store::{self, Purpose, Token};
+
+/// Most messages that wait for an agent. One that takes no more loses its session.
+const OUTGOING_MAX: usize = 200_000;
+
+/// Bytes of logs that may be on their way in a session.
+const LOG_WINDOW: u32 = 256 * 1024;
+
+pub(super) struct Session {
+    pub(super) number: u64,
+    pub(super) outgoing: mpsc::Sender<Outgoing>,
+    /// Logs of its orders, as far as they were used.
+    pub(super) logs: HashMap<u64, Log>,
+    /// The highest order that is known to have reached the agent. Later ones have no log yet.
+    pub(super) newest_order: u64,
+    /// Dropped to end the session. Without it no message may follow.
+    end: Option<oneshot::Sender<()>>,
+}
+
+/// A session about which the engine has yet to decide.
+pub(super) struct Candidate {
+    host: Arc<str>,
+    last_order: u64,
+    logs: Vec<LogSaved>,
+    answer: oneshot::Sender<Result<Opened, Status>>,
+}
+
+impl Driver {
+    pub(super) fn is_current(&self, id: &SessionId) -> bool {
+        self.sessions.get(&*id.host).is_some_and(|session| session.number == id.number)
+    }
+
+    pub(super) fn open(&mut self, opening: Opening) -> store::Result<()> {
+        let Opening { key, hello, answer } = opening;
+        let hash = secret::hash(&key);
+        let Some(host) = self.store.host_of_key(&hash)? else {
+            let _ = answer.send(Err(match self.store.token(&hash)? {
+                Some(Token { purpose: Purpose::Removed, .. }) => Status::permission_denied(
+                    "this host was removed: enrol it again with a token of `hearsay host add`",
+                ),
+                _ => Status::unauthenticated(
+                    "the server does not know this host's key: enrol the host again with a token of `hearsay host add`",
+                ),
+            }));
+            return Ok(());
+        };
+        let (mut former, mut logs) = (Vec::new(), Vec::new());
+        // The engine refuses more.
+        for &order in hello.open_orders.iter().take(OPEN_TASKS_MAX).collect::<BTreeSet<_>>() {
+            let Some(row) = self.store.former(&host, order)? else { continue };
+            let log = Log::open(&self.data, &row.task);
+            logs.push(LogSaved { order, offset: log.map_or(0, |log| log.end()) });
+            former.push(row);
+        }
+        let waiting =
+            Waiting::Open(Candidate { host: host.as_str().into(), last_order: hello.last_order, logs, answer });
+        self.ask(Request::Open { host, key_hash: hash, hello, former }, waiting);
+        Ok(())
+    }
+
+    /// Handles a message of a session.
+    pub(super) fn hear(&mut self, host: &str, message: FromHost) -> store::Result<()> {
+        let input = match message {
+            FromHost::Hello(_) => {
+                self.hang_up(host, Status::invalid_argument("a session has one Hello only: upgrade the agent"));
+                return Ok(());
+            }
+            FromHost::Facts(json) => Input::Facts { host: host.to_owned(), json },
+            FromHost::Log(LogPart { order, offset, data }) => {
+                let Some(saved) = self.append(host, order, offset, &data)? else { return Ok(()) };
+                self.send(host, ToHost::LogSaved(LogSaved { order, offset: saved }));
+                Input::Log { host: host.to_owned(), order, saved }
+            }
+            FromHost::Result(result) => {
+                let Some(saved) = self.append(host, result.order, 0, &[])? else { return Ok(()) };
+                let former = self.store.former(host, result.order)?;
+                Input::Result { host: host.to_owned(), result, saved, former }
+            }
+        };
+        self.engine.handle(self.now(), input);
+        Ok(())
+    }
+
+    pub(super) fn begin_session(&mut self, candidate: Candidate, decision: Result<Answer, Refusal>) {
+        let Candidate { host, last_order, logs, answer } = candidate;
+        if let Err(refusal) = decision {
+            return drop(answer.send(Err(status(refusal))));
+        }
+        self.last += 1;
+        let (number, name) = (self.last, host.to_string());
+        let ((outgoing, receiver), (end, ended)) = (mpsc::channel(OUTGOING_MAX), oneshot::channel());
+        let session = Session { number, outgoing, logs: HashMap::new(), newest_order: last_order, end: Some(end) };
+        self.sessions.insert(name.clone(), session);
+        self.connected().insert(name.clone());
+        info!(host = name, "connected");
+        self.send(&name, ToHost::Welcome(Welcome { log_window: LOG_WINDOW, logs }));
+        // The task that waits for this always tells the end of the session.
+        let _ = answer.send(Ok(Opened { id: SessionId { host, number }, outgoing: receiver, end: ended }));
+    }
+
+    pub(super) fn send(&mut self, host: &str, message: ToHost) {
+        let Some(session) = self.sessions.get_mut(host).filter(|session| session.end.is_some()) else { return };
+        if session.outgoing.try_send(Ok(message.into())).is_err() {
+            // A later order must not pass this one. `Message::Closed` follows.
+            session.end = None;
+        }
+    }
+
+    /// Ends a session for a reason that the engine does not know yet.
+    pub(super) fn hang_up(&mut self, host: &str, reason: Status) {
+        if let Some(session) = self.forget_session(host) {
+            let _ = session.outgoing.try_send(Err(reason));
+            self.engine.handle(self.now(), Input::Closed { host: host.to_owned() });
+        }
+    }
+
+    pub(super) fn forget_session(&mut self, host: &str) -> Option<Session> {
+        self.connected().remove(host);
+        info!(host, "disconnected");
+        self.sessions.remove(host)
+    }
+
+    pub(super) fn connected(&self) -> std::sync::MutexGuard<'_, BTreeSet<String>> {
+        self.shared.connected.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,77 @@
+//! Writes the output that agents send, and confirms it when it is safe.
+
+use std::collections::hash_map::Entry;
+use std::sync::mpsc::Receiver;
+
+use control::session::ToHost;
+use tokio::sync::mpsc;
+use tonic::Status;
+use tracing::warn;
+
+use super::{Driver, Message, SessionId};
+use crate::logs::{self, Log};
+use crate::store;
+
+/// Makes complete logs safe, and tells the driver. The disk takes milliseconds for each, which the driver does not have.
+pub(crate) fn save_logs(finished: Receiver<(SessionId, u64, Log)>, driver: &mpsc::Sender<Message>) {
+    for (id, order, log) in finished {
+        if let Err(error) = log.sync() {
+            // The agent keeps the log, and asks again in its next session.
+            warn!(host = &*id.host, order, %error, "cannot save the log of a task");
+        } else if driver.blocking_send(Message::LogSafe(id, order)).is_err() {
+            return;
+        }
+    }
+}
+
+impl Driver {
+    /// Appends to the log of an order, and returns the length that is saved. Ends the session if that is impossible.
+    pub(super) fn append(&mut self, host: &str, order: u64, offset: u64, data: &[u8]) -> store::Result<Option<u64>> {
+        let Some(session) = self.sessions.get_mut(host) else { return Ok(None) };
+        let log = match session.logs.entry(order) {
+            Entry::Occupied(log) => Ok(log.into_mut()),
+            Entry::Vacant(place) => match self.store.former(host, order)? {
+                Some(former) if order > session.newest_order => {
+                    session.newest_order = order;
+                    Ok(place.insert(Log::empty(&self.data, &former.task)))
+                }
+                Some(former) => Log::open(&self.data, &former.task).map(|log| place.insert(log)),
+                // The agent may drop the log of an order that the database does not have.
+                None => return Ok(Some(offset.saturating_add(data.len() as u64))),
+            },
+        };
+        // The database needs the rest of the disk. The log gets a gap.
+        let (offset, data) = if data.is_empty() || logs::has_room(&self.data) {
+            (offset, data)
+        } else {
+            (offset.saturating_add(data.len() as u64), &[][..])
+        };
+        match log.and_then(|log| log.append(offset, data).map(|()| &*log)) {
+            Ok(log) => {
+                self.shared.feed.publish_log(log);
+                Ok(Some(log.end()))
+            }
+            Err(error) => {
+                warn!(host, order, %error, "cannot write the log of a task");
+                self.hang_up(
+                    host,
+                    Status::unavailable(format!("the server cannot write the log of order {order}: {error}")),
+                );
+                Ok(None)
+            }
+        }
+    }
+
+    /// Lets an agent forget an order when its log is safe.
+    pub(super) fn finish_log(&mut self, host: &str, order: u64) {
+        let Some(session) = self.sessions.get_mut(host) else { return };
+        match session.logs.remove(&order) {
+            Some(log) if log.end() > 0 => {
+                let id = SessionId { host: host.into(), number: session.number };
+                // Without its thread the log stays at the agent.
+                let _ = self.finished.send((id, order, log));
+            }
+            _ => self.send(host, ToHost::Forget(order)),
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Passes what the driver has saved to those who follow it, so that they need not read the database again.
+//!
+//! A subscriber holds only the newest version of each row. So a slow one delays nobody, and its memory is bounded by
+//! the size of its job.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use control::engine::Change;
+use control::model::job::{Job, JobId, State, Task};
+use tokio::sync::{Notify, watch};
+
+use crate::logs::Log;
+use crate::store::Write;
+
+#[derive(Debug, Default)]
+pub(crate) struct Feed {
+    subscribers: Mutex<HashMap<JobId, Vec<Weak<Subscriber>>>>,
+    /// Changes after each transaction that has events.
+    pub(crate) events: watch::Sender<()>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Subscriber {
+    /// The only host that it follows.
+    host: Option<String>,
+    changes: Mutex<Changes>,
+    notify: Notify,
+}
+
+/// What has changed in a job. Tasks and logs have their stage and host as the key.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    pub(crate) job: Option<Job>,
+    pub(crate) stages: BTreeMap<u32, State>,
+    pub(crate) tasks: BTreeMap<(u32, String), Task>,
+    pub(crate) logs: BTreeMap<(u32, String), Log>,
+    /// True if somebody may have lost the right to see the job.
+    pub(crate) access: bool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Feed {
+    /// Collects the changes of a job until the result is dropped. Read the job after this call, to miss nothing.
+    pub(crate) fn subscribe(&self, job: JobId, host: Option<String>) -> Arc<Subscriber> {
+        let subscriber = Arc::new(Subscriber { host, changes: Mutex::default(), notify: Notify::new() });
+        let mut all = lock(&self.subscribers);
+        all.retain(|_, subscribers| {
+            subscribers.retain(|subscriber| subscriber.strong_count() > 0);
+            !subscribers.is_empty()
+        });
+        all.entry(job).or_default().push(Arc::downgrade(&subscriber));
+        subscriber
+    }
+
+    /// Announces a transaction that was committed.
+    pub(crate) fn publish(&self, writes: &[Write]) {
+        let (mut has_events, mut access) = (false, false);
+        for write in writes {
+            match write {
+                Write::Change(Change::Job(job)) => self.tell(job.id, None, |it| it.job = Some(job.clone())),
+                Write::Change(Change::Stage(stage)) => self.tell(stage.job, None, |it| {
+                    it.stages.insert(stage.number, stage.state);
+                }),
+                Write::Change(Change::Task(task)) => self.tell(task.job, Some(&task.host), |it| {
+                    it.tasks.insert((task.stage, task.host.clone()), task.clone());
+                }),
+                Write::Change(Change::Event(_)) => has_events = true,
+                Write::Change(Change::RemoveHost(_)) | Write::Access(_) => access = true,
+                Write::Change(Change::Host(_)) | Write::Options(..) | Write::UseToken(_) => {}
+            }
+        }
+        if access {
+            let jobs: Vec<JobId> = lock(&self.subscribers).keys().copied().collect();
+            jobs.into_iter().for_each(|job| self.tell(job, None, |it| it.access = true));
+        }
+        if has_events || access {
+            self.events.send_replace(());
+        }
+    }
+
+    /// Announces the present length of a log.
+    pub(crate) fn publish_log(&self, log: &Log) {
+        if log.end() > 0 {
+            self.tell(log.job, Some(&log.host), |it| drop(it.logs.insert((log.stage, log.host.clone()), log.clone())));
+        }
+    }
+
+    fn tell(&self, job: JobId, host: Option<&str>, change: impl Fn(&mut Changes)) {
+        for subscriber in lock(&self.subscribers).get(&job).into_iter().flatten().filter_map(Weak::upgrade) {
+            if host.zip(subscriber.host.as_deref()).is_none_or(|(host, wanted)| host == wanted) {
+                change(&mut lock(&subscriber.changes));
+                subscriber.notify.notify_one();
+            }
+        }
+    }
+}
+
+impl Subscriber {
+    /// Takes the changes since the last call.
+    pub(crate) fn take(&self) -> Changes {
+        std::mem::take(&mut lock(&self.changes))
+    }
+
+    /// Waits until there may be changes.
+    pub(crate) async fn changed(&self) {
+        self.notify.notified().await;
+    }
+}

@@ -1,0 +1,89 @@
+//! The API's connections to the database. Each kind of read has its own share, so slow ones delay only their kind.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+
+use super::{Failure, Place, Result, Store};
+
+/// Kind of a read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Lane {
+    /// Reads by key, such as the check of a token or one job.
+    Lookup,
+    /// Reads a page of a list, whose filter may pass over many rows.
+    List,
+    /// Reads all history.
+    Report,
+}
+
+/// Connections of each [`Lane`], in their order.
+const CONNECTIONS: [usize; 3] = [2, 2, 1];
+
+pub(crate) struct Readers {
+    pool: Arc<Pool>,
+    lanes: [Arc<Semaphore>; 3],
+}
+
+struct Pool {
+    place: Place,
+    idle: Mutex<Vec<Store>>,
+}
+
+impl Readers {
+    /// Begins with one connection. Others are opened when they are needed.
+    pub(crate) fn new(place: Place, first: Store) -> Self {
+        let pool = Arc::new(Pool { place, idle: Mutex::new(vec![first]) });
+        Self { pool, lanes: CONNECTIONS.map(|count| Arc::new(Semaphore::new(count))) }
+    }
+
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        lane: Lane,
+        question: impl FnOnce(&Store) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let permit = Arc::clone(&self.lanes[lane as usize]).acquire_owned().await;
+        let pool = Arc::clone(&self.pool);
+        let read = spawn_blocking(move || {
+            // The statement goes on if its client leaves, so the permit stays with it.
+            let _permit = permit;
+            let idle = || pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
+            let store = idle().pop();
+            let store = store.filter(|store| store.check().is_ok());
+            let store = store.map_or_else(|| Store::open_reader(&pool.place), Ok)?;
+            let result = question(&store);
+            idle().push(store);
+            result
+        });
+        read.await.map_err(|error| Failure(error.to_string()))?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_report_that_hangs_delays_no_other_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let place = Place::new(None, folder.path()).unwrap();
+        let _writer = Store::open(&place).unwrap();
+        let readers = Arc::new(Readers::new(place.clone(), Store::open_reader(&place).unwrap()));
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let released = Arc::new(Mutex::new(released));
+        let (started, mut has_started) = tokio::sync::mpsc::unbounded_channel();
+        let mut reports = tokio::task::JoinSet::new();
+        for _ in 0..10 {
+            let (readers, released, started) = (Arc::clone(&readers), Arc::clone(&released), started.clone());
+            let hang = move |_: &Store| Ok((started.send(()), released.lock().unwrap().recv()));
+            reports.spawn(async move { readers.read(Lane::Report, hang).await });
+        }
+        has_started.recv().await;
+        for lane in [Lane::Lookup, Lane::List] {
+            assert_eq!(readers.read(lane, Store::hosts).await.unwrap(), []);
+        }
+        drop(release);
+        assert!(reports.join_all().await.iter().all(Result::is_ok));
+    }
+}
