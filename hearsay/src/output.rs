@@ -1,7 +1,7 @@
 //! Text for people and programs on standard output.
 
 use std::fmt::Display;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 
 use serde_json::value::RawValue;
 
@@ -13,13 +13,10 @@ pub(crate) fn print(text: impl Display) -> Result<(), Error> {
     writeln!(out, "{text}").and_then(|()| out.flush()).map_err(failed)
 }
 
-/// Writes output of a command: as it is for programs, and without control characters on a terminal.
-pub(crate) fn copy(line: &[u8]) -> Result<(), Error> {
+/// Writes bytes as they are.
+pub(crate) fn write(bytes: &[u8]) -> Result<(), Error> {
     let mut out = io::stdout().lock();
-    if out.is_terminal() {
-        return print(escape(String::from_utf8_lossy(line).trim_end_matches(['\r', '\n'])));
-    }
-    out.write_all(line).and_then(|()| out.flush()).map_err(failed)
+    out.write_all(bytes).and_then(|()| out.flush()).map_err(failed)
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "so it fits `map_err`")]
@@ -61,8 +58,13 @@ pub(crate) fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> String 
 
 /// Returns a text without control characters, which could change the terminal of the reader.
 pub(crate) fn escape(text: &str) -> String {
-    let escape = |c: char| if c.is_control() { c.escape_default().collect() } else { c.to_string() };
+    let escape = |c: char| if is_unsafe(c) { c.escape_default().collect() } else { c.to_string() };
     text.chars().map(escape).collect()
+}
+
+/// Returns whether a character controls a terminal, or reorders the text around it.
+pub(crate) fn is_unsafe(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

@@ -1,32 +1,164 @@
-use control::model::action::{Action, Exec};
-use control::model::job::NewJob;
+//! `hearsay exec`
 
-use super::follow;
+use std::collections::BTreeMap;
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use control::model::action::{Action, Exec};
+use control::model::options::HostOptions;
+
+use super::input;
+use super::submit::{self, Submit};
 use super::target::Target;
 use crate::client::Client;
 use crate::error::Error;
+use crate::output;
+
+/// Prefix of the variables that hold the values of `--env NAME=VALUE` after they have left the arguments.
+const HIDDEN: &str = "HEARSAY_ENV_";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    #[command(flatten)]
-    target: Target,
-    /// Wait for earlier exclusive jobs on the same hosts, and let later ones wait.
+    /// Program and its arguments. No shell reads them, unless --shell is given.
+    #[arg(last = true, required_unless_present_any = ["shell", "script"])]
+    command: Vec<String>,
+    /// Run a line with sh: --shell 'df -h | tail -1'. Without LINE it is the words after --.
+    #[arg(long, value_name = "LINE", conflicts_with = "script")]
+    #[allow(clippy::option_option, reason = "clap's form of a flag whose value is optional")]
+    shell: Option<Option<String>>,
+    /// Run a local script, with the words after -- as its arguments. Its #! line names the interpreter, by default sh.
+    #[arg(long, value_name = "FILE")]
+    script: Option<PathBuf>,
+    /// Read standard input, up to 128 KiB, and give it to the command on each host.
     #[arg(long)]
-    exclusive: bool,
+    stdin: bool,
+    /// User that runs the command. Default: that of the agent, usually root.
+    #[arg(long)]
+    user: Option<String>,
+    /// Working directory. Default: /.
+    #[arg(long, value_name = "DIR")]
+    cwd: Option<String>,
+    /// Environment variable, which only the command sees. NAME alone passes on the local one. May be repeated.
+    #[arg(long, value_name = "NAME[=VALUE]")]
+    env: Vec<String>,
     /// File at the hosts with secrets for the command's environment: a line NAME=value for each.
     #[arg(long, value_name = "PATH")]
     env_file: Option<String>,
-    /// Program and its arguments. For a shell: sh -c '…'.
-    #[arg(last = true, required = true)]
-    command: Vec<String>,
+    /// Wait for earlier exclusive jobs on the same hosts, and let later ones wait.
+    #[arg(long)]
+    exclusive: bool,
+    /// Only print the hosts, and what the job would wait for.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    submit: Submit,
 }
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { target, exclusive, env_file, command } = self;
-        let name = command.join(" ").chars().take(60).collect();
-        let stage = target.stage(Action::Exec(Exec { command, env_file }))?;
-        follow::run(client, &NewJob { name, exclusive: exclusive.then_some(true), stage: vec![stage] }, None, json)
-            .await
+        let Self { command, shell, script, stdin, user, cwd, env, env_file, exclusive, dry_run, target, submit } = self;
+        if env.iter().any(|variable| variable.contains('=')) {
+            hide_values();
+        }
+        let mut options = HostOptions::default();
+        (options.user, options.cwd, options.env) = (user, cwd, variables(&env)?);
+        let reads_input = stdin || script.as_deref().is_some_and(is_standard_input);
+        if let Some(path) = &script {
+            if stdin && is_standard_input(path) {
+                return Err(Error::Usage("--script and --stdin cannot both read standard input".to_owned()));
+            }
+            options.script = Some(input::script(if is_standard_input(path) { Path::new("/dev/stdin") } else { path })?);
+        }
+        if stdin {
+            let (name, remedy) = (Path::new("standard input"), "let the hosts fetch it");
+            options.stdin = Some(input::read(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?);
+        }
+        let (name, command) = words(command, shell, script.as_deref())?;
+        let mut spec = target.job(&name, Action::Exec(Exec { command, env_file }), options)?;
+        spec.job.exclusive = exclusive.then_some(true);
+        let has_warned = reads_input || warn_of_input();
+        if dry_run {
+            return submit::plan(client, &spec, json).await;
+        }
+        let result = submit.run(client, &spec, &[], json).await;
+        // The writer of a pipe may have been slower than this program.
+        if !has_warned {
+            warn_of_input();
+        }
+        result
     }
+}
+
+fn is_standard_input(path: &Path) -> bool {
+    path == "-" || path == "/dev/stdin"
+}
+
+/// Warns if standard input has bytes that the command does not get, and returns whether it did.
+fn warn_of_input() -> bool {
+    let is_waiting = input::is_waiting();
+    if is_waiting {
+        output::complain("warning: standard input is ignored. Add --stdin to pass it on, or </dev/null to mute this");
+    }
+    is_waiting
+}
+
+/// Returns the name of the job, and its command.
+#[allow(clippy::option_option, reason = "as in `Arguments`")]
+fn words(
+    rest: Vec<String>,
+    shell: Option<Option<String>>,
+    script: Option<&Path>,
+) -> Result<(String, Vec<String>), Error> {
+    if let Some(line) = shell {
+        let line = match (line, rest.is_empty()) {
+            (Some(line), true) => line,
+            (None, false) => rest.join(" "),
+            _ => return Err(Error::Usage("--shell needs one line: --shell 'LINE', or --shell -- 'LINE'".to_owned())),
+        };
+        return Ok((line.clone(), vec!["sh".to_owned(), "-c".to_owned(), line]));
+    }
+    let name = script.map(|path| path.file_name().filter(|_| !is_standard_input(path)).unwrap_or("script".as_ref()));
+    let command: Vec<String> = name.map(|name| name.to_string_lossy().into_owned()).into_iter().chain(rest).collect();
+    if let [program] = &command[..]
+        && script.is_none()
+        && program.contains([' ', '|', ';', '&', '>'])
+    {
+        output::complain("warning: the whole command is taken as the name of a program. Add --shell to run it with sh");
+    }
+    Ok((command.join(" "), command))
+}
+
+fn variables(flags: &[String]) -> Result<BTreeMap<String, String>, Error> {
+    let read = |flag: &String| match flag.split_once('=') {
+        Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
+        None => match std::env::var(format!("{HIDDEN}{flag}")).or_else(|_| std::env::var(flag)) {
+            Ok(value) => Ok((flag.clone(), value)),
+            Err(error) => Err(Error::Usage(format!("--env {flag}: {error}. Export it, or write --env {flag}=VALUE"))),
+        },
+    };
+    flags.iter().map(read).collect()
+}
+
+/// Executes this program again with the values of `--env` in its environment, since every user can list arguments.
+fn hide_values() {
+    let (mut arguments, Ok(program)) = (std::env::args_os(), std::env::current_exe()) else { return };
+    let mut command = Command::new(program);
+    command.arg0(arguments.next().unwrap_or_default());
+    let mut is_value = false;
+    while let Some(argument) = arguments.next() {
+        let text = argument.to_str().unwrap_or_default();
+        let (flag, value) = if is_value { ("", Some(text)) } else { ("--env=", text.strip_prefix("--env=")) };
+        is_value = text == "--env";
+        match value.and_then(|value| value.split_once('=')) {
+            Some((name, value)) => command.arg(format!("{flag}{name}")).env(format!("{HIDDEN}{name}"), value),
+            None if text == "--" => command.arg(text).args(&mut arguments),
+            None => command.arg(&argument),
+        };
+    }
+    let error = command.exec();
+    output::complain(format_args!("warning: the values of --env stay visible in the process list: {error}"));
 }

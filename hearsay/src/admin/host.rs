@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Subcommand;
@@ -6,6 +7,7 @@ use control::model::time::Time;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::{label, target};
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output;
@@ -14,7 +16,7 @@ use crate::output;
 pub(crate) enum Command {
     /// List hosts.
     Ls {
-        /// Choice of hosts: all, names such as web-*, or label=value, separated by commas.
+        /// Choice of hosts, as for `hearsay exec`.
         #[arg(long, default_value = "")]
         on: String,
     },
@@ -32,13 +34,8 @@ pub(crate) enum Command {
         #[arg(long, default_value = "1h", value_name = "TIME")]
         valid: String,
     },
-    /// Replace the labels of a host.
-    Label {
-        name: String,
-        /// All its labels.
-        #[arg(value_name = "KEY=VALUE")]
-        labels: Vec<String>,
-    },
+    /// Add, remove or replace the labels of a host.
+    Label(label::Arguments),
     /// Remove a host. Its tasks fail, and its agent ends their commands.
     Rm { name: String },
 }
@@ -65,38 +62,36 @@ impl Command {
             Self::Ls { on } => list(client, &on, json).await,
             Self::Add { name, cluster, uses, valid } => {
                 let mut body = json!({ "cluster": cluster, "uses": uses, "valid": valid });
-                if let Some(name) = name {
-                    body["host"] = name.into();
+                if let Some(name) = &name {
+                    body["host"] = name.as_str().into();
                 }
                 let text = client.send("POST", "/api/join-tokens", &body.to_string()).await?;
                 if json {
                     return output::print_json(&text);
                 }
                 let JoinToken { token } = parse(&text)?;
+                // The machine may call itself otherwise, such as h4.example.org. The server has checked the name.
+                let variable =
+                    name.as_ref().map(|name| format!("echo 'HEARSAY_NAME={name}' >> /etc/hearsay/host.env\n"));
+                let flag = name.map(|name| format!(" --name {name}"));
+                let (variable, flag) = (variable.unwrap_or_default(), flag.unwrap_or_default());
                 output::print(format_args!(
                     "# On the new host, as root. It works for {valid}.\n\
                      (umask 077; echo 'HEARSAY_SERVER={token}' > /etc/hearsay/host.env)\n\
-                     systemctl disable --now hearsay-agent\n\
+                     {variable}systemctl disable --now hearsay-agent\n\
                      systemctl enable hearsay-host && systemctl restart hearsay-host\n\
-                     # Without systemd, give it what follows HEARSAY_SERVER= : hearsay agent --data DIR --server -"
+                     # Without systemd, give it what follows HEARSAY_SERVER= : hearsay agent --data DIR{flag} --server -"
                 ))
             }
-            Self::Label { name, labels } => {
-                let pair = |label: &String| {
-                    let pair = label.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()));
-                    pair.ok_or_else(|| Error::Usage(format!("{label:?} is not KEY=VALUE")))
-                };
-                let labels: BTreeMap<_, _> = labels.iter().map(pair).collect::<Result<_, _>>()?;
-                let path = format!("/api/hosts/{}", encode(&name));
-                client.send("PATCH", &path, &json!({ "labels": labels }).to_string()).await.map(drop)
-            }
+            Self::Label(arguments) => arguments.run(client).await,
             Self::Rm { name } => client.send("DELETE", &format!("/api/hosts/{}", encode(&name)), "").await.map(drop),
         }
     }
 }
 
 async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
-    let filter = if on.is_empty() { String::new() } else { format!("?on={}", encode(on)) };
+    let filter =
+        if on.is_empty() { String::new() } else { format!("?on={}", encode(&target::read_lists(on, Path::new(""))?)) };
     let text = client.get(&format!("/api/hosts{filter}")).await?;
     if json {
         return output::print_json(&text);

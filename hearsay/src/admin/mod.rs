@@ -3,16 +3,26 @@
 mod account;
 mod demo;
 mod exec;
+mod exposure;
 mod follow;
 mod history;
 mod host;
+mod input;
 mod job;
+mod job_file;
+mod job_list;
+mod job_log;
+mod job_show;
+mod label;
 mod login;
+mod pages;
 mod put;
 mod reboot;
 mod stats;
+mod submit;
 mod target;
 mod token;
+mod view;
 
 use clap::Subcommand;
 
@@ -29,7 +39,7 @@ pub(crate) enum Command {
     Exec(exec::Arguments),
     /// Write a text file on hosts.
     Put(put::Arguments),
-    /// Restart machines, and wait until they are back.
+    /// Restart machines, all at once without --parallel, and wait until they are back.
     Reboot(reboot::Arguments),
     /// Submit, list, follow, cancel and repeat jobs.
     #[command(subcommand)]

@@ -1,11 +1,15 @@
+//! `hearsay put`
+
 use std::fs;
-use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use control::model::action::{Action, File};
-use control::model::job::NewJob;
+use control::model::options::HostOptions;
 
-use super::follow;
+use super::exposure::PrivateFile;
+use super::input;
+use super::submit::Submit;
 use super::target::Target;
 use crate::client::Client;
 use crate::error::Error;
@@ -19,38 +23,51 @@ pub(crate) struct Arguments {
     local: PathBuf,
     /// Its path at the hosts.
     remote: String,
-    #[command(flatten)]
-    target: Target,
     /// Command of a shell that checks the file in its place, such as 'nginx -t'. If it fails, the old file comes back.
     #[arg(long, value_name = "COMMAND")]
     check: Option<String>,
     /// Mode, such as 755. Default: that of the old file, or 644.
     #[arg(long)]
     mode: Option<String>,
+    /// Use the mode of the local file.
+    #[arg(long, conflicts_with = "mode")]
+    preserve: bool,
+    /// USER, USER:GROUP or :GROUP. Default: those of the old file, or of the agent.
+    #[arg(long)]
+    owner: Option<String>,
     /// Only print how the file of each host would change.
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    submit: Submit,
 }
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { local, remote: to, target, check, mode, dry_run } = self;
-        let name = format!("put {to}").chars().take(60).collect();
-        let file = File { to, content: Some(read(&local)?), from: None, mode, check, dry_run };
-        let stage = target.stage(Action::File(file))?;
-        follow::run(client, &NewJob { name, exclusive: None, stage: vec![stage] }, None, json).await
+        let Self { local, remote: to, check, mut mode, preserve, owner, dry_run, target, submit } = self;
+        let content = Some(read(&local)?);
+        if preserve {
+            let metadata = fs::metadata(&local).map_err(Error::failed)?;
+            // Without setuid and setgid, which would apply to another owner there.
+            mode = Some(format!("{:o}", metadata.mode() & 0o777));
+        }
+        let name = format!("put {to}");
+        let file = File { to, content, from: None, mode, check, dry_run };
+        let private = PrivateFile::find(1, &local, &file, |_| "--preserve keeps its mode".to_owned());
+        let mut options = HostOptions::default();
+        options.owner = owner;
+        let mut spec = target.job(&name, Action::File(file), options)?;
+        if dry_run {
+            spec.job.name += " (dry run)";
+        }
+        submit.run(client, &spec, private.as_slice(), json).await
     }
 }
 
-/// Reads a file for hosts.
+/// Reads a file for hosts, exactly as it is.
 pub(super) fn read(path: &Path) -> Result<String, Error> {
-    let size = fs::metadata(path).map_or(0, |file| file.len());
-    if size > Action::BYTES_MAX as u64 {
-        let (path, max) = (path.display(), Action::BYTES_MAX);
-        return Err(Error::Usage(format!("{path} has {size} bytes of at most {max}: {FETCH}")));
-    }
-    fs::read_to_string(path).map_err(|error| match error.kind() {
-        ErrorKind::InvalidData => Error::Usage(format!("{} is not text in UTF-8: {FETCH}", path.display())),
-        _ => Error::Usage(format!("cannot read {}: {error}", path.display())),
-    })
+    let bytes = input::read(fs::File::open(path), path, Action::BYTES_MAX, FETCH)?;
+    String::from_utf8(bytes).map_err(|_| Error::Usage(format!("{} is not text in UTF-8: {FETCH}", path.display())))
 }

@@ -27,7 +27,7 @@ struct Statistic {
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let since = self.since.map(|since| format!("&since={}", encode(&since))).unwrap_or_default();
-        let text = client.get(&format!("/api/statistics?by={}{since}", encode(&self.by))).await?;
+        let text = client.get(&format!("/api/statistics?by={}{since}", encode(&self.by.to_lowercase()))).await?;
         if json {
             return output::print_json(&text);
         }

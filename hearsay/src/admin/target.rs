@@ -1,25 +1,38 @@
-//! Flags that commands for hosts have in common.
+//! Flags that choose hosts, and set the pace on them.
 
+use std::path::Path;
 use std::time::Duration;
 
 use control::model::action::Action;
 use control::model::duration;
-use control::model::job::NewStage;
+use control::model::job::{NewJob, NewStage};
+use control::model::options::{HostOptions, JobOptions, StageOptions};
 use control::model::select::Select;
+use control::model::spec::{JobSpec, Parallel};
 
+use super::input;
 use crate::error::Error;
 
+/// Longest name that a job gets from its command, in characters.
+const NAME_MAX: usize = 60;
+
 #[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Hosts")]
 pub(crate) struct Target {
-    /// Choice of hosts: all, names such as web-*, or label=value, separated by commas.
-    #[arg(long)]
+    /// Hosts, separated by commas: all, web-*, h[1-3], label=value, cluster=NAME or @FILE. &TERM restricts the choice,
+    /// and !TERM excludes hosts: 'role=web,&env=test,!h3'.
+    #[arg(long, value_name = "HOSTS")]
+    #[allow(rustdoc::broken_intra_doc_links, reason = "this is the help text")]
     on: String,
-    /// Number of hosts that do it at once. 0: all.
-    #[arg(long, default_value_t = 0, value_name = "NUMBER")]
-    parallel: u32,
-    /// Number of hosts that may fail before no further one starts.
+    /// Number of hosts that do it at once, or a percentage such as 25%. 0: all.
+    #[arg(long, default_value = "0", value_name = "NUMBER")]
+    parallel: Parallel,
+    /// Number of hosts that may fail while the job still succeeds. See also --keep-going.
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     tolerate: u32,
+    /// Run on all hosts although some fail. The job then fails, and `job retry` takes those hosts.
+    #[arg(long)]
+    keep_going: bool,
     /// Time that it may take on a host. Default: 1h, and 10m for a restart.
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     timeout: Option<Duration>,
@@ -29,10 +42,87 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Returns a stage that does this on the hosts.
-    pub(crate) fn stage(self, action: Action) -> Result<NewStage, Error> {
-        let Self { on, parallel, tolerate, timeout, wait } = self;
-        let usual = NewStage::new(Select::try_from(on).map_err(Error::Usage)?, action);
-        Ok(NewStage { parallel, tolerate, wait, timeout: timeout.unwrap_or(usual.timeout), ..usual })
+    /// Returns a job that does this on the hosts.
+    pub(super) fn job(self, name: &str, action: Action, host: HostOptions) -> Result<JobSpec, Error> {
+        let Self { on, parallel, tolerate, keep_going, timeout, wait } = self;
+        let on = Select::try_from(read_lists(&on, Path::new(""))?).map_err(Error::Usage)?;
+        let usual = NewStage::new(on, action);
+        let (mut options, mut stage_options) = (JobOptions::default(), StageOptions::default());
+        let (parallel, percent) = parallel.split();
+        (stage_options.parallel_percent, stage_options.host) = (percent, host);
+        (options.keep_going, options.stages) = (keep_going, vec![stage_options]);
+        let stage = NewStage { parallel, tolerate, wait, timeout: timeout.unwrap_or(usual.timeout), ..usual };
+        let name = name.chars().take(NAME_MAX).collect();
+        Ok(JobSpec::new(NewJob { name, exclusive: None, stage: vec![stage] }, options))
+    }
+}
+
+/// Replaces each `@FILE` and `!@FILE` of a choice by the terms in that file. Relative paths begin at `folder`.
+pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
+    let mut terms = Vec::new();
+    for term in on.split(',') {
+        let (operator, path) = match term.split_once('@') {
+            Some((operator, path)) if ["", "!", "&"].contains(&operator.trim()) => (operator.trim(), path.trim()),
+            _ => {
+                terms.push(term.to_owned());
+                continue;
+            }
+        };
+        let path = folder.join(path);
+        let listed = read_list(&path)?;
+        if operator == "&" {
+            // The union of a file can restrict a choice only as the one plain term of that choice.
+            let path = path.display();
+            return Err(Error::Usage(format!("`&@{path}` is not possible: write `@{path},&TERM` instead")));
+        }
+        if operator == "!" && listed.iter().any(|term| term.starts_with(['!', '&'])) {
+            return Err(Error::Usage(format!("{} is excluded, so it cannot have `!` or `&`", path.display())));
+        }
+        // Without a plain term a choice means all hosts, which an empty list must not.
+        if operator.is_empty() && listed.iter().all(|term| term.starts_with(['!', '&'])) {
+            return Err(Error::Usage(format!("{} names no host: write one on each line", path.display())));
+        }
+        terms.extend(listed.into_iter().map(|term| format!("{operator}{term}")));
+    }
+    Ok(if terms.is_empty() { "all".to_owned() } else { terms.join(",") })
+}
+
+/// Reads terms that line ends, spaces, commas or semicolons separate. `#` begins a comment.
+fn read_list(path: &Path) -> Result<Vec<String>, Error> {
+    let mut terms = Vec::new();
+    for (line, number) in input::text(path, input::FILE_MAX)?.lines().zip(1..) {
+        let line = line.split('#').next().unwrap_or_default();
+        let mut is_in_range = false;
+        let is_separator = |character: char| {
+            is_in_range = character == '[' || (is_in_range && character != ']');
+            !is_in_range && (character.is_whitespace() || ",;".contains(character))
+        };
+        let invalid = |detail| Error::Usage(format!("{}:{number}: {detail}", path.display()));
+        for term in line.split(is_separator).map(|term| term.trim_matches('"')).filter(|term| !term.is_empty()) {
+            Select::try_from(term.to_owned()).map_err(invalid)?;
+            terms.push(term.to_owned());
+        }
+    }
+    Ok(terms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_are_read_and_an_empty_one_never_means_all_hosts() {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, text) in
+            [("a", "\u{feff}h1 # first\r\n\r\nh[2,3]; \"h4\",\r\n"), ("none", "# nobody\n"), ("b", "h[\n")]
+        {
+            std::fs::write(folder.path().join(name), text).unwrap();
+        }
+        let read = |on| read_lists(on, folder.path()).map_err(|error| error.to_string());
+        assert_eq!(read("@a,!h[1,2]").unwrap(), "h1,h[2,3],h4,!h[1,2]");
+        assert_eq!(read("role=web, !@a").unwrap(), "role=web,!h1,!h[2,3],!h4");
+        assert_eq!(read("h1,!@none").unwrap(), "h1");
+        assert!(read("@none,!h1").unwrap_err().contains("names no host"));
+        assert!(read("@b").unwrap_err().contains("b:1: `h[` has an invalid range"));
     }
 }

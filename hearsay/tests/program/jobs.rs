@@ -38,6 +38,11 @@ impl Drop for Demo {
     }
 }
 
+/// Returns the rows of `job show`.
+fn table(shown: &str) -> impl Iterator<Item = &str> {
+    shown.lines().skip(2).take_while(|line| !line.is_empty())
+}
+
 #[test]
 fn hosts_share_a_computation_and_get_files() {
     let demo = Demo::up("6");
@@ -89,7 +94,7 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
         .unwrap();
     let mut line = [0; 6];
     exec.stdout.take().unwrap().read_exact(&mut line).unwrap();
-    assert_eq!((&line, exec.wait().unwrap().code()), (b"h1  a\n", Some(0)));
+    assert_eq!((&line, exec.wait().unwrap().code()), (b"h1  a\n", Some(1)));
     until("the cancelled job to end", || demo.run(&["job", "show", "1"]).out.contains(" CANCELED by admin"));
 
     let job = demo.0.write(
@@ -143,7 +148,7 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
         shown = demo.run(&["job", "show", "1"]).out;
         shown.contains("waits for another host")
     });
-    let states: Vec<&str> = shown.lines().skip(2).map(|line| line.split_once(" B").unwrap().1.trim()).collect();
+    let states: Vec<&str> = table(&shown).map(|line| line.split_once(" B").unwrap().1.trim()).collect();
     assert_eq!(states[..2], ["SUCCESSFUL", "SUCCESSFUL"], "{shown}");
     assert_eq!(states[3..], ["PENDING  waits for another host", "PENDING  waits for stage 2"], "{shown}");
     assert_eq!(demo.print(&["job", "submit", "--dry-run", &job]).lines().last(), Some("would wait for job 1 on h1"));
@@ -154,6 +159,6 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
     assert_eq!(demo.print(&["job", "retry", "1"]), "job 2\n");
     until("the end of the retry", || demo.run(&["job", "show", "2"]).out.contains("SUCCESSFUL by admin"));
     let shown = demo.print(&["job", "show", "2"]);
-    let tasks: Vec<&str> = shown.lines().skip(2).map(|line| line.split_once("  ").unwrap().0).collect();
+    let tasks: Vec<&str> = table(&shown).map(|line| line.split_once("  ").unwrap().0).collect();
     assert_eq!(tasks, ["1 exec", "1 exec", "2 exec"], "{shown}");
 }

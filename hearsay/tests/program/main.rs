@@ -7,6 +7,10 @@ mod agent;
 mod browser;
 mod commands;
 #[cfg(all(feature = "server", feature = "tasks"))]
+mod first_hour;
+#[cfg(all(feature = "server", feature = "tasks"))]
+mod following;
+#[cfg(all(feature = "server", feature = "tasks"))]
 mod jobs;
 mod on;
 #[cfg(all(feature = "server", feature = "tasks"))]

@@ -1,0 +1,107 @@
+//! Prints the output of hosts once if it is equal.
+
+use std::collections::HashMap;
+
+use control::model::job::State;
+
+use super::collect::Outcome;
+use super::lines::Lines;
+use super::live::heading;
+use crate::admin::view::Stage;
+use crate::error::Error;
+use crate::output;
+
+/// Most hosts that are named one by one. More are written with ranges.
+const NAMED_MAX: usize = 10;
+
+/// Prints the groups of each stage, the largest first. `count` is the number of stages of the job.
+pub(in crate::admin) fn print(stages: &[(Stage, Vec<Outcome>)], count: usize) -> Result<(), Error> {
+    for (stage, outcomes) in stages.iter().filter(|(_, outcomes)| !outcomes.is_empty()) {
+        let mut out = heading(stage, count);
+        for group in groups(outcomes) {
+            let hosts: Vec<&str> = group.iter().map(|outcome| outcome.task.host.as_str()).collect();
+            let unit = if hosts.len() == 1 { "host" } else { "hosts" };
+            let state = state(group[0]).map(|state| format!("  {}", output::escape(&state))).unwrap_or_default();
+            let silence = if group[0].output.is_empty() && state.is_empty() { "  no output" } else { "" };
+            out += &format!("=== {} ({} {unit}){state}{silence}\n", list_hosts(&hosts), hosts.len());
+            let mut lines = Lines::default();
+            lines.push(&group[0].output, "", &mut out);
+            lines.finish("", &mut out);
+            output::write(std::mem::take(&mut out).as_bytes())?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the state of a task, unless it succeeded.
+fn state(outcome: &Outcome) -> Option<String> {
+    let task = &outcome.task;
+    task.failure().or_else(|| (task.state != State::Successful).then(|| task.state.name().to_owned()))
+}
+
+fn groups(outcomes: &[Outcome]) -> Vec<Vec<&Outcome>> {
+    let mut groups: HashMap<_, Vec<&Outcome>> = HashMap::new();
+    for outcome in outcomes {
+        // Equal outputs share their memory. One with a gap is not known to equal another.
+        let unique = (outcome.missing > 0).then_some(&outcome.task.host);
+        groups.entry((outcome.output.as_ptr(), state(outcome), unique)).or_default().push(outcome);
+    }
+    let mut groups: Vec<_> = groups.into_values().collect();
+    groups.sort_by_key(|group| (std::cmp::Reverse(group.len()), group[0].task.host.clone()));
+    groups
+}
+
+/// Writes hosts in a form that `--on` accepts.
+pub(in crate::admin) fn list_hosts(hosts: &[&str]) -> String {
+    let mut names: Vec<Numbered<'_>> = hosts.iter().map(|host| Numbered::new(host)).collect();
+    names.sort();
+    let is_long = hosts.len() > NAMED_MAX;
+    let families = names.chunk_by(|a, b| is_long && a.has_stem_of(b)).map(|family| {
+        let ranges = family.chunk_by(|a, b| a.is_followed_by(b)).map(|run| match run {
+            [first, .., last] => format!("{}-{}", first.digits, last.digits),
+            _ => run[0].digits.to_owned(),
+        });
+        let (ranges, Numbered { before, after, .. }) = (ranges.collect::<Vec<_>>().join(","), &family[0]);
+        if family.len() > 1 { format!("{before}[{ranges}]{after}") } else { format!("{before}{ranges}{after}") }
+    });
+    families.collect::<Vec<_>>().join(",")
+}
+
+/// A name, split at its last number.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Numbered<'a> {
+    before: &'a str,
+    after: &'a str,
+    number: Option<u32>,
+    digits: &'a str,
+}
+
+impl<'a> Numbered<'a> {
+    fn new(name: &'a str) -> Self {
+        let (stem, after) = name.split_at(name.trim_end_matches(|it: char| !it.is_ascii_digit()).len());
+        let (before, digits) = stem.split_at(stem.trim_end_matches(|it: char| it.is_ascii_digit()).len());
+        Self { before, after, number: digits.parse().ok(), digits }
+    }
+
+    fn has_stem_of(&self, other: &Self) -> bool {
+        (self.before, self.after) == (other.before, other.after) && self.number.is_some() && other.number.is_some()
+    }
+
+    /// Returns whether a range that has this name goes on with the other one.
+    fn is_followed_by(&self, other: &Self) -> bool {
+        let width = if self.digits.starts_with('0') { self.digits.len() } else { 0 };
+        self.number.is_some_and(|number| format!("{:0width$}", u64::from(number) + 1) == other.digits)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::list_hosts;
+
+    #[test]
+    fn many_hosts_are_written_with_ranges() {
+        assert_eq!(list_hosts(&["h10", "h2", "db"]), "db,h2,h10");
+        let hosts = ["h1", "h10", "h11", "h8", "h9", "w09.eu", "w10.eu", "w011.eu", "db", "x1", "h3"];
+        assert_eq!(list_hosts(&hosts), "db,h[1,3,8-11],w[09-10,011].eu,x1");
+    }
+}

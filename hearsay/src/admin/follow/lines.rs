@@ -1,0 +1,105 @@
+//! Turns the output of a command into lines that are safe on a terminal.
+
+use crate::output;
+
+/// Length at which a line is broken, in bytes.
+const LINE_MAX: usize = 1 << 20;
+
+/// Splits output at LF, and at CR, with which programs redraw their progress.
+#[derive(Debug, Default)]
+pub(super) struct Lines {
+    pending: Vec<u8>,
+    /// True if a CR has ended the last line, so that an LF after it ends no other.
+    is_after_return: bool,
+}
+
+impl Lines {
+    /// Appends each line that `bytes` complete to `out`, after the prefix.
+    pub(super) fn push(&mut self, bytes: &[u8], prefix: &str, out: &mut String) {
+        for piece in bytes.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')) {
+            let (text, end) = match piece {
+                [text @ .., end @ (b'\n' | b'\r')] => (text, Some(*end)),
+                text => (text, None),
+            };
+            self.pending.extend_from_slice(text);
+            let is_empty_line = end == Some(b'\n') && self.pending.is_empty() && !self.is_after_return;
+            self.is_after_return = end == Some(b'\r') && (self.is_after_return || !self.pending.is_empty());
+            if is_empty_line {
+                out.extend([prefix, "\n"]);
+            } else if end.is_some() || self.pending.len() >= LINE_MAX {
+                self.finish(prefix, out);
+            }
+        }
+    }
+
+    /// Appends the last line, if it has no end.
+    pub(super) fn finish(&mut self, prefix: &str, out: &mut String) {
+        if !self.pending.is_empty() {
+            out.push_str(prefix);
+            clean(&String::from_utf8_lossy(&self.pending), out);
+            out.push('\n');
+            self.pending.clear();
+        }
+    }
+}
+
+/// Appends a line without its escape sequences, such as colours. Tabs stay, and other control characters are escaped.
+fn clean(mut line: &str, out: &mut String) {
+    while let Some((at, character)) = line.char_indices().find(|&(_, it)| it != '\t' && output::is_unsafe(it)) {
+        out.push_str(&line[..at]);
+        line = &line[at + character.len_utf8()..];
+        match after_sequence(line).filter(|_| character == '\u{1b}') {
+            Some(rest) => line = rest,
+            None => out.extend(character.escape_default()),
+        }
+    }
+    out.push_str(line);
+}
+
+/// Returns the text after an escape sequence of ECMA-48, whose ESC was just before `text`.
+fn after_sequence(text: &str) -> Option<&str> {
+    if let Some(control) = text.strip_prefix('[') {
+        return control.trim_start_matches(|it| matches!(it, ' '..='?')).strip_prefix(|it| matches!(it, '@'..='~'));
+    }
+    if let Some(command) = text.strip_prefix(']') {
+        let end = &command[command.find(['\u{7}', '\u{1b}'])?..];
+        return end.strip_prefix('\u{7}').or(end.strip_prefix("\u{1b}\\"));
+    }
+    text.trim_start_matches(|it| matches!(it, ' '..='/')).strip_prefix(|it| matches!(it, '0'..='~'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn show<'a>(chunks: impl IntoIterator<Item = &'a [u8]>) -> String {
+        let (mut lines, mut out) = (Lines::default(), String::new());
+        chunks.into_iter().for_each(|chunk| lines.push(chunk, ">", &mut out));
+        lines.finish(">", &mut out);
+        out
+    }
+
+    #[test]
+    fn lines_are_clean_wherever_the_chunks_end() {
+        for (output, expected) in [
+            ("176\t/etc/apt\n", ">176\t/etc/apt\n"),
+            ("\u{1b}[1;31mred\u{1b}(B\u{1b}[m \u{1b}]0;title\u{7}größe", ">red größe\n"),
+            ("1%\r2%\r\r3%\r\n\r\n\nend\n", ">1%\n>2%\n>3%\n>\n>\n>end\n"),
+            ("\r1%\r2%\n", ">1%\n>2%\n"),
+            ("a\u{202e}b\u{8}\u{9b}\u{1b}[", ">a\\u{202e}b\\u{8}\\u{9b}\\u{1b}[\n"),
+        ] {
+            for size in 1..=output.len() {
+                assert_eq!(show(output.as_bytes().chunks(size)), expected, "{output:?} in chunks of {size}");
+            }
+        }
+    }
+
+    #[test]
+    fn no_short_output_reaches_the_terminal_with_control_characters() {
+        let alphabet = [0x1b, b'[', b']', b'\\', 7, b'\r', b'm', 0xc2];
+        for code in 0..8_usize.pow(5) {
+            let bytes: Vec<u8> = (0..5).map(|place| alphabet[(code >> (3 * place)) & 7]).collect();
+            assert!(!show([&bytes[..]]).replace('\n', "").contains(output::is_unsafe), "{bytes:?}");
+        }
+    }
+}

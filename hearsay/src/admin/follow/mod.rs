@@ -1,0 +1,165 @@
+//! Follows a job to its end: prints its output, cancels it on a signal, and exits as it did.
+
+pub(super) mod collect;
+pub(super) mod group;
+mod lines;
+pub(super) mod live;
+pub(super) mod progress;
+pub(super) mod stream;
+
+use std::pin::pin;
+use std::time::Duration;
+
+use control::model::action::Action;
+use control::model::job::{JobId, State};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::timeout;
+
+use super::view::Job;
+use crate::client::Client;
+use crate::error::Error;
+use crate::output;
+use live::Live;
+use progress::Progress;
+use stream::{Filter, Stream};
+
+/// Time for a command to end by itself after standard output was closed.
+const CLOSED_GRACE: Duration = Duration::from_secs(1);
+
+/// Flags for the form of a job's output.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct Style {
+    /// Print the output when the job has ended, once for all hosts on which it is equal.
+    #[arg(long)]
+    group: bool,
+    /// Print nothing but the output of hosts that fail.
+    #[arg(long, short)]
+    quiet: bool,
+}
+
+/// Ctrl-C and SIGTERM, which cancel a job that this process has started.
+pub(super) struct Interrupts([Signal; 2]);
+
+impl Interrupts {
+    /// From now on these signals do not terminate the process.
+    pub(super) fn catch() -> Result<Self, Error> {
+        let catch = |kind| signal(kind).map_err(Error::failed);
+        Ok(Self([catch(SignalKind::interrupt())?, catch(SignalKind::terminate())?]))
+    }
+
+    async fn next(&mut self) {
+        let [interrupt, terminate] = &mut self.0;
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    }
+}
+
+/// Follows a job. Only with `interrupts` does this process ever cancel it.
+pub(super) async fn run(
+    client: &Client,
+    job: &Job,
+    style: Style,
+    json: bool,
+    interrupts: Option<Interrupts>,
+) -> Result<(), Error> {
+    let id = job.id;
+    let mut work = pin!(report(client, job, style, json, interrupts.is_some()));
+    let Some(mut interrupts) = interrupts else { return work.await };
+    tokio::select! {
+        result = &mut work => return result,
+        () = interrupts.next() => {}
+    }
+    output::complain(format_args!("cancelling job {id}. Ctrl-C again stops waiting for it"));
+    let cancelled = async {
+        cancel(client, id).await?;
+        work.await
+    };
+    tokio::select! {
+        result = cancelled => result,
+        () = interrupts.next() => Err(Error::Failed(format!("job {id} still ends: hearsay job show {id}"))),
+    }
+}
+
+/// Cancels a job, unless it has just ended.
+async fn cancel(client: &Client, id: JobId) -> Result<(), Error> {
+    let Err(error) = client.send("POST", &format!("/api/jobs/{id}/cancel"), "").await else { return Ok(()) };
+    if Job::read(client, id).await.is_ok_and(|job| !job.state.is_open()) {
+        return Ok(());
+    }
+    output::complain(format_args!("job {id} was not cancelled: hearsay job cancel {id}"));
+    Err(error)
+}
+
+async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bool) -> Result<(), Error> {
+    let is_live = !json && !style.group && !style.quiet;
+    let watched = match watch(client, job, style.quiet, is_live.then(|| Live::of_job(job))).await {
+        Err(Error::Closed) => finish_unseen(client, job, is_own).await,
+        watched => watched,
+    };
+    let mut progress = watched.inspect_err(|_| {
+        output::complain(format_args!("job {0} may still be running: hearsay job follow {0}", job.id));
+    })?;
+    let printed = if json {
+        collect::json(client, job.id, &Filter::default()).await.and_then(output::print)
+    } else if is_live || (style.quiet && !progress.has_failures()) {
+        Ok(())
+    } else {
+        print_groups(client, job, &Filter::default(), style.quiet, &mut progress).await
+    };
+    // The failure of the job outranks one of its output.
+    let summary = progress.verdict().inspect_err(|_| match &printed {
+        Ok(()) | Err(Error::Closed) => {}
+        Err(error) => output::complain(error),
+    })?;
+    printed?;
+    if json || style.quiet { Ok(()) } else { output::print(summary) }
+}
+
+/// Waits for the end of a job.
+async fn watch(client: &Client, job: &Job, is_quiet: bool, mut live: Option<Live>) -> Result<Progress, Error> {
+    let filter = Filter { follow: true, without_output: live.is_none(), ..Filter::default() };
+    let (mut stream, mut progress) = (Stream::new(client, job.id, &filter), Progress::new(job, is_quiet));
+    while let Some(frame) = stream.next().await? {
+        progress.note(&frame);
+        live.as_mut().map_or(Ok(()), |live| live.print(&frame))?;
+    }
+    Ok(progress)
+}
+
+/// Waits for a job whose output nobody reads any more, as after `| head`.
+///
+/// A single command on all hosts at once is cancelled, as it would be under ssh, since it may be endless. Anything else
+/// is a rollout, which must not stop halfway.
+async fn finish_unseen(client: &Client, job: &Job, is_own: bool) -> Result<Progress, Error> {
+    let mut end = pin!(watch(client, job, true, None));
+    if let Ok(progress) = timeout(CLOSED_GRACE, &mut end).await {
+        return progress;
+    }
+    let is_command = matches!(&job.stages[..], [it] if it.parallel == 0 && matches!(it.action, Action::Exec(_)));
+    if is_own && is_command {
+        output::complain(format_args!("standard output was closed: cancelling job {}", job.id));
+        cancel(client, job.id).await?;
+    } else {
+        output::complain(format_args!("standard output was closed: waiting for job {}, which continues", job.id));
+    }
+    end.await
+}
+
+/// Prints the output that a job has, in groups.
+pub(super) async fn print_groups(
+    client: &Client,
+    job: &Job,
+    filter: &Filter,
+    only_failures: bool,
+    progress: &mut Progress,
+) -> Result<(), Error> {
+    let mut stages = collect::read(client, job.id, filter).await?;
+    for (stage, outcomes) in &mut stages {
+        progress.has_hidden_output |= stage.output_hidden;
+        outcomes.retain(|outcome| !only_failures || outcome.task.state != State::Successful);
+        outcomes.iter().filter(|outcome| outcome.missing > 0).for_each(|it| progress.note_gap(&it.task.host));
+    }
+    group::print(&stages, job.stages.len())
+}

@@ -1,0 +1,111 @@
+//! Keeps track of a job: what it waits for goes to standard error, and its end becomes the exit code.
+
+use std::collections::BTreeSet;
+
+use control::model::job::{JobId, State};
+
+use super::stream::Frame;
+use crate::admin::view::Job;
+use crate::error::Error;
+use crate::output;
+
+/// Most notices of one kind.
+const NOTICES_MAX: usize = 5;
+
+#[derive(Debug)]
+pub(in crate::admin) struct Progress {
+    id: JobId,
+    unit: &'static str,
+    is_quiet: bool,
+    state: State,
+    succeeded: usize,
+    ended: usize,
+    /// The job that it waits for.
+    obstacle: Option<String>,
+    absent: BTreeSet<String>,
+    truncated: BTreeSet<String>,
+    /// True if the account may not see the output of a stage.
+    pub(in crate::admin) has_hidden_output: bool,
+}
+
+impl Progress {
+    /// With `is_quiet` it does not tell what the job waits for.
+    pub(in crate::admin) fn new(job: &Job, is_quiet: bool) -> Self {
+        Self {
+            id: job.id,
+            unit: if job.stages.len() == 1 { "hosts" } else { "tasks" },
+            is_quiet,
+            state: job.state,
+            succeeded: 0,
+            ended: 0,
+            obstacle: None,
+            absent: BTreeSet::new(),
+            truncated: BTreeSet::new(),
+            has_hidden_output: false,
+        }
+    }
+
+    pub(in crate::admin) fn note(&mut self, frame: &Frame) {
+        let id = self.id;
+        match frame {
+            Frame::Job(job) => {
+                self.state = job.state;
+                let reason = job.reason.as_ref().filter(|_| job.state == State::Pending && !self.is_quiet);
+                if let Some(reason) = reason.filter(|&reason| self.obstacle.as_ref() != Some(reason)) {
+                    output::complain(format_args!("job {id} {}", output::escape(reason)));
+                    self.obstacle = Some(reason.clone());
+                }
+            }
+            Frame::Stage(stage) => self.has_hidden_output |= stage.output_hidden,
+            Frame::Task(task) if !task.state.is_open() => {
+                self.ended += 1;
+                self.succeeded += usize::from(task.state == State::Successful);
+            }
+            Frame::Task(task) => {
+                if let Some(until) = task.start_by.filter(|_| task.state == State::Pending && !self.is_quiet) {
+                    let notice = format!("job {id} waits for {}, which is not connected, until {until}", task.host);
+                    notify(&mut self.absent, &task.host, &notice, id);
+                }
+            }
+            Frame::Gap { host, .. } => self.note_gap(host),
+            Frame::Output { .. } => {}
+        }
+    }
+
+    pub(in crate::admin) fn note_gap(&mut self, host: &str) {
+        let notice = format!("warning: part of the output of {host} is missing. A log keeps its first and last 8 MiB");
+        notify(&mut self.truncated, host, &notice, self.id);
+    }
+
+    pub(super) fn has_failures(&self) -> bool {
+        self.succeeded < self.ended
+    }
+
+    /// Returns the summary of a job that has ended: as the error, unless it succeeded.
+    pub(super) fn verdict(&self) -> Result<String, Error> {
+        let Self { id, succeeded, ended, unit, .. } = self;
+        let summary = format!("job {id} {}: {succeeded} of {ended} {unit} succeeded", self.state.name());
+        if self.state != State::Successful {
+            return Err(Error::Failed(summary));
+        }
+        if self.has_failures() && !self.is_quiet {
+            let count = ended - succeeded;
+            output::complain(format_args!(
+                "warning: job {id} tolerated failures on {count} of {ended} {unit}. With --keep-going it would fail, \
+                 and could be retried"
+            ));
+        }
+        Ok(summary)
+    }
+}
+
+/// Prints a notice about a host once, and not for more than a few hosts.
+fn notify(told: &mut BTreeSet<String>, host: &str, notice: &str, id: JobId) {
+    if told.len() <= NOTICES_MAX && told.insert(host.to_owned()) {
+        if told.len() <= NOTICES_MAX {
+            output::complain(notice);
+        } else {
+            output::complain(format_args!("the same holds for more hosts: hearsay job show {id}"));
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Job files: the JSON of a job as TOML, with parameters and with references to local files.
+
+mod parameters;
+
+use std::ops::Range;
+use std::path::Path;
+
+use control::model::action::Action;
+use control::model::spec::JobSpec;
+use serde::Deserialize as _;
+use toml::Spanned;
+use toml::de::{DeTable, DeValue, Deserializer};
+
+use super::exposure::PrivateFile;
+use super::{input, put, target};
+use crate::error::Error;
+
+/// A mistake, with the bytes of the file where it is.
+struct Mistake(Option<Range<usize>>, String);
+
+impl From<toml::de::Error> for Mistake {
+    fn from(error: toml::de::Error) -> Self {
+        Self(error.span(), error.message().to_owned())
+    }
+}
+
+/// Reads a job file, and the files that it names. `values` are `NAME=VALUE` for its parameters.
+pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Vec<PrivateFile>), Error> {
+    let text = input::text(path, input::FILE_MAX)?;
+    let folder = path.parent().unwrap_or(Path::new(""));
+    let mut spec = parse(&text, folder, values).map_err(|Mistake(span, message)| {
+        let line = span
+            .map(|span| format!(":{}", text.as_bytes()[..span.start.min(text.len())].split(|&it| it == b'\n').count()));
+        Error::Usage(format!("{}{}: {message}", path.display(), line.unwrap_or_default()))
+    })?;
+    let mut private = Vec::new();
+    for (stage, number) in spec.job.stage.iter_mut().zip(1..) {
+        let Action::File(file) = &mut stage.action else { continue };
+        let Some(from) = file.from.take().map(|from| folder.join(from)) else { continue };
+        if file.content.is_some() {
+            return Err(Error::Usage(format!("{}: {} has `from` and `content`: remove one", path.display(), file.to)));
+        }
+        file.content = Some(put::read(&from)?);
+        private.extend(PrivateFile::find(number, &from, file, |mode| format!("set mode = \"{mode:o}\"")));
+    }
+    Ok((spec, private))
+}
+
+fn parse(text: &str, folder: &Path, values: &[String]) -> Result<JobSpec, Mistake> {
+    let mut document = DeTable::parse(text)?;
+    let job = document.get_mut();
+    parameters::substitute(job, values)?;
+    // A short command has `on` at the top.
+    read_host_lists(job, folder)?;
+    if let Some(DeValue::Array(stages)) = job.get_mut("stage").map(Spanned::get_mut) {
+        for stage in stages.iter_mut() {
+            let DeValue::Table(stage) = stage.get_mut() else { continue };
+            read_host_lists(stage, folder)?;
+            if let Some(DeValue::Table(exec)) = stage.get_mut("exec").map(Spanned::get_mut) {
+                read_script(exec, folder)?;
+            }
+        }
+    }
+    Ok(JobSpec::deserialize(Deserializer::from(document))?)
+}
+
+/// Replaces each `@FILE` in `on`.
+fn read_host_lists(table: &mut DeTable<'_>, folder: &Path) -> Result<(), Mistake> {
+    let Some(on) = table.get_mut("on") else { return Ok(()) };
+    let terms: Option<Vec<&str>> = match on.get_ref() {
+        DeValue::Array(terms) => terms.iter().map(|term| term.get_ref().as_str()).collect(),
+        other => other.as_str().map(|text| vec![text]),
+    };
+    if let Some(terms) = terms {
+        let terms = target::read_lists(&terms.join(","), folder);
+        *on.get_mut() = DeValue::String(terms.map_err(|error| Mistake(Some(on.span()), error.to_string()))?.into());
+    }
+    Ok(())
+}
+
+/// Replaces `script_file` by `script` and `script_name`.
+fn read_script(exec: &mut DeTable<'_>, folder: &Path) -> Result<(), Mistake> {
+    let Some(value) = exec.remove("script_file") else { return Ok(()) };
+    let mistake = |message: String| Mistake(Some(value.span()), message);
+    let name = value.get_ref().as_str().filter(|_| !exec.contains_key("script"));
+    let name = name.ok_or_else(|| mistake("`script_file` is the path of a local file, in place of `script`".into()))?;
+    let script = input::script(&folder.join(name)).map_err(|error| mistake(error.to_string()))?;
+    let name = Path::new(name).file_name().unwrap_or_default().to_string_lossy().into_owned();
+    for (key, text) in [("script", script), ("script_name", name)] {
+        exec.entry(Spanned::new(value.span(), key.into()))
+            .or_insert(Spanned::new(value.span(), DeValue::String(text.into())));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn load(text: &str, values: &[&str]) -> Result<Value, String> {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, text) in
+            [("job.toml", text), ("hosts", "h1\r\nh2\r\n"), ("a.sh", "\u{feff}#!/bin/sh\r\necho {{x}}\r\n")]
+        {
+            std::fs::write(folder.path().join(name), text).unwrap();
+        }
+        let values: Vec<String> = values.iter().map(|&value| value.to_owned()).collect();
+        let spec = read(&folder.path().join("job.toml"), &values).map_err(|error| error.to_string());
+        spec.map(|(spec, _)| json!(spec)["stage"][0].clone())
+    }
+
+    #[test]
+    fn line_ends_and_a_byte_order_mark_change_nothing() {
+        let text = "[[stage]]\non = ['@hosts', '!h2']\nexec.shell = '''\nmkdir release\nls\n'''\n";
+        let clean = load(text, &[]).unwrap();
+        assert_eq!((&clean["on"], &clean["exec"]["command"][2]), (&json!("h1,h2,!h2"), &json!("mkdir release\nls\n")));
+        for variant in [text.replace('\n', "\r\n"), text.replace('\n', "\r"), format!("\u{feff}{text}")] {
+            assert_eq!(load(&variant, &[]).unwrap(), clean);
+        }
+    }
+
+    #[test]
+    fn only_a_file_that_declares_parameters_is_substituted() {
+        let stage = "[[stage]]\non = 'h1'\nexec.command = ['echo', '{{x}} {{ y }} {{.Id}} {{{{x}}']\n";
+        assert_eq!(load(stage, &[]).unwrap()["exec"]["command"][1], "{{x}} {{ y }} {{.Id}} {{{{x}}");
+        let declared = format!("parameters = {{ x = {{}}, y = 2 }}\n{stage}");
+        let value = "\"'; {{y}}\n";
+        let loaded = load(&declared, &[&format!("x={value}")]).unwrap();
+        assert_eq!(loaded["exec"]["command"][1], format!("{value} 2 {{{{.Id}}}} {{{{x}}}}"));
+
+        let script = load("parameters.x = ''\n[[stage]]\non = 'h1'\nexec.script_file = 'a.sh'\n", &[]).unwrap();
+        assert_eq!(script["exec"], json!({ "script": "#!/bin/sh\necho {{x}}\n", "script_name": "a.sh", "args": [] }));
+    }
+
+    #[test]
+    fn mistakes_have_a_line_and_a_remedy() {
+        for (parameters, exec, values, expected) in [
+            ("", "command = ['a']", &["x=1"][..], "job.toml: it declares no parameter `x`"),
+            ("parameters.x = {}", "command = ['a']", &[], "job.toml:1: `x` has no default: add --param x=VALUE"),
+            ("parameters.x = 1", "command = ['{{y}}']", &[], "job.toml:4: `{{y}}` is not declared"),
+            ("parameters.x = 1", "shell = 'echo {{x}}'", &["x=a;b"], "job.toml:4: the value of `x` would be code"),
+            ("parameters.x = 1", "command = ['bash', '-ec', '{{x}}']", &["x=$(a)"], "would be code"),
+            ("", "command = 'uname -r'", &[], "job.toml:4: invalid type"),
+            ("", "script_file = 'none'", &[], "job.toml:4: cannot read"),
+        ] {
+            let error = load(&format!("{parameters}\n[[stage]]\non = 'h1'\nexec.{exec}\n"), values).unwrap_err();
+            assert!(error.contains(expected), "{exec}: {error}");
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Parameters of job files: `{{name}}` in any string of a file that has the table `parameters`.
+//!
+//! Values go into the parsed strings, so they cannot change the structure of the file.
+
+use std::collections::BTreeMap;
+
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+use super::Mistake;
+use crate::admin::input::FILE_MAX;
+use crate::admin::view::is_plain_word;
+
+type Values = BTreeMap<String, String>;
+
+/// Keys whose text a shell or an interpreter reads.
+const CODE_KEYS: [&str; 3] = ["shell", "script", "check"];
+
+/// Programs that take code after `-c`.
+const INTERPRETERS: [&str; 10] = ["sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "python", "python3"];
+
+/// Removes the declarations from a job, and replaces its placeholders. `given` are `NAME=VALUE`.
+pub(super) fn substitute(job: &mut DeTable<'_>, given: &[String]) -> Result<(), Mistake> {
+    let declarations = job.remove("parameters");
+    let values = values(declarations.as_ref(), given)?;
+    if declarations.is_none() {
+        return Ok(());
+    }
+    job.iter_mut().try_for_each(|(_, value)| replace_in(value, &values, false))
+}
+
+fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Result<Values, Mistake> {
+    const FORM: &str = "`parameters` is a table of NAME = \"default\", or NAME = {} for one without a default";
+    let empty = DeTable::new();
+    let table = declarations.map(|it| it.get_ref().as_table().ok_or_else(|| Mistake(Some(it.span()), FORM.to_owned())));
+    let table = table.transpose()?.unwrap_or(&empty);
+    let mut values = Values::new();
+    for pair in given {
+        let (name, value) = pair.split_once('=').ok_or_else(|| Mistake(None, format!("write --param {pair}=VALUE")))?;
+        if !table.contains_key(name) {
+            return Err(Mistake(None, format!("it declares no parameter `{name}`: add it to [parameters]")));
+        }
+        values.insert(name.to_owned(), value.to_owned());
+    }
+    for (name, declaration) in table {
+        let (name, mistake) = (name.get_ref(), |message| Mistake(Some(declaration.span()), message));
+        if !is_name(name) {
+            return Err(mistake(format!("`{name}` is not a name: use letters, digits, `_` and `-`")));
+        }
+        let default = match declaration.get_ref() {
+            DeValue::String(text) => Some(text.to_string()),
+            DeValue::Integer(number) => Some(number.to_string()),
+            DeValue::Boolean(value) => Some(value.to_string()),
+            DeValue::Table(table) if table.is_empty() => None,
+            _ => return Err(mistake(FORM.to_owned())),
+        };
+        let value = values.remove(name.as_ref()).or(default);
+        let value = value.ok_or_else(|| mistake(format!("`{name}` has no default: add --param {name}=VALUE")))?;
+        values.insert(name.to_string(), value);
+    }
+    Ok(values)
+}
+
+fn is_name(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+}
+
+fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) -> Result<(), Mistake> {
+    let span = value.span();
+    match value.get_mut() {
+        DeValue::String(text) => *text = replace(text, values, is_code).map_err(|it| Mistake(Some(span), it))?.into(),
+        DeValue::Table(table) => {
+            for (key, value) in table.iter_mut() {
+                replace_in(value, values, CODE_KEYS.contains(&key.get_ref().as_ref()))?;
+            }
+        }
+        DeValue::Array(words) => {
+            let (mut has_interpreter, mut is_code) = (false, false);
+            for word in words.iter_mut() {
+                replace_in(word, values, is_code)?;
+                let word = word.get_ref().as_str().unwrap_or_default();
+                is_code = has_interpreter && word.starts_with('-') && !word.starts_with("--") && word.contains('c');
+                has_interpreter |= word.rsplit('/').next().is_some_and(|program| INTERPRETERS.contains(&program));
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Replaces the placeholders of a text. `{{{{` stands for `{{`, and braces around anything but a name stay.
+fn replace(mut text: &str, values: &Values, is_code: bool) -> Result<String, String> {
+    let mut out = String::new();
+    while let Some((before, after)) = text.split_once("{{") {
+        out.push_str(before);
+        let (inside, rest) = after.split_at(after.find(['{', '}']).unwrap_or(after.len()));
+        let (name, Some(rest)) = (inside.trim(), rest.strip_prefix("}}").filter(|_| is_name(inside.trim()))) else {
+            out.push_str("{{");
+            text = after.strip_prefix("{{").unwrap_or(after);
+            continue;
+        };
+        let undeclared =
+            || format!("`{{{{{name}}}}}` is not declared: add it to [parameters], or write {{{{{{{{ for {{{{");
+        let value = values.get(name).ok_or_else(undeclared)?;
+        if is_code && !is_plain_word(value) {
+            return Err(format!(
+                "the value of `{name}` would be code here, since it has spaces or special characters: pass it as \
+                 env = {{ VALUE = \"{{{{{name}}}}}\" }}, and write \"$VALUE\""
+            ));
+        }
+        out.push_str(value);
+        if out.len() > FILE_MAX {
+            return Err(format!("with its parameters this text has more than {FILE_MAX} bytes: shorten them"));
+        }
+        text = rest;
+    }
+    Ok(out + text)
+}

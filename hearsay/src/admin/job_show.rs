@@ -1,0 +1,60 @@
+//! `hearsay job show`
+
+use control::model::action::Action;
+
+use super::view::{Job, Options, Stage, Task};
+use crate::error::Error;
+use crate::output::{self, escape};
+
+pub(super) fn print(job: &Job) -> Result<(), Error> {
+    let reason = job.reason.as_ref().map(|reason| format!(": {}", escape(reason))).unwrap_or_default();
+    output::print(format_args!("job {} {:?} {} by {}{reason}", job.id, job.name, job.state.name(), job.author))?;
+    let row = |(stage, task): (&Stage, &Task)| {
+        let name = format!("{} {}", stage.number, stage.action.name());
+        [name, task.host.clone(), format!("{} B", task.log_bytes), escape(&stage.describe(task))]
+    };
+    let head = ["STAGE", "HOST", "OUTPUT", "STATE"].map(str::to_owned);
+    output::print(output::table(&std::iter::once(head).chain(job.tasks().map(row)).collect::<Vec<_>>()))?;
+    let facts = [
+        Some(format!("submitted {}", job.created_at)),
+        job.took().map(|took| format!("took {took}")),
+        job.retry_of.map(|id| format!("retry of job {id}")),
+        job.keep_going.then(|| "keeps going after failures".to_owned()),
+    ];
+    output::print(format_args!("\n{}", facts.into_iter().flatten().collect::<Vec<_>>().join(", ")))?;
+    job.stages.iter().try_for_each(print_stage)
+}
+
+fn print_stage(stage: &Stage) -> Result<(), Error> {
+    let Options { user, cwd, owner, env_names, stdin_bytes, script_bytes, script } = &stage.options;
+    let (env_file, mode, check) = match &stage.action {
+        Action::Exec(exec) => (exec.env_file.clone(), None, None),
+        Action::File(file) => (None, file.mode.clone(), file.check.clone()),
+        Action::Reboot(_) => (None, None, None),
+    };
+    let count = |count: u32| (count > 0).then(|| count.to_string());
+    let hidden = |bytes: &Option<u64>| bytes.map(|bytes| format!("{bytes} bytes, hidden"));
+    let settings = [
+        ("run", Some(stage.command())),
+        ("user", user.clone()),
+        ("cwd", cwd.clone()),
+        ("env", Some(env_names.join(" ")).filter(|names| !names.is_empty())),
+        ("env file", env_file),
+        ("stdin", hidden(stdin_bytes)),
+        ("mode", mode),
+        ("owner", owner.clone()),
+        ("check", check),
+        ("parallel", count(stage.parallel)),
+        ("tolerate", count(stage.tolerate)),
+        ("script", script.clone().or_else(|| hidden(script_bytes))),
+    ];
+    let name = stage.name.as_ref().map(|name| format!(": {}", escape(name))).unwrap_or_default();
+    output::print(format_args!("stage {}{name}", stage.number))?;
+    for (label, value) in settings {
+        for (index, line) in value.iter().flat_map(|value| value.lines()).enumerate() {
+            let line = line.split('\t').map(escape).collect::<Vec<_>>().join("\t");
+            output::print(format_args!("  {:10}{line}", if index == 0 { label } else { "" }))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! Submits a job, or prints what it would do.
+
+use std::time::{Duration, Instant};
+
+use control::model::spec::JobSpec;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
+use serde::Deserialize;
+use tokio::time::sleep;
+
+use super::exposure::{self, PrivateFile};
+use super::follow::{self, Interrupts, Style};
+use super::view::Job;
+use crate::client::{Client, parse};
+use crate::error::Error;
+use crate::output;
+
+/// Time for which a request is repeated whose response was lost.
+const RETRY_TIME: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// Flags of the commands that start a job.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Job")]
+pub(crate) struct Submit {
+    /// Key of the request. The same key means the same job, so a repeated command starts nothing twice.
+    #[arg(long, value_parser = key)]
+    key: Option<String>,
+    /// Print the job's number, and do not wait. `hearsay job follow` waits for it later.
+    #[arg(long, conflicts_with_all = ["group", "quiet"])]
+    detach: bool,
+    #[command(flatten)]
+    style: Style,
+}
+
+impl Submit {
+    /// Submits a job, and follows it to its end. `private` are the local files that it copies and few may read.
+    pub(super) async fn run(
+        self,
+        client: &Client,
+        spec: &JobSpec,
+        private: &[PrivateFile],
+        json: bool,
+    ) -> Result<(), Error> {
+        let Self { key, detach, style } = self;
+        let interrupts = (!detach).then(Interrupts::catch).transpose()?;
+        let text = send(client, spec, key).await?;
+        let job: Job = parse(&text)?;
+        if interrupts.is_none() {
+            private.iter().for_each(PrivateFile::warn_in_advance);
+            return if json { output::print_json(&text) } else { output::print(format_args!("job {}", job.id)) };
+        }
+        let result = follow::run(client, &job, style, json, interrupts).await;
+        exposure::warn(client, job.id, private).await;
+        result
+    }
+}
+
+/// Checks the key of a request.
+fn key(text: &str) -> Result<String, &'static str> {
+    let is_valid = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ');
+    if is_valid { Ok(text.to_owned()) } else { Err("a key has printable ASCII characters, and at least one") }
+}
+
+/// Sends a job. Each request has a key, so that it can be repeated if a proxy or the network loses the response.
+async fn send(client: &Client, spec: &JobSpec, key: Option<String>) -> Result<String, Error> {
+    let body = serde_json::to_string(spec).map_err(Error::failed)?;
+    let draw = || SysRng.try_next_u64().map_err(Error::failed);
+    let key = key.map_or_else(|| Ok::<_, Error>(format!("auto-{:016x}{:016x}", draw()?, draw()?)), Ok)?;
+    let mut lost_at = None;
+    loop {
+        let error = match client.send_with_key("/api/jobs", &body, Some(&key)).await {
+            Err(error @ Error::Lost(_)) => error,
+            Err(error @ Error::NoServer(..)) if lost_at.is_some() => error,
+            result => return result,
+        };
+        if lost_at.get_or_insert_with(Instant::now).elapsed() > RETRY_TIME {
+            output::complain(format_args!("the job may have started. With --key '{key}' a repetition starts it once"));
+            return Err(error);
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Prints the hosts of each stage, and what the job would wait for.
+pub(super) async fn plan(client: &Client, spec: &JobSpec, json: bool) -> Result<(), Error> {
+    #[derive(Deserialize)]
+    struct Plan {
+        hosts: Vec<Vec<String>>,
+        waits_for: Vec<String>,
+    }
+    let body = serde_json::to_string(spec).map_err(Error::failed)?;
+    let text = client.send("POST", "/api/jobs?dry_run=true", &body).await?;
+    if json {
+        return output::print_json(&text);
+    }
+    let Plan { hosts, waits_for } = parse(&text)?;
+    for ((index, stage), hosts) in spec.job.stage.iter().enumerate().zip(hosts) {
+        let name = spec.options.stage(index).name.as_ref().map(|name| format!(" ({})", output::escape(name)));
+        let (number, action) = (index + 1, stage.action.name());
+        output::print(format_args!("{number} {action}{}  {}", name.unwrap_or_default(), hosts.join(" ")))?;
+    }
+    waits_for.iter().try_for_each(|what| output::print(format_args!("would wait for {what}")))
+}

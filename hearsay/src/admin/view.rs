@@ -1,0 +1,130 @@
+//! A job as the server shows it.
+
+use control::model::action::Action;
+use control::model::job::{JobId, State};
+use control::model::time::Time;
+use serde::Deserialize;
+
+use crate::client::Client;
+use crate::error::Error;
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Job {
+    pub(super) id: JobId,
+    pub(super) name: String,
+    pub(super) state: State,
+    pub(super) reason: Option<String>,
+    pub(super) author: String,
+    pub(super) retry_of: Option<JobId>,
+    pub(super) created_at: Time,
+    pub(super) started_at: Option<Time>,
+    pub(super) ended_at: Option<Time>,
+    #[serde(default)]
+    pub(super) keep_going: bool,
+    /// In the list of one host: the state of that host's part.
+    pub(super) host_state: Option<State>,
+    /// Empty in lists and streams.
+    #[serde(default)]
+    pub(super) stages: Vec<Stage>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Stage {
+    pub(super) number: u32,
+    pub(super) name: Option<String>,
+    pub(super) state: State,
+    pub(super) action: Action,
+    pub(super) parallel: u32,
+    pub(super) tolerate: u32,
+    #[serde(default)]
+    pub(super) options: Options,
+    #[serde(default)]
+    pub(super) output_hidden: bool,
+    /// Empty in streams.
+    #[serde(default)]
+    pub(super) tasks: Vec<Task>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Options {
+    pub(super) user: Option<String>,
+    pub(super) cwd: Option<String>,
+    pub(super) owner: Option<String>,
+    pub(super) env_names: Vec<String>,
+    pub(super) stdin_bytes: Option<u64>,
+    pub(super) script_bytes: Option<u64>,
+    pub(super) script: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Task {
+    pub(super) host: String,
+    pub(super) state: State,
+    pub(super) reason: Option<String>,
+    pub(super) exit_code: Option<i32>,
+    pub(super) log_bytes: u64,
+    pub(super) start_by: Option<Time>,
+    pub(super) started_at: Option<Time>,
+}
+
+impl Job {
+    pub(super) async fn read(client: &Client, id: JobId) -> Result<Self, Error> {
+        client.read(&format!("/api/jobs/{id}")).await
+    }
+
+    pub(super) fn tasks(&self) -> impl Iterator<Item = (&Stage, &Task)> {
+        self.stages.iter().flat_map(|stage| stage.tasks.iter().map(move |task| (stage, task)))
+    }
+
+    /// Returns the time from its start to its end.
+    pub(super) fn took(&self) -> Option<String> {
+        let took = self.ended_at?.since(self.started_at?);
+        Some(match took.as_secs() {
+            ..60 => format!("{:.1}s", took.as_secs_f64()),
+            seconds @ ..3600 => format!("{}m{:02}s", seconds / 60, seconds % 60),
+            seconds => format!("{}h{:02}m", seconds / 3600, seconds / 60 % 60),
+        })
+    }
+}
+
+impl Task {
+    /// Returns how it ended, unless it succeeded.
+    pub(super) fn failure(&self) -> Option<String> {
+        let reason = self.reason.clone().or_else(|| self.exit_code.map(|code| format!("exit code {code}")));
+        let is_over = !self.state.is_open() && self.state != State::Successful;
+        is_over.then(|| format!("{}  {}", self.state.name(), reason.unwrap_or_default()).trim_end().to_owned())
+    }
+}
+
+impl Stage {
+    /// Returns what one of its tasks does or waits for, or how it ended.
+    pub(super) fn describe(&self, task: &Task) -> String {
+        let waits = match (task.state, task.started_at, task.start_by) {
+            (State::Running, Some(begin), _) => format!("  since {begin}"),
+            (State::Pending, _, Some(end)) => format!("  waits for {} until {end}", task.host),
+            (State::Pending, ..) if self.state == State::Running => "  waits for another host".to_owned(),
+            (State::Pending, ..) if self.number > 1 => format!("  waits for stage {}", self.number - 1),
+            _ => String::new(),
+        };
+        task.failure().unwrap_or_else(|| format!("{}{waits}", task.state.name()))
+    }
+
+    /// Returns its whole action, with the words of a command quoted as for a shell.
+    pub(super) fn command(&self) -> String {
+        match &self.action {
+            Action::Exec(exec) => exec.command.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "),
+            Action::File(file) => format!("put {}{}", quote(&file.to), if file.dry_run { " (dry run)" } else { "" }),
+            Action::Reboot(_) => "reboot".to_owned(),
+        }
+    }
+}
+
+/// Returns whether a shell takes a text as one word, whatever quotes are around it.
+pub(super) fn is_plain_word(text: &str) -> bool {
+    text.chars().all(|character| character.is_alphanumeric() || "_-.,:=@%+/".contains(character))
+}
+
+fn quote(word: &str) -> String {
+    if !word.is_empty() && is_plain_word(word) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}

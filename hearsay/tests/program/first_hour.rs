@@ -1,0 +1,73 @@
+//! What administrators try first: choosing hosts, scripts, input, variables, files and labels.
+
+use std::fs::{self, Permissions};
+use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
+
+use crate::following::{finish, start};
+use crate::jobs::Demo;
+use crate::support::until;
+
+#[test]
+fn labels_are_merged_and_choose_hosts() {
+    let demo = Demo::up("4");
+    for host in ["h1", "h2", "h3"] {
+        demo.print(&["host", "label", host, "--add", "role=web,rack=3"]);
+        demo.print(&["host", "label", host, "--add", "env=test", "--remove", "rack"]);
+    }
+    let replaced = demo.run(&["host", "label", "h2", "role=web"]);
+    assert!(replaced.code == Some(0) && replaced.error.contains("dropped env=test from h2"), "{replaced:?}");
+    assert!(demo.print(&["host", "ls", "--on", "h1"]).ends_with("  env=test,role=web\n"));
+
+    let list = format!("@{},!h1", demo.0.write("hosts", "\u{feff}h1\r\nh4 # spare\r\n"));
+    for (on, expected) in [("role=web,&env=test,!h3", "h1"), ("h[2-3]", "h2 h3"), (&list, "h4")] {
+        assert_eq!(demo.print(&["exec", "--on", on, "--dry-run", "--", "false"]), format!("1 exec  {expected}\n"));
+    }
+    assert_eq!(demo.print(&["--json", "job", "ls"]), "");
+    let commands = demo.print(&["host", "add", "h9"]);
+    assert!(commands.contains("\necho 'HEARSAY_NAME=h9' >> /etc/hearsay/host.env\n"), "{commands}");
+}
+
+#[test]
+fn a_script_gets_input_and_variables_that_no_process_list_shows() {
+    let demo = Demo::up("1");
+    let (ready, go) = (demo.0.path("ready"), demo.0.path("go"));
+    let script =
+        "#!/bin/sh\r\n# hidden-7f3a\r\ntouch $1\r\nuntil [ -e $2 ]; do sleep 0.1; done\r\ncat; echo \"$A $PWD\"\r\n";
+    let script = demo.0.write("run.sh", script);
+    let flags = ["exec", "--on", "h1", "--script", &script, "--stdin", "--env", "A=hidden-7f3a", "--cwd", "/etc", "--"];
+    let mut exec = start(&demo, &[&flags[..], &[ready.to_str().unwrap(), go.to_str().unwrap()]].concat());
+    exec.stdin.take().unwrap().write_all(b"hidden-7f3a\n").unwrap();
+    until("the script", || ready.exists());
+    for process in fs::read_dir("/proc").unwrap() {
+        let arguments = fs::read(process.unwrap().path().join("cmdline")).unwrap_or_default();
+        assert!(!String::from_utf8_lossy(&arguments).contains("hidden-7f3a"));
+    }
+    fs::write(go, "").unwrap();
+    let ended = finish(exec);
+    let expected = "h1  hidden-7f3a\nh1  hidden-7f3a /etc\njob 1 SUCCESSFUL: 1 of 1 hosts succeeded\n";
+    assert_eq!((ended.out.as_str(), ended.error.as_str()), (expected, ""));
+    let shown = demo.print(&["job", "show", "1"]);
+    assert!(shown.contains("\n  env       A\n  stdin     12 bytes, hidden\n"), "{shown}");
+
+    let mut exec = start(&demo, &["exec", "--on", "h1", "--", "cat"]);
+    exec.stdin.take().unwrap().write_all(b"lost\n").unwrap();
+    assert_eq!(finish(exec).error.matches("standard input is ignored. Add --stdin").count(), 1);
+    assert!(demo.print(&["exec", "--on", "h1", "--shell", "--", "seq 3 |", "tail -1"]).starts_with("h1  3\n"));
+}
+
+#[test]
+fn put_warns_when_a_private_file_becomes_readable() {
+    let demo = Demo::up("3");
+    let (key, copy) = (demo.0.write("key", "secret\n"), demo.0.path("copy").display().to_string());
+    fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
+    let put = ["put", &key, &copy, "--on", "h1"];
+    let planned = demo.run(&[&put[..], &["--dry-run"]].concat());
+    assert!(planned.error.contains("would be readable by other users on h1"), "{planned:?}");
+    assert!(demo.print(&["job", "ls"]).ends_with(" (dry run)\n"));
+    let ended = demo.run(&put);
+    assert!(ended.code == Some(0) && ended.error.contains("private (mode 600), but its copy is readable"), "{ended:?}");
+
+    assert!(demo.print(&[&put[..], &["--preserve"]].concat()).starts_with("h1  changed (mode 600)\n"));
+    assert_eq!(demo.print(&["put", &key, &copy, "--on", "all"]).matches("  unchanged (mode 600)\n").count(), 3);
+}

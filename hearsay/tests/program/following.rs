@@ -1,0 +1,137 @@
+//! What the command line prints while it follows a job, and how it exits.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Stdio};
+
+use rustix::process::{Pid, kill_process};
+use serde_json::{Value, json};
+
+use crate::jobs::Demo;
+use crate::support::{Ended, Signal, hearsay, until};
+
+pub(crate) fn start(demo: &Demo, arguments: &[&str]) -> Child {
+    let mut command = hearsay(arguments);
+    command.env("HEARSAY_LOGIN", demo.0.path("login.toml"));
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+pub(crate) fn finish(child: Child) -> Ended {
+    child.wait_with_output().unwrap().into()
+}
+
+fn first_line(source: impl std::io::Read) -> String {
+    BufReader::new(source).lines().next().unwrap().unwrap()
+}
+
+#[test]
+fn a_rollout_outlives_its_reader_and_exits_as_it_ended() {
+    let demo = Demo::up("3");
+    for (end, code) in [("true", 0), ("test $HEARSAY_HOST != h3", 1)] {
+        let trace = demo.0.write("trace", "");
+        let line = format!("echo a; sleep 0.7; echo b; echo $HEARSAY_HOST >> {trace}; {end}");
+        let mut exec = start(&demo, &["exec", "--on", "all", "--parallel", "1", "--shell", &line]);
+        assert_eq!(first_line(exec.stdout.take().unwrap()), "h1  a");
+        assert_eq!(finish(exec).code, Some(code));
+        assert_eq!(std::fs::read_to_string(trace).unwrap(), "h1\nh2\nh3\n");
+    }
+}
+
+#[test]
+fn stages_are_in_order_and_output_is_intact() {
+    let demo = Demo::up("2");
+    let job = r#"stage = [
+        { on = "all", name = "count", exec.command = ["seq", "100000"] },
+        { on = "h2", exec.command = ["printf", 'a\tb\033[31m!\n1%%\r2%%'] },
+    ]"#;
+    let out = demo.print(&["job", "submit", &demo.0.write("job.toml", job)]);
+    let lines: Vec<&str> = out.lines().collect();
+    assert_eq!(lines[0], "--- stage 1 of 2: count");
+    let numbers = lines[1..=200_000].iter().filter_map(|line| line.strip_prefix("h1  ")?.parse::<u32>().ok());
+    assert!(numbers.eq(1..=100_000));
+    assert!(lines[200_001].starts_with("--- stage 2 of 2: printf "));
+    assert_eq!(lines[200_002..], ["h2  a\tb!", "h2  1%", "h2  2%", "job 1 SUCCESSFUL: 3 of 3 tasks succeeded"]);
+
+    let last = demo.run(&["job", "log", "1", "--host", "h2"]);
+    assert!(last.out == "a\tb\x1b[31m!\n1%\r2%" && last.error.contains("--stage"), "{last:?}");
+    assert_eq!(demo.print(&["job", "log", "1", "--host", "h2", "--stage", "1"]).lines().count(), 100_000);
+    assert_eq!(demo.print(&["job", "log", "1"]).lines().count(), lines.len() - 1);
+}
+
+#[test]
+fn more_hosts_than_connections_are_live_at_once() {
+    let demo = Demo::up("70");
+    let mut exec = start(&demo, &["exec", "--on", "all", "--shell", "echo up; exec sleep 600"]);
+    let mut lines = BufReader::new(exec.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.by_ref().take(70).all(|line| line.ends_with("  up")));
+    kill_process(Pid::from_child(&exec), Signal::INT).unwrap();
+    assert_eq!(lines.filter(|line| line.ends_with("CANCELED  cancelled")).count(), 70);
+    assert_eq!(finish(exec).code, Some(1));
+
+    let history = demo.print(&["history", "--job", "1"]);
+    assert!(history.lines().count() > 140 && history.lines().next().unwrap().contains("admin  job.submitted"));
+    let newest = demo.run(&["history"]);
+    assert!(newest.out.lines().count() == 100 && newest.error.contains("--limit 0"), "{newest:?}");
+    let grouped = demo.print(&["job", "log", "1", "--group"]);
+    assert_eq!(grouped, "=== h[1-70] (70 hosts)  CANCELED  cancelled\nup\n");
+}
+
+#[test]
+fn a_waiting_job_says_what_it_waits_for() {
+    let demo = Demo::up("2");
+    assert_eq!(demo.print(&["exec", "--on", "h1", "--exclusive", "--detach", "--", "sleep", "600"]), "job 1\n");
+    let mut exec = start(&demo, &["exec", "--on", "h1", "--exclusive", "--", "true"]);
+    assert_eq!(first_line(exec.stderr.as_mut().unwrap()), "hearsay: job 2 waits for job 1 on h1");
+    demo.print(&["job", "cancel", "1"]);
+    assert_eq!(finish(exec).code, Some(0));
+    assert_eq!(demo.run(&["job", "follow", "1"]).code, Some(1));
+
+    let agent = std::fs::read_to_string(demo.0.path("demo/h2/lock")).unwrap();
+    kill_process(Pid::from_raw(agent.trim().parse().unwrap()).unwrap(), Signal::TERM).unwrap();
+    until("h2 to be lost", || demo.print(&["host", "ls", "--on", "h2"]).contains("lost"));
+    let ended = demo.run(&["exec", "--on", "h2", "--wait", "3s", "--", "true"]);
+    assert!(ended.error.starts_with("hearsay: job 3 waits for h2, which is not connected"), "{ended:?}");
+}
+
+#[test]
+fn keep_going_fails_and_is_retried_while_tolerate_succeeds() {
+    let demo = Demo::up("3");
+    let tolerated = demo.run(&["exec", "--on", "all", "--tolerate", "3", "--", "false"]);
+    assert!(tolerated.code == Some(0) && tolerated.error.contains("--keep-going"), "{tolerated:?}");
+
+    let mended = demo.0.path("mended");
+    let job = format!(
+        "stage = [
+            {{ on = 'all', parallel = 1, exec.shell = 'test $HEARSAY_HOST != h1 -o -e {}' }},
+            {{ on = 'all', parallel = 1, name = 'second', exec.command = ['echo', 'done'] }},
+        ]",
+        mended.display()
+    );
+    let ended = demo.run(&["job", "submit", "--keep-going", &demo.0.write("job.toml", &job)]);
+    assert_eq!((ended.code, ended.error.as_str()), (Some(1), "hearsay: job 2 FAILED: 4 of 6 tasks succeeded\n"));
+    assert!(ended.out.ends_with("h1  CANCELED  skipped: h1 failed in stage 1\nh2  done\nh3  done\n"), "{ended:?}");
+    assert!(demo.print(&["job", "ls", "--host", "h2", "--state", "failed"]).contains("FAILED (SUCCESSFUL)"));
+
+    assert_eq!(demo.run(&["job", "retry", "2", "--follow"]).code, Some(1));
+    std::fs::write(mended, "").unwrap();
+    let out = demo.print(&["job", "retry", "3", "--follow"]);
+    assert!(out.ends_with("second\nh1  done\njob 4 SUCCESSFUL: 2 of 2 tasks succeeded\n"), "{out}");
+    let newest = demo.run(&["job", "ls", "--limit", "3"]);
+    assert!(newest.out.lines().count() == 4 && newest.error.contains("--limit 0"), "{newest:?}");
+}
+
+#[test]
+fn output_is_grouped_quiet_or_json() {
+    let demo = Demo::up("3");
+    let exec = |flag, line| demo.run(&["exec", "--on", "all", flag, "--shell", line]);
+    let line = "if [ $HEARSAY_HOST = h1 ]; then printf 'no\\377'; exit 3; fi; echo yes";
+    let failure = "=== h1 (1 host)  FAILED  exit code 3\nno\u{fffd}\n";
+    assert_eq!(exec("--group", line).out, format!("=== h2,h3 (2 hosts)\nyes\n{failure}"));
+    let quiet = exec("--quiet", line);
+    assert_eq!((quiet.code, quiet.out.as_str()), (Some(1), failure));
+    assert_eq!(demo.print(&["exec", "--on", "all", "--quiet", "--", "echo", "yes"]), "");
+
+    let ended = exec("--json", line);
+    let tasks = &serde_json::from_str::<Value>(&ended.out).unwrap()["stages"][0]["tasks"];
+    let found = json!([ended.code, tasks[0]["exit_code"], tasks[0]["output_base64"], tasks[2]["output"]]);
+    assert_eq!(found, json!([1, 3, "bm//", "yes\n"]));
+}
