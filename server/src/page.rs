@@ -5,7 +5,7 @@ use gossip_node::http::{PageFile, page_routes};
 
 const SCRIPT: &str = "text/javascript";
 
-const FILES: [PageFile; 11] = [
+const FILES: [PageFile; 18] = [
     ("/", "text/html", include_str!("page/index.html")),
     ("/server.css", "text/css", include_str!("page/server.css")),
     ("/app.js", SCRIPT, include_str!("page/app.js")),
@@ -14,6 +14,13 @@ const FILES: [PageFile; 11] = [
     ("/hosts.js", SCRIPT, include_str!("page/hosts.js")),
     ("/run.js", SCRIPT, include_str!("page/run.js")),
     ("/jobs.js", SCRIPT, include_str!("page/jobs.js")),
+    ("/job.js", SCRIPT, include_str!("page/job.js")),
+    ("/progress.js", SCRIPT, include_str!("page/progress.js")),
+    ("/stage.js", SCRIPT, include_str!("page/stage.js")),
+    ("/groups.js", SCRIPT, include_str!("page/groups.js")),
+    ("/result.js", SCRIPT, include_str!("page/result.js")),
+    ("/output.js", SCRIPT, include_str!("page/output.js")),
+    ("/terminal.js", SCRIPT, include_str!("page/terminal.js")),
     ("/log.js", SCRIPT, include_str!("page/log.js")),
     ("/accounts.js", SCRIPT, include_str!("page/accounts.js")),
     ("/history.js", SCRIPT, include_str!("page/history.js")),

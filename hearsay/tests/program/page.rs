@@ -17,6 +17,24 @@ impl Demo {
         assert!(output.status.success(), "{output:?}");
     }
 
+    /// Runs a command of the program against the demo, and returns whether it succeeded.
+    fn succeeds(&self, arguments: &[&str]) -> bool {
+        hearsay(arguments).env("HEARSAY_LOGIN", self.0.path("login.toml")).output().unwrap().status.success()
+    }
+
+    /// Opens the web UI, if this machine has a browser.
+    fn open(&self) -> Option<Browser> {
+        let ports = fs::read_to_string(self.0.path("demo/ports")).unwrap();
+        Browser::open(&format!("http://127.0.0.1:{}/", ports.split(' ').next().unwrap()))
+    }
+
+    fn log_in(&self, page: &mut Browser) {
+        let password = fs::read_to_string(self.0.path("demo/server/first-password")).unwrap();
+        page.write("password", password.trim());
+        page.click("Log in");
+        page.see("3 hosts, all connected");
+    }
+
     /// Kills the server or an agent.
     fn kill(&self, name: &str) {
         let pid = fs::read_to_string(self.0.path(&format!("demo/{name}/lock"))).unwrap();
@@ -34,17 +52,12 @@ impl Drop for Demo {
 fn a_command_is_followed_while_hosts_and_the_server_fail() {
     let demo = Demo(Place::new(0));
     demo.run(&["up", "3"]);
-    let ports = fs::read_to_string(demo.0.path("demo/ports")).unwrap();
-    let password = fs::read_to_string(demo.0.path("demo/server/first-password")).unwrap();
-    let address = format!("http://127.0.0.1:{}/", ports.split(' ').next().unwrap());
-    let Some(mut page) = Browser::open(&address) else { return };
+    let Some(mut page) = demo.open() else { return };
 
     page.write("password", "wrong");
     page.click("Log in");
     page.see("name or password is wrong");
-    page.write("password", password.trim());
-    page.click("Log in");
-    page.see("3 hosts, all connected");
+    demo.log_in(&mut page);
 
     page.click("Run");
     page.write("on", "h*");
@@ -52,6 +65,7 @@ fn a_command_is_followed_while_hosts_and_the_server_fail() {
     page.click("Run on 3 hosts");
     page.see("3 running");
     page.click("h2");
+    page.see("Close");
     page.see("<b>begin</b>\n1\n2\n");
 
     demo.kill("server");
@@ -61,10 +75,95 @@ fn a_command_is_followed_while_hosts_and_the_server_fail() {
     page.see("\n40\n");
 
     demo.kill("h3");
-    page.see("h3 dead");
+    page.see("the host is dead");
     page.click("Cancel");
     page.see("1 failed, 2 cancelled");
     page.click("Hosts");
     page.see("3 hosts, 2 connected");
     page.see("dead, seen");
+}
+
+#[test]
+fn output_is_shown_at_once_and_grouped_only_if_it_is_equal() {
+    let demo = Demo(Place::new(0));
+    demo.run(&["up", "3"]);
+    let Some(mut page) = demo.open() else { return };
+    demo.log_in(&mut page);
+
+    page.click("Run");
+    page.write("on", "h[1-3]");
+    page.write("command", "echo answer $((HEARSAY_INDEX / 2))");
+    page.click("Run on 3 hosts");
+    page.see("2 hosts, same output");
+    page.see("answer 0");
+    page.see("answer 1");
+
+    // These outputs have the same length, and differ only after the part that the page reads.
+    page.click("Run");
+    page.write("on", "all,!h3");
+    page.write("command", "seq 100000; echo last $HEARSAY_INDEX");
+    page.click("Run on 2 hosts");
+    page.see("2 succeeded");
+    page.wait("Loading the output.", false);
+    page.see("The beginning of 589 kB, too long to compare.");
+    page.wait("same output", false);
+    page.click("Show the full log");
+    page.see("100000\nlast 0");
+}
+
+#[test]
+fn each_host_has_its_own_result() {
+    let demo = Demo(Place::new(0));
+    demo.run(&["up", "3"]);
+    let Some(mut page) = demo.open() else { return };
+    demo.log_in(&mut page);
+
+    // The first host fails, and the others run nevertheless.
+    page.click("Run");
+    page.write("on", "all");
+    page.write("command", "test $HEARSAY_INDEX != 0");
+    page.write("parallel", "1");
+    page.write("on-failure", "keep-going");
+    page.click("Run on 3 hosts");
+    page.see("1 failed, 2 succeeded");
+    page.see("keep going");
+    page.see("exit code 1");
+
+    page.click("Hosts");
+    page.click("h2");
+    page.see("successful\njob failed");
+}
+
+#[test]
+fn stages_show_their_names_options_dry_runs_and_skipped_hosts() {
+    let demo = Demo(Place::new(0));
+    demo.run(&["up", "3"]);
+    let Some(mut page) = demo.open() else { return };
+    demo.log_in(&mut page);
+
+    let target = demo.0.path("target").display().to_string();
+    let job = format!(
+        r#"
+        keep_going = true
+        [[stage]]
+        name = "Probe"
+        on = "all"
+        exec = {{ shell = "test $HEARSAY_INDEX != 0", cwd = "/usr", env = {{ COLOUR = "green" }} }}
+        [[stage]]
+        on = "all"
+        file = {{ to = {target:?}, content = "new line\n", dry_run = true }}
+        "#
+    );
+    let file = demo.0.write("job.toml", &job);
+    assert!(!demo.succeeds(&["job", "submit", &file]));
+
+    page.click("Jobs");
+    page.click("1");
+    page.see("Probe");
+    page.see("directory /usr");
+    page.see("variables COLOUR");
+    page.see("Dry run: this stage changes no file.");
+    page.see("+new line");
+    page.see("2 succeeded, 1 skipped");
+    page.see("the host failed in stage 1");
 }

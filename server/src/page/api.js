@@ -1,8 +1,11 @@
 // The login, the connection to the server, and what happens there.
-import { onUnmounted, reactive, ref } from './vendor/vue.js'
+import { computed, onUnmounted, reactive, ref } from './vendor/vue.js'
 import { access, call, split } from './parts.js'
 
-export const session = reactive({ name: sessionStorage.name, token: sessionStorage.token, isSilent: false, problem: '' })
+// Other applications, and other servers, may have other paths of the same origin.
+const LOGIN = `hearsay ${location.pathname}`
+
+export const session = reactive({ ...JSON.parse(sessionStorage.getItem(LOGIN)), isSilent: false, problem: '' })
 Object.assign(access, { token: session.token, silent: 'The server does not answer.', refused: '' })
 
 // The time of the server, for texts such as "3 min ago". The clock of this machine may be wrong.
@@ -10,13 +13,19 @@ export const now = ref(Date.now())
 let ahead = 0
 setInterval(() => { now.value = Date.now() + ahead }, 1000)
 
+// Returns whether a proxy responded in place of the server. The server's own 503 has an explanation.
+const isFromProxy = ({ status, message }) =>
+  status === 502 || status === 504 || status === 503 && /^(Service .*Unavailable)?$/i.test(message)
+
 export async function ask(method, path, body, more = {}) {
   try {
     const response = await call(method, path, body, undefined, more)
     session.isSilent = false
     ahead = Date.parse(response.headers.get('date')) - Date.now() || 0
     return response
-  } catch (error) {
+  } catch (cause) {
+    const error = isFromProxy(cause) ? new Error(access.silent) : cause
+    error.message ||= `The response has the status ${error.status}.`
     if (!error.status && !more.signal?.aborted) session.isSilent = true
     if (error.status === 401 && session.token) leave('Your login has ended. Log in again.')
     throw error
@@ -28,13 +37,13 @@ export const send = async (method, path, body, more) => (await ask(method, path,
 
 export async function enter(name, password) {
   const { token } = await send('POST', 'api/login', { name, password })
-  Object.assign(sessionStorage, { name, token })
+  sessionStorage.setItem(LOGIN, JSON.stringify({ name, token }))
   Object.assign(session, { name, token, problem: '' })
   access.token = token
 }
 
 export function leave(problem = '') {
-  sessionStorage.clear()
+  sessionStorage.removeItem(LOGIN)
   Object.assign(session, { name: undefined, token: undefined, problem })
   access.token = undefined
 }
@@ -60,6 +69,44 @@ export async function follow(signal, open) {
   }
 }
 
+// Milliseconds without a line after which a connection counts as lost. The server sends a heartbeat every 10 s.
+const SILENCE = 35_000
+
+// Passes each value of an NDJSON stream with heartbeats to `take`, until the response ends.
+export async function readLines(path, signal, take, onOpen = () => {}) {
+  const lost = new AbortController()
+  let heardAt = performance.now()
+  const timer = setInterval(() => {
+    if (performance.now() - heardAt < SILENCE) return
+    session.isSilent = true
+    lost.abort()
+  }, 1000)
+  try {
+    const response = await ask('GET', path, undefined, { signal: AbortSignal.any([signal, lost.signal]) })
+    onOpen()
+    await split(response, '\n', line => {
+      heardAt = performance.now()
+      if (line) take(JSON.parse(line))
+    })
+  } finally {
+    clearInterval(timer)
+    lost.abort()
+  }
+}
+
+const substitutes = ref(0)
+export const needsEvents = computed(() => !substitutes.value)
+
+// Runs a stream in place of that of the events, which saves a connection and two events for each task.
+export async function withoutEvents(run) {
+  substitutes.value++
+  try {
+    await run()
+  } finally {
+    substitutes.value--
+  }
+}
+
 const listeners = new Set()
 
 // Follows the events for as long as somebody is logged in.
@@ -67,14 +114,13 @@ export async function followEvents(signal) {
   let last
   await follow(signal, async signal => {
     const from = last === undefined ? 'limit=1' : `after=${last}`
-    const stream = await ask('GET', `api/events?follow=true&${from}`, undefined, { signal })
-    // Something may have been missed.
-    listeners.forEach(listener => listener())
-    await split(stream, '\n', line => {
-      const event = JSON.parse(line)
+    const tell = event => listeners.forEach(listener => listener(event))
+    const take = event => {
       last = event.id
-      listeners.forEach(listener => listener(event))
-    })
+      tell(event)
+    }
+    // Something may have been missed before the stream opens.
+    await readLines(`api/events?follow=true&heartbeat=true&${from}`, signal, take, tell)
   })
 }
 

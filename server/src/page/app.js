@@ -1,10 +1,11 @@
 // The page of the server. The address behind # names the view, such as #/jobs/7.
 import { createApp, nextTick, reactive, shallowRef, watch } from './vendor/vue.js'
-import { attempt, enter, followEvents, leave, session } from './api.js'
+import { attempt, enter, followEvents, leave, needsEvents, session } from './api.js'
 import { Account, Accounts } from './accounts.js'
 import { AddHost, Host, Hosts } from './hosts.js'
 import { History } from './history.js'
-import { Job, Jobs } from './jobs.js'
+import { Job } from './job.js'
+import { Jobs } from './jobs.js'
 import { Run } from './run.js'
 
 const Login = {
@@ -56,7 +57,7 @@ watch(() => [place.value.key, session.token], async () => {
 })
 
 let events = new AbortController()
-watch(() => session.token, token => {
+watch(() => needsEvents.value && session.token, token => {
   events.abort()
   events = new AbortController()
   if (token) followEvents(events.signal).catch(() => {})

@@ -93,7 +93,7 @@ export const Host = {
           <p v-if="!host.connected" class="warning">The host is not connected. The command fails unless the connection returns in time.</p>
           <run-form :host="name"></run-form>
         </section>
-        <section><h2>Last jobs</h2><job-table :jobs="jobs"></job-table></section>
+        <section><h2>Last jobs</h2><job-table :jobs="jobs" :host="name"></job-table></section>
       </div>
       <div>
         <section>
@@ -135,7 +135,7 @@ export const AddHost = {
       await navigator.clipboard.writeText(command.value)
       copied.value = true
     }
-    return { form, token, failure, joined, command, copied, add, copy, moment }
+    return { form, token, failure, joined, command, copied, add, copy, moment, canCopy: !!navigator.clipboard }
   },
   template: `
     <div class="title"><h1>Add a host</h1></div>
@@ -151,7 +151,7 @@ export const AddHost = {
     <section v-if="token" class="token">
       <h2>On the new host, as root</h2>
       <pre tabindex="0">{{ command }}</pre>
-      <p class="line"><button @click="copy">{{ copied ? 'Copied' : 'Copy' }}</button>
+      <p class="line"><button v-if="canCopy" @click="copy">{{ copied ? 'Copied' : 'Copy' }}</button>
         <span class="quiet">The token is valid until {{ moment(token.expires_at) }} UTC, and is shown only now.</span></p>
       <p role="status">
         <template v-if="joined.length">Joined: <a v-for="host in joined" :href="'#/hosts/' + host.name">{{ host.name }} </a></template>

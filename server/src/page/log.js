@@ -1,21 +1,13 @@
 // The output of a task, as it comes. Strangers write it.
-import { nextTick, onUnmounted, ref, shallowRef } from './vendor/vue.js'
-import { ask, follow } from './api.js'
-import { size, took, word } from './texts.js'
+import { nextTick, onMounted, onUnmounted, ref, shallowRef } from './vendor/vue.js'
+import { ask, attempt, follow } from './api.js'
+import { clean, unfinished } from './terminal.js'
+import { isOpen, size, took, word } from './texts.js'
 
 // Most characters that are kept, since a browser cannot show an endless log, and the bytes from the end with which it begins.
 const KEPT = 1 << 20
 const FIRST = 1 << 18
 const PIECE = 1 << 14
-
-// Takes out colours and other orders for a terminal. Characters that could hide or reorder text become visible.
-const clean = text => text
-  .replace(/\x1b(\[[0-9;?]*[ -/]*[@-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[@-Z\\^_])/g, '')
-  .replace(/\r+\n?/g, '\n')
-  .replace(/[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/g, '\ufffd')
-
-// The begin of such an order, or of a new line, whose rest is still to come.
-const unfinished = /(\x1b(\[[0-9;?]*[ -/]*)?|\r+)$/
 
 // Text in pieces of whole lines, so that a browser draws only those that are visible.
 class Text {
@@ -28,7 +20,7 @@ class Text {
 
   add(bytes) {
     const text = this.rest + this.decoder.decode(bytes, { stream: !!bytes })
-    this.rest = bytes ? unfinished.exec(text)?.[0] ?? '' : ''
+    this.rest = bytes ? unfinished(text) : ''
     const shown = clean(text.slice(0, text.length - this.rest.length))
     let last = this.pieces.at(-1)
     const end = last?.text.length > PIECE ? last.text.lastIndexOf('\n') + 1 || last.text.length : 0
@@ -52,12 +44,17 @@ class Text {
 }
 
 export const TaskLog = {
-  props: { task: Object },
+  // `back` is the address that closes the view.
+  props: { task: Object, back: String },
   setup(props) {
     const { job, stage, host } = props.task
     const path = `api/jobs/${job}/log?stage=${stage}&host=${encodeURIComponent(host)}`
     const [pieces, start, isFirst, isRead, problem, box] = [shallowRef([]), ref(-FIRST), ref(false), ref(false), ref(''), ref()]
+    const frame = ref()
     let reading = new AbortController()
+    // Offset at which the last response ended.
+    let reached
+    const hasAll = () => !isOpen(props.task) && reached >= props.task.log_bytes
 
     function draw(text) {
       const { scrollHeight, scrollTop, clientHeight } = box.value ?? {}
@@ -68,20 +65,25 @@ export const TaskLog = {
     }
 
     // Reads until the task has ended, or until there is enough of the beginning. Returns true then.
+    // Behind a proxy, a response that is cut off can look complete, so its end alone does not tell.
     async function read(signal) {
+      if (hasAll()) return true
+      const isLast = isFirst.value || !isOpen(props.task)
       const response = await ask('GET', `${path}&offset=${start.value}&follow=${!isFirst.value}`, undefined, { signal })
       const text = new Text(Number(response.headers.get('log-offset')))
       const reader = response.body.getReader()
-      let timer
+      let [offset, timer] = [text.start]
       try {
         for (;;) {
           const { done, value } = await reader.read()
           for (let from = 0; from < value?.length && !(isFirst.value && text.length > KEPT); from += PIECE) {
             text.add(value.subarray(from, from + PIECE))
           }
+          offset += value?.length ?? 0
           if (done) text.add()
           if (!isFirst.value) text.dropOld()
-          if (done || text.length > KEPT) return true
+          if (done) reached = offset
+          if (done || text.length > KEPT) return isLast || hasAll()
           timer ??= setTimeout(() => {
             timer = undefined
             draw(text)
@@ -98,6 +100,7 @@ export const TaskLog = {
     async function show(beginning) {
       reading.abort()
       reading = new AbortController()
+      reached = undefined
       pieces.value = []
       start.value = beginning ? 0 : -FIRST
       isFirst.value = beginning
@@ -112,26 +115,37 @@ export const TaskLog = {
       }
     }
     show(false)
+    onMounted(() => {
+      if (!props.back) return
+      frame.value.focus({ preventScroll: true })
+      const { top } = frame.value.getBoundingClientRect()
+      if (top < 0 || top > innerHeight / 2) frame.value.scrollIntoView()
+    })
     onUnmounted(() => reading.abort())
 
-    async function save() {
+    const { failure, act } = attempt()
+    const save = () => act(async () => {
       const file = URL.createObjectURL(await (await ask('GET', `${path}&offset=0`)).blob())
       Object.assign(document.createElement('a'), { href: file, download: `job-${job}-${stage}-${host}.log` }).click()
       setTimeout(() => URL.revokeObjectURL(file), 60_000)
-    }
-    return { pieces, start, isFirst, isRead, problem, box, show, save, size, took, word }
+    })
+    return { pieces, start, isFirst, isRead, problem, failure, frame, box, show, save, clean, size, took, word }
   },
   template: `
-    <div class="log">
+    <div ref="frame" class="log" tabindex="-1">
       <p class="line">
         <b>{{ task.host }}</b> <span :class="['state', task.state]">{{ word(task) }}</span> <span>{{ took(task) }}</span>
         <span v-if="task.exit_code !== null">exit code {{ task.exit_code }}</span>
+        <span v-else-if="task.reason" class="cause">{{ clean(task.reason) }}</span>
         <span v-if="task.log_bytes" class="quiet">{{ size(task.log_bytes) }}</span>
-        <button v-if="pieces[0]?.text" class="second" @click="save">Save</button>
+        <span class="actions">
+          <button v-if="pieces[0]?.text" class="second" @click="save">Save</button>
+          <a v-if="back" class="button second" :href="back">Close</a>
+        </span>
       </p>
       <p v-if="isFirst" class="line cut">This is the beginning. <button class="second" @click="show(false)">Show the end</button></p>
       <p v-else-if="start > 0" class="line cut">{{ size(start) }} before this are not shown. <button class="second" @click="show(true)">Show the beginning</button></p>
-      <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
+      <p v-if="problem || failure" class="problem" role="alert">{{ problem || failure }}</p>
       <pre v-if="pieces[0]?.text" ref="box" tabindex="0" :aria-label="'Output of ' + task.host"><span v-for="piece in pieces" :key="piece.id">{{ piece.text }}</span></pre>
       <p v-else class="quiet">{{ task.state === 'PENDING' ? 'It has not started yet.' : isRead ? 'No output.' : 'No output yet.' }}</p>
     </div>`,

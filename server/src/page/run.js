@@ -3,11 +3,14 @@ import { computed, reactive, ref, watch } from './vendor/vue.js'
 import { attempt, get, live, send } from './api.js'
 import { byName, presence } from './texts.js'
 
+// Browsers have `crypto.randomUUID` only with HTTPS or on localhost.
+const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join('-')
+
 // A form for one host, or with a choice of hosts and a plan.
 export const RunForm = {
   props: { host: String, query: Object },
   setup(props) {
-    const plan = reactive({ parallel: '', tolerate: 0, timeout: '1h' })
+    const plan = reactive({ parallel: '', tolerate: 0, timeout: '1h', onFailure: 'stop' })
     const [on, line] = [ref(props.host ?? props.query?.get('on') ?? ''), ref(props.query?.get('command') ?? '')]
     // The hosts that fit `asked`, or the reason why there are none.
     const [all, asked, chosen, wrong] = [ref([]), ref(''), ref([]), ref('')]
@@ -34,14 +37,15 @@ export const RunForm = {
     const count = computed(() => props.host ? 1 : asked.value === on.value.trim() ? chosen.value.length : 0)
 
     // The same key means the same job, also if the first answer was lost.
-    let key = crypto.randomUUID()
-    watch([on, line, plan], () => { key = crypto.randomUUID() })
+    let key = newKey()
+    watch([on, line, plan], () => { key = newKey() })
     const { failure, isBusy, act } = attempt()
     const start = () => act(async () => {
-      const { parallel, ...rest } = plan
+      const { parallel, onFailure, ...rest } = plan
       const stage = { on: on.value, parallel: parallel || 0, ...rest, exec: { command: ['sh', '-c', line.value] } }
       const name = line.value.trim().split('\n')[0].slice(0, 60)
-      const job = await send('POST', 'api/jobs', { name, stage: [stage] }, { 'Idempotency-Key': key })
+      const spec = { name, keep_going: onFailure === 'keep-going', stage: [stage] }
+      const job = await send('POST', 'api/jobs', spec, { 'Idempotency-Key': key })
       location.hash = `#/jobs/${job.id}`
     })
     return { plan, on, line, chosen, wrong, failure, isBusy, choices, away, count, start, presence }
@@ -50,7 +54,12 @@ export const RunForm = {
     <form class="run" @submit.prevent="start" @keydown.ctrl.enter="$event.currentTarget.requestSubmit()">
       <template v-if="!host">
         <label class="wide">Hosts
-          <input v-model="on" name="on" placeholder="all, web-*, role=front" required autocapitalize="off" autocomplete="off" spellcheck="false"></label>
+          <input v-model="on" name="on" placeholder="all, web-*, role=front" required
+            autocapitalize="off" autocomplete="off" spellcheck="false">
+          <small>
+            Names, <code>web-*</code>, <code>h[1-3]</code>, <code>label=value</code> or <code>cluster=NAME</code>.
+            A comma adds hosts, <code>&amp;</code> restricts and <code>!</code> excludes:
+            <code>role=web,&amp;env=test,!h3</code></small></label>
         <p class="line choices">
           <button v-for="choice in choices" type="button" class="second" :aria-pressed="on === choice" @click="on = choice">{{ choice }}</button>
         </p>
@@ -69,8 +78,16 @@ export const RunForm = {
       <template v-if="!host">
         <div class="fields">
           <label>Hosts at once <input v-model.number="plan.parallel" name="parallel" type="number" min="0" placeholder="all"></label>
+          <label>On failure
+            <select :value="plan.onFailure" name="on-failure" @input="plan.onFailure = $event.target.value">
+              <option value="stop">Stop</option>
+              <option value="keep-going">Keep going</option>
+            </select>
+            <small v-if="plan.onFailure !== 'stop'">The other hosts still run. Any failure fails the job.</small>
+          </label>
           <label>Failures allowed <input v-model.number="plan.tolerate" name="tolerate" type="number" min="0" required>
-            <small>After more, no further host starts.</small></label>
+            <small>After more, no further host starts.
+              <template v-if="plan.onFailure !== 'stop'">0 means no limit.</template></small></label>
           <label>Time limit for each <input v-model.trim="plan.timeout" name="timeout" pattern="\\d+[smhd]" title="such as 30s, 5m, 1h or 2d" required></label>
         </div>
       </template>

@@ -31,6 +31,11 @@ export function size(bytes) {
 // A state in the words of the page.
 export const word = ({ state }) => state === 'CANCELED' ? 'cancelled' : state.toLowerCase()
 
+// The outcome of a task in the words of the page.
+export const taskWord = state => state === 'PENDING' ? 'waiting' : word({ state })
+
+export const counted = (count, noun) => `${count} ${noun}${count === 1 ? '' : 's'}`
+
 export const isOpen = ({ state }) => state === 'PENDING' || state === 'RUNNING'
 
 // A stage's action, as a line.
