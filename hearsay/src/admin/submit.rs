@@ -22,6 +22,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Flags of the commands that start a job.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Job")]
+#[group(skip)]
 pub(crate) struct Submit {
     /// Key of the request. The same key means the same job, so a repeated command starts nothing twice.
     #[arg(long, value_parser = key)]
