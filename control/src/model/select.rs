@@ -1,7 +1,8 @@
 //! Which hosts a stage means: `role=web,&env=test,!h3`.
 //!
 //! Terms are joined by commas: `all`, a name with `*` or ranges, or `label=value`. The plain terms form a union, each
-//! `&` term restricts it, and each `!` term excludes hosts, in whatever order they stand.
+//! `&` term restricts it, and each `!` term excludes hosts, in whatever order they stand. `|` joins alternatives within
+//! one term: `&env=test|env=dev`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,7 +24,8 @@ pub struct Select {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Term {
     operator: Operator,
-    part: Part,
+    /// Alternatives.
+    parts: Vec<Part>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,13 +63,13 @@ impl Select {
         let with = |operator| self.terms.iter().filter(move |term| term.operator == operator);
         let mut chosen = if with(Operator::Union).next().is_none() { all.clone() } else { BTreeSet::new() };
         for term in with(Operator::Union) {
-            chosen.extend(term.part.find(&hosts, &all)?);
+            chosen.extend(term.find(&hosts, &all)?);
         }
         for term in with(Operator::Restrict) {
-            chosen = &chosen & &term.part.find(&hosts, &all)?;
+            chosen = &chosen & &term.find(&hosts, &all)?;
         }
         for term in with(Operator::Exclude) {
-            for name in term.part.find(&hosts, &all)? {
+            for name in term.find(&hosts, &all)? {
                 chosen.remove(name);
             }
         }
@@ -80,6 +82,19 @@ impl Select {
 }
 
 impl Part {
+    fn parse(text: &str) -> Result<Self, String> {
+        match (text, text.split_once('=')) {
+            ("", _) => {
+                let forms = "`all`, names such as `web-*`, or `label=value`";
+                Err(format!("`on` has an empty part: write {forms}, joined by commas"))
+            }
+            ("all", _) => Ok(Self::All),
+            _ if text.starts_with('@') => Err(format!("only the command line reads `{text}`: list the hosts")),
+            (_, Some((name, value))) => Ok(Self::Label(name.to_owned(), value.to_owned())),
+            (_, None) => Ok(Self::Name(text.to_owned())),
+        }
+    }
+
     /// Returns the hosts that fit. `all` has the names of `hosts`.
     fn find<'a>(&self, hosts: &[&'a Host], all: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, String> {
         let none_fits = |what: &dyn fmt::Display| {
@@ -144,11 +159,12 @@ impl TryFrom<String> for Select {
         let (mut terms, mut names) = (Vec::new(), 0);
         for term in text.split(is_separator) {
             let term = Term::parse(term)?;
-            if let Part::Name(pattern) = &term.part {
+            for part in &term.parts {
+                let Part::Name(pattern) = part else { continue };
                 names += ranges::expand(pattern)?.len();
-            }
-            if names > ranges::NAMES_MAX {
-                return Err(format!("`on` has more than {} names: use `*` or labels", ranges::NAMES_MAX));
+                if names > ranges::NAMES_MAX {
+                    return Err(format!("`on` has more than {} names: use `*` or labels", ranges::NAMES_MAX));
+                }
             }
             terms.push(term);
         }
@@ -164,17 +180,16 @@ impl Term {
             (_, Some(rest)) => (Operator::Exclude, rest.trim_start()),
             _ => (Operator::Union, text),
         };
-        let part = match (text, text.split_once('=')) {
-            ("", _) => {
-                let forms = "`all`, names such as `web-*`, or `label=value`";
-                return Err(format!("`on` has an empty part: write {forms}, joined by commas"));
-            }
-            ("all", _) => Part::All,
-            _ if text.starts_with('@') => return Err(format!("only the command line reads `{text}`: list the hosts")),
-            (_, Some((name, value))) => Part::Label(name.to_owned(), value.to_owned()),
-            (_, None) => Part::Name(text.to_owned()),
-        };
-        Ok(Self { operator, part })
+        let parts = text.split('|').map(|part| Part::parse(part.trim()));
+        Ok(Self { operator, parts: parts.collect::<Result<_, _>>()? })
+    }
+
+    fn find<'a>(&self, hosts: &[&'a Host], all: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, String> {
+        let mut found = BTreeSet::new();
+        for part in &self.parts {
+            found.extend(part.find(hosts, all)?);
+        }
+        Ok(found)
     }
 }
 
@@ -217,13 +232,14 @@ impl From<Select> for String {
 
 impl fmt::Display for Select {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, Term { operator, part }) in self.terms.iter().enumerate() {
+        for (i, Term { operator, parts }) in self.terms.iter().enumerate() {
             let operator = match operator {
                 Operator::Union => "",
                 Operator::Restrict => "&",
                 Operator::Exclude => "!",
             };
-            write!(f, "{}{operator}{part}", if i == 0 { "" } else { "," })?;
+            let parts: Vec<String> = parts.iter().map(Part::to_string).collect();
+            write!(f, "{}{operator}{}", if i == 0 { "" } else { "," }, parts.join("|"))?;
         }
         Ok(())
     }
@@ -288,6 +304,7 @@ mod tests {
             ("h[1:2]", "h1 h2"),
             ("*[1-2]", "h1 h2"),
             ("cluster=us", "h3 h4"),
+            ("role=web,&env=prod|h[3,4]", "h2 h3"),
         ] {
             assert_eq!(choose(text, &hosts()).as_deref(), Ok(expected), "{text}");
         }

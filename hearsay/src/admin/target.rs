@@ -57,7 +57,7 @@ impl Target {
     }
 }
 
-/// Replaces each `@FILE` and `!@FILE` of a choice by the terms in that file. Relative paths begin at `folder`.
+/// Replaces each `@FILE` of a choice by the terms in that file. Relative paths begin at `folder`.
 pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
     let mut terms = Vec::new();
     for term in on.split(',') {
@@ -70,19 +70,17 @@ pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
         };
         let path = folder.join(path);
         let listed = read_list(&path)?;
-        if operator == "&" {
-            // The union of a file can restrict a choice only as the one plain term of that choice.
-            let path = path.display();
-            return Err(Error::Usage(format!("`&@{path}` is not possible: write `@{path},&TERM` instead")));
-        }
-        if operator == "!" && listed.iter().any(|term| term.starts_with(['!', '&'])) {
-            return Err(Error::Usage(format!("{} is excluded, so it cannot have `!` or `&`", path.display())));
+        if !operator.is_empty() && listed.iter().any(|term| term.starts_with(['!', '&'])) {
+            return Err(Error::Usage(format!("{} follows `{operator}`, so it cannot have `!` or `&`", path.display())));
         }
         // Without a plain term a choice means all hosts, which an empty list must not.
-        if operator.is_empty() && listed.iter().all(|term| term.starts_with(['!', '&'])) {
+        if operator != "!" && listed.iter().all(|term| term.starts_with(['!', '&'])) {
             return Err(Error::Usage(format!("{} names no host: write one on each line", path.display())));
         }
-        terms.extend(listed.into_iter().map(|term| format!("{operator}{term}")));
+        match operator {
+            "&" => terms.push(format!("&{}", listed.join("|"))),
+            _ => terms.extend(listed.into_iter().map(|term| format!("{operator}{term}"))),
+        }
     }
     Ok(if terms.is_empty() { "all".to_owned() } else { terms.join(",") })
 }
@@ -121,6 +119,7 @@ mod tests {
         let read = |on| read_lists(on, folder.path()).map_err(|error| error.to_string());
         assert_eq!(read("@a,!h[1,2]").unwrap(), "h1,h[2,3],h4,!h[1,2]");
         assert_eq!(read("role=web, !@a").unwrap(), "role=web,!h1,!h[2,3],!h4");
+        assert_eq!(read("role=web,&@a").unwrap(), "role=web,&h1|h[2,3]|h4");
         assert_eq!(read("h1,!@none").unwrap(), "h1");
         assert!(read("@none,!h1").unwrap_err().contains("names no host"));
         assert!(read("@b").unwrap_err().contains("b:1: `h[` has an invalid range"));
