@@ -94,9 +94,8 @@ impl Demo {
             let written = fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join("machine"), &name));
             written.map_err(|error| self.cannot_write(&error))?;
             let token = self.token(&client, &name).await?;
-            let free = UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).map_err(Error::failed)?;
             let api = folder.join("agent.sock").display().to_string();
-            let flags = ["--name", &name, "--bind", &free.to_string(), "--api", &api].map(str::to_owned);
+            let flags = ["--name", &name, "--bind", "127.0.0.1:0", "--api", &api].map(str::to_owned);
             self.start(&name, "agent", &flags, Some(&token))?;
         }
         let until = Instant::now() + PATIENCE;

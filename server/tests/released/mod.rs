@@ -1,4 +1,4 @@
-//! The server opens the database and task logs that release 5318529 stored.
+//! The server opens the database and task logs that release 5318529 stored, and a sample of each later schema.
 
 use std::fs;
 use std::path::Path;
@@ -83,6 +83,24 @@ async fn the_data_of_5318529_opens_whole() {
         assert_eq!(log, (200, text.to_owned()), "job {job} on {host}");
     }
     assert_eq!(client.exec(&["true"]).await, 4, "job numbers continue");
+    assert!(data.path().join("hearsay.db.1").exists(), "the old schema stays as a copy");
+    server.end().await;
+}
+
+#[tokio::test]
+async fn the_options_in_schema_2_open_whole() {
+    let data = tempfile::tempdir().unwrap();
+    let database = rusqlite::Connection::open(data.path().join("hearsay.db")).unwrap();
+    database.execute_batch(include_str!("schema-2.sql")).unwrap();
+    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let client = Client::login(&server, data.path()).await;
+    let (status, job) = client.send("POST", "/api/jobs/1/retry", &[], &Value::Null).await;
+    assert_eq!((status, &job["keep_going"]), (202, &json!(true)), "{job}");
+    let exec = json!({
+        "user": "nobody", "cwd": "/srv", "env_names": ["A"], "stdin_bytes": 5, "script_bytes": 6, "script": "exit 3",
+    });
+    let expected = json!([["first", exec], [null, { "owner": "nobody:nogroup" }]]);
+    assert_eq!(select(&job["stages"], &["name", "options"]), expected);
     server.end().await;
 }
 

@@ -24,15 +24,27 @@ impl From<toml::de::Error> for Mistake {
     }
 }
 
+impl Mistake {
+    fn explain(self, path: &Path, text: &str) -> Error {
+        let (Self(span, message), path) = (self, path.display());
+        let Some(before) = span.and_then(|span| text.get(..span.start)) else {
+            return Error::Usage(format!("{path}: {message}"));
+        };
+        let index = before.matches('\n').count();
+        // Web pages and word processors put these in place of spaces and quotes.
+        let lookalike =
+            text.lines().nth(index).and_then(|line| line.chars().find(|&it| "\u{a0}\u{200b}“”‘’".contains(it)));
+        let hint =
+            lookalike.map(|it| format!(". The line has U+{:04X}, which is no plain space or quote", u32::from(it)));
+        Error::Usage(format!("{path}:{}: {message}{}", index + 1, hint.unwrap_or_default()))
+    }
+}
+
 /// Reads a job file, and the files that it names. `values` are `NAME=VALUE` for its parameters.
 pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Vec<PrivateFile>), Error> {
     let text = input::text(path, input::FILE_MAX)?;
     let folder = path.parent().unwrap_or(Path::new(""));
-    let mut spec = parse(&text, folder, values).map_err(|Mistake(span, message)| {
-        let line = span
-            .map(|span| format!(":{}", text.as_bytes()[..span.start.min(text.len())].split(|&it| it == b'\n').count()));
-        Error::Usage(format!("{}{}: {message}", path.display(), line.unwrap_or_default()))
-    })?;
+    let mut spec = parse(&text, folder, values).map_err(|mistake| mistake.explain(path, &text))?;
     let mut private = Vec::new();
     for (stage, number) in spec.job.stage.iter_mut().zip(1..) {
         let Action::File(file) = &mut stage.action else { continue };
@@ -143,6 +155,7 @@ mod tests {
             ("parameters.x = 1", "shell = 'echo {{x}}'", &["x=a;b"], "job.toml:4: the value of `x` would be code"),
             ("parameters.x = 1", "command = ['bash', '-ec', '{{x}}']", &["x=$(a)"], "would be code"),
             ("", "command = 'uname -r'", &[], "job.toml:4: invalid type"),
+            ("", "shell = “a”", &[], "The line has U+201C"),
             ("", "script_file = 'none'", &[], "job.toml:4: cannot read"),
         ] {
             let error = load(&format!("{parameters}\n[[stage]]\non = 'h1'\nexec.{exec}\n"), values).unwrap_err();
