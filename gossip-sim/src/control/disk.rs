@@ -114,9 +114,12 @@ impl Disk {
         if self.is_full { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
-    /// Replaces the content of a file.
+    /// Replaces the content of a file. A longer one needs room.
     pub(super) fn write(&mut self, path: &Path, new: &[u8]) -> io::Result<()> {
         let node = self.find(path)?;
+        if new.len() > self.read(path)?.len() {
+            self.check_room()?;
+        }
         match &mut self.nodes[node] {
             Node::File { content, .. } => *content = new.into(),
             Node::Folder { .. } => return Err(ErrorKind::IsADirectory.into()),

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use control::host::System;
+use control::model::options::LEVEL;
 use control::session::Order;
 
 use super::disk::{Disk, File};
@@ -125,6 +126,10 @@ impl System for Process {
         Ok(created)
     }
 
+    fn reserve(&self, file: &Path, content: &[u8]) -> io::Result<()> {
+        self.disk(|disk| disk.create(file, content)).map(drop)
+    }
+
     fn overwrite(&self, file: &Path, content: &[u8]) -> io::Result<()> {
         self.disk(|disk| disk.write(file, content))?;
         self.disk(|disk| disk.sync(file))
@@ -186,7 +191,7 @@ impl System for Process {
     }
 
     fn facts(&self, _: &Path) -> String {
-        "{}".to_owned()
+        format!(r#"{{"options":{LEVEL}}}"#)
     }
 }
 

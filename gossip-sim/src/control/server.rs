@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::engine::{Answer, Change, Effect, Engine, Enrolment, Input, Problem, Refusal, Request};
+use control::engine::{Answer, Call, Change, Effect, Engine, Enrolment, Input, Problem, Refusal, Request};
 use control::model::job::State;
-use control::session::{FromHost, Hello, Log, LogSaved, Order, ToHost, Welcome};
+use control::session::{FromHost, Hello, Log, LogSaved, ToHost, Welcome};
 
 use super::base::Base;
-use super::checkers::{answer_is_saved, message_is_saved};
+use super::checkers::{answer_is_saved, has_options, kept_going, message_is_saved};
 use super::network::{Down, Network, Refused};
 use super::store::Store;
 
@@ -53,7 +53,7 @@ impl Server {
             if base.now.steady < self.starts_at {
                 return;
             }
-            self.engine = Some(Engine::load(base.now, self.store.saved()));
+            self.engine = Some(Engine::load_with(base.now, self.store.saved(), self.store.open_options()));
         }
         for (link, host, key) in network.at_server() {
             let mut is_new = false;
@@ -95,6 +95,15 @@ impl Server {
     /// A person asks for something.
     pub(super) fn request(&mut self, base: &Base, request: Request) {
         self.ask(base, request, Waiting::Person);
+    }
+
+    /// A person asks for something that has options.
+    pub(super) fn call(&mut self, base: &Base, call: Call) {
+        if let Some(engine) = &mut self.engine {
+            self.requests += 1;
+            self.waiting.insert(self.requests, Waiting::Person);
+            engine.call(base.now, self.requests, call);
+        }
     }
 
     /// A machine asks to become a host.
@@ -173,6 +182,7 @@ impl Server {
             base.count("the server's database cannot write", "");
             return self.crash(base, network, Duration::from_secs(1));
         }
+        self.store.options.extend(std::iter::from_fn(|| engine.poll_options()));
         let (changes, others): (Vec<Effect>, _) =
             effects.into_iter().partition(|effect| matches!(effect, Effect::Save(_)));
         let mut jobs = Vec::new();
@@ -190,6 +200,7 @@ impl Server {
         for job in jobs {
             let verdict = base.checkers.exclusive.saved(&self.store, job);
             base.checkers.note("exclusive", verdict);
+            base.checkers.note("keep_going", kept_going(&self.store.job(job)));
         }
         let end = if base.fault(4) { base.draw.below(others.len() as u64 + 1) as usize } else { usize::MAX };
         for effect in others.into_iter().take(end) {
@@ -235,9 +246,10 @@ impl Server {
         let Some(&link) = self.sessions.get(host) else { return };
         base.say(|| format!("server to {host}: {message:?}"));
         match &mut message {
-            ToHost::Order(Order { number, variables, .. }) => {
-                let name = self.store.former(host, *number).map(|former| self.store.name(&former.task));
-                variables.insert(TASK.to_owned(), name.unwrap_or_default());
+            ToHost::Order(order) => {
+                base.checkers.note("options", has_options(host, order));
+                let name = self.store.former(host, order.number).map(|former| self.store.name(&former.task));
+                order.variables.insert(TASK.to_owned(), name.unwrap_or_default());
             }
             ToHost::Forget(order) => {
                 self.store.sync(host, *order);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use control::engine::{Change, Former, Saved, SavedJob};
 use control::model::host::Host;
 use control::model::job::{Job, JobId, Stage, Task};
+use control::model::options::JobOptions;
 
 use super::checkers::{Checkers, Verdict, job_stays, stage_stays, task_stays};
 
@@ -18,6 +19,8 @@ pub(super) struct Store {
     /// Keys of removed hosts.
     removed: BTreeSet<String>,
     pub(super) jobs: BTreeMap<JobId, Job>,
+    /// Only of the jobs that have any.
+    pub(super) options: BTreeMap<JobId, JobOptions>,
     stages: BTreeMap<(JobId, u32), Stage>,
     pub(super) tasks: BTreeMap<Key, Task>,
     /// Tasks by host and order.
@@ -141,6 +144,12 @@ impl Store {
         let (begin, end) = ((id, 0, String::new()), (id + 1, 0, String::new()));
         let tasks = self.tasks.range(begin..end).map(|(_, task)| task.clone()).collect();
         SavedJob { job: self.jobs[&id].clone(), stages, tasks }
+    }
+
+    /// Returns the options of the open jobs.
+    pub(super) fn open_options(&self) -> BTreeMap<JobId, JobOptions> {
+        let open = self.options.iter().filter(|(id, _)| self.jobs[id].state.is_open());
+        open.map(|(&id, options)| (id, options.clone())).collect()
     }
 
     /// Returns what a restart loads.

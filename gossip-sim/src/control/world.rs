@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use control::engine::{Input, Request, Submission};
+use control::engine::{Call, Input, Request, Submission};
 use control::model::action::{Action, Exec};
 use control::model::job::{NewJob, NewStage};
+use control::model::options::{JobOptions, StageOptions};
 
 use super::Outcome;
 use super::base::{Base, Trace};
-use super::checkers::{all_ended, all_work};
+use super::checkers::{KEEP_GOING, all_ended, all_work, host_options};
 use super::faults::Faults;
 use super::host::Host;
 use super::network::Network;
@@ -97,13 +98,44 @@ impl World {
         let who = "olga".to_owned();
         let last = self.server.store.jobs.last_key_value().map_or(0, |(&id, _)| id);
         let job = (last + 1).saturating_sub(self.base.draw.below(5));
-        let request = match self.base.draw.below(100) {
-            0..10 => Request::Submit(self.submission()),
-            10..13 => Request::Cancel { who, job },
-            13 if self.server.store.jobs.contains_key(&job) => Request::Retry { who, job: self.server.store.job(job) },
-            _ => return,
-        };
-        self.server.request(&self.base, request);
+        match self.base.draw.below(100) {
+            0..5 => {
+                let submission = self.submission();
+                self.server.request(&self.base, Request::Submit(submission));
+            }
+            5..10 => {
+                let mut submission = self.submission();
+                let options = self.add_options(&mut submission.job);
+                self.base.count("jobs with options", &submission.job.name);
+                self.server.call(&self.base, Call::Submit(submission, options));
+            }
+            10..13 => self.server.request(&self.base, Request::Cancel { who, job }),
+            13..15 if self.server.store.jobs.contains_key(&job) => {
+                let (options, job) = (self.server.store.options.get(&job).cloned(), self.server.store.job(job));
+                match options {
+                    Some(options) => self.server.call(&self.base, Call::Retry { who, job, options }),
+                    None => self.server.request(&self.base, Request::Retry { who, job }),
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Draws options for a job, and marks the job so that the checkers know them.
+    fn add_options(&mut self, job: &mut NewJob) -> JobOptions {
+        let (draw, mut options) = (&mut self.base.draw, JobOptions::default());
+        if draw.chance(70) {
+            (options.keep_going, job.name) = (true, KEEP_GOING.to_owned());
+        }
+        for stage in &mut job.stage {
+            if let Action::Exec(exec) = &mut stage.action {
+                exec.command.extend(draw.chance(60).then(|| draw.below(1000).to_string()));
+            }
+            let mut stage_options = StageOptions::default();
+            stage_options.host = host_options(&stage.action);
+            options.stages.push(stage_options);
+        }
+        options
     }
 
     fn submission(&mut self) -> Submission {

@@ -4,8 +4,10 @@ mod ended;
 mod exclusive;
 mod final_states;
 mod jobs;
+mod keep_going;
 mod logs;
 mod once;
+mod options;
 mod recovery;
 mod saved;
 
@@ -13,8 +15,10 @@ pub(super) use ended::Ended;
 pub(super) use exclusive::Exclusive;
 pub(super) use final_states::{job_stays, stage_stays, task_stays};
 pub(super) use jobs::all_ended;
+pub(super) use keep_going::{KEEP_GOING, kept_going};
 pub(super) use logs::{Logs, content};
 pub(super) use once::Once;
+pub(super) use options::{has_options, host_options};
 pub(super) use recovery::{all_work, is_rightly_old};
 pub(super) use saved::{answer_is_saved, message_is_saved};
 

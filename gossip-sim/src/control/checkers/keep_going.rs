@@ -1,0 +1,42 @@
+//! In a job with `keep_going` all hosts run, a host that failed starts no later stage, and any failure fails the job.
+
+use control::engine::SavedJob;
+use control::model::job::{State, Task};
+
+use super::Verdict;
+
+/// Name of the jobs that are submitted with `keep_going`. Their retries have it too.
+pub(in super::super) const KEEP_GOING: &str = "keep going";
+
+/// Checks a job that has ended.
+pub(in super::super) fn kept_going(saved: &SavedJob) -> Verdict {
+    let SavedJob { job, stages, tasks } = saved;
+    if job.name != KEEP_GOING || job.state.is_open() {
+        return Ok(());
+    }
+    let failed_before = |task: &Task| {
+        tasks
+            .iter()
+            .any(|other| other.host == task.host && other.stage < task.stage && other.state != State::Successful)
+    };
+    if let Some(task) = tasks.iter().find(|task| task.order_number.is_some() && failed_before(task)) {
+        return Err(format!("a host went on after a failure: {task:?}"));
+    }
+    if job.cancelled_at.is_some() {
+        return Ok(());
+    }
+    let is_complete = tasks.iter().all(|task| task.state == State::Successful);
+    if job.state != if is_complete { State::Successful } else { State::Failed } {
+        return Err(format!("job {} is {}, and has these tasks: {tasks:?}", job.id, job.state.name()));
+    }
+    // Only a stage with more failures than its `tolerate` stops the other hosts.
+    let is_left_out = |task: &Task| task.state == State::Canceled && task.start_by.is_none();
+    let failures = |stage: u32| {
+        tasks.iter().filter(|task| task.stage == stage && task.state != State::Successful && !is_left_out(task)).count()
+    };
+    let is_stopped = stages.iter().any(|stage| stage.tolerate > 0 && failures(stage.number) > stage.tolerate as usize);
+    match tasks.iter().find(|task| is_left_out(task) && !failed_before(task)) {
+        Some(task) if !is_stopped => Err(format!("a host that had not failed was left out: {task:?}")),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,28 @@
+//! An order carries the options that its stage was submitted with, also after a restart of the server and in a retry.
+
+use control::model::action::Action;
+use control::model::options::{HostOptions, Work};
+use control::session::Order;
+
+use super::Verdict;
+
+/// Returns the options that go with an action. They follow from its arguments, so no checker trusts the stored ones.
+pub(in super::super) fn host_options(action: &Action) -> HostOptions {
+    let mut options = HostOptions::default();
+    if let Action::Exec(exec) = action
+        && let Some(mark) = exec.command.get(1)
+    {
+        options.user = Some(format!("user{mark}"));
+        options.env.insert("MARK".to_owned(), mark.clone());
+        options.stdin = Some([b"\xff", mark.as_bytes()].concat());
+    }
+    options
+}
+
+/// Checks an order that leaves the server.
+pub(in super::super) fn has_options(host: &str, order: &Order) -> Verdict {
+    match Work::from_json(&order.action) {
+        Ok(work) if work.options == host_options(&work.action) => Ok(()),
+        _ => Err(format!("order {} of {host} has other options than its stage: {}", order.number, order.action)),
+    }
+}
