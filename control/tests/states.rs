@@ -819,8 +819,8 @@ fn a_job_file_with_an_unknown_key_or_without_an_action_is_refused() {
         ("on = 'all'", "a stage needs an action"),
         ("on = 'all', reboot = {}, exec = { command = ['true'] }", "a stage has one action: write a stage for each"),
         (
-            "on = 'all', timeout = '5 minutes', exec = { command = ['true'] }",
-            "`5 minutes` is not a duration such as 30s, 5m, 1h or 2d",
+            "on = 'all', timeout = '5 moments', exec = { command = ['true'] }",
+            "`5 moments` is not a duration such as 30s, 5m, 1h or 2d",
         ),
         ("on = 'h1,,h2', exec = { command = ['true'] }", "`on` has an empty part"),
     ] {

@@ -4,6 +4,7 @@
 //! cannot read the environment of a process, but they can read its command line. The token itself is never sent.
 //! Each side sends a random number, and the other answers with a hash of the token and both numbers.
 
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use rustix::rand::{GetRandomFlags, getrandom};
 use sha2::{Digest, Sha256};
 
@@ -57,9 +58,15 @@ impl Token {
     /// Returns the proof of `side`, given the challenges of the node and of the master.
     #[must_use]
     pub fn prove(&self, side: Side, node: &Challenge, master: &Challenge) -> Proof {
-        // Everything after the token has a fixed length, so a longer message with a valid hash is no proof.
+        // Released nodes compute this hash, so it cannot become an HMAC. Everything after the token has a fixed length,
+        // so a longer message with a valid hash is no proof.
         let hash = Sha256::new().chain_update(&self.0).chain_update([side as u8]);
         hash.chain_update(node).chain_update(master).finalize().into()
+    }
+
+    /// Returns HMAC-SHA-256 over a message, with this token as the key.
+    pub(crate) fn authenticate(&self, message: &[u8]) -> Hmac<Sha256> {
+        Hmac::new_from_slice(self.0.as_bytes()).expect("HMAC takes a key of any length").chain_update(message)
     }
 }
 
@@ -84,6 +91,13 @@ pub fn challenge() -> Challenge {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn messages_are_authenticated_as_in_test_case_2_of_rfc_4231() {
+        let tag = Token::new("Jefe".to_owned()).authenticate(b"what do ya want for nothing?").finalize().into_bytes();
+        let tag: String = tag.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(tag, "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843");
+    }
 
     #[test]
     fn a_proof_holds_for_one_side_one_token_and_one_pair_of_challenges() {

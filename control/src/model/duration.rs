@@ -1,7 +1,8 @@
-//! Durations as text: `30s`, `5m`, `1h`, `2d`. For `#[serde(with = "…")]`.
+//! Durations as text: `30s`, `5m`, `1h30m`, `2d`. For `#[serde(with = "…")]`.
 
 use std::time::Duration;
 
+use humantime::DurationError;
 use serde::{Deserialize, Deserializer, Serializer, de};
 
 /// Units with their length in seconds.
@@ -10,17 +11,26 @@ const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)
 /// Longest duration: a year.
 const SECONDS_MAX: u64 = 366 * 86_400;
 
-/// Reads a duration.
+/// Most digits of a text. With more, humantime can reach the largest `Duration`, and panics beyond it.
+const DIGITS_MAX: usize = 11;
+
+/// Reads a duration in the grammar of humantime, such as `90s`, `1h 30m`, `1.5h` or `2weeks`.
 ///
 /// # Errors
-/// The text is not a whole number with a unit, or means more than a year.
+/// The text is not a duration, is not a whole number of seconds, or means more than a year.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let found =
-        UNITS.iter().find_map(|&(unit, seconds)| Some((text.strip_suffix(unit)?.parse::<u64>().ok()?, seconds)));
-    let (count, unit) = found.ok_or_else(|| format!("`{text}` is not a duration such as 30s, 5m, 1h or 2d"))?;
-    match count.checked_mul(unit) {
-        Some(seconds) if seconds <= SECONDS_MAX => Ok(Duration::from_secs(seconds)),
-        _ => Err(format!("`{text}` is longer than a year")),
+    let unsigned = text.strip_prefix('+').unwrap_or(text);
+    if unsigned.trim_start_matches('0').bytes().filter(u8::is_ascii_digit).count() > DIGITS_MAX {
+        return Err(format!("`{text}` is longer than a year, or has too many digits"));
+    }
+    match humantime::parse_duration(unsigned) {
+        Ok(duration) if duration.as_secs() > SECONDS_MAX => Err(format!("`{text}` is longer than a year")),
+        Ok(duration) if duration.subsec_nanos() == 0 => Ok(duration),
+        // The latter is also the error for a fraction that the unit cannot express.
+        Ok(_) | Err(DurationError::NumberOverflow) => {
+            Err(format!("`{text}` is not a whole number of seconds: round it, as in 1s or 90s"))
+        }
+        Err(_) => Err(format!("`{text}` is not a duration such as 30s, 5m, 1h or 2d")),
     }
 }
 
@@ -71,5 +81,32 @@ pub mod option {
     /// See [`parse`].
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
         Option::<String>::deserialize(deserializer)?.map(|text| parse(&text).map_err(de::Error::custom)).transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_of_5318529_keep_their_meaning_beside_the_new_ones() {
+        let released = [("0s", 0), ("30s", 30), ("+5m", 300), ("0000000000001h", 3600), ("366d", SECONDS_MAX)];
+        let new = [("1h30m", 5400), ("1.5h", 5400), ("2 weeks", 1_209_600), ("2000ms", 2)];
+        for (text, seconds) in released.into_iter().chain(new) {
+            assert_eq!(parse(text), Ok(Duration::from_secs(seconds)), "{text}");
+        }
+    }
+
+    #[test]
+    fn nothing_is_rounded_and_nothing_overflows() {
+        for (texts, reason) in [
+            (&["500ms", "1.5s", "1ns", "0.0001h"][..], "whole number of seconds"),
+            (&["367d", "2y", "18446744073709551615s 1000000000ns"], "longer than a year"),
+            (&["", "5", "-1s", "++1s", "s", "1x"], "not a duration"),
+        ] {
+            for text in texts {
+                assert!(parse(text).is_err_and(|error| error.contains(reason)), "{text}: {:?}", parse(text));
+            }
+        }
     }
 }

@@ -8,17 +8,18 @@
 //! | 4 | index of the fault |
 //! | 4 | 0 for sleep, 1 for leave, 2 for crash |
 //! | 8 | duration of a sleep, nanoseconds |
-//! | 32 | proof of the run's token over the four numbers before |
+//! | 32 | HMAC-SHA-256 over all bytes before, with the run's token as its key |
 //!
 //! An order is valid for one life of one node, and only if its sequence number is higher than all before. So a
 //! captured one cannot be used again.
 
 use std::time::Duration;
 
+use hmac::Mac as _;
 use netem::spec::Span;
 
 use super::extended::Outage;
-use crate::token::{Challenge, Side, Token};
+use crate::token::Token;
 
 const MAGIC: &[u8; 8] = b"hs-order";
 
@@ -53,20 +54,16 @@ impl DatagramOrder {
         };
         let address = (u128::from(self.life) << 64 | u128::from(self.sequence)).to_be_bytes();
         let action = (u128::from(self.fault) << 96 | u128::from(kind) << 64 | duration.as_nanos()).to_be_bytes();
-        [&MAGIC[..], &address, &action, &token.prove(Side::Master, &address, &action)].concat()
+        let message = [&MAGIC[..], &address, &action].concat();
+        [&message[..], &token.authenticate(&message).finalize().into_bytes()].concat()
     }
 
     /// Returns the order in a datagram, if it is one and its sender knows the token.
     #[must_use]
     pub fn decode(datagram: &[u8], token: &Token) -> Option<Self> {
-        let (address, rest): (&Challenge, _) = datagram.strip_prefix(MAGIC)?.split_first_chunk()?;
-        let (action, proof): (&Challenge, _) = rest.split_first_chunk()?;
-        let expected = token.prove(Side::Master, address, action);
-        // The time of the comparison must not tell how much of a guess was right.
-        let difference = expected.iter().zip(proof).fold(0, |difference, (a, b)| difference | (a ^ b));
-        if proof.len() != expected.len() || difference != 0 {
-            return None;
-        }
+        let (address, rest) = datagram.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let (action, tag) = rest.split_first_chunk()?;
+        token.authenticate(&datagram[..datagram.len() - tag.len()]).verify_slice(tag).ok()?;
         let (address, action) = (u128::from_be_bytes(*address), u128::from_be_bytes(*action));
         let outage = match (action >> 64) as u32 {
             0 => Outage::Sleep(Span::new(Duration::from_nanos(action as u64)).ok()?),

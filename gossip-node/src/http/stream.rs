@@ -107,7 +107,8 @@ impl App {
             let _open = &permit;
             Ok::<_, Infallible>(message)
         });
-        Sse::new(messages).keep_alive(KeepAlive::new().interval(PULSE)).into_response()
+        // nginx holds back a response until its buffer is full, unless this header is present.
+        ([("x-accel-buffering", "no")], Sse::new(messages).keep_alive(KeepAlive::new().interval(PULSE))).into_response()
     }
 }
 

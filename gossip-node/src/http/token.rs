@@ -12,6 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use rand::TryRng as _;
 use rand::rngs::SysRng;
+use subtle::ConstantTimeEq as _;
 
 use super::listener::Peer;
 use super::{Problem, page};
@@ -54,8 +55,7 @@ impl Token {
     fn is_in(&self, headers: &HeaderMap) -> bool {
         let given = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
         let Some((scheme, given)) = given.and_then(|value| value.split_at_checked(SCHEME.len())) else { return false };
-        let difference = given.iter().zip(self.0.as_bytes()).fold(0, |sum, (a, b)| sum | (a ^ b));
-        scheme.eq_ignore_ascii_case(SCHEME.as_bytes()) && given.len() == self.0.len() && difference == 0
+        scheme.eq_ignore_ascii_case(SCHEME.as_bytes()) && given.ct_eq(self.0.as_bytes()).into()
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
 use serde::Serialize;
+use subtle::ConstantTimeEq as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -271,6 +272,5 @@ async fn finish(pending: &mut Option<Pending>) -> Outcome {
 
 /// Compares all bytes, so that the time does not tell how many are right.
 fn is_same(token: &str, given: &str) -> bool {
-    let pairs = token.bytes().zip(given.bytes());
-    token.len() == given.len() && pairs.fold(0, |differences, (a, b)| differences | (a ^ b)) == 0
+    token.as_bytes().ct_eq(given.as_bytes()).into()
 }
