@@ -8,7 +8,9 @@
 //!
 //! Readers of the API have their own connections to the database.
 
+mod address;
 mod api;
+mod certificate;
 mod driver;
 mod feed;
 mod follower;
@@ -23,7 +25,7 @@ mod store;
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read as _, Seek as _, Write as _};
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -32,11 +34,12 @@ use std::thread::{self, JoinHandle};
 use gossip_node::Agent;
 use rustix::fs::{FlockOperation, flock};
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use api::App;
-use api::listener::{self, Tls};
+use address::Advertised;
+use api::{App, listener};
+use certificate::Certificate;
 use driver::{Driver, Message, Shared};
 use identity::Identity;
 use sessions::Sessions;
@@ -70,11 +73,34 @@ pub struct Config {
     pub keyring: Option<PathBuf>,
 }
 
+/// Settings beside [`Config`].
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// `NAME` or `NAME:PORT` at which hosts reach [`Config::listen`], for join tokens and gossip. Without it, that is
+    /// an address of this machine.
+    pub advertise: Option<String>,
+    /// Serves the API without encryption on any address, for a proxy on another machine.
+    pub plain_http: bool,
+}
+
+/// Checks the files of a certificate and its key, as [`Server::reload`] does. Returns the fingerprint.
+///
+/// # Errors
+/// A file cannot be read, they do not belong together, or the certificate is not valid now.
+pub fn check_certificate(certificate: &Path, key: &Path) -> Result<String, Error> {
+    Certificate::open_valid(certificate, key).map(|certificate| certificate.fingerprint())
+}
+
 /// A running server.
 #[derive(Debug)]
 pub struct Server {
     http: SocketAddr,
     fingerprint: Option<String>,
+    /// The files of the API's certificate and key.
+    files: Option<(PathBuf, PathBuf)>,
+    /// The certificate for new connections to the API.
+    tls: Option<watch::Sender<Certificate>>,
     agents: String,
     driver: mpsc::Sender<Message>,
     thread: JoinHandle<()>,
@@ -88,17 +114,22 @@ impl Server {
     /// # Errors
     /// A folder, file or address cannot be used.
     pub async fn start(config: Config) -> Result<Self, Error> {
-        let Config { data, database, http, listen, certificate, join, keyring } = config;
+        Self::start_with(config, Options::default()).await
+    }
+
+    /// Like [`start`](Self::start), with more settings.
+    ///
+    /// # Errors
+    /// A folder, file or address cannot be used.
+    pub async fn start_with(config: Config, options: Options) -> Result<Self, Error> {
+        let Config { data, database, http, listen, certificate: files, join, keyring } = config;
+        let advertised = options.advertise.as_deref().map(Advertised::parse).transpose()?;
         let folder = fs::DirBuilder::new().recursive(true).mode(0o700).create(&data);
         folder.map_err(|error| Error(format!("cannot make the folder {}: {error}", data.display())))?;
         let lock = lock(&data)?;
-        let identity = Identity::open(&data.join("identity.pem"))?;
-        let tls = match &certificate {
-            Some(files) => Some(Tls::open(files)?),
-            None if http.ip().is_loopback() => None,
-            None => Some(Tls::new(identity.pem.as_bytes(), identity.pem.as_bytes(), "identity.pem")?),
-        };
-        let fingerprint = tls.as_ref().map(|tls| secret::fingerprint(&tls.certificate));
+        let identity = Identity::open(&data.join("identity.pem"), advertised.as_ref().map(|it| it.host.as_str()))?;
+        let tls = Certificate::choose(http, files.as_ref(), options.plain_http, &identity.certificate)?;
+        let (fingerprint, tls) = (tls.as_ref().map(Certificate::fingerprint), tls.map(watch::Sender::new));
         let place = Place::new(database, &data)?;
         let (folder, same) = (data.clone(), place.clone());
         let opened = spawn_blocking(move || open(&folder, &same)).await;
@@ -106,9 +137,9 @@ impl Server {
 
         let (http_listener, http) = bind(http).await?;
         let keyring = if join.is_empty() && keyring.is_none() { Some(presence::own_keyring(&data)?) } else { keyring };
-        let gossip = presence::join(&data, listen, join, keyring.clone()).await?;
+        let gossip = presence::join(&data, listen, advertised.as_ref(), join, keyring.clone()).await?;
         let (agents_listener, listen) = bind(listen).await?;
-        let agents = reachable(listen).to_string();
+        let agents = address::for_tokens(listen, advertised.as_ref());
         let (driver, inputs) = mpsc::channel(driver::BATCH);
         let shared = Arc::new(Shared::default());
         let app = App {
@@ -119,7 +150,7 @@ impl Server {
             data: data.clone(),
             agents: agents.clone(),
             gossip_port: gossip.address().port(),
-            certificate: identity.certificate,
+            certificate: identity.certificate.der.to_vec(),
             failures: Mutex::new(HashMap::new()),
         };
         let sessions = Sessions::new(driver.clone(), keyring);
@@ -142,9 +173,26 @@ impl Server {
         let thread = thread::Builder::new().name("driver".to_owned()).spawn(work).map_err(no_thread)?;
         let mut servers = JoinSet::new();
         servers.spawn(sessions);
-        servers.spawn(listener::serve(http_listener, tls.map(|tls| tls.acceptor), api::router(Arc::new(app))));
+        servers.spawn(listener::serve(
+            http_listener,
+            tls.as_ref().map(watch::Sender::subscribe),
+            api::router(Arc::new(app)),
+        ));
         servers.spawn(presence::watch(gossip.clone(), driver.clone(), shared));
-        Ok(Self { http, fingerprint, agents, driver, thread, gossip, servers })
+        Ok(Self { http, fingerprint, files, tls, agents, driver, thread, gossip, servers })
+    }
+
+    /// Reads the files of [`Config::certificate`] again, for new connections. Returns false if there are none.
+    ///
+    /// # Errors
+    /// Those of [`check_certificate`]. The server keeps its certificate.
+    pub async fn reload(&mut self) -> Result<bool, Error> {
+        let (Some((certificate, key)), Some(tls)) = (self.files.clone(), &self.tls) else { return Ok(false) };
+        let read = spawn_blocking(move || Certificate::open_valid(&certificate, &key)).await;
+        let certificate = read.map_err(|error| Error(format!("cannot read the certificate: {error}")))??;
+        self.fingerprint = Some(certificate.fingerprint());
+        tls.send_replace(certificate);
+        Ok(true)
     }
 
     /// Returns the address of the API.
@@ -234,22 +282,4 @@ async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
     };
     let wrong = |error: std::io::Error| Error(format!("cannot listen at {address}: {error}. Name another address"));
     bind.await.map_err(wrong)
-}
-
-/// Returns an address at which others reach a socket: for `0.0.0.0` that from which this machine would send.
-fn reachable(mut address: SocketAddr) -> SocketAddr {
-    if address.ip().is_unspecified() {
-        let (own, other): (IpAddr, &str) =
-            if address.is_ipv4() { (address.ip(), "192.0.2.1:9") } else { (address.ip(), "[2001:db8::1]:9") };
-        // Connecting a UDP socket sends nothing.
-        let route = || {
-            let socket = UdpSocket::bind((own, 0))?;
-            socket.connect(other)?;
-            socket.local_addr()
-        };
-        let loopback =
-            if address.is_ipv4() { IpAddr::from([127, 0, 0, 1]) } else { IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1]) };
-        address.set_ip(route().map_or(loopback, |own| own.ip()));
-    }
-    address
 }

@@ -9,9 +9,11 @@ use std::time::Duration;
 use gossip_node::{Agent, Config, State};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
+use tracing::warn;
 
+use crate::address::{Advertised, reachable};
 use crate::driver::{Message, Shared};
-use crate::{Error, identity, reachable, secret};
+use crate::{Error, identity, secret};
 
 /// Time between two looks at the members.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -30,14 +32,30 @@ pub(crate) fn own_keyring(data: &Path) -> Result<PathBuf, Error> {
 pub(crate) async fn join(
     data: &Path,
     address: SocketAddr,
+    advertised: Option<&Advertised>,
     join: Vec<String>,
     keyring: Option<PathBuf>,
 ) -> Result<Agent, Error> {
     let mut config = Config::new(address.to_string());
-    config.advertise = address.ip().is_unspecified().then(|| reachable(address).to_string());
     (config.join, config.keyring) = (join, keyring);
     config.data = Some(data.to_owned());
-    let joined = Agent::start(config).await;
+    let start = async |advertise| {
+        let mut config = config.clone();
+        config.advertise = advertise;
+        Agent::start(config).await
+    };
+    let own = address.ip().is_unspecified().then(|| reachable(address).to_string());
+    let joined = match advertised {
+        None => start(own).await,
+        Some(advertised) => match start(Some(advertised.to_string())).await {
+            // Only the hosts may be able to resolve the name, and jobs do not depend on gossip.
+            Err(gossip_node::Error::Config { key: "advertise", reason }) if !advertised.is_ip() => {
+                warn!("gossip announces this machine's own address in place of {advertised}: {reason}");
+                start(own).await
+            }
+            joined => joined,
+        },
+    };
     joined.map(|(agent, _)| agent).map_err(|error| Error(format!("cannot join the gossip network: {error}")))
 }
 

@@ -39,11 +39,6 @@ pub(crate) fn hash(text: &str) -> String {
     })
 }
 
-/// Returns the fingerprint of a certificate, as browsers and `openssl x509 -fingerprint -sha256` show it.
-pub(crate) fn fingerprint(certificate: &[u8]) -> String {
-    Sha256::digest(certificate).iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":")
-}
-
 /// Returns the hash of a password. It takes long on purpose.
 pub(crate) fn hash_password(password: &str) -> Result<String, Error> {
     let hash = Argon2::default().hash_password(password.as_bytes());

@@ -46,6 +46,23 @@ impl JoinToken {
         let (host, _) = self.server.rsplit_once(':')?;
         self.gossip_port.map(|port| format!("{host}:{port}"))
     }
+
+    /// Returns this token as the successor of the one with which a host enrolled, or `None` if it is for another
+    /// enrolment. Only secret and certificate count, so that the server can move.
+    ///
+    /// A server that had one port for sessions and gossip is assumed to have one still, unless the token names another.
+    #[must_use]
+    pub fn succeeding(&self, enrolled: &Self) -> Option<Self> {
+        let had_one_port = enrolled.gossip_port.is_some() && enrolled.gossip_port == enrolled.port();
+        let follows = had_one_port && self.gossip_port == enrolled.gossip_port;
+        let gossip_port = if follows { self.port() } else { self.gossip_port };
+        (self.secret == enrolled.secret && self.certificate == enrolled.certificate)
+            .then(|| Self { gossip_port, ..self.clone() })
+    }
+
+    fn port(&self) -> Option<u16> {
+        self.server.rsplit_once(':')?.1.parse().ok()
+    }
 }
 
 impl fmt::Display for JoinToken {
@@ -104,6 +121,21 @@ mod tests {
             assert_eq!(token.to_string().parse(), Ok(token.clone()));
             assert_eq!(token.gossip_address().as_deref(), gossip);
             assert!(!format!("{token:?}").contains(&token.secret_text()));
+        }
+    }
+
+    #[test]
+    fn a_token_with_another_address_belongs_to_the_same_enrolment() {
+        let token = |text: &str| format!("hearsay1:{text}").parse::<JoinToken>().unwrap();
+        for (enrolled, given, seed) in [
+            ("a:1:AQID.MIIB.1", "b:2:AQID.MIIB.1", Some("b:2")),
+            ("a:1:AQID.MIIB.1", "b:2:AQID.MIIB.3", Some("b:3")),
+            ("a:1:AQID.MIIB.4", "b:2:AQID.MIIB.4", Some("b:4")),
+            ("a:1:AQID.MIIB.1", "a:1:AQIE.MIIB.1", None),
+            ("a:1:AQID.MIIB.1", "a:1:AQID.MIIC.1", None),
+        ] {
+            let successor = token(given).succeeding(&token(enrolled));
+            assert_eq!(successor.map(|token| token.gossip_address().unwrap()).as_deref(), seed, "{given}");
         }
     }
 

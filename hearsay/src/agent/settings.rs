@@ -186,8 +186,8 @@ impl Sources {
             settings.config.name = rustix::system::uname().nodename().to_str().ok().map(str::to_owned);
         }
         #[cfg(feature = "tasks")]
-        if settings.own.server.is_some() {
-            crate::tasks::join_network(&mut settings.config);
+        if let Some(token) = &settings.own.server {
+            crate::tasks::join_network(token, &mut settings.config);
         }
         Ok(settings)
     }

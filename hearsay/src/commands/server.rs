@@ -3,14 +3,18 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use clap::builder::BoolishValueParser;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sd_notify::NotifyState;
-use server::{Config, Server};
+use server::{Config, Options, Server};
 use tokio::signal::unix::{SignalKind, signal};
-use tracing::info;
+use tracing::{error, info};
 
 use crate::agent::log::{self, Log};
 use crate::error::Error;
+use crate::output;
+
+const NO_FILES: &str = "there is no --certificate to reload, and other settings need a restart";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -26,12 +30,22 @@ pub(crate) struct Arguments {
     /// Address for agents.
     #[arg(long, value_name = "ADDRESS", default_value = "0.0.0.0:7481", env = "HEARSAY_LISTEN")]
     listen: SocketAddr,
-    /// Certificate of the API, a file in the format PEM. Default: one that the server makes.
+    /// Name or address at which hosts reach --listen, for join tokens and gossip. With a DNS name the server can move.
+    /// Default: an address of this machine.
+    #[arg(long, value_name = "NAME[:PORT]", env = "HEARSAY_ADVERTISE")]
+    advertise: Option<String>,
+    /// Do not encrypt the API on any address. Only for a proxy on another machine, in a network that you trust.
+    #[arg(long, env = "HEARSAY_PLAIN_HTTP", value_parser = BoolishValueParser::new())]
+    plain_http: bool,
+    /// Certificate of the API, a file in the format PEM. SIGHUP reads it again. Default: one that the server makes.
     #[arg(long, value_name = "FILE", requires = "certificate_key", env = "HEARSAY_CERTIFICATE")]
     certificate: Option<PathBuf>,
     /// Key of this certificate.
     #[arg(long, value_name = "FILE", requires = "certificate", env = "HEARSAY_CERTIFICATE_KEY")]
     certificate_key: Option<PathBuf>,
+    /// Only check that SIGHUP would accept the certificate and its key, and exit.
+    #[arg(long)]
+    check_certificate: bool,
     /// Members of the gossip network that the hosts have already, separated by commas. Default: the server begins one.
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', env = "HEARSAY_JOIN")]
     join: Vec<String>,
@@ -42,17 +56,23 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self) -> Result<(), Error> {
+        let Self { data, database, http, listen, certificate, certificate_key, join, keyring, .. } = self;
+        let certificate = certificate.zip(certificate_key);
+        if self.check_certificate {
+            return check(certificate);
+        }
+        let mut hangup = signal(SignalKind::hangup()).map_err(Error::failed)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(Error::failed)?;
         let mut terminate = signal(SignalKind::terminate()).map_err(Error::failed)?;
         let log = Log::start(log::parse("info")?)?;
         // Each agent has a connection, and the usual limit is 1024 files.
         let files = getrlimit(Resource::Nofile);
         let _ = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files });
-        let Self { data, database, http, listen, certificate, certificate_key, join, keyring } = self;
-        let certificate = certificate.zip(certificate_key);
         let password = data.join("first-password");
         let config = Config { data, database, http, listen, certificate, join, keyring };
-        let mut server = Server::start(config).await.map_err(Error::failed)?;
+        let mut options = Options::default();
+        (options.advertise, options.plain_http) = (self.advertise, self.plain_http);
+        let mut server = Server::start_with(config, options).await.map_err(Error::failed)?;
         let (http, agents) = (server.http(), server.agents());
         match server.fingerprint() {
             Some(fingerprint) => info!(api = %format!("https://{http}"), fingerprint, agents, "serving"),
@@ -63,14 +83,31 @@ impl Arguments {
         }
         // Without systemd there is nobody to notify.
         let _ = sd_notify::notify(&[NotifyState::Ready]);
-        let result = tokio::select! {
-            _ = interrupt.recv() => Ok(()),
-            _ = terminate.recv() => Ok(()),
-            () = server.failed() => Err(Error::failed("the server has ended by itself: see its log")),
+        let result = loop {
+            tokio::select! {
+                _ = hangup.recv() => reload(&mut server).await,
+                _ = interrupt.recv() => break Ok(()),
+                _ = terminate.recv() => break Ok(()),
+                () = server.failed() => break Err(Error::failed("the server has ended by itself: see its log")),
+            }
         };
         let _ = sd_notify::notify(&[NotifyState::Stopping]);
         server.end().await;
         log.flush();
         result
+    }
+}
+
+fn check(files: Option<(PathBuf, PathBuf)>) -> Result<(), Error> {
+    let Some((certificate, key)) = files else { return output::print(NO_FILES) };
+    let fingerprint = server::check_certificate(&certificate, &key).map_err(Error::failed)?;
+    output::print(format_args!("{} is valid, with the fingerprint {fingerprint}", certificate.display()))
+}
+
+async fn reload(server: &mut Server) {
+    match server.reload().await {
+        Ok(true) => info!(fingerprint = server.fingerprint(), "reloaded the certificate"),
+        Ok(false) => info!("{NO_FILES}"),
+        Err(reason) => error!("the old certificate stays in use: {reason}"),
     }
 }

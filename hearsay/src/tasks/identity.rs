@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! lock       held by the agent, with its process number
-//! server     join token and key, as `server.new` until the server has granted them
+//! server     join token of the enrolment and key, as `server.new` until the server has granted them
 //! keyring    key of the gossip network, as the server sent it
 //! machine    identity of the machine, if /etc/machine-id does not serve
 //! orders/    see `control/src/host/orders.rs`
@@ -11,6 +11,7 @@
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, Read as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use control::host::Orders;
@@ -36,6 +37,9 @@ const LINE_MAX: u64 = 64 << 10;
 
 /// Remedy for an unreadable file that an enrolment can do without.
 const REMEDY: &str = "Restore it, or move it away to enrol without it";
+
+/// The join token on standard input, which can be read only once.
+static PIPED: OnceLock<String> = OnceLock::new();
 
 /// An agent that a server knows.
 #[derive(Debug)]
@@ -75,6 +79,11 @@ impl Saved {
         }
         Ok(saved)
     }
+
+    /// Returns the token to use, if the given one is that of this enrolment, with any address.
+    fn continued_by(&self, given: &JoinToken) -> Option<JoinToken> {
+        given.succeeding(&self.token.parse().ok()?)
+    }
 }
 
 impl Identity {
@@ -82,7 +91,7 @@ impl Identity {
     /// answer.
     pub(crate) async fn enrol(token: &str, config: &Config) -> Result<Self, Error> {
         let usage = |reason: &str| Error::Usage(format!("server: {reason}"));
-        let text = if token == "-" { read_line().await? } else { token.to_owned() };
+        let text = if token == "-" { read_line().await? } else { token };
         let token: JoinToken = text.parse().map_err(|reason: String| usage(&reason))?;
         let data = config.data.clone().ok_or_else(|| usage("the orders need a folder: name one with --data"))?;
         let name = config.name.clone().ok_or_else(|| usage("this host needs a name: set one with --name"))?;
@@ -91,7 +100,7 @@ impl Identity {
         let data = fs::create_dir_all(&data).and_then(|()| fs::canonicalize(&data)).map_err(failed)?;
         let lock = lock(&data)?;
         let (file, new) = (data.join("server"), data.join("server.new"));
-        let has_token = |saved: &Saved| saved.token == token.to_string();
+        let has_token = |saved: &Saved| saved.continued_by(&token).is_some();
         let damaged = |error| {
             let file = file.display();
             Error::Failed(format!(
@@ -128,7 +137,7 @@ impl Identity {
         let request = EnrolRequest { secret, name, machine, key, last_order };
         loop {
             let reply = match session::connect(&self.token).await {
-                Ok(mut client) => client.enrol(request.clone()).await,
+                Ok(mut client) => session::answer(client.enrol(request.clone())).await,
                 Err(status) => Err(status),
             };
             let status = match reply {
@@ -168,12 +177,15 @@ impl Identity {
     }
 }
 
-/// Takes the gossip network of the server at which this machine is enrolled, where the settings name no other.
-pub(crate) fn join_network(config: &mut Config) {
+/// Takes the gossip network of the server at which this machine is enrolled, where the settings name no other. `token`
+/// is the setting `server`, which has the server's present address.
+pub(crate) fn join_network(token: &str, config: &mut Config) {
     let Some(data) = &config.data else { return };
     let Ok(Some(saved)) = Saved::read(&data.join("server")) else { return };
     if config.join.is_empty() {
-        config.join.extend(saved.token.parse().ok().and_then(|token: JoinToken| token.gossip_address()));
+        let given = PIPED.get().filter(|_| token == "-").map_or(token, String::as_str).parse().ok();
+        let token = given.and_then(|given| saved.continued_by(&given)).or_else(|| saved.token.parse().ok());
+        config.join.extend(token.and_then(|token| token.gossip_address()));
     }
     if config.keyring.is_none() {
         // It is empty if the network has no keys.
@@ -234,10 +246,11 @@ fn draw() -> Result<String, Error> {
 }
 
 /// Reads a line of standard input, and lets signals end the agent meanwhile.
-async fn read_line() -> Result<String, Error> {
+async fn read_line() -> Result<&'static str, Error> {
     let read = || {
         let mut line = String::new();
         io::stdin().lock().take(LINE_MAX).read_line(&mut line).map(|_| line)
     };
-    tokio::task::spawn_blocking(read).await.map_err(Error::failed)?.map_err(Error::failed)
+    let line = tokio::task::spawn_blocking(read).await.map_err(Error::failed)?.map_err(Error::failed)?;
+    Ok(PIPED.get_or_init(|| line))
 }

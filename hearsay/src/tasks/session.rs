@@ -11,7 +11,7 @@ use futures_util::stream;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use tokio::sync::mpsc::{Sender, unbounded_channel};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic::{Code, Request, Status};
 use tracing::{info, warn};
@@ -20,6 +20,10 @@ use super::{Identity, Input};
 
 /// Time between two signs of life, and the longest wait for an answer to one. So a dead connection ends after twice this time.
 const PING: Duration = Duration::from_secs(5);
+
+/// Time for the name server, TCP and TLS together, and for the server's first answer after them. After a restart of the
+/// server all agents come at once.
+const HANDSHAKE: Duration = Duration::from_secs(15);
 
 /// Waiting time before the second attempt to connect. It doubles each time.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -74,7 +78,7 @@ async fn open(
     let mut request = Request::new(messages);
     let key = identity.key().parse().map_err(|_| Status::internal("the agent's key is damaged"))?;
     request.metadata_mut().insert(KEY, key);
-    let mut replies = client.session(request).await?.into_inner();
+    let mut replies = answer(client.session(request)).await?.into_inner();
     while let Some(message) = replies.message().await? {
         // A newer server may say something that this version does not know.
         let Ok(message) = ToHost::try_from(message) else { continue };
@@ -99,8 +103,15 @@ pub(super) async fn connect(token: &JoinToken) -> Result<ControlClient<Channel>,
         .http2_keep_alive_interval(PING)
         .keep_alive_timeout(PING)
         .keep_alive_while_idle(true);
-    let channel = endpoint.connect().await.map_err(|error| Status::unavailable(explain(&error)))?;
-    Ok(ControlClient::new(channel))
+    // `connect_timeout` covers TCP only.
+    let channel = answer(async { endpoint.connect().await.map_err(|error| Status::unavailable(explain(&error))) });
+    Ok(ControlClient::new(channel.await?))
+}
+
+/// Waits for a step of the handshake with the server, but not for ever.
+pub(super) async fn answer<T>(step: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    let silent = |_| Err(Status::unavailable(format!("no answer within {} s", HANDSHAKE.as_secs())));
+    timeout(HANDSHAKE, step).await.unwrap_or_else(silent)
 }
 
 /// Returns an error with its causes. The outermost one says only "transport error".

@@ -12,6 +12,8 @@ mod first_hour;
 mod following;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod jobs;
+#[cfg(all(feature = "server", feature = "tasks"))]
+mod network;
 mod on;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod page;

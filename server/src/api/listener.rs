@@ -1,6 +1,5 @@
-//! Connections of the API: a bounded number, of which idle ones end. Other machines get encrypted ones only.
+//! Connections of the API: a bounded number, of which idle ones end.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,19 +15,17 @@ use hyper_util::service::TowerToHyperService;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::Error;
+use crate::certificate::Certificate;
 
 /// Most connections at a time. Further ones wait.
-const CONNECTIONS_MAX: usize = 256;
+const CONNECTIONS_MAX: usize = 2048;
+
+/// Time for a caller to begin an encrypted connection.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
 /// Time after which a connection without a request ends, and time for the rest of a request.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -39,49 +36,9 @@ const STUCK_MAX: Duration = Duration::from_secs(600);
 /// Longest body of a request, bytes.
 const BODY_MAX: usize = 1 << 20;
 
-/// Certificate and key of the API.
-pub(crate) struct Tls {
-    pub(crate) acceptor: TlsAcceptor,
-    /// The certificate as DER.
-    pub(crate) certificate: Vec<u8>,
-}
-
-impl Tls {
-    /// Reads certificates and a key from texts in the format PEM. `place` names them in errors.
-    pub(crate) fn new(certificates: &[u8], key: &[u8], place: &str) -> Result<Self, Error> {
-        let wrong =
-            |error: &dyn std::fmt::Display| Error(format!("{place}: {error}. Both must be PEM, and belong together"));
-        let chain: Vec<_> =
-            CertificateDer::pem_slice_iter(certificates).collect::<Result<_, _>>().map_err(|error| wrong(&error))?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| wrong(&error))?;
-        let certificate = chain.first().map(|first| first.to_vec()).ok_or_else(|| wrong(&"there is no certificate"))?;
-        let config = ServerConfig::builder_with_provider(provider());
-        let config = config
-            .with_safe_default_protocol_versions()
-            .map_err(|error| wrong(&error))?
-            .with_no_client_auth()
-            .with_single_cert(chain, key);
-        let config = Arc::new(config.map_err(|error| wrong(&error))?);
-        Ok(Self { acceptor: config.into(), certificate })
-    }
-
-    /// Reads the files of a certificate and its key.
-    pub(crate) fn open((certificate, key): &(PathBuf, PathBuf)) -> Result<Self, Error> {
-        let read = |path: &PathBuf| {
-            std::fs::read(path).map_err(|error| Error(format!("cannot read {}: {error}", path.display())))
-        };
-        let place = format!("certificate {}, key {}", certificate.display(), key.display());
-        Self::new(&read(certificate)?, &read(key)?, &place)
-    }
-}
-
-#[allow(deprecated, reason = "gRPC brings ring, and a second library of this kind would take long to compile")]
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
-}
-
-/// Serves the API. All connections end with this task.
-pub(crate) async fn serve(listener: TcpListener, tls: Option<TlsAcceptor>, router: Router) {
+/// Serves the API, encrypted with the certificate that is current when a connection begins. All connections end with
+/// this task.
+pub(crate) async fn serve(listener: TcpListener, tls: Option<watch::Receiver<Certificate>>, router: Router) {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut connections = JoinSet::new();
     loop {
@@ -96,13 +53,13 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<TlsAcceptor>, route
         let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(IDLE_MAX));
         let _ = socket.set_tcp_user_timeout(Some(STUCK_MAX));
         let _ = socket.set_tcp_nodelay(true);
-        let (tls, router) = (tls.clone(), router.clone());
+        let (tls, router) = (tls.as_ref().map(|current| current.borrow().acceptor.clone()), router.clone());
         connections.spawn(async move {
             let _place = place;
             match tls {
                 None => answer(stream, router, IDLE_MAX).await,
                 Some(tls) => {
-                    if let Ok(Ok(stream)) = timeout(IDLE_MAX, tls.accept(stream)).await {
+                    if let Ok(Ok(stream)) = timeout(HANDSHAKE_MAX, tls.accept(stream)).await {
                         answer(stream, router, IDLE_MAX).await;
                     }
                 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use control::session::ToHost;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use server::Server;
 use tempfile::TempDir;
@@ -278,9 +279,11 @@ async fn what_is_too_much_is_refused() {
     }
     refuse(&[(&world.admin, "POST", "/api/login", wrong, 429, "wait for a minute")]).await;
 
-    // The last of 257 connections waits until another one ends.
+    // The last of 2,049 connections waits until another one ends. Both of their ends are files of this process.
+    let files = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).unwrap();
     let mut idle = Vec::new();
-    for _ in 0..256 {
+    for _ in 0..2048 {
         idle.push(tokio::net::TcpStream::connect(world.server.http()).await.unwrap());
     }
     let ask = world.admin.get("/api/hosts");

@@ -47,8 +47,8 @@ impl Proof {
             (None, Some(authorities), _) if authorities.contains(&chain.own) => Ok(pinned),
             (None, Some(authorities), _) => passes(Trust::Authorities(authorities)).map_err(|reason| match reason {
                 Distrust::Authority(_) => Error::Failed(format!(
-                    "the certificate of {url} is not from an authority in {}: name its root, and let the server present \
-                     all intermediate certificates",
+                    "the certificate of {url} is not from an authority in {}: name its root, and let the server \
+                     present all intermediate certificates",
                     self.ca.unwrap_or_default().display()
                 )),
                 reason => refused(reason),
@@ -75,7 +75,7 @@ fn warn(url: &Url, chain: &Chain, reason: &Distrust) {
     output::complain(if io::stdin().is_terminal() {
         "warning: no authority confirms this certificate. Enter the password only if the fingerprints are equal"
     } else {
-        "warning: the password is sent although nothing confirms this certificate. To check it, add --fingerprint or --ca"
+        "warning: the password is sent although nothing confirms this certificate. Add --fingerprint or --ca"
     });
 }
 

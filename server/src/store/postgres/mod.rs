@@ -1,20 +1,31 @@
 //! PostgreSQL.
+//!
+//! - `connect`: the URL, and the attempts with and without TLS.
+//! - `tls`: rustls as a transport for the driver. `verify` judges the server's certificate as libpq does.
+//! - `pooler`: the check that a connection is one session.
 
-use std::cell::RefCell;
+mod connect;
+mod pooler;
+mod tls;
+mod verify;
+
+use std::cell::{Cell, RefCell};
 use std::error::Error as _;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::future::join3;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Config, Error, NoTls};
+use tokio_postgres::{Client, Error};
 
 use super::database::{Connection, Failure, Result, Row, Value};
+use connect::Target;
 
-/// Time for a connection to open, and for a statement to wait for others.
+/// Time for TCP to connect, and for a statement to wait for others.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Number of the lock that the server of a database holds. It has no meaning.
@@ -29,12 +40,16 @@ pub(super) struct Postgres {
     client: RefCell<Option<(Runtime, Client)>>,
     /// Statements of a transaction that are not sent yet.
     waiting: RefCell<Vec<(String, Vec<Value>)>>,
+    /// A reader changes no setting of its session. Each of its statements is part of a read-only transaction.
+    is_reader: bool,
+    in_transaction: Cell<bool>,
 }
 
 impl Postgres {
     /// Connects as the only server that uses this database.
     pub(super) fn open(url: &str) -> Result<Self> {
-        let postgres = Self::connect(url)?;
+        let postgres = Self::connect(url, false)?;
+        postgres.batch(&format!("SET lock_timeout = {}", PATIENCE.as_millis()))?;
         let text = |sql: &str| -> Result<String> {
             let rows = postgres.query(sql, &[])?;
             rows.first().map_or_else(|| Ok(String::new()), |row| row.get(0))
@@ -64,31 +79,47 @@ impl Postgres {
 
     /// Connects for reading only.
     pub(super) fn open_reader(url: &str) -> Result<Self> {
-        let postgres = Self::connect(url)?;
-        postgres.batch("SET default_transaction_read_only = on")?;
-        Ok(postgres)
+        Self::connect(url, true)
     }
 
-    fn connect(url: &str) -> Result<Self> {
-        let mut config: Config = url.parse()?;
-        let (process, system) = (std::process::id(), rustix::system::uname());
-        config
-            .application_name(format!("process {process} on {}", system.nodename().to_string_lossy()))
-            .connect_timeout(PATIENCE)
-            .tcp_user_timeout(2 * PATIENCE)
-            .keepalives_idle(2 * PATIENCE)
-            .keepalives_interval(PATIENCE)
-            .keepalives_retries(3);
+    fn connect(url: &str, is_reader: bool) -> Result<Self> {
+        let target = Target::parse(url)?;
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Failure(format!("cannot start a runtime: {error}")))?;
-        let client = runtime.block_on(async {
-            let (client, connection) = config.connect(NoTls).await?;
-            tokio::spawn(connection);
-            Ok::<_, Error>(client)
-        })?;
-        let postgres = Self { client: RefCell::new(Some((runtime, client))), waiting: RefCell::default() };
-        postgres.batch(&format!("SET lock_timeout = {}", PATIENCE.as_millis()))?;
-        Ok(postgres)
+        let connected = runtime.block_on(async {
+            let client = target.connect().await?;
+            if !is_reader {
+                pooler::check(&client, &target).await?;
+            }
+            Ok(client)
+        });
+        match connected {
+            Ok(client) => Ok(Self {
+                client: RefCell::new(Some((runtime, client))),
+                waiting: RefCell::default(),
+                is_reader,
+                in_transaction: Cell::new(false),
+            }),
+            Err(failure) => {
+                // Dropping it would wait for a name server that does not answer.
+                runtime.shutdown_background();
+                Err(failure)
+            }
+        }
+    }
+
+    /// Carries out one request. That of a reader gets a transaction if it has none, in the same round trip.
+    fn request<T>(&self, request: impl AsyncFnOnce(&Client) -> std::result::Result<T, Error>) -> Result<T> {
+        if !self.is_reader || self.in_transaction.get() {
+            return self.with(request);
+        }
+        self.with(async |client| {
+            // Each is sent when it is polled first. After a failure, COMMIT rolls back.
+            let begin = begin_reading();
+            let (begun, answer, ended) =
+                join3(client.batch_execute(&begin), request(client), client.batch_execute("COMMIT")).await;
+            begun.and(answer).and_then(|answer| ended.map(|()| answer))
+        })
     }
 
     /// Uses the connection, if it is not lost.
@@ -125,6 +156,10 @@ impl Postgres {
     }
 }
 
+fn begin_reading() -> String {
+    format!("BEGIN READ ONLY; SET LOCAL lock_timeout = {}", PATIENCE.as_millis())
+}
+
 /// Returns a value with its type.
 fn typed(value: &Value) -> (&(dyn ToSql + Sync), Type) {
     match value {
@@ -135,30 +170,33 @@ fn typed(value: &Value) -> (&(dyn ToSql + Sync), Type) {
 
 impl Connection for Postgres {
     fn begin(&self) -> Result<()> {
-        self.batch("BEGIN")
+        self.in_transaction.set(true);
+        let begun = if self.is_reader { self.batch(&begin_reading()) } else { self.batch("BEGIN") };
+        begun.inspect_err(|_| self.roll_back())
     }
 
     fn commit(&self) -> Result<()> {
         self.flush()?;
-        self.batch("COMMIT")
+        self.batch("COMMIT").inspect(|()| self.in_transaction.set(false))
     }
 
     fn roll_back(&self) {
         self.waiting.take();
         let _ = self.batch("ROLLBACK");
+        self.in_transaction.set(false);
     }
 
     fn batch(&self, sql: &str) -> Result<()> {
         // Texts have the order of their bytes, as in SQLite.
         let sql = sql.replace(" TEXT", " TEXT COLLATE \"C\"");
-        self.with(async |client| client.batch_execute(&sql).await)
+        self.request(async |client| client.batch_execute(&sql).await)
     }
 
     fn query(&self, sql: &str, params: &[Value]) -> Result<Vec<Row>> {
         self.flush()?;
         let sql = sql.replace('?', "$");
         let params: Vec<_> = params.iter().map(typed).collect();
-        let rows = self.with(async |client| client.query_typed(&sql, &params).await)?;
+        let rows = self.request(async |client| client.query_typed(&sql, &params).await)?;
         let read = |row: &tokio_postgres::Row| {
             let value = |(i, column): (usize, &tokio_postgres::Column)| {
                 Ok(match *column.type_() {
@@ -172,6 +210,9 @@ impl Connection for Postgres {
     }
 
     fn execute(&self, sql: &str, params: &[Value]) -> Result<()> {
+        if self.is_reader {
+            return self.query(sql, params).map(drop);
+        }
         self.waiting.borrow_mut().push((sql.replace('?', "$"), params.to_vec()));
         if self.waiting.borrow().len() < BATCH { Ok(()) } else { self.flush() }
     }
@@ -205,5 +246,33 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         // The error alone says only what kind it is.
         Self(error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs .ci/postgres"]
+    fn a_reader_cannot_write_and_leaves_its_session_as_it_was() {
+        let url = std::env::var("HEARSAY_TEST_DATABASE").unwrap().replacen("/?", "/postgres?", 1);
+        let reader = Postgres::open_reader(&url).unwrap();
+        let write = "CREATE TABLE refused (a BIGINT)";
+        let is_refused = |result: Result<()>| result.is_err_and(|error| error.0.contains("read-only transaction"));
+        assert!(is_refused(reader.batch(write)) && is_refused(reader.execute(write, &[])));
+        reader.begin().unwrap();
+        assert!(is_refused(reader.batch(write)));
+        reader.roll_back();
+        assert!(is_refused(reader.batch(write)));
+        let rows = reader.query("SHOW default_transaction_read_only", &[]).unwrap();
+        assert_eq!(rows[0].get::<String>(0).unwrap(), "off");
+    }
+
+    #[test]
+    fn a_silent_listener_is_given_up() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let error = Postgres::open(&format!("postgres://u@{}/d", listener.local_addr().unwrap())).err().unwrap();
+        assert!(error.0.starts_with("no answer within 10 s"), "{error}");
     }
 }

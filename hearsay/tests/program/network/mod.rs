@@ -1,0 +1,71 @@
+//! A server in its surroundings: certificates and their renewal, its address, and a move.
+
+mod address;
+mod logins;
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::process::Stdio;
+
+use crate::support::{Ended, Place, Process, hearsay, until};
+
+/// The files of a server and of its users.
+struct Site {
+    place: Place,
+}
+
+impl Site {
+    fn new(network: u8) -> Self {
+        let place = Place::new(network);
+        // The authorities of the system.
+        place.write("system.pem", "");
+        Self { place }
+    }
+
+    fn file(&self, name: &str) -> String {
+        self.place.path(name).to_str().unwrap().to_owned()
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.place.path(name)).unwrap()
+    }
+
+    /// Starts the server with a new log, and waits until it serves.
+    fn serve(&self, flags: &[&str]) -> Process {
+        let mut command = hearsay(&["server", "--data", &self.file("server")]);
+        let process = Process(command.args(flags).stderr(File::create(self.file("log")).unwrap()).spawn().unwrap());
+        self.wait_for_log("serving", 1);
+        process
+    }
+
+    fn wait_for_log(&self, text: &str, times: usize) {
+        until(&format!("{text:?} in the server's log"), || self.read("log").matches(text).count() >= times);
+    }
+
+    /// Runs a command with the login in a file. `login` gets the first password as its input.
+    fn run(&self, login: &str, arguments: &[&str]) -> Ended {
+        let mut command = hearsay(arguments);
+        command.env("HEARSAY_LOGIN", self.file(login)).env("SSL_CERT_FILE", self.file("system.pem"));
+        command.env_remove("SSL_CERT_DIR").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut process = command.spawn().unwrap();
+        let password = if arguments[0] == "login" { self.read("server/first-password") } else { String::new() };
+        // The program may end without reading it.
+        let _ = process.stdin.take().unwrap().write_all(password.as_bytes());
+        process.wait_with_output().unwrap().into()
+    }
+
+    /// Runs a command that must succeed without a warning, and returns what it prints.
+    #[track_caller]
+    fn print(&self, login: &str, arguments: &[&str]) -> String {
+        let ended = self.run(login, arguments);
+        assert_eq!((ended.code, ended.error.as_str()), (Some(0), ""), "{login} {arguments:?}: {ended:?}");
+        ended.out
+    }
+
+    /// Runs a command that must exit with a code, and say something on standard error.
+    #[track_caller]
+    fn expect(&self, login: &str, arguments: &[&str], code: i32, text: &str) {
+        let ended = self.run(login, arguments);
+        assert!(ended.code == Some(code) && ended.error.contains(text), "{login} {arguments:?}: {ended:?}");
+    }
+}

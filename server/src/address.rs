@@ -1,0 +1,114 @@
+//! The address at which hosts reach the server. Join tokens carry it.
+
+use std::fmt::{self, Display, Formatter};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+
+use tokio_rustls::rustls::pki_types::DnsName;
+use tracing::warn;
+
+use crate::Error;
+
+/// `NAME[:PORT]`, as the operator gave it.
+#[derive(Debug)]
+pub(crate) struct Advertised {
+    /// A DNS name, or an IP address without brackets.
+    pub(crate) host: String,
+    port: Option<u16>,
+}
+
+impl Advertised {
+    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
+        let wrong = |problem: &str| {
+            Error(format!(
+                "cannot advertise {text:?}: {problem}. Write NAME or NAME:PORT, such as h1.example.org or 10.0.0.1:7481"
+            ))
+        };
+        if text.contains('/') {
+            return Err(wrong("it is the address for agents, not a URL"));
+        }
+        let (host, port) = match text.rsplit_once(':') {
+            Some((host, port)) if host.ends_with(']') || !host.contains(':') => {
+                let port = port.parse().ok().filter(|&port| port > 0);
+                (host, Some(port.ok_or_else(|| wrong("its port is not a number from 1 to 65535"))?))
+            }
+            _ => (text, None),
+        };
+        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        match bare.parse::<IpAddr>() {
+            Ok(ip) if ip.is_unspecified() || ip.is_multicast() => Err(wrong("hosts cannot connect to it")),
+            Err(_) if DnsName::try_from(host).is_err() => Err(wrong("it is neither a DNS name nor an IP address")),
+            _ => Ok(Self { host: bare.to_owned(), port }),
+        }
+    }
+
+    pub(crate) fn is_ip(&self) -> bool {
+        self.host.parse::<IpAddr>().is_ok()
+    }
+}
+
+impl Display for Advertised {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.host.contains(':') { write!(f, "[{}]", self.host) } else { f.write_str(&self.host) }?;
+        self.port.map_or(Ok(()), |port| write!(f, ":{port}"))
+    }
+}
+
+/// Returns `HOST:PORT` for the join tokens of a server that listens at an address.
+pub(crate) fn for_tokens(listen: SocketAddr, advertised: Option<&Advertised>) -> String {
+    if let Some(Advertised { host, port }) = advertised {
+        return Advertised { host: host.clone(), port: port.or(Some(listen.port())) }.to_string();
+    }
+    let own = reachable(listen);
+    if own.ip().is_loopback() {
+        let remedy = if listen.ip().is_loopback() { "change --listen" } else { "add --advertise NAME" };
+        warn!("join tokens name {own}, which only this machine can reach. For other hosts, {remedy}");
+    }
+    own.to_string()
+}
+
+/// Returns an address at which others reach a socket: for `0.0.0.0` that from which this machine would send.
+pub(crate) fn reachable(mut address: SocketAddr) -> SocketAddr {
+    if address.ip().is_unspecified() {
+        let (own, other): (IpAddr, &str) =
+            if address.is_ipv4() { (address.ip(), "192.0.2.1:9") } else { (address.ip(), "[2001:db8::1]:9") };
+        // Connecting a UDP socket sends nothing.
+        let route = || {
+            let socket = UdpSocket::bind((own, 0))?;
+            socket.connect(other)?;
+            socket.local_addr()
+        };
+        let loopback =
+            if address.is_ipv4() { IpAddr::from([127, 0, 0, 1]) } else { IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1]) };
+        address.set_ip(route().map_or(loopback, |own| own.ip()));
+    }
+    address
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_port_defaults_to_that_of_the_listener() {
+        for (text, expected) in [
+            ("hearsay.example.org", "hearsay.example.org:7481"),
+            ("h1:17481", "h1:17481"),
+            ("10.0.0.1", "10.0.0.1:7481"),
+            ("fd00::1", "[fd00::1]:7481"),
+            ("[fd00::1]", "[fd00::1]:7481"),
+            ("[fd00::1]:7", "[fd00::1]:7"),
+        ] {
+            let advertised = Advertised::parse(text).unwrap();
+            assert_eq!(for_tokens(([0, 0, 0, 0], 7481).into(), Some(&advertised)), expected);
+        }
+    }
+
+    #[test]
+    fn what_no_host_can_dial_is_refused() {
+        for text in
+            ["", ":7481", "7481", "h1:", "h1:0", "h1:70000", "https://h1", "a b", "a'b", "0.0.0.0", "::", "[h1]"]
+        {
+            assert!(Advertised::parse(text).is_err(), "{text}");
+        }
+    }
+}

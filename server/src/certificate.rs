@@ -1,0 +1,117 @@
+//! The certificate of the API, with its key.
+
+use std::fmt::{self, Debug, Display, Formatter};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use control::model::time::Time;
+use sha2::{Digest as _, Sha256};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::pki_types::pem::{self, PemObject as _};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::{self, CertificateError, RootCertStore, ServerConfig};
+use tracing::warn;
+
+use crate::Error;
+
+/// A certificate that is ready for connections.
+#[derive(Clone)]
+pub(crate) struct Certificate {
+    pub(crate) acceptor: TlsAcceptor,
+    pub(crate) der: CertificateDer<'static>,
+}
+
+impl Certificate {
+    /// Returns the certificate for an API at an address, or `None` for plain HTTP. `own` is that of the identity.
+    pub(crate) fn choose(
+        http: SocketAddr,
+        files: Option<&(PathBuf, PathBuf)>,
+        plain_http: bool,
+        own: &Self,
+    ) -> Result<Option<Self>, Error> {
+        match files {
+            Some(_) if plain_http => Err(Error("--plain-http and --certificate exclude each other: omit one".into())),
+            Some((file, key)) => {
+                let certificate = Self::open(file, key)?;
+                // Hosts do not use it, so their jobs can go on.
+                if let Err(problem) = certificate.check_period(file) {
+                    warn!("{problem}");
+                }
+                Ok(Some(certificate))
+            }
+            None if http.ip().is_loopback() => Ok(None),
+            None if plain_http => {
+                warn!("the API at {http} is not encrypted: let only the proxy reach it");
+                Ok(None)
+            }
+            None => Ok(Some(own.clone())),
+        }
+    }
+
+    /// Reads certificates and a key from texts in the format PEM. `place` names them in errors.
+    pub(crate) fn new(certificates: &[u8], key: &[u8], place: &str) -> Result<Self, Error> {
+        let wrong = |error: &dyn Display| Error(format!("{place}: {error}. Both must be PEM, and belong together"));
+        let chain: Vec<_> =
+            CertificateDer::pem_slice_iter(certificates).collect::<Result<_, _>>().map_err(|error| wrong(&error))?;
+        let der = chain.first().cloned().ok_or_else(|| wrong(&"there is no certificate"))?;
+        let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| match error {
+            pem::Error::NoItemsFound => wrong(&"there is no unencrypted key"),
+            error => wrong(&error),
+        })?;
+        let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let config = config.and_then(|config| config.with_no_client_auth().with_single_cert(chain, key));
+        Ok(Self { acceptor: Arc::new(config.map_err(|error| wrong(&error))?).into(), der })
+    }
+
+    fn open(certificate: &Path, key: &Path) -> Result<Self, Error> {
+        let read = |path: &Path| {
+            std::fs::read(path).map_err(|error| Error(format!("cannot read {}: {error}", path.display())))
+        };
+        let place = format!("certificate {}, key {}", certificate.display(), key.display());
+        Self::new(&read(certificate)?, &read(key)?, &place)
+    }
+
+    /// Reads the files of a certificate and its key. Fails outside of its period of validity.
+    pub(crate) fn open_valid(file: &Path, key: &Path) -> Result<Self, Error> {
+        let certificate = Self::open(file, key)?;
+        certificate.check_period(file).map(|()| certificate)
+    }
+
+    fn check_period(&self, file: &Path) -> Result<(), Error> {
+        // The period is checked before an issuer is looked for.
+        let verified = ParsedCertificate::try_from(&self.der).and_then(|parsed| {
+            verify_server_cert_signed_by_trust_anchor(&parsed, &RootCertStore::empty(), &[], UnixTime::now(), &[])
+        });
+        let date = |time: UnixTime| Time(time.as_secs() * 1000);
+        let problem = match verified {
+            Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+                format!("expired at {}: renew it", date(not_after))
+            }
+            Err(rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { not_before, .. })) => {
+                format!("is not valid before {}: check this machine's clock", date(not_before))
+            }
+            _ => return Ok(()),
+        };
+        Err(Error(format!("the certificate {} {problem}", file.display())))
+    }
+
+    /// Returns the fingerprint, as browsers and `openssl x509 -fingerprint -sha256` show it.
+    pub(crate) fn fingerprint(&self) -> String {
+        Sha256::digest(&self.der).iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":")
+    }
+}
+
+impl Debug for Certificate {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Certificate").field(&self.fingerprint()).finish()
+    }
+}
+
+#[allow(deprecated, reason = "gRPC brings ring, and a second library of this kind would take long to compile")]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}

@@ -1,0 +1,117 @@
+//! rustls as a transport for the driver. The crate tokio-postgres-rustls would bring a second version of const-oid.
+
+use std::convert::Infallible;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+
+use futures_util::future::BoxFuture;
+use sha2::{Digest as _, Sha256, Sha384, Sha512};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_postgres::Socket;
+use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{self, ClientConfig};
+use tokio_rustls::{TlsConnector, client};
+use x509_cert::Certificate;
+use x509_cert::der::Decode as _;
+use x509_cert::der::oid::db::rfc5912 as oid;
+
+use super::verify::Verifier;
+use super::{Failure, Result};
+use crate::certificate::provider;
+
+/// Begins TLS on the driver's sockets.
+#[derive(Clone)]
+pub(super) struct Connector {
+    connector: TlsConnector,
+    host: String,
+    was_used: Arc<AtomicBool>,
+}
+
+/// An encrypted connection.
+pub(super) struct Stream(client::TlsStream<Socket>);
+
+impl Connector {
+    pub(super) fn new(verifier: Verifier) -> Result<Self> {
+        let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let config = config.map_err(|error| Failure(format!("cannot set up TLS: {error}")))?;
+        let mut config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth();
+        config.alpn_protocols = vec![b"postgresql".to_vec()];
+        Ok(Self { connector: Arc::new(config).into(), host: String::new(), was_used: Arc::default() })
+    }
+
+    /// Returns true if a server has agreed to TLS with this connector or a copy of it.
+    pub(super) fn was_used(&self) -> bool {
+        self.was_used.load(Ordering::Relaxed)
+    }
+}
+
+impl MakeTlsConnect<Socket> for Connector {
+    type Stream = Stream;
+    type TlsConnect = Self;
+    type Error = Infallible;
+
+    fn make_tls_connect(&mut self, host: &str) -> std::result::Result<Self, Infallible> {
+        Ok(Self { host: host.to_owned(), ..self.clone() })
+    }
+}
+
+impl TlsConnect<Socket> for Connector {
+    type Stream = Stream;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Stream>>;
+
+    fn connect(self, socket: Socket) -> Self::Future {
+        self.was_used.store(true, Ordering::Relaxed);
+        Box::pin(async move {
+            let name = ServerName::try_from(self.host).map_err(io::Error::other)?;
+            self.connector.connect(name, socket).await.map(Stream).map_err(|error| {
+                match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+                    Some(rustls::Error::General(reason)) => io::Error::other(reason.clone()),
+                    _ => error,
+                }
+            })
+        })
+    }
+}
+
+impl TlsStream for Stream {
+    /// Returns `tls-server-end-point` of RFC 5929, with which SCRAM ties the login to this connection.
+    fn channel_binding(&self) -> ChannelBinding {
+        let hash = || {
+            let der = self.0.get_ref().1.peer_certificates()?.first()?;
+            Some(match Certificate::from_der(der).ok()?.signature_algorithm().oid {
+                oid::SHA_1_WITH_RSA_ENCRYPTION | oid::SHA_256_WITH_RSA_ENCRYPTION | oid::ECDSA_WITH_SHA_256 => {
+                    Sha256::digest(der).to_vec()
+                }
+                oid::SHA_384_WITH_RSA_ENCRYPTION | oid::ECDSA_WITH_SHA_384 => Sha384::digest(der).to_vec(),
+                oid::SHA_512_WITH_RSA_ENCRYPTION | oid::ECDSA_WITH_SHA_512 => Sha512::digest(der).to_vec(),
+                _ => return None,
+            })
+        };
+        hash().map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(context, into)
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,220 @@
+//! The check of a database's certificate, by libpq's rules.
+//!
+//! They are wider than those of the web, and the recipes in PostgreSQL's manual need that: they make certificates of
+//! X.509 version 1, certificates that are their own authority, and certificates with only a common name.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
+use tokio_rustls::rustls::crypto::{
+    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
+};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use x509_cert::der::{AnyRef, Decode as _, Encode as _};
+use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::spki::AlgorithmIdentifierOwned;
+use x509_cert::{Certificate, Version};
+
+use crate::certificate::provider;
+
+/// Judges the certificate of a database.
+#[derive(Debug)]
+pub(super) struct Verifier {
+    /// Without authorities every certificate is accepted.
+    authorities: Option<Vec<CertificateDer<'static>>>,
+    checks_name: bool,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    pub(super) fn new(authorities: Option<Vec<CertificateDer<'static>>>, checks_name: bool) -> Self {
+        Self { authorities, checks_name, algorithms: provider().signature_verification_algorithms }
+    }
+
+    /// Returns true if an authority has signed a certificate itself.
+    fn has_signed(&self, authority: &Certificate, certificate: &Certificate) -> bool {
+        let (issuer, signed) = (authority.tbs_certificate(), certificate.tbs_certificate());
+        let key = issuer.subject_public_key_info();
+        let is = |known: &[u8], named: &AlgorithmIdentifierOwned| {
+            named.to_der().is_ok_and(|named| AnyRef::from_der(&named).is_ok_and(|named| named.value() == known))
+        };
+        let Ok(message) = signed.to_der() else { return false };
+        let (public, signature) = (key.subject_public_key.raw_bytes(), certificate.signature().raw_bytes());
+        issuer.subject() == signed.issuer()
+            && self.algorithms.all.iter().any(|algorithm| {
+                is(&algorithm.public_key_alg_id(), &key.algorithm)
+                    && is(&algorithm.signature_alg_id(), certificate.signature_algorithm())
+                    && algorithm.verify_signature(public, &message, signature).is_ok()
+            })
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        der: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let Some(authorities) = &self.authorities else { return Ok(ServerCertVerified::assertion()) };
+        let refuse = |problem: String| Err(Error::General(format!("its certificate {problem}")));
+        let own = match Certificate::from_der(der) {
+            Ok(own) => own,
+            Err(error) => return refuse(format!("cannot be read: {error}")),
+        };
+        if !is_valid(&own, now) {
+            let (from, to) = (own.tbs_certificate().validity().not_before, own.tbs_certificate().validity().not_after);
+            return refuse(format!("is valid only from {from} to {to}"));
+        }
+        let issuer = own.tbs_certificate().issuer();
+        if authorities.iter().any(|authority| authority == der) {
+            // It is trusted as it is.
+        } else if own.tbs_certificate().version() == Version::V1 {
+            let mut authorities = authorities.iter().filter_map(|authority| Certificate::from_der(authority).ok());
+            if !authorities.any(|authority| is_valid(&authority, now) && self.has_signed(&authority, &own)) {
+                return refuse(format!("is not from an authority in sslrootcert: add its issuer, {issuer}"));
+            }
+        } else {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(authorities.iter().cloned());
+            let verified = ParsedCertificate::try_from(der).and_then(|parsed| {
+                verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, self.algorithms.all)
+            });
+            if let Err(error) = verified {
+                return refuse(format!("is not from an authority in sslrootcert, but from {issuer} ({error})"));
+            }
+        }
+        let host = name.to_str();
+        let names = names(&own, &host);
+        if self.checks_name && !names.iter().any(|name| matches(name, &host)) {
+            let names = Vec::from_iter(names).join(", ");
+            return refuse(format!("is not for {host}, but for {names:?}: use such a host, or sslmode=verify-ca"));
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        match Certificate::from_der(certificate).and_then(|it| it.tbs_certificate().subject_public_key_info().to_der())
+        {
+            Ok(key) => verify_tls13_signature_with_raw_key(message, &key.into(), signature, &self.algorithms),
+            Err(_) => verify_tls13_signature(message, certificate, signature, &self.algorithms),
+        }
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+fn is_valid(certificate: &Certificate, now: UnixTime) -> bool {
+    let validity = certificate.tbs_certificate().validity();
+    let [from, to] = [validity.not_before, validity.not_after].map(|time| time.to_unix_duration().as_secs());
+    (from..=to).contains(&now.as_secs())
+}
+
+/// Returns the names that count for a host: the alternative ones, and the common name if none of them is of its kind.
+fn names(certificate: &Certificate, host: &str) -> BTreeSet<String> {
+    let signed = certificate.tbs_certificate();
+    let Ok(alternatives) = signed.get_extension::<SubjectAltName>() else { return BTreeSet::new() };
+    let (mut dns, mut ips) = (Vec::new(), Vec::new());
+    for name in alternatives.into_iter().flat_map(|(_, names)| names.0) {
+        match name {
+            GeneralName::DnsName(name) => dns.push(name.to_string()),
+            GeneralName::IpAddress(bytes) => {
+                let v4 = <[u8; 4]>::try_from(bytes.as_bytes()).map(IpAddr::from);
+                let ip = v4.or_else(|_| <[u8; 16]>::try_from(bytes.as_bytes()).map(IpAddr::from));
+                ips.extend(ip.map(|ip| ip.to_string()));
+            }
+            _ => {}
+        }
+    }
+    let of_its_kind = if host.parse::<IpAddr>().is_ok() { &ips } else { &dns };
+    if of_its_kind.is_empty() {
+        dns.extend(signed.subject().common_name().ok().flatten().map(|name| name.value().into_owned()));
+    }
+    dns.into_iter().chain(ips).collect()
+}
+
+/// An asterisk stands for the first label.
+fn matches(name: &str, host: &str) -> bool {
+    match (name.strip_prefix("*."), host.split_once('.')) {
+        (Some(domain), Some((_, rest))) => domain.eq_ignore_ascii_case(rest),
+        _ => name.eq_ignore_ascii_case(host),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    fn authority() -> (CertificateDer<'static>, Issuer<'static, KeyPair>) {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        (params.self_signed(&key).unwrap().into(), Issuer::new(params, key))
+    }
+
+    fn issue(issuer: &Issuer<'_, KeyPair>, names: &[&str], until: i32) -> CertificateDer<'static> {
+        let mut params = CertificateParams::new(names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>()).unwrap();
+        params.distinguished_name.push(DnType::CommonName, "common");
+        params.not_after = date_time_ymd(until, 1, 1);
+        params.signed_by(&KeyPair::generate().unwrap(), issuer).unwrap().into()
+    }
+
+    fn accepts(verifier: &Verifier, certificate: &CertificateDer<'_>, host: &str) -> bool {
+        verifier.verify_server_cert(certificate, &[], &host.try_into().unwrap(), &[], UnixTime::now()).is_ok()
+    }
+
+    #[test]
+    fn names_are_matched_as_by_libpq() {
+        let (root, issuer) = authority();
+        let verifier = Verifier::new(Some(vec![root]), true);
+        for (names, host, expected) in [
+            (&["db.example.org"][..], "DB.example.org", true),
+            (&["db.example.org"], "common", false),
+            (&[], "common", true),
+            (&["10.0.0.1"], "common", true),
+            (&["10.0.0.1", "fd00::1"], "fd00::1", true),
+            (&["10.0.0.1"], "10.0.0.2", false),
+            (&["*.example.org"], "db.example.org", true),
+            (&["*.example.org"], "a.db.example.org", false),
+            (&["*.example.org"], "example.org", false),
+        ] {
+            assert_eq!(accepts(&verifier, &issue(&issuer, names, 3000), host), expected, "{names:?} {host}");
+        }
+    }
+
+    #[test]
+    fn an_authority_vouches_only_for_its_own_valid_certificates() {
+        let ((root, issuer), (other, _)) = (authority(), authority());
+        let (valid, expired) = (issue(&issuer, &["db"], 3000), issue(&issuer, &["db"], 2020));
+        let [right, wrong] = [&root, &other].map(|root| Verifier::new(Some(vec![root.clone()]), false));
+        assert!(accepts(&right, &valid, "any") && accepts(&right, &root, "any"));
+        assert!(!accepts(&right, &expired, "db") && !accepts(&wrong, &valid, "db"));
+        assert!(accepts(&Verifier::new(None, false), &expired, "any"));
+        let [root, other, valid] = [root, other, valid].map(|der| Certificate::from_der(&der).unwrap());
+        assert!(right.has_signed(&root, &valid) && !right.has_signed(&other, &valid));
+    }
+}
