@@ -18,15 +18,28 @@ install -Dm 755 debian/* -t "$root/DEBIAN"
 mkdir -p "$root/usr/share/bash-completion/completions"
 "$program" completions bash >"$root/usr/share/bash-completion/completions/hearsay"
 echo /etc/hearsay/agent.toml >"$root/DEBIAN/conffiles"
+version=$("$program" --version | cut -d' ' -f2)
+architecture=$(dpkg --print-architecture)
+# apt installs only a newer version, so the revision grows with each commit: its time, number and hash. For changed
+# sources, and without git, it is the time of the build.
+if changes=$(git status --porcelain --untracked-files=no 2>/dev/null) && [ -z "$changes" ]; then
+    committed=$(date -u -d "@$(git log -1 --format=%ct)" +%Y%m%d%H%M%S)
+    revision=$committed.$(git rev-list --count HEAD).g$(git rev-parse --short HEAD)
+else
+    revision=$(date -u +%Y%m%d%H%M%S).local
+fi
 cat >"$root/DEBIAN/control" <<END
 Package: hearsay
-Version: $("$program" --version | cut -d' ' -f2)
-Architecture: $(dpkg --print-architecture)
+Version: $version-$revision
+Architecture: $architecture
 Maintainer: ${DEBFULLNAME:-The authors of Hearsay} <${DEBEMAIL:-nobody@hearsay.invalid}>
+Pre-Depends: init-system-helpers
 Depends: libc6 (>= $(getconf GNU_LIBC_VERSION | cut -d' ' -f2)), libgcc-s1, passwd
 Description: member of a gossip cluster
  The agent knows which hosts are alive, and carries events, queries and messages
  between them. Programs use it through a Unix socket. A server can run commands
  on all hosts.
 END
+# Without the revision in its name, it replaces the last build, and hearsay_*.deb stays one file.
+[ ! -d "$out" ] || out=$out/hearsay_${version}_$architecture.deb
 dpkg-deb --root-owner-group --build "$root" "$out"

@@ -59,7 +59,7 @@ if ssh h1 'echo "tagz = 1" >>/etc/hearsay/agent.toml; systemctl reload hearsay-a
 ssh h1 'sed -i /tagz/d /etc/hearsay/agent.toml && journalctl -u hearsay-agent | grep tagz'
 nobody_died
 
-# A package with the same version would not be installed again.
+# This stands for the package of a later commit.
 dpkg-deb --raw-extract hearsay_*.deb next
 sed -i 's/^Version: .*/&+next/' next/DEBIAN/control
 rm hearsay_*.deb
