@@ -1,0 +1,241 @@
+"""Measures the control plane, and prints tables in Markdown. All hosts are processes on this machine.
+
+parts:
+  peers     `true` on 20 hosts with hearsay, release 5318529, Ansible, Salt and ClusterShell, in turn
+  release   `true` on 1 and on 20 hosts with hearsay and release 5318529, in turn
+  growth    server CPU, and bytes that the command line receives, per task: 50 and 500 hosts, 5 and 50 stages
+  load      `job ls` while twenty jobs on 100 hosts are followed
+
+`peers` needs root, and Debian's packages ansible-core, clustershell, openssh-server and python3-venv.
+"""
+
+import argparse
+import os
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from collections.abc import Iterable
+from contextlib import ExitStack
+from functools import cached_property, partial
+from pathlib import Path
+from statistics import median
+
+from demo import Demo, started, verify_output
+from processes import Failure, Tool, Words, background, cpu_milliseconds, megabytes, run
+
+import peers
+
+REPOSITORY = Path(__file__).resolve().parents[3]
+RELEASE = "5318529"
+PARTS = ["peers", "release", "growth", "load"]
+HOSTS = 20
+# What the tasks of a job print, and their command.
+COMMANDS = {"": ["true"], "line": ["echo", "line"]}
+# Seconds in which server and hosts finish deleting the orders of a job.
+SETTLE = 0.2
+
+
+class Benchmark:
+    def __init__(self, arguments: argparse.Namespace, work: Path) -> None:
+        self.arguments, self.work, self.runs = arguments, work, int(arguments.runs)
+
+    @cached_property
+    def program(self) -> Path:
+        target = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")).resolve()
+        return self.arguments.hearsay or build(REPOSITORY, target)
+
+    @cached_property
+    def released(self) -> Path:
+        if self.arguments.release:
+            return Path(self.arguments.release)
+        (source := self.work / "source").mkdir()
+        run(["git", "-C", REPOSITORY, "archive", "--output", self.work / "source.tar", RELEASE])
+        run(["tar", "-xf", self.work / "source.tar", "-C", source])
+        return build(source, source / "target")
+
+    def start_both(self, stack: ExitStack, name: str) -> dict[str, Demo]:
+        programs = {"hearsay": self.program, f"hearsay {RELEASE}": self.released}
+        return {
+            label: stack.enter_context(started(program, self.work / f"{name}{index}", HOSTS))
+            for index, (label, program) in enumerate(programs.items())
+        }
+
+    def in_turn(self, tools: list[Tool], title: str) -> None:
+        """Prints the times of tools that take turns, after a run that does not count."""
+        rounds = [[after_pause(tool) for tool in tools] for _ in range(self.runs + 1)][1:]
+        times = list(zip(*rounds, strict=True))
+        rows = [
+            [tool.name, f"{median(own):,.1f}", f"{min(own):,.1f} to {max(own):,.1f}"]
+            + [f"{median(own) / median(times[0]):.1f}", f"{megabytes(tool.server):.0f}" if tool.server else "no server"]
+            for tool, own in zip(tools, times, strict=True)
+        ]
+        table([title, f"median of {self.runs}, ms", "range, ms", "ratio", "server memory, MB"], rows)
+
+    def peers(self) -> None:
+        hosts = [f"h{number}" for number in range(1, HOSTS + 1)]
+        with ExitStack() as stack:
+            tools = [true(name, demo, "all", HOSTS) for name, demo in self.start_both(stack, "peers").items()]
+            ssh = peers.start_ssh(stack, self.work / "ssh", hosts)
+            tools.append(peers.clustershell(hosts, ssh))
+            tools.append(peers.salt(stack, self.work / "salt", hosts, self.arguments.salt))
+            tools.append(peers.ansible(self.work / "ansible", hosts, ssh))
+            self.in_turn(tools, f"`true` on {HOSTS} hosts")
+
+    def release(self) -> None:
+        with ExitStack() as stack:
+            demos = self.start_both(stack, "release").items()
+            self.in_turn([true(name, demo, "h1", 1) for name, demo in demos], "`true` on 1 host")
+            self.in_turn([true(name, demo, "all", HOSTS) for name, demo in demos], f"`true` on {HOSTS} hosts")
+
+    def growth(self) -> None:
+        by_hosts: dict[str, list[tuple[str, list[float]]]] = {word: [] for word in COMMANDS}
+        for hosts in (50, 500):
+            with started(self.program, self.work / f"hosts{hosts}", hosts) as demo:
+                for word, command in COMMANDS.items():
+                    cost = self.cost(demo, ["exec", "--on", "all", "--", *command], hosts, word)
+                    by_hosts[word].append((f"`{' '.join(command)}` on {hosts} hosts", cost))
+        by_stages: dict[str, list[tuple[str, list[float]]]] = {word: [] for word in COMMANDS}
+        with started(self.program, self.work / "stages", HOSTS) as demo:
+            for word, command in COMMANDS.items():
+                for stages in (5, 50):
+                    (file := self.work / "job.toml").write_text(
+                        f"[[stage]]\non = 'all'\nexec.command = {command}\n" * stages
+                    )
+                    cost = self.cost(demo, ["job", "submit", file], stages * HOSTS, word)
+                    by_stages[word].append((f"`{' '.join(command)}` in {stages} stages on {HOSTS} hosts", cost))
+        rows = [
+            [
+                name,
+                f"{ms:,.0f}",
+                f"{cpu:.3f}",
+                f"{cpu / base[1]:.2f}",
+                f"{size:,.0f}",
+                f"{size / base[2]:.2f}",
+                f"{mb:.0f}",
+            ]
+            for pair in [*by_hosts.values(), *by_stages.values()]
+            for base in [pair[0][1]]
+            for name, (ms, cpu, size, mb) in pair
+        ]
+        titles = [
+            "time, ms",
+            "server CPU per task, ms",
+            "ratio",
+            "bytes received per task",
+            "ratio",
+            "server memory, MB",
+        ]
+        table([f"medians of {self.runs}", *titles], rows)
+
+    def cost(self, demo: Demo, words: Words, tasks: int, word: str) -> list[float]:
+        """Returns a job's time, server CPU and bytes per task, and server memory. Bytes take a run of their own."""
+        server, times, cpu = demo.server(), [], []
+        with demo.counted() as lengths:
+            demo.job(words, tasks, word)
+        for _ in range(self.runs):
+            job = demo.last_job() + 1
+            before = cpu_milliseconds(server)
+            milliseconds, output = demo.run(*words)
+            time.sleep(SETTLE)
+            cpu.append(cpu_milliseconds(server) - before)
+            times.append(milliseconds)
+            demo.verify(job, tasks)
+            verify_output(output, word, tasks)
+        return [median(times), median(cpu) / tasks, sum(lengths) / tasks, megabytes(server)]
+
+    def load(self) -> None:
+        hosts, jobs = 100, 20
+        with started(self.program, self.work / "load", hosts) as demo, ExitStack() as stack:
+            idle = [demo.run("job", "ls")[0] for _ in range(self.runs)]
+            words: Words = [self.program, "exec", "--on", "all", "--", "sh", "-c", "echo line; sleep 15; echo line"]
+            logs = [self.work / f"follower{number}" for number in range(jobs)]
+            followers = [stack.enter_context(background(words, log, demo.variables)) for log in logs]
+            busy, most = [], 0
+            while any(follower.poll() is None for follower in followers):
+                milliseconds, output = demo.run("job", "ls")
+                busy.append(milliseconds)
+                most = max(most, output.count("RUNNING"))
+                time.sleep(0.1)
+            for job, log in enumerate(logs, 1):
+                demo.verify(job, hosts)
+                verify_output(log.read_text(), "line", 2 * hosts)
+            if most != jobs or any(follower.returncode for follower in followers):
+                raise Failure(f"{most} of {jobs} jobs ran at once; exit codes: {[it.returncode for it in followers]}")
+        cases = {"idle": idle, f"beside {jobs} followed jobs on {hosts} hosts": busy}
+        rows = [[name, str(len(times)), f"{median(times):,.1f}", f"{max(times):,.1f}"] for name, times in cases.items()]
+        table(["`job ls`", "calls", "median, ms", "longest, ms"], rows)
+
+
+def true(name: str, demo: Demo, on: str, hosts: int) -> Tool:
+    return Tool(name, partial(demo.job, ["exec", "--on", on, "--", "true"], hosts), demo.server())
+
+
+def after_pause(tool: Tool) -> float:
+    time.sleep(SETTLE)
+    return tool.run()
+
+
+def build(source: Path, target: Path) -> Path:
+    print(f"building {source}", file=sys.stderr)
+    manifest = source / "Cargo.toml"
+    run(
+        [
+            "cargo",
+            "build",
+            "--release",
+            "--locked",
+            "-p",
+            "hearsay-cli",
+            "--manifest-path",
+            manifest,
+            "--target-dir",
+            target,
+        ]
+    )
+    return target / "release/hearsay"
+
+
+def table(titles: list[str], rows: Iterable[list[str]]) -> None:
+    lines = ["| " + " | ".join(row) + " |" for row in [titles, *rows]]
+    print(lines[0], "|---" + "|---:" * (len(titles) - 1) + "|", *lines[1:], "", sep="\n", flush=True)
+
+
+def existing(path: str) -> Path:
+    if not Path(path).exists():
+        raise argparse.ArgumentTypeError(f"there is no {path}")
+    return Path(path).resolve()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser("compare.sh", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("runs", nargs="?", type=int, default=9, help="runs of each measurement (default: 9)")
+    parser.add_argument("--only", action="append", choices=PARTS, help="run this part; may be repeated (default: all)")
+    parser.add_argument("--hearsay", type=existing, metavar="FILE", help="release build (default: build this tree)")
+    parser.add_argument(
+        "--release", type=existing, metavar="FILE", help=f"build of {RELEASE} (default: build from git)"
+    )
+    parser.add_argument("--salt", type=existing, metavar="DIR", help="folder with Salt's programs (default: from PyPI)")
+    arguments = parser.parse_args()
+    parts = [part for part in PARTS if part in (arguments.only or PARTS)]
+    if arguments.runs < 1:
+        parser.error("the number of runs must be at least 1")
+    if "peers" in parts and (os.geteuid() != 0 or not all(map(shutil.which, peers.PROGRAMS))):
+        parser.error(f"`peers` needs root and `apt-get install {peers.PACKAGES}`; --only selects other parts")
+    # These end the benchmark as Ctrl-C does, with its cleanup.
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    try:
+        with tempfile.TemporaryDirectory() as work:
+            benchmark = Benchmark(arguments, Path(work).resolve())
+            for part in parts:
+                getattr(benchmark, part)()
+    except Failure as failure:
+        sys.exit(f"compare.sh: {failure}")
+    except KeyboardInterrupt:
+        sys.exit("compare.sh: interrupted")
+
+
+if __name__ == "__main__":
+    main()
