@@ -20,6 +20,7 @@ dpkg-deb -Znone --build old old.deb >/dev/null
 scp old.deb h1:/root/old.deb
 scp "$package" h1:/root/new.deb
 
+# shellcheck disable=SC2029 # This ssh is a function of hosts.sh, and takes a script.
 on_host() { ssh h1 "$1" </dev/null; }
 apt() { on_host "DEBIAN_FRONTEND=noninteractive apt-get -y $*"; }
 step() { printf '\n--- %s\n' "$1"; }
