@@ -75,7 +75,9 @@ impl Arguments {
         }
         if stdin {
             let (name, remedy) = (Path::new("standard input"), "let the hosts fetch it");
-            options.stdin = Some(input::read(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?);
+            if options.stdin.insert(input::read(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?).is_empty() {
+                output::complain("warning: standard input is empty");
+            }
         }
         let (name, command) = words(command, shell, script.as_deref())?;
         let mut spec = target.job(&name, Action::Exec(Exec { command, env_file }), options)?;
@@ -119,6 +121,9 @@ fn words(
             (None, false) => rest.join(" "),
             _ => return Err(Error::Usage("--shell needs one line: --shell 'LINE', or --shell -- 'LINE'".to_owned())),
         };
+        if line.trim().is_empty() {
+            return Err(Error::Usage("the line of --shell is empty: write a command".to_owned()));
+        }
         return Ok((line.clone(), vec!["sh".to_owned(), "-c".to_owned(), line]));
     }
     let name = script.map(|path| path.file_name().filter(|_| !is_standard_input(path)).unwrap_or("script".as_ref()));
@@ -160,5 +165,7 @@ fn hide_values() {
         };
     }
     let error = command.exec();
-    output::complain(format_args!("warning: the values of --env stay visible in the process list: {error}"));
+    output::complain(format_args!(
+        "warning: the values of --env stay visible in the process list ({error}): use --env NAME"
+    ));
 }

@@ -13,6 +13,7 @@ use super::submit::Submit;
 use super::target::Target;
 use crate::client::Client;
 use crate::error::Error;
+use crate::output;
 
 /// Remedy for files that are too long or no text.
 const FETCH: &str = "let the hosts fetch it, as in hearsay exec --on all -- curl -o /PATH URL";
@@ -35,7 +36,7 @@ pub(crate) struct Arguments {
     /// USER, USER:GROUP or :GROUP. Default: those of the old file, or of the agent.
     #[arg(long)]
     owner: Option<String>,
-    /// Only print how the file of each host would change.
+    /// Only print how the file of each host would change. The check does not run.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -48,6 +49,12 @@ impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self { local, remote: to, check, mut mode, preserve, owner, dry_run, target, submit } = self;
         let content = Some(read(&local)?);
+        if content.as_deref() == Some("") && !local.is_file() {
+            output::complain(format_args!("warning: {} gave no content, so the file will be empty", local.display()));
+        }
+        if check.as_ref().is_some_and(|check| check.trim().is_empty()) {
+            output::complain("warning: --check is empty, so nothing is checked");
+        }
         if preserve {
             let metadata = fs::metadata(&local).map_err(Error::failed)?;
             // Without setuid and setgid, which would apply to another owner there.

@@ -45,8 +45,15 @@ impl Submit {
     ) -> Result<(), Error> {
         let Self { key, detach, style } = self;
         let interrupts = (!detach).then(Interrupts::catch).transpose()?;
+        let has_key = key.is_some();
         let text = send(client, spec, key).await?;
         let job: Job = parse(&text)?;
+        if has_key && job.replayed {
+            output::complain(format_args!(
+                "the key belongs to job {} of {}: nothing new starts",
+                job.id, job.created_at
+            ));
+        }
         if interrupts.is_none() {
             private.iter().for_each(PrivateFile::warn_in_advance);
             return if json { output::print_json(&text) } else { output::print(format_args!("job {}", job.id)) };

@@ -21,6 +21,9 @@ pub(super) struct Job {
     pub(super) ended_at: Option<Time>,
     #[serde(default)]
     pub(super) keep_going: bool,
+    /// In the response to a submission: true if its key had a job already.
+    #[serde(default)]
+    pub(super) replayed: bool,
     /// In the list of one host: the state of that host's part.
     pub(super) host_state: Option<State>,
     /// Empty in lists and streams.

@@ -38,6 +38,10 @@ pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, 
         (_, 401, Some(_)) if client.token().is_some() => {
             Error::Failed(format!("the login at {client} has ended: hearsay login"))
         }
+        // Only a path that is none of the server's routes asks for a token here.
+        (Client::Server(_), 401, Some(_)) if answer.header("www-authenticate").is_some() => Error::Failed(format!(
+            "{request}: {client} has no such route. Check the path of the address: a proxy must strip its sub-path"
+        )),
         (Client::Agent(_), 400, Some(reason)) if reason.starts_with("unknown field") => {
             Error::Failed(format!("{client} runs an older release: upgrade it ({reason})"))
         }

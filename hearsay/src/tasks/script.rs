@@ -83,9 +83,10 @@ fn prefix(order: &Path) -> String {
 }
 
 /// Returns the interpreter of a script. As for Linux, all that follows it in the first line is one argument (execve(2)).
+/// Unlike Linux it finds `#!` after blank lines and indentation too: otherwise `#!/bin/bash -e` would be lost silently.
 fn interpreter(text: &str) -> Result<Vec<&str>, &'static str> {
     const BLANKS: [char; 2] = [' ', '\t'];
-    let first = text.split('\n').next().unwrap_or_default();
+    let first = text.trim_start_matches([' ', '\t', '\n']).split('\n').next().unwrap_or_default();
     if first.contains('\r') {
         return Err("the line has a carriage return: save the script with Unix line ends");
     }
@@ -105,6 +106,7 @@ mod tests {
     fn the_first_line_names_the_interpreter() {
         assert_eq!(interpreter(""), Ok(vec!["/bin/sh"]));
         assert_eq!(interpreter("true\n#!/bin/bash"), Ok(vec!["/bin/sh"]));
+        assert_eq!(interpreter("\n  #!/bin/bash -e\n  false"), Ok(vec!["/bin/bash", "-e"]));
         assert_eq!(interpreter("#! /bin/bash \ntrue"), Ok(vec!["/bin/bash"]));
         assert_eq!(interpreter("#!/usr/bin/env \t-S perl -w \n"), Ok(vec!["/usr/bin/env", "-S perl -w"]));
         assert!(interpreter("#!\n").is_err_and(|error| error.contains("no interpreter")));

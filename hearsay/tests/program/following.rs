@@ -19,6 +19,14 @@ pub(crate) fn finish(child: Child) -> Ended {
     child.wait_with_output().unwrap().into()
 }
 
+/// Stops the server or an agent, and waits until it has exited.
+fn stop(demo: &Demo, name: &str) {
+    let lock = demo.0.path(&format!("demo/{name}/lock"));
+    let pid = std::fs::read_to_string(&lock).unwrap().trim().parse().unwrap();
+    kill_process(Pid::from_raw(pid).unwrap(), Signal::TERM).unwrap();
+    until("its exit", || std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty());
+}
+
 fn first_line(source: impl std::io::Read) -> String {
     BufReader::new(source).lines().next().unwrap().unwrap()
 }
@@ -85,11 +93,23 @@ fn a_waiting_job_says_what_it_waits_for() {
     assert_eq!(finish(exec).code, Some(0));
     assert_eq!(demo.run(&["job", "follow", "1"]).code, Some(1));
 
-    let agent = std::fs::read_to_string(demo.0.path("demo/h2/lock")).unwrap();
-    kill_process(Pid::from_raw(agent.trim().parse().unwrap()).unwrap(), Signal::TERM).unwrap();
+    stop(&demo, "h2");
     until("h2 to be lost", || demo.print(&["host", "ls", "--on", "h2"]).contains("lost"));
     let ended = demo.run(&["exec", "--on", "h2", "--wait", "3s", "--", "true"]);
     assert!(ended.error.starts_with("hearsay: job 3 waits for h2, which is not connected"), "{ended:?}");
+}
+
+#[test]
+fn a_cancellation_waits_for_a_server_that_restarts() {
+    let demo = Demo::up("1");
+    let command = ["exec", "--on", "h1", "--key", "k", "--shell", "echo up; exec sleep 600"];
+    let mut exec = start(&demo, &command);
+    assert_eq!(first_line(exec.stdout.as_mut().unwrap()), "h1  up");
+    stop(&demo, "server");
+    kill_process(Pid::from_child(&exec), Signal::TERM).unwrap();
+    demo.print(&["demo", "up", "1"]);
+    assert!(finish(exec).error.ends_with("job 1 CANCELED: 0 of 1 hosts succeeded\n"));
+    assert!(demo.run(&command).error.starts_with("hearsay: the key belongs to job 1 "));
 }
 
 #[test]

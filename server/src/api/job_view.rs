@@ -13,6 +13,9 @@ pub(super) struct View {
     #[serde(flatten)]
     job: Job,
     keep_going: bool,
+    /// True in the response to a submission whose key had this job already.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) replayed: bool,
     stages: Vec<StageWithTasks>,
 }
 
@@ -59,7 +62,7 @@ impl View {
             let tasks = std::iter::from_fn(|| tasks.next_if(|task| task.stage == stage.number)).collect();
             StageWithTasks { stage: StageView::new(stage, options, sight), tasks }
         };
-        Self { job, keep_going: options.keep_going, stages: stages.into_iter().map(view).collect() }
+        Self { job, keep_going: options.keep_going, replayed: false, stages: stages.into_iter().map(view).collect() }
     }
 }
 

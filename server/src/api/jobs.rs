@@ -109,6 +109,8 @@ pub(super) async fn submit(
     let key = key.map(|key| (key.to_owned(), hash()));
     let JobSpec { mut job, options, .. } = spec;
     app.narrow(&account, &mut job).await?;
+    let request = key.clone().map(|(key, _)| (account.name.clone(), key));
+    let earlier = app.read(move |store| request.map_or(Ok(None), |(author, key)| store.request(&author, &key))).await?;
     let call = if dry_run {
         Call::Plan(job, options)
     } else {
@@ -116,7 +118,11 @@ pub(super) async fn submit(
     };
     match app.ask(|reply| Message::Call(call, reply)).await? {
         Answer::Plan(plan) => Ok(Json(plan).into_response()),
-        answer => Ok(app.accepted(answer, 0).await?.into_response()),
+        answer => {
+            let (status, mut job) = app.accepted(answer, 0).await?;
+            job.replayed = earlier.is_some();
+            Ok((status, job).into_response())
+        }
     }
 }
 

@@ -8,12 +8,12 @@ pub(super) mod progress;
 pub(super) mod stream;
 
 use std::pin::pin;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use control::model::action::Action;
 use control::model::job::{JobId, State};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::view::Job;
 use crate::client::Client;
@@ -21,7 +21,7 @@ use crate::error::Error;
 use crate::output;
 use live::Live;
 use progress::Progress;
-use stream::{Filter, Stream};
+use stream::{Filter, RECONNECT_PAUSE, RECONNECT_TIMEOUT, Stream};
 
 /// Time for a command to end by itself after standard output was closed.
 const CLOSED_GRACE: Duration = Duration::from_secs(1);
@@ -78,13 +78,20 @@ pub(super) async fn run(
     };
     tokio::select! {
         result = cancelled => result,
-        () = interrupts.next() => Err(Error::Failed(format!("job {id} still ends: hearsay job show {id}"))),
+        () = interrupts.next() => Err(Error::Failed(format!("job {id} may still be running: hearsay job show {id}"))),
     }
 }
 
-/// Cancels a job, unless it has just ended.
+/// Cancels a job, unless it has just ended. Waits for a server that restarts.
 async fn cancel(client: &Client, id: JobId) -> Result<(), Error> {
-    let Err(error) = client.send("POST", &format!("/api/jobs/{id}/cancel"), "").await else { return Ok(()) };
+    let until = Instant::now() + RECONNECT_TIMEOUT;
+    let error = loop {
+        match client.send("POST", &format!("/api/jobs/{id}/cancel"), "").await {
+            Ok(_) => return Ok(()),
+            Err(Error::Lost(_) | Error::NoServer(..)) if Instant::now() < until => sleep(RECONNECT_PAUSE).await,
+            Err(error) => break error,
+        }
+    };
     if Job::read(client, id).await.is_ok_and(|job| !job.state.is_open()) {
         return Ok(());
     }

@@ -150,7 +150,9 @@ mod tests {
     fn mistakes_have_a_line_and_a_remedy() {
         for (parameters, exec, values, expected) in [
             ("", "command = ['a']", &["x=1"][..], "job.toml: it declares no parameter `x`"),
-            ("parameters.x = {}", "command = ['a']", &[], "job.toml:1: `x` has no default: add --param x=VALUE"),
+            ("parameters.x = {}", "command = ['a']", &[], "job.toml:1: `x` is required"),
+            ("parameters.x = {}", "command = ['a']", &["x="], "cannot be empty: add --param x=VALUE"),
+            ("parameters.x = 1", "command = ['bash', '-c', '-o', 'pipefail', '--', '{{x}}']", &["x=a;b"], "be code"),
             ("parameters.x = 1", "command = ['{{y}}']", &[], "job.toml:4: `{{y}}` is not declared"),
             ("parameters.x = 1", "shell = 'echo {{x}}'", &["x=a;b"], "job.toml:4: the value of `x` would be code"),
             ("parameters.x = 1", "command = ['bash', '-ec', '{{x}}']", &["x=$(a)"], "would be code"),

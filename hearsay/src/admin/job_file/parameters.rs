@@ -54,8 +54,10 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
             DeValue::Table(table) if table.is_empty() => None,
             _ => return Err(mistake(FORM.to_owned())),
         };
-        let value = values.remove(name.as_ref()).or(default);
-        let value = value.ok_or_else(|| mistake(format!("`{name}` has no default: add --param {name}=VALUE")))?;
+        // An unset shell variable gives an empty value.
+        let value = values.remove(name.as_ref()).filter(|value| default.is_some() || !value.is_empty()).or(default);
+        let value = value
+            .ok_or_else(|| mistake(format!("`{name}` is required and cannot be empty: add --param {name}=VALUE")))?;
         values.insert(name.to_string(), value);
     }
     Ok(values)
@@ -76,11 +78,15 @@ fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) 
             }
         }
         DeValue::Array(words) => {
-            let (mut has_interpreter, mut is_code) = (false, false);
+            let (mut has_interpreter, mut is_code, mut is_option_name) = (false, false, false);
             for word in words.iter_mut() {
                 replace_in(word, values, is_code)?;
                 let word = word.get_ref().as_str().unwrap_or_default();
-                is_code = has_interpreter && word.starts_with('-') && !word.starts_with("--") && word.contains('c');
+                // The code is the first word after `-c` that is no option. `-o` takes a word of its own.
+                let is_flags = word.starts_with('-') && !word.starts_with("--");
+                let precedes_code = is_code && (word.starts_with(['-', '+']) || is_option_name);
+                is_option_name = word.starts_with(['-', '+']) && word.ends_with(['o', 'O']);
+                is_code = precedes_code || (has_interpreter && (is_flags && word.contains('c') || word == "--command"));
                 has_interpreter |= word.rsplit('/').next().is_some_and(|program| INTERPRETERS.contains(&program));
             }
         }

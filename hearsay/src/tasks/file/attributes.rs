@@ -2,14 +2,16 @@
 
 use std::fs::File;
 use std::io;
+use std::path::Path;
 
-use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
+use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr, getxattr};
 use rustix::io::Errno;
 
 /// Longest value, and longest list of names, in bytes. These are the limits of Linux.
 const BYTES_MAX: usize = 64 << 10;
 
 const ACL: &[u8] = b"system.posix_acl_access";
+const DEFAULT_ACL: &str = "system.posix_acl_default";
 
 /// These vouch for the old content. The kernel computes them anew.
 const NOT_COPIED: [&[u8]; 2] = [b"security.ima", b"security.evm"];
@@ -43,6 +45,15 @@ pub(super) fn copy(old: &File, new: &File, mode: u32) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns the permission bits that the default ACL of a folder lets a new file have. All, if it has none (acl(5)).
+pub(super) fn allowed_in(folder: &Path) -> u32 {
+    let mut acl = vec![0; BYTES_MAX];
+    let length = getxattr(folder, DEFAULT_ACL, &mut acl[..]).unwrap_or(0);
+    let (entries, _) = acl.get(4..length).unwrap_or_default().as_chunks::<8>();
+    let bits = |tag| entries.iter().find(|entry| entry[0] == tag).map(|entry| u32::from(entry[2] & 7));
+    bits(OWNER).unwrap_or(7) << 6 | bits(MASK).or(bits(GROUP)).unwrap_or(7) << 3 | bits(OTHER).unwrap_or(7)
 }
 
 fn list(file: &File) -> io::Result<Vec<Vec<u8>>> {

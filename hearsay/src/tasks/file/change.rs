@@ -72,7 +72,7 @@ impl<'a> Change<'a> {
             && fs::hard_link(path, &kept).is_err()
         {
             // Some file systems have no hard links.
-            create(&new, &old.file, Some(old), &Wanted { content: "", mode: None, owner: Default::default() })?;
+            create(&new, &old.file, Some(old), &Wanted { mode: None, owner: Default::default(), ..*wanted })?;
             fs::rename(&new, &kept)?;
         }
         let mode = create(&new, wanted.content.as_bytes(), old, wanted)?;

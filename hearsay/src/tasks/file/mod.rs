@@ -30,13 +30,14 @@ const RETRY_FIRST: Duration = Duration::from_millis(2);
 const RETRY_LONGEST: Duration = Duration::from_millis(50);
 
 pub(super) fn run(file: &File, owner: Option<&str>, task: &mut Task<'_>) -> Result<(), Stop> {
+    compat::mark(task.folder.path());
+    let target = Target::find(&file.to)?;
     let wanted = Wanted {
         content: file.content.as_deref().unwrap_or_default(),
         mode: file.mode_bits()?,
+        allowed: attributes::allowed_in(target.folder()),
         owner: owner.map_or(Ok(Owner::default()), Owner::find)?,
     };
-    compat::mark(task.folder.path());
-    let target = Target::find(&file.to)?;
     let old = target.open()?;
     if file.dry_run {
         task.write(compare::describe(&file.to, old.as_ref(), &wanted)?.as_bytes());

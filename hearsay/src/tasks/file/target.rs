@@ -34,6 +34,8 @@ pub(super) struct Old {
 pub(super) struct Wanted<'a> {
     pub(super) content: &'a str,
     pub(super) mode: Option<u32>,
+    /// The permission bits that a new file may have without `mode`.
+    pub(super) allowed: u32,
     pub(super) owner: Owner,
 }
 
@@ -133,7 +135,7 @@ impl Wanted<'_> {
             let ((uid, gid), (new_uid, new_gid)) = (old.owner(), self.owner_after(old));
             old.mode() & !(if uid == new_uid { 0 } else { 0o4000 } | if gid == new_gid { 0 } else { 0o2000 })
         };
-        self.mode.or(old.map(kept)).unwrap_or(MODE)
+        self.mode.or(old.map(kept)).unwrap_or(MODE & self.allowed)
     }
 
     /// Returns the user and the group that an existing file gets.

@@ -142,6 +142,11 @@ fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
 
     assert_eq!(host.put(&json!({ "to": plain, "content": "1" })).unwrap(), "changed (mode 640)\n");
     assert_eq!(attribute(&plain, ACL), None);
+
+    // The default ACL gives others nothing.
+    let new = host.folder.join("new");
+    assert_eq!(host.put(&json!({ "to": new, "content": "1" })).unwrap(), "changed (new file, mode 640)\n");
+    assert!(attribute(&new, ACL).is_some());
 }
 
 #[test]
