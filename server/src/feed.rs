@@ -28,7 +28,7 @@ pub(crate) struct Subscriber {
     notify: Notify,
 }
 
-/// What has changed in a job. Tasks and logs have their stage and host as the key.
+/// The changes of a job. Tasks and logs have their stage and host as the key.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub(crate) job: Option<Job>,

@@ -27,8 +27,8 @@ pub const FACTS: Duration = Duration::from_secs(60);
 ///
 /// # How to drive it
 /// Call [`connect`](Self::connect) when a session begins, and [`handle`](Self::handle) with all that the server says, in its order. Call
-/// [`work`](Self::work) after that, and whenever a [running](Self::running) order may have written or ended. Then send all messages that
-/// [`poll_message`](Self::poll_message) returns.
+/// [`work`](Self::work) after that, and whenever a [running](Self::running) order may have written or ended. Then send
+/// all messages that [`poll_message`](Self::poll_message) returns.
 #[derive(Debug)]
 pub struct Host<S: System> {
     orders: Orders<S>,

@@ -16,8 +16,8 @@ fi";
 
 /// Sends SIGTERM to the processes with the name that follows, except itself and its runner. It needs no procps.
 ///
-/// Linux keeps 15 bytes of a name (proc_pid_comm(5)). The rest is in the path of the program, or among the arguments: in the
-/// first one that begins alike, which for a script follows its interpreter.
+/// Linux keeps 15 bytes of a name (proc_pid_comm(5)). The rest is in the path of the program, or among the arguments:
+/// in the first one that begins alike, which for a script follows its interpreter.
 const KILL: &str = r#"name=$1 found= failed= LC_ALL=C
 is_named() {
     { IFS= read -r short <"$1/comm"; } 2>/dev/null || return 1

@@ -316,8 +316,9 @@ mod tests {
         let text = r#"
             keep_going = true
             stage = [
-                { name = "one", on = ["h1", "!h2"], parallel = "25%", exec = { script = "id", args = ["-u"], stdin = "x" } },
+                { name = "one", on = ["h1", "!h2"], parallel = "25%", exec = { script = "id", args = ["-u"] } },
                 { on = "all", exec = { shell = "df | tail -1", user = "olga", cwd = "/srv", env = { A = "1" } } },
+                { on = "all", exec = { command = ["cat"], stdin = "x" } },
                 { on = "all", file = { to = "/a", content = "", owner = "olga:adm" } },
             ]"#;
         let spec: JobSpec = toml::from_str(text).unwrap();
@@ -332,7 +333,10 @@ mod tests {
     /// The server hashes this text for `Idempotency-Key`, and has hashes of earlier releases.
     #[test]
     fn a_job_without_options_keeps_its_json() {
-        let text = r#"{"name":"","stage":[{"on":"h1,a=b","parallel":0,"tolerate":0,"timeout":"1h","exec":{"command":["id"]}}]}"#;
+        let text = concat!(
+            r#"{"name":"","stage":[{"on":"h1,a=b","parallel":0,"tolerate":0,"timeout":"1h","#,
+            r#""exec":{"command":["id"]}}]}"#
+        );
         assert_eq!(serde_json::to_string(&serde_json::from_str::<JobSpec>(text).unwrap()).unwrap(), text);
     }
 

@@ -80,7 +80,7 @@ impl Command {
                      (umask 077; echo 'HEARSAY_SERVER={token}' > /etc/hearsay/host.env)\n\
                      {variable}systemctl disable --now hearsay-agent\n\
                      systemctl enable hearsay-host && systemctl restart hearsay-host\n\
-                     # Without systemd, give it what follows HEARSAY_SERVER= : hearsay agent --data DIR{flag} --server -"
+                     # Without systemd, paste the value of HEARSAY_SERVER into: hearsay agent --data DIR{flag} --server -"
                 ))
             }
             Self::Label(arguments) => arguments.run(client).await,

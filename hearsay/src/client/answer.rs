@@ -19,7 +19,7 @@ pub(super) const LINE_MAX: usize = (1 << 20) + 2;
 pub(crate) struct Answer {
     headers: HeaderMap,
     body: Incoming,
-    /// What has arrived and is not part of `line` yet.
+    /// Bytes that have arrived and are not part of `line` yet.
     chunk: Bytes,
     /// The part of a line that has arrived, so that a cancelled read loses nothing.
     line: Vec<u8>,

@@ -47,7 +47,8 @@ impl Account {
 
     /// Calls a function with the user's identity and groups, which the processes that it starts inherit.
     ///
-    /// Linux keeps credentials per thread. A thread of its own gives them up for good, while the runner keeps its rights.
+    /// Linux keeps credentials per thread. A thread of its own gives them up for good, while the runner keeps its
+    /// rights.
     pub(super) fn act<T: Send>(&self, action: impl FnOnce() -> Result<T, String> + Send) -> Result<T, String> {
         if !geteuid().is_root() {
             return action();

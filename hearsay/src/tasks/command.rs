@@ -1,7 +1,7 @@
 //! A command below a runner, from its start to its end.
 //!
-//! All that the command starts stays below the runner, whatever it does to get away. So cancelling and the time limit end
-//! everything. A command that ends by itself leaves its daemons running.
+//! All that the command starts stays below the runner, whatever it does to get away. So cancelling and the time limit
+//! end everything. A command that ends by itself leaves its daemons running.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};

@@ -44,7 +44,8 @@ impl Process {
 
     /// Sends a signal to this very process. One that has ended needs none.
     ///
-    /// Linux before 5.3 has no pidfd, and a seccomp filter may forbid it. Then the number is used, just after checking it.
+    /// Linux before 5.3 has no pidfd, and a seccomp filter may forbid it. Then the number is used, just after checking
+    /// it.
     pub(super) fn signal(self, signal: Signal) {
         let pidfd = pidfd_open(self.pid, PidfdFlags::empty());
         if Self::read(self.pid).is_some_and(|process| process.started == self.started)

@@ -18,7 +18,7 @@ use rustix::process::geteuid;
 use super::account::Account;
 use super::names;
 
-/// Where a script may be. The first place is memory: it works when the disk is full, and a power failure clears it.
+/// Folders for scripts. The first place is memory: it works when the disk is full, and a power failure clears it.
 const PLACES: [&str; 2] = ["/dev/shm", "/tmp"];
 
 /// Longest name of a file, in bytes.
@@ -82,8 +82,9 @@ fn prefix(order: &Path) -> String {
     format!("hearsay-script-{}-", names::digest(order.as_os_str().as_encoded_bytes()))
 }
 
-/// Returns the interpreter of a script. As for Linux, all that follows it in the first line is one argument (execve(2)).
-/// Unlike Linux it finds `#!` after blank lines and indentation too: otherwise `#!/bin/bash -e` would be lost silently.
+/// Returns the interpreter of a script. As for Linux, all that follows it in the first line is one argument
+/// (execve(2)). Unlike Linux it finds `#!` after blank lines and indentation too: otherwise `#!/bin/bash -e` would be
+/// lost silently.
 fn interpreter(text: &str) -> Result<Vec<&str>, &'static str> {
     const BLANKS: [char; 2] = [' ', '\t'];
     let first = text.trim_start_matches([' ', '\t', '\n']).split('\n').next().unwrap_or_default();

@@ -1,12 +1,12 @@
 //! Two named pipes in the folder of an order, by which an agent and a runner wake each other.
 //!
 //! ```text
-//! orders/57/wake-agent    the runner's standard output: a byte announces output, and the end of the pipe that of the runner
+//! orders/57/wake-agent    the runner's standard output: a byte announces output, and end of file its exit
 //! orders/57/wake-runner   a byte makes the runner look for `cancel`
 //! ```
 //!
-//! Any later agent can open them, and unlike inotify they have no limit per user. They are only hints: without them, as on
-//! some file systems and with a runner of an older release, both sides poll.
+//! Any later agent can open them, and unlike inotify they have no limit per user. They are only hints: without them, as
+//! on some file systems and with a runner of an older release, both sides poll.
 
 use std::collections::BTreeMap;
 use std::fs::File;

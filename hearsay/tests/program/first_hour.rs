@@ -1,4 +1,4 @@
-//! What administrators try first: choosing hosts, scripts, input, variables, files and labels.
+//! An administrator's first steps: choosing hosts, scripts, input, variables, files and labels.
 
 use std::fs::{self, Permissions};
 use std::io::Write as _;

@@ -1,4 +1,4 @@
-//! What the command line prints while it follows a job, and how it exits.
+//! Output and exit code of the command line while it follows a job.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Stdio};

@@ -28,7 +28,7 @@ pub(super) struct Account {
     is_login: bool,
 }
 
-/// How much of a job an account may see.
+/// The part of a job that an account may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sight {
     /// Neither scripts nor the diffs of files.

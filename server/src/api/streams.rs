@@ -1,4 +1,4 @@
-//! What all responses that follow something have in common.
+//! Limits and headers of all streaming responses.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What other threads tell the driver, and what it responds.
+//! Messages of other threads for the driver, and its responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -50,7 +50,7 @@ pub(crate) struct Shared {
     pub(crate) connected: Mutex<BTreeSet<String>>,
     /// Members of the gossip network, with whether they are alive.
     pub(crate) alive: Mutex<BTreeMap<String, bool>>,
-    /// What was saved, for those who follow it.
+    /// Saved changes, for those who follow them.
     pub(crate) feed: Feed,
 }
 

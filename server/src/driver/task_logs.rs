@@ -12,7 +12,8 @@ use super::{Driver, Message, SessionId};
 use crate::logs::{self, Log};
 use crate::store;
 
-/// Makes complete logs safe, and tells the driver. The disk takes milliseconds for each, which the driver does not have.
+/// Makes complete logs safe, and tells the driver. The disk takes milliseconds for each, which the driver does not
+/// have.
 pub(crate) fn save_logs(finished: Receiver<(SessionId, u64, Log)>, driver: &mpsc::Sender<Message>) {
     for (id, order, log) in finished {
         if let Err(error) = log.sync() {

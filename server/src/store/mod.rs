@@ -49,7 +49,7 @@ pub(crate) enum Write {
     UseToken(String),
 }
 
-/// What the engine needs after a start.
+/// The rows that the engine needs after a start.
 pub(crate) struct Loaded {
     saved: Saved,
     options: BTreeMap<JobId, JobOptions>,

@@ -49,7 +49,8 @@ impl Store {
                    FROM (SELECT {name} AS name, task.state AS state, task.ended_at - task.started_at AS took
                          FROM task JOIN job ON job.id = task.job_id JOIN stage ON stage.job_id = task.job_id AND stage.number = task.stage
                          WHERE task.ended_at >= ?1 AND task.state IN ('SUCCESSFUL', 'FAILED') AND task.job_id IN (
-                           SELECT id FROM job AS seen WHERE (ended_at IS NULL OR ended_at >= ?1) AND {})) AS ended) AS placed
+                           SELECT id FROM job AS seen WHERE (ended_at IS NULL OR ended_at >= ?1)
+                             AND {})) AS ended) AS placed
              GROUP BY name ORDER BY name",
             sees_job("?2", "seen.id")
         );

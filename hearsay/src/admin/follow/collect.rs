@@ -71,7 +71,7 @@ impl Collector {
         match frame {
             Frame::Output { host, data } => self.append(host, &data, 0),
             Frame::Gap { host, bytes } => {
-                self.append(host, format!("\n[{bytes} bytes are missing]\n").as_bytes(), bytes)
+                self.append(host, format!("\n[{bytes} bytes are missing]\n").as_bytes(), bytes);
             }
             Frame::Task(task) if task.state.is_open() => drop(self.tasks.insert(task.host.clone(), task)),
             Frame::Task(task) => self.end(task),

@@ -57,7 +57,7 @@ pub(in crate::admin) fn list_hosts(hosts: &[&str]) -> String {
     names.sort();
     let is_long = hosts.len() > NAMED_MAX;
     let families = names.chunk_by(|a, b| is_long && a.has_stem_of(b)).map(|family| {
-        let ranges = family.chunk_by(|a, b| a.is_followed_by(b)).map(|run| match run {
+        let ranges = family.chunk_by(Numbered::is_followed_by).map(|run| match run {
             [first, .., last] => format!("{}-{}", first.digits, last.digits),
             _ => run[0].digits.to_owned(),
         });

@@ -70,7 +70,7 @@ pub(in crate::admin) struct Stream<'a> {
     failing_since: Option<Instant>,
 }
 
-/// What was passed on already. A new connection begins with the present stage again.
+/// The part that was passed on already. A new connection begins with the present stage again.
 #[derive(Default)]
 struct Position {
     stage: u32,

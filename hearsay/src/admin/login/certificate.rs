@@ -1,4 +1,4 @@
-//! How a new login comes to trust the certificate of its server.
+//! Decides whether a new login trusts the certificate of its server.
 
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::output;
 use crate::tls::{Chain, Distrust, Trust};
 
-/// What the user knows about the certificate.
+/// The user's knowledge of the certificate.
 #[derive(Debug, clap::Args)]
 pub(super) struct Proof {
     /// Accept only certificates of the authorities in this PEM file, in place of the system's.

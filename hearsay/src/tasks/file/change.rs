@@ -32,7 +32,7 @@ pub(super) struct Change<'a> {
     is_installed: bool,
 }
 
-/// What it takes to undo a change.
+/// The data needed to undo a change.
 #[derive(Debug, Serialize, Deserialize)]
 struct Journal {
     /// The random part of the temporary names.
@@ -110,7 +110,8 @@ impl<'a> Change<'a> {
     }
 }
 
-/// Undoes the change of a runner that has died. If somebody has written the file since, it stays, with a warning as result.
+/// Undoes the change of a runner that has died. If somebody has written the file since, it stays, with a warning as
+/// result.
 pub(super) fn undo_abandoned(target: &Target, journal: &[u8]) -> io::Result<Option<String>> {
     // Nothing happens before the journal is safe.
     if journal.iter().all(|&byte| byte == 0) {

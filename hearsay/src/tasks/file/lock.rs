@@ -1,7 +1,7 @@
 //! The lock of a target: the file `.NAME.hearsay-lock` beside it, on which its holder has a `flock`.
 //!
-//! The file exists only while it is held, or after its holder has died. Its content is the holder's journal, so that whoever
-//! finds it abandoned can undo the change, also on another host.
+//! The file exists only while it is held, or after its holder has died. Its content is the holder's journal, so that
+//! whoever finds it abandoned can undo the change, also on another host.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -123,8 +123,8 @@ fn hold(file: &File, path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Returns whether the author of a journal could have replaced the target anyway. In a sticky folder, such as `/tmp`, anybody
-/// can create files.
+/// Returns whether the author of a journal could have replaced the target anyway. In a sticky folder, such as `/tmp`,
+/// anybody can create files.
 fn is_trusted(lock: &File, target: &Target) -> io::Result<bool> {
     let folder = fs::metadata(target.folder())?;
     Ok(folder.mode() & 0o1000 == 0 || [0, folder.uid(), geteuid().as_raw()].contains(&lock.metadata()?.uid()))

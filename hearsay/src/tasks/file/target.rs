@@ -29,7 +29,7 @@ pub(super) struct Old {
     pub(super) metadata: Metadata,
 }
 
-/// What an order asks for.
+/// The file that an order asks for.
 #[derive(Debug)]
 pub(super) struct Wanted<'a> {
     pub(super) content: &'a str,
