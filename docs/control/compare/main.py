@@ -16,7 +16,7 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
 from functools import cached_property, partial
 from pathlib import Path
@@ -63,15 +63,19 @@ class Benchmark:
         }
 
     def in_turn(self, tools: list[Tool], title: str) -> None:
-        """Prints the times of tools that take turns, after a run that does not count."""
-        rounds = [[after_pause(tool) for tool in tools] for _ in range(self.runs + 1)][1:]
-        times = list(zip(*rounds, strict=True))
+        """Prints the times of tools that take turns. In its turn a tool runs twice: cold, and then warm."""
+        for tool in tools:
+            after_pause(tool)
+        rounds = [[(after_pause(tool), after_pause(tool)) for tool in tools] for _ in range(self.runs)]
+        times = [list(zip(*own, strict=True)) for own in zip(*rounds, strict=True)]
         rows = [
-            [tool.name, f"{median(own):,.1f}", f"{min(own):,.1f} to {max(own):,.1f}"]
-            + [f"{median(own) / median(times[0]):.1f}", f"{megabytes(tool.server):.0f}" if tool.server else "no server"]
-            for tool, own in zip(tools, times, strict=True)
+            [tool.name]
+            + [cell for own, first in zip(both, times[0], strict=True) for cell in summary(own, first)]
+            + [f"{megabytes(tool.server):.0f}" if tool.server else "no server"]
+            for tool, both in zip(tools, times, strict=True)
         ]
-        table([title, f"median of {self.runs}, ms", "range, ms", "ratio", "server memory, MB"], rows)
+        kinds = [cell for kind in ("cold", "warm") for cell in (f"{kind}: median of {self.runs} (range), ms", "ratio")]
+        table([title, *kinds, "server memory, MB"], rows)
 
     def peers(self) -> None:
         hosts = [f"h{number}" for number in range(1, HOSTS + 1)]
@@ -170,6 +174,10 @@ class Benchmark:
 
 def true(name: str, demo: Demo, on: str, hosts: int) -> Tool:
     return Tool(name, partial(demo.job, ["exec", "--on", on, "--", "true"], hosts), demo.server())
+
+
+def summary(times: Sequence[float], reference: Sequence[float]) -> list[str]:
+    return [f"{median(times):,.0f} ({min(times):,.0f} to {max(times):,.0f})", f"{median(times) / median(reference):.1f}"]
 
 
 def after_pause(tool: Tool) -> float:
