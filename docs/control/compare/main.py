@@ -177,7 +177,8 @@ def true(name: str, demo: Demo, on: str, hosts: int) -> Tool:
 
 
 def summary(times: Sequence[float], reference: Sequence[float]) -> list[str]:
-    return [f"{median(times):,.0f} ({min(times):,.0f} to {max(times):,.0f})", f"{median(times) / median(reference):.1f}"]
+    middle = median(times)
+    return [f"{middle:,.0f} ({min(times):,.0f} to {max(times):,.0f})", f"{middle / median(reference):.1f}"]
 
 
 def after_pause(tool: Tool) -> float:

@@ -23,6 +23,7 @@ const VARIABLE: &str = "HEARSAY_LOGIN";
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Address of the server, such as http://127.0.0.1:7480, https://10.0.0.1:7480 or https://example.org/hearsay.
+    #[allow(rustdoc::bare_urls, reason = "this is the help text")]
     server: String,
     /// Name of the account.
     #[arg(long, default_value = "admin")]

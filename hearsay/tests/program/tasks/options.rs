@@ -50,7 +50,8 @@ fn a_script_gets_its_interpreter_arguments_and_input_and_leaves_no_file() {
     let pair = Pair::new(212);
     let _agent = pair.agent();
     let mut session = pair.server.session();
-    let script = |text: &str| json!({ "exec": { "command": ["../a b.sh", "1 2", "3"], "script": text, "stdin_base64": STANDARD.encode("in\n") } });
+    let (command, input) = (["../a b.sh", "1 2", "3"], STANDARD.encode("in\n"));
+    let script = |text: &str| json!({ "exec": { "command": command, "script": text, "stdin_base64": input } });
     let report = run(&mut session, 1, &script("echo \"$0\"; echo \"$1,$2\"; cat; exit 3"));
     let (path, rest) = report.text().split_once('\n').unwrap();
     assert_eq!((rest, report.result.exit_code), ("1 2,3\nin\n", 3));
