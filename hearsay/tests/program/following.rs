@@ -20,7 +20,7 @@ pub(crate) fn finish(child: Child) -> Ended {
 }
 
 /// Stops the server or an agent, and waits until it has exited.
-fn stop(demo: &Demo, name: &str) {
+pub(crate) fn stop(demo: &Demo, name: &str) {
     let lock = demo.0.path(&format!("demo/{name}/lock"));
     let pid = std::fs::read_to_string(&lock).unwrap().trim().parse().unwrap();
     kill_process(Pid::from_raw(pid).unwrap(), Signal::TERM).unwrap();

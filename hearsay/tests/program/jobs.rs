@@ -3,9 +3,10 @@
 use std::fs;
 use std::io::Read as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
+use crate::following::stop;
 use crate::support::{Ended, Place, hearsay, until};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/jobs");
@@ -109,9 +110,7 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
     until("the job", || demo.run(&["job", "show", "2"]).out.contains("RUNNING"));
     let log = start(&["job", "log", "2", "--follow"]);
     std::thread::sleep(Duration::from_secs(1));
-    let data = format!("--data={}", demo.0.path("demo/server").display());
-    assert!(Command::new("pkill").args(["-f", "--", &data]).status().unwrap().success());
-    until("the end of the server", || demo.run(&["host", "ls"]).code == Some(3));
+    stop(&demo, "server");
     demo.print(&["demo", "up", "1"]);
     assert_eq!(Ended::from(log.wait_with_output().unwrap()).out, "1\n2\n3\n4\n5\n6\n7\n8\n");
     let ended = Ended::from(json.wait_with_output().unwrap());
