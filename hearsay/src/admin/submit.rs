@@ -59,7 +59,10 @@ impl Submit {
             return if json { output::print_json(&text) } else { output::print(format_args!("job {}", job.id)) };
         }
         let result = follow::run(client, &job, style, json, interrupts).await;
-        exposure::warn(client, job.id, private).await;
+        match &result {
+            Err(Error::Lost(_) | Error::NoServer(..)) => private.iter().for_each(PrivateFile::warn_in_advance),
+            _ => exposure::warn(client, job.id, private).await,
+        }
         result
     }
 }

@@ -109,7 +109,7 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bo
         output::complain(format_args!("job {0} may still be running: hearsay job follow {0}", job.id));
     })?;
     let printed = if json {
-        collect::json(client, job.id, &Filter::default()).await.and_then(output::print)
+        print_json(client, job.id).await
     } else if is_live || (style.quiet && !progress.has_failures()) {
         Ok(())
     } else {
@@ -122,6 +122,17 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bo
     })?;
     printed?;
     if json || style.quiet { Ok(()) } else { output::print(summary) }
+}
+
+/// Prints a job with its output. If that is too much, the job is printed without it, as in release 5318529.
+async fn print_json(client: &Client, id: JobId) -> Result<(), Error> {
+    match collect::json(client, id, &Filter::default()).await {
+        Err(Error::Failed(reason)) => {
+            output::complain(format_args!("warning: the tasks have no `output`: {reason}"));
+            output::print_json(&client.get(&format!("/api/jobs/{id}")).await?)
+        }
+        job => output::print(job?),
+    }
 }
 
 /// Waits for the end of a job.

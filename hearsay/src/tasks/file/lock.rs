@@ -1,7 +1,7 @@
 //! The lock of a target: the file `.NAME.hearsay-lock` beside it, on which its holder has a `flock`.
 //!
 //! The file exists only while it is held, or after its holder has died. Its content is the holder's journal, so that
-//! whoever finds it abandoned can undo the change, also on another host.
+//! the next task can undo the change, also on another host.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read as _, Write as _};
