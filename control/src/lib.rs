@@ -5,5 +5,6 @@
 
 pub mod engine;
 pub mod host;
+pub mod installer;
 pub mod model;
 pub mod session;

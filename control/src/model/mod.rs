@@ -3,13 +3,17 @@
 pub mod account;
 pub mod action;
 pub mod command;
+pub mod component;
+pub mod digest;
 pub mod duration;
 pub mod event;
 pub mod host;
 pub mod job;
 pub mod options;
 mod ranges;
+pub mod release;
 pub mod select;
 pub mod spec;
+pub mod step;
 pub mod text;
 pub mod time;

@@ -29,7 +29,9 @@ mod reboot;
 pub(crate) mod runner;
 mod script;
 mod session;
+mod steps;
 mod task;
+mod transfer;
 mod wake;
 
 use std::future::poll_fn;

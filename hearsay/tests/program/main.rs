@@ -22,8 +22,14 @@ mod readme;
 mod released;
 mod serf_config;
 mod settings;
+#[cfg(all(feature = "server", feature = "tasks"))]
+mod steps;
 mod support;
 #[cfg(feature = "tasks")]
 mod tasks;
 #[cfg(all(feature = "server", feature = "tasks"))]
+mod transfers;
+#[cfg(all(feature = "server", feature = "tasks"))]
 mod unreadable;
+#[cfg(all(feature = "server", feature = "tasks"))]
+mod updates;

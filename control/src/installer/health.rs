@@ -1,0 +1,46 @@
+//! Waiting for a version to be healthy.
+
+use std::time::Duration;
+
+use super::{Record, Side, Surroundings};
+
+/// Time between two checks. While a version is starting, it begins at `FIRST_INTERVAL` and doubles.
+const INTERVAL: Duration = Duration::from_secs(1);
+const FIRST_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Requires the new version to pass its check within `ready`, and then every second for `soak`.
+pub(super) async fn settle(host: &mut impl Surroundings, record: &Record) -> Result<(), String> {
+    let failed = |reason| format!("health check failed: {reason}");
+    let ready = await_ready(host, record, Side::New).await;
+    ready.map_err(|reason| if is_abandoned(host, record) { "cancelled".to_owned() } else { failed(reason) })?;
+    host.say("health check passed");
+    let end = host.now() + record.release.soak;
+    while host.now() < end {
+        if is_abandoned(host, record) {
+            return Err("cancelled".to_owned());
+        }
+        host.sleep(INTERVAL.min(end.saturating_sub(host.now()))).await;
+        host.check(record, Side::New).await.map_err(failed)?;
+    }
+    Ok(())
+}
+
+/// Requires a version to pass its check once within `ready`.
+pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, side: Side) -> Result<(), String> {
+    // The old version gets the time that it had when it was installed.
+    let end = host.now() + record.release.ready.max(record.release_of(side).ready);
+    let mut interval = FIRST_INTERVAL;
+    loop {
+        let health = host.check(record, side).await;
+        if health.is_ok() || host.now() >= end || side == Side::New && is_abandoned(host, record) {
+            return health;
+        }
+        host.sleep(interval.min(end.saturating_sub(host.now()))).await;
+        interval = INTERVAL.min(interval * 2);
+    }
+}
+
+/// Returns whether the new version will be undone whatever its health.
+fn is_abandoned(host: &impl Surroundings, record: &Record) -> bool {
+    host.is_cancelled() && !record.release.no_rollback
+}

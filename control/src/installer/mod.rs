@@ -1,0 +1,267 @@
+//! The steps of an update on one host.
+//!
+//! An agent and the simulator run the same steps. All IO is behind [`Surroundings`]. Its functions are `async` so that
+//! the simulator can interleave steps, and kill one by dropping it.
+//!
+//! A [`Record`] is written before anything changes, and again after the changes are durable. Installing happens at most
+//! once, and restoring may be repeated.
+
+mod health;
+mod record;
+mod surroundings;
+
+pub use record::{FORMAT, Findings, Phase, Record, Side, current, unfinished};
+pub use surroundings::Surroundings;
+
+use std::time::Duration;
+
+use crate::model::release::Release;
+use crate::model::step::Ticket;
+
+/// Most restores of one update that an agent begins by itself.
+pub const RECOVERIES_MAX: u32 = 3;
+
+/// Number of the newest records that stay, so that a repeated restore finds its own.
+const RECORDS_KEPT: usize = 4;
+
+/// Time between two attempts to take the lock.
+const LOCK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The end of a step that did not succeed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Failure {
+    /// Another step is installing or restoring. This one has done nothing.
+    Later,
+    /// It failed for this reason.
+    Failed(String),
+}
+
+impl From<String> for Failure {
+    fn from(reason: String) -> Self {
+        Self::Failed(reason)
+    }
+}
+
+/// Checks and stores all that installing and restoring need.
+///
+/// # Errors
+/// The release cannot be installed here. Nothing was stopped.
+pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Release) -> Result<(), Failure> {
+    let mut records = host.records().await?;
+    records.sort_by_key(|record| std::cmp::Reverse(record.number));
+    if records.iter().any(|record| record.ticket == *ticket) {
+        return Err("this update was prepared here before: start a new one".to_owned().into());
+    }
+    if let Some(record) = unfinished(&records).filter(|_| !release.force) {
+        let Release { name, version, .. } = &record.release;
+        return Err(format!("the update to {name} {version} did not finish here: roll it back, or use --force").into());
+    }
+    let current = current(&records);
+    if let Some(old) = current.map(|record| record.release.kind).filter(|&kind| kind != release.kind) {
+        let (name, old) = (&release.name, old.name());
+        return Err(format!("{name} has the kind {old} here: keep that kind, or choose another name").into());
+    }
+    let mut record = Record {
+        format: FORMAT,
+        ticket: ticket.clone(),
+        number: records.first().map_or(1, |newest| newest.number + 1),
+        phase: Phase::Prepared,
+        release: release.clone(),
+        old_release: current.map(|record| record.release.clone()),
+        findings: host.prepare(ticket, release, current).await?,
+        was_healthy: false,
+        mark: None,
+        recoveries: 0,
+    };
+    if let Some(previous) = &record.findings.previous {
+        let health = host.check(&record, Side::Old).await;
+        record.was_healthy = health.is_ok();
+        let health = health.map_or_else(|reason| format!("fails the health check: {reason}"), |()| "is healthy".into());
+        host.say(&format!("{} {previous} is installed, and {health}", release.name));
+    }
+    host.write(&record).await?;
+    if let Err(error) = clean(host, &record, &records).await {
+        host.say(&format!("warning: cannot delete older releases: {error}"));
+    }
+    host.say(&format!("prepared {} {}", release.name, release.version));
+    Ok(())
+}
+
+/// Deletes what is not needed to undo either the new update or the current one. `others` has the newest first.
+async fn clean(host: &mut impl Surroundings, new: &Record, others: &[Record]) -> Result<(), String> {
+    // Undoing the current update makes the one before it current.
+    let standing: Vec<&Record> = others.iter().filter(|record| record.stands()).take(2).collect();
+    for record in others.iter().skip(RECORDS_KEPT) {
+        if !record.is_unfinished() && !standing.contains(&record) {
+            host.remove(record).await?;
+        }
+    }
+    let kept: Vec<&Record> = [Some(new), current(others), unfinished(others)].into_iter().flatten().collect();
+    host.prune(&kept).await
+}
+
+/// Installs a prepared release, and checks its health. After a failure it restores the old version at once.
+///
+/// # Errors
+/// The new version is not installed, or not healthy.
+pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
+    let patience = host.now() + find(&host.records().await?, ticket)?.release.timeout;
+    while !host.lock().await? {
+        if host.is_cancelled() || host.now() >= patience {
+            return Err("another update is changing this host: nothing was installed".to_owned().into());
+        }
+        host.sleep(LOCK_INTERVAL).await;
+    }
+    let records = host.records().await?;
+    let mut record = find(&records, ticket)?;
+    if record.phase != Phase::Prepared || records.iter().any(|other| other.number > record.number) {
+        return Err("this update was rolled back or replaced here: nothing was installed".to_owned().into());
+    }
+    host.confirm(&record).await?;
+    abandon_others(host, &records).await?;
+    let Release { name, version, .. } = record.release.clone();
+    if record.findings.is_identical {
+        host.say(&format!("{name} {version} is installed already"));
+        health::settle(host, &record).await?;
+        return Ok(enter(host, &mut record, Phase::Installed).await?);
+    }
+    enter(host, &mut record, Phase::Installing).await?;
+    host.say(&format!("installing {name} {version}"));
+    let Err(reason) = apply(host, &mut record).await else {
+        host.say(&format!("installed {name} {version}"));
+        return Ok(());
+    };
+    host.say(&reason);
+    let undone = if record.release.no_rollback {
+        enter(host, &mut record, Phase::Failed).await
+    } else {
+        undo(host, record).await
+    };
+    if let Err(error) = undone {
+        host.say(&error);
+    }
+    Err(reason.into())
+}
+
+async fn apply(host: &mut impl Surroundings, record: &mut Record) -> Result<(), String> {
+    host.install(record).await.map_err(|reason| format!("installation failed: {reason}"))?;
+    health::settle(host, record).await?;
+    host.commit(record).await.map_err(|reason| format!("installation failed: {reason}"))?;
+    enter(host, record, Phase::Installed).await
+}
+
+/// Gives up the unfinished updates over which a forced one is installed.
+async fn abandon_others(host: &mut impl Surroundings, records: &[Record]) -> Result<(), String> {
+    for record in records.iter().filter(|record| record.is_unfinished()) {
+        kill_leftovers(host, record).await?;
+        enter(host, &mut record.clone(), Phase::Dropped).await?;
+    }
+    Ok(())
+}
+
+/// Checks that an installed release is still healthy.
+///
+/// # Errors
+/// It is not.
+pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
+    let record = find(&host.records().await?, ticket)?;
+    if record.phase != Phase::Installed {
+        return Err("the new version is no longer installed".to_owned().into());
+    }
+    host.check(&record, Side::New).await.map_err(|reason| format!("health check failed: {reason}"))?;
+    host.say(&format!("{} {} is healthy", record.release.name, record.release.version));
+    Ok(())
+}
+
+/// Undoes an update, however far it came, and keeps it from installing later.
+///
+/// # Errors
+/// The old version is not back, or is not as healthy as it was.
+pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
+    if !host.lock().await? {
+        return Err(Failure::Later);
+    }
+    let records = host.records().await?;
+    let mut record = find(&records, ticket)?;
+    let replaces = |other: &&Record| other.number > record.number && (other.stands() || other.is_unfinished());
+    if let Some(newer) = records.iter().find(replaces) {
+        return Err(format!("the update to {} has replaced this one here", newer.release.version).into());
+    }
+    match record.phase {
+        Phase::Dropped if record.mark.is_some() => {
+            return Err("a forced update has replaced this one here".to_owned().into());
+        }
+        phase if phase == Phase::Prepared || phase == Phase::Dropped || record.findings.is_identical => {
+            host.say("this update changed nothing here");
+            return Ok(enter(host, &mut record, Phase::Dropped).await?);
+        }
+        // The step that restored it may have died since, and its daemons with it.
+        Phase::Restored if !record.was_healthy || host.check(&record, Side::Old).await.is_ok() => {
+            host.say(&restored(&record));
+            return Ok(());
+        }
+        _ => {}
+    }
+    kill_leftovers(host, &record).await?;
+    Ok(undo(host, record).await?)
+}
+
+/// Restores what an interrupted step has left, without the server.
+///
+/// # Errors
+/// Like [`restore`].
+pub async fn recover(host: &mut impl Surroundings) -> Result<(), Failure> {
+    if !host.lock().await? {
+        return Err(Failure::Later);
+    }
+    let Some(mut record) = unfinished(&host.records().await?).cloned() else { return Ok(()) };
+    if record.release.no_rollback {
+        return Ok(enter(host, &mut record, Phase::Failed).await?);
+    }
+    if record.recoveries >= RECOVERIES_MAX {
+        return Err(format!("{RECOVERIES_MAX} attempts to restore have failed").into());
+    }
+    record.recoveries += 1;
+    kill_leftovers(host, &record).await?;
+    Ok(undo(host, record).await?)
+}
+
+/// A maintainer script outlives a killed dpkg, and would go on beside the restore.
+async fn kill_leftovers(host: &mut impl Surroundings, record: &Record) -> Result<(), String> {
+    match record.mark.as_ref().filter(|_| record.is_unfinished()) {
+        Some(mark) => host.kill(mark).await,
+        None => Ok(()),
+    }
+}
+
+async fn undo(host: &mut impl Surroundings, mut record: Record) -> Result<(), String> {
+    enter(host, &mut record, Phase::Restoring).await?;
+    host.say(&format!("rolling back {} {}", record.release.name, record.release.version));
+    host.restore(&record).await.map_err(|reason| format!("restore failed: {reason}"))?;
+    if record.was_healthy {
+        let health = health::await_ready(host, &record, Side::Old).await;
+        health.map_err(|reason| format!("the old version fails its health check: {reason}"))?;
+    }
+    enter(host, &mut record, Phase::Restored).await?;
+    host.say(&restored(&record));
+    Ok(())
+}
+
+fn restored(record: &Record) -> String {
+    let name = &record.release.name;
+    record.findings.previous.as_ref().map_or_else(|| format!("removed {name}"), |old| format!("restored {name} {old}"))
+}
+
+async fn enter(host: &mut impl Surroundings, record: &mut Record, phase: Phase) -> Result<(), String> {
+    record.phase = phase;
+    if record.is_unfinished() {
+        record.mark = Some(host.mark());
+    }
+    host.write(record).await
+}
+
+fn find(records: &[Record], ticket: &Ticket) -> Result<Record, String> {
+    let missing = || "this host has no record of the update: it was not prepared here, or its data was lost".to_owned();
+    records.iter().find(|record| record.ticket == *ticket).cloned().ok_or_else(missing)
+}

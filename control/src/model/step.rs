@@ -1,0 +1,161 @@
+//! Steps: work that the agent's own program does.
+//!
+//! [`Action`] cannot gain a variant, so a step travels as an `exec` of that program. Only this module knows how.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::action::{Action, Exec};
+use super::digest::Digest;
+use super::release::{self, Release};
+
+/// Level of [`Step`] that this version implements. An agent reports it as `steps` in its facts.
+pub const LEVEL: u64 = 1;
+
+/// Exit code of a step that cannot run now, and asks to be repeated (`EX_TEMPFAIL` of sysexits.h).
+pub const LATER: u8 = 75;
+
+/// The words before a step's verb. An upgrade may have removed the program from its usual path.
+const PREFIX: [&str; 2] = ["/proc/self/exe", "step"];
+
+/// A step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Step {
+    /// Checks and stores all that installing and restoring need, and stops nothing.
+    Prepare(Ticket, Box<Release>),
+    /// Installs a prepared release.
+    Install(Target),
+    /// Checks that an installed release is still healthy.
+    Verify(Target),
+    /// Undoes an installation. It is safe to repeat.
+    Restore(Target),
+}
+
+/// A random name of an update. Its number could be used again after the server's database was replaced.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Ticket(String);
+
+/// The update to which a step belongs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Target {
+    /// Name of the component.
+    pub name: String,
+    /// The version that the update installs.
+    pub version: String,
+    /// Ticket of the update.
+    pub ticket: Ticket,
+}
+
+impl Step {
+    /// Returns the action that runs it.
+    #[must_use]
+    pub fn to_action(&self) -> Action {
+        let json = serde_json::to_value(self).expect("a step has nothing that JSON cannot express");
+        let words = json.as_object().into_iter().flatten().flat_map(|(verb, body)| [verb.clone(), body.to_string()]);
+        Action::Exec(Exec { command: PREFIX.map(str::to_owned).into_iter().chain(words).collect(), env_file: None })
+    }
+
+    /// Returns the step that an action runs, if it is a valid one.
+    #[must_use]
+    pub fn from_action(action: &Action) -> Option<Self> {
+        let Action::Exec(Exec { command, .. }) = action else { return None };
+        let [program, subcommand, verb, body] = command.as_slice() else { return None };
+        ([program, subcommand] == PREFIX).then(|| Self::parse(verb, body).ok()).flatten()
+    }
+
+    /// Reads the two arguments of `hearsay step`.
+    ///
+    /// # Errors
+    /// They are no valid step.
+    pub fn parse(verb: &str, body: &str) -> Result<Self, String> {
+        let read = |body: Value| serde_json::from_value(Value::Object([(verb.to_owned(), body)].into_iter().collect()));
+        let step: Self = serde_json::from_str(body).and_then(read).map_err(|error| error.to_string())?;
+        match &step {
+            Self::Prepare(_, release) => release.check()?,
+            Self::Install(target) | Self::Verify(target) | Self::Restore(target) => release::check_name(&target.name)?,
+        }
+        Ok(step)
+    }
+
+    /// Returns the artifacts that its host may fetch.
+    #[must_use]
+    pub fn artifacts(&self) -> Vec<&Digest> {
+        match self {
+            Self::Prepare(_, release) => release.artifact.iter().chain(&release.previous).collect(),
+            Self::Install(_) | Self::Verify(_) | Self::Restore(_) => Vec::new(),
+        }
+    }
+
+    /// Returns whether it belongs to an update.
+    #[must_use]
+    pub fn is_update(&self) -> bool {
+        matches!(self, Self::Prepare(..) | Self::Install(_) | Self::Verify(_) | Self::Restore(_))
+    }
+
+    /// Returns whether it runs to its end although it is cancelled: a package manager must not be interrupted.
+    #[must_use]
+    pub fn is_uninterruptible(&self) -> bool {
+        matches!(self, Self::Install(_) | Self::Restore(_))
+    }
+}
+
+impl fmt::Display for Step {
+    /// Writes its meaning, such as `install web 2.0`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Prepare(_, release) => write!(f, "prepare {} {}", release.name, release.version),
+            Self::Install(target) => write!(f, "install {target}"),
+            Self::Verify(target) => write!(f, "verify {target}"),
+            Self::Restore(target) => write!(f, "roll back {target}"),
+        }
+    }
+}
+
+impl Target {
+    /// Returns the update with this ticket.
+    #[must_use]
+    pub fn new(release: &Release, ticket: &Ticket) -> Self {
+        Self { name: release.name.clone(), version: release.version.clone(), ticket: ticket.clone() }
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.name, self.version)
+    }
+}
+
+impl Ticket {
+    /// Returns its 16 hexadecimal digits. They are safe as a file name.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<u64> for Ticket {
+    fn from(random: u64) -> Self {
+        Self(format!("{random:016x}"))
+    }
+}
+
+impl TryFrom<String> for Ticket {
+    type Error = &'static str;
+
+    fn try_from(digits: String) -> Result<Self, Self::Error> {
+        let is_ticket = digits.len() == 16 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if is_ticket { Ok(Self(digits)) } else { Err("a ticket has 16 hexadecimal digits") }
+    }
+}
+
+impl fmt::Display for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}

@@ -1,0 +1,1 @@
+//! Artifacts, and files that travel between the command line and hosts.
