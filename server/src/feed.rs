@@ -70,7 +70,7 @@ impl Feed {
                 }),
                 Write::Change(Change::Event(_)) => has_events = true,
                 Write::Change(Change::RemoveHost(_)) | Write::Access(_) => access = true,
-                Write::Change(Change::Host(_)) | Write::Options(..) | Write::UseToken(_) => {}
+                Write::Change(Change::Host(_)) | Write::Options(..) | Write::Artifact(_) | Write::UseToken(_) => {}
             }
         }
         if access {

@@ -13,14 +13,17 @@ mod api;
 mod certificate;
 mod driver;
 mod feed;
+mod files;
 mod follower;
 mod identity;
 mod logs;
 mod page;
 mod presence;
+mod relay;
 mod secret;
 mod sessions;
 mod store;
+mod transfers;
 
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
@@ -45,6 +48,7 @@ use identity::Identity;
 use sessions::Sessions;
 use store::readers::Readers;
 use store::{Loaded, Place, Store};
+use transfers::Transfers;
 
 /// File in the data folder with the password of the first account.
 const FIRST_PASSWORD: &str = "first-password";
@@ -142,19 +146,20 @@ impl Server {
         let agents = address::for_tokens(listen, advertised.as_ref());
         let (driver, inputs) = mpsc::channel(driver::BATCH);
         let shared = Arc::new(Shared::default());
-        let app = App {
+        let app = Arc::new(App {
             driver: driver.clone(),
             readers: Readers::new(place, reader),
             streams: api::stream_permits(),
             shared: Arc::clone(&shared),
             data: data.clone(),
+            artifacts: files::Artifacts::new(&data),
             agents: agents.clone(),
             gossip_port: gossip.address().port(),
             certificate: identity.certificate.der.to_vec(),
             failures: Mutex::new(HashMap::new()),
-        };
+        });
         let sessions = Sessions::new(driver.clone(), keyring);
-        let sessions = sessions.serve(agents_listener, &identity.pem)?;
+        let sessions = sessions.serve(agents_listener, &identity.pem, Transfers::new(Arc::clone(&app)))?;
 
         let (finished, logs) = std::sync::mpsc::channel();
         let engine = Driver::new(store, saved, data, inputs, finished, Arc::clone(&shared));
@@ -173,11 +178,8 @@ impl Server {
         let thread = thread::Builder::new().name("driver".to_owned()).spawn(work).map_err(no_thread)?;
         let mut servers = JoinSet::new();
         servers.spawn(sessions);
-        servers.spawn(listener::serve(
-            http_listener,
-            tls.as_ref().map(watch::Sender::subscribe),
-            api::router(Arc::new(app)),
-        ));
+        servers.spawn(files::clean(Arc::clone(&app)));
+        servers.spawn(listener::serve(http_listener, tls.as_ref().map(watch::Sender::subscribe), api::router(app)));
         servers.spawn(presence::watch(gossip.clone(), driver.clone(), shared));
         Ok(Self { http, fingerprint, files, tls, agents, driver, thread, gossip, servers })
     }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::time::Duration;
 
+use control::session::grpc::transfer::transfer_server::TransferServer;
 use control::session::grpc::{self, proto};
 use control::session::{FromHost, Hello};
 use futures_util::Stream;
@@ -19,6 +20,7 @@ use tracing::error;
 
 use crate::Error;
 use crate::driver::{Message, Opened, Opening, Outgoing, status};
+use crate::transfers::Transfers;
 
 /// Longest message of an agent, bytes. The longest one that is useful is a Hello with 100,000 orders.
 const MESSAGE_MAX: usize = 1 << 20;
@@ -52,6 +54,7 @@ impl Sessions {
         self,
         listener: TcpListener,
         identity: &str,
+        transfers: Transfers,
     ) -> Result<impl Future<Output = ()> + use<>, Error> {
         let tls = ServerTlsConfig::new().identity(Identity::from_pem(identity, identity)).timeout(HANDSHAKE);
         let server = Server::builder().tls_config(tls);
@@ -61,6 +64,7 @@ impl Sessions {
             .http2_keepalive_timeout(Some(PING))
             .max_concurrent_streams(STREAMS_MAX)
             .add_service(ControlServer::new(self).max_decoding_message_size(MESSAGE_MAX))
+            .add_service(TransferServer::new(transfers).max_decoding_message_size(MESSAGE_MAX))
             .serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true)));
         Ok(async {
             if let Err(error) = server.await {

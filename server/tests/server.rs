@@ -1,6 +1,7 @@
 //! The real server on loopback, with agents that the tests play.
 
 mod access;
+mod artifacts;
 mod released;
 mod stream;
 mod support;

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::step::Step;
 use super::text;
 
 /// Something that a task does. Its JSON is in the API, in the database and in orders: `{"exec":{"command":["uname","-r"]}}`.
@@ -73,7 +74,7 @@ impl Action {
     #[must_use]
     pub fn is_exclusive(&self) -> bool {
         match self {
-            Self::Exec(_) => false,
+            Self::Exec(_) => matches!(Step::from_action(self), Some(Step::Put(put)) if !put.file.dry_run),
             Self::File(file) => !file.dry_run,
             Self::Reboot(_) => true,
         }
@@ -131,7 +132,8 @@ impl File {
             return Err("only `hearsay job submit` reads `from`: send the text as `content`".to_owned());
         }
         let content = self.content.as_ref().ok_or("the file has no `content`")?;
-        text::check("`content`", content, Action::BYTES_MAX)?;
+        let remedy = |error| format!("{error}. An `artifact` in its place may be any file");
+        text::check("`content`", content, Action::BYTES_MAX).map_err(remedy)?;
         if let Some(check) = &self.check {
             text::check("`check`", check, PATH_MAX)?;
         }
@@ -142,7 +144,7 @@ impl File {
 /// Longest path, in bytes. Linux has the same limit.
 const PATH_MAX: usize = 4096;
 
-fn check_path(what: &str, path: &str) -> Result<(), String> {
+pub(super) fn check_path(what: &str, path: &str) -> Result<(), String> {
     text::check(what, path, PATH_MAX)?;
     if !path.starts_with('/') || path.ends_with('/') {
         return Err(format!("{what} is {path:?}: write the whole path of a file, such as /etc/motd"));

@@ -9,9 +9,12 @@ use serde_json::{Map, Value, json};
 
 use super::action::{Action, Exec, File, Reboot};
 use super::command::Command;
+use super::digest::Digest;
 use super::job::{NewJob, NewStage};
 use super::options::{HostOptions, JobOptions, StageOptions, base64_option};
 use super::select::Select;
+use super::step::Step;
+use super::step::transfer::{Get, Put};
 
 /// A job with its options. Without any, its JSON is that of [`NewJob`].
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -59,6 +62,7 @@ struct StageFields {
     exec: Option<ExecFields>,
     file: Option<FileFields>,
     reboot: Option<Reboot>,
+    get: Option<Get>,
 }
 
 #[derive(Deserialize)]
@@ -86,6 +90,9 @@ struct FileFields {
     to: String,
     content: Option<String>,
     from: Option<String>,
+    artifact: Option<Digest>,
+    #[serde(default)]
+    folder: bool,
     #[serde(default, deserialize_with = "mode")]
     mode: Option<String>,
     owner: Option<String>,
@@ -139,18 +146,21 @@ impl TryFrom<JobFields> for JobSpec {
 }
 
 impl TryFrom<StageFields> for StageSpec {
-    type Error = &'static str;
+    type Error = String;
 
     fn try_from(fields: StageFields) -> Result<Self, Self::Error> {
-        let StageFields { name, on, parallel, tolerate, wait, timeout, exec, file, reboot } = fields;
-        let (action, host) = match (exec, file, reboot) {
-            (Some(exec), None, None) => exec.split()?,
-            (None, Some(file), None) => file.split(),
-            (None, None, Some(reboot)) => (Action::Reboot(reboot), HostOptions::default()),
-            (None, None, None) => {
-                return Err("a stage needs an action, such as exec = { command = [\"uname\", \"-r\"] }");
+        let StageFields { name, on, parallel, tolerate, wait, timeout, exec, file, reboot, get } = fields;
+        let (action, host) = match (exec, file, reboot, get) {
+            (Some(exec), None, None, None) => exec.split()?,
+            (None, Some(file), None, None) => file.split()?,
+            (None, None, Some(reboot), None) => (Action::Reboot(reboot), HostOptions::default()),
+            (None, None, None, Some(get)) => {
+                (get.check().map(|()| Step::Get(get).to_action())?, HostOptions::default())
             }
-            _ => return Err("a stage has one action: write a stage for each"),
+            (None, None, None, None) => {
+                return Err("a stage needs an action, such as exec = { command = [\"uname\", \"-r\"] }".to_owned());
+            }
+            _ => return Err("a stage has one action: write a stage for each".to_owned()),
         };
         let (parallel, parallel_percent) = parallel.split();
         let usual = NewStage::new(on, action);
@@ -183,10 +193,18 @@ impl ExecFields {
 }
 
 impl FileFields {
-    fn split(self) -> (Action, HostOptions) {
-        let Self { to, content, from, mode, owner, check, dry_run } = self;
+    fn split(self) -> Result<(Action, HostOptions), String> {
+        let Self { to, content, from, artifact, folder, mode, owner, check, dry_run } = self;
         let file = File { to, content, from, mode, check, dry_run };
-        (Action::File(file), HostOptions { owner, ..HostOptions::default() })
+        match artifact {
+            Some(artifact) => {
+                let put = Put { file, artifact, owner, folder };
+                put.check()?;
+                Ok((Step::Put(Box::new(put)).to_action(), HostOptions::default()))
+            }
+            None if folder => Err("`folder` belongs to `artifact`: `from` finds a folder by itself".to_owned()),
+            None => Ok((Action::File(file), HostOptions { owner, ..HostOptions::default() })),
+        }
     }
 }
 

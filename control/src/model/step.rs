@@ -2,6 +2,8 @@
 //!
 //! [`Action`] cannot gain a variant, so a step travels as an `exec` of that program. Only this module knows how.
 
+pub mod transfer;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -10,6 +12,7 @@ use serde_json::Value;
 use super::action::{Action, Exec};
 use super::digest::Digest;
 use super::release::{self, Release};
+use transfer::{Get, Put};
 
 /// Level of [`Step`] that this version implements. An agent reports it as `steps` in its facts.
 pub const LEVEL: u64 = 1;
@@ -33,6 +36,10 @@ pub enum Step {
     Verify(Target),
     /// Undoes an installation. It is safe to repeat.
     Restore(Target),
+    /// Writes an artifact as a file or folder.
+    Put(Box<Put>),
+    /// Sends a file to the server.
+    Get(Get),
 }
 
 /// A random name of an update. Its number could be used again after the server's database was replaced.
@@ -79,6 +86,8 @@ impl Step {
         match &step {
             Self::Prepare(_, release) => release.check()?,
             Self::Install(target) | Self::Verify(target) | Self::Restore(target) => release::check_name(&target.name)?,
+            Self::Put(put) => put.check()?,
+            Self::Get(get) => get.check()?,
         }
         Ok(step)
     }
@@ -88,7 +97,8 @@ impl Step {
     pub fn artifacts(&self) -> Vec<&Digest> {
         match self {
             Self::Prepare(_, release) => release.artifact.iter().chain(&release.previous).collect(),
-            Self::Install(_) | Self::Verify(_) | Self::Restore(_) => Vec::new(),
+            Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Get(_) => Vec::new(),
+            Self::Put(put) => vec![&put.artifact],
         }
     }
 
@@ -113,6 +123,8 @@ impl fmt::Display for Step {
             Self::Install(target) => write!(f, "install {target}"),
             Self::Verify(target) => write!(f, "verify {target}"),
             Self::Restore(target) => write!(f, "roll back {target}"),
+            Self::Put(put) => put.fmt(f),
+            Self::Get(get) => write!(f, "get {}", get.path),
         }
     }
 }

@@ -19,6 +19,12 @@ pub mod proto {
     include!("generated.rs");
 }
 
+/// Code that `tests/generated.rs` makes from `proto/transfer.proto`. Each call has [`KEY`] in its metadata.
+#[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "the generator has its own style")]
+pub mod transfer {
+    include!("generated_transfer.rs");
+}
+
 /// A message without content, or with one that this version does not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unknown;

@@ -10,6 +10,7 @@ use control::model::account::{ALL, Role, Roles};
 use control::model::action::Action;
 use control::model::host::Host;
 use control::model::job::{JobId, NewJob};
+use control::model::step::Step;
 use gossip_node::http::Problem;
 
 use super::{App, Shares, problem};
@@ -39,7 +40,9 @@ pub(super) enum Sight {
 impl Sight {
     /// Returns whether the output of an action is hidden. A dry run prints the content of files.
     pub(super) fn hides_output(self, action: &Action) -> bool {
-        self == Self::Viewer && matches!(action, Action::File(file) if file.dry_run)
+        self == Self::Viewer
+            && (matches!(action, Action::File(file) if file.dry_run)
+                || matches!(Step::from_action(action), Some(Step::Put(put)) if put.file.dry_run))
     }
 }
 
@@ -84,6 +87,15 @@ impl Account {
         let detail =
             format!("{name} needs the role {role} in {place}: `hearsay account role {name} {role}{flag}` gives it");
         Err(Problem::new(403, "not allowed", detail))
+    }
+
+    /// Refuses an account that has a role in no cluster.
+    pub(super) fn need_somewhere(&self, role: Role) -> Result<(), Problem> {
+        if self.roles.clusters(role).is_some_and(|clusters| clusters.is_empty()) {
+            self.need(role, ALL)
+        } else {
+            Ok(())
+        }
     }
 
     /// Refuses a program. If its token could make others, removing it would not lock out who has stolen it.

@@ -4,6 +4,7 @@ use control::engine::SavedJob;
 use control::model::action::Action;
 use control::model::job::{Job, Stage, Task};
 use control::model::options::{HostOptions, JobOptions};
+use control::model::step::Step;
 use serde::Serialize;
 
 use super::access::Sight;
@@ -31,6 +32,9 @@ pub(super) struct StageView {
     #[serde(flatten)]
     stage: Stage,
     name: Option<String>,
+    /// The meaning of an action that is a step. People see it in place of the command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    step: Option<String>,
     /// Beside the action, which earlier command lines parse strictly.
     options: OptionsView,
     output_hidden: bool,
@@ -82,7 +86,14 @@ impl StageView {
             script_bytes: script.as_ref().map(String::len),
             script: script.clone().filter(|_| sight == Sight::Operator),
         };
-        Self { name: options.name.clone(), options: shown, output_hidden: sight.hides_output(&stage.action), stage }
+        let step = Step::from_action(&stage.action).map(|step| step.to_string());
+        Self {
+            name: options.name.clone(),
+            step,
+            options: shown,
+            output_hidden: sight.hides_output(&stage.action),
+            stage,
+        }
     }
 
     /// Leaves out the script, which would make a line of a stream too long.

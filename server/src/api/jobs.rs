@@ -111,6 +111,9 @@ pub(super) async fn submit(
     app.narrow(&account, &mut job).await?;
     let request = key.clone().map(|(key, _)| (account.name.clone(), key));
     let earlier = app.read(move |store| request.map_or(Ok(None), |(author, key)| store.request(&author, &key))).await?;
+    if earlier.is_none() {
+        app.check_artifacts(&account, &job).await?;
+    }
     let call = if dry_run {
         Call::Plan(job, options)
     } else {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
+use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use gossip_node::http::Problem;
@@ -79,6 +80,10 @@ async fn answer(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, ro
 
 /// Reads a whole body before anything else sees the request, so that nobody waits for the rest of it.
 pub(super) async fn read_body(request: Request, next: Next) -> Response {
+    if request.method() == Method::PUT && request.uri().path().starts_with("/api/artifacts/") {
+        // An artifact is streamed, after its token has been checked.
+        return next.run(request).await;
+    }
     let (parts, body) = request.into_parts();
     let problem = match timeout(IDLE_MAX, to_bytes(body, BODY_MAX)).await {
         Ok(Ok(bytes)) => return next.run(Request::from_parts(parts, Body::from(bytes))).await,

@@ -2,7 +2,9 @@
 
 mod access;
 mod accounts;
+mod artifacts;
 mod events;
+mod fetched;
 mod hosts;
 mod job_view;
 mod jobs;
@@ -11,6 +13,7 @@ mod login;
 mod output;
 mod statistics;
 mod streams;
+mod upload;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -25,6 +28,7 @@ use gossip_node::http::Problem;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::driver::{Message, Reply, Shared};
+use crate::files::Artifacts;
 use crate::page;
 use crate::store::readers::{Lane, Readers};
 use crate::store::{self, Store};
@@ -42,6 +46,7 @@ pub(crate) struct App {
     pub(crate) streams: Arc<Semaphore>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) data: PathBuf,
+    pub(crate) artifacts: Artifacts,
     /// Address for agents.
     pub(crate) agents: String,
     /// Port of the server in the gossip network.
@@ -55,17 +60,20 @@ pub(crate) struct App {
 type Shares = axum::extract::State<Arc<App>>;
 
 /// The routes that need a token.
-fn table() -> [(&'static str, MethodRouter<Arc<App>>); 17] {
+fn table() -> [(&'static str, MethodRouter<Arc<App>>); 20] {
     let document = async || ([(CONTENT_TYPE, "application/json")], include_str!("openapi.json"));
     [
         ("/api/accounts", get(accounts::list).post(accounts::add)),
         ("/api/accounts/{name}", patch(accounts::change).delete(accounts::remove)),
+        ("/api/artifacts", get(artifacts::list)),
+        ("/api/artifacts/{sha256}", get(artifacts::show).put(upload::put).delete(artifacts::remove)),
         ("/api/events", get(events::list)),
         ("/api/hosts", get(hosts::list)),
         ("/api/hosts/{name}", get(hosts::show).patch(hosts::label).delete(hosts::remove)),
         ("/api/jobs", get(jobs::list).post(jobs::submit)),
         ("/api/jobs/{id}", get(jobs::show)),
         ("/api/jobs/{id}/cancel", post(jobs::cancel)),
+        ("/api/jobs/{id}/file", get(fetched::download).delete(fetched::remove)),
         ("/api/jobs/{id}/log", get(output::log)),
         ("/api/jobs/{id}/retry", post(jobs::retry)),
         ("/api/jobs/{id}/stream", get(output::stream)),
@@ -95,7 +103,7 @@ pub(crate) fn router(app: Arc<App>) -> Router {
 
 impl App {
     /// Asks the database.
-    async fn read<T: Send + 'static>(
+    pub(crate) async fn read<T: Send + 'static>(
         self: &Arc<Self>,
         question: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
@@ -112,7 +120,7 @@ impl App {
     }
 
     /// Lets the driver do something.
-    async fn ask(&self, message: impl FnOnce(Reply<Answer>) -> Message) -> Result<Answer, Problem> {
+    pub(crate) async fn ask(&self, message: impl FnOnce(Reply<Answer>) -> Message) -> Result<Answer, Problem> {
         let (reply, answer) = oneshot::channel();
         let _ = self.driver.send(message(reply)).await;
         let unsaved = |_| Problem::new(503, "not saved", "the server cannot save, or ends: see its log, and try again");

@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
 use crate::store::accounts::Change;
+use crate::store::artifacts;
 
 /// Answer to a request. It is dropped if the request could not be saved.
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
@@ -28,6 +29,8 @@ pub(crate) enum Message {
     Retry(String, JobId, Reply<Answer>),
     /// Changes accounts or tokens, for an account.
     Access(String, Change, Reply<Answer>),
+    /// Changes the rows of artifacts.
+    Artifact(artifacts::Change, Reply<Answer>),
     /// Makes a machine a host.
     Enrol(proto::EnrolRequest, Reply<Answer>),
     /// Opens a session.

@@ -161,6 +161,7 @@ impl Driver {
                 }
                 self.writes.push((Write::Access(change), reply));
             }
+            Message::Artifact(change, reply) => self.change_artifact(change, reply)?,
             Message::Enrol(request, reply) => {
                 // Another machine may just have used the same token.
                 self.flush();
@@ -205,6 +206,16 @@ impl Driver {
         self.last += 1;
         self.waiting.insert(self.last, Waiting::Reply(reply));
         self.engine.call(self.now(), self.last, call);
+    }
+
+    fn change_artifact(&mut self, change: store::artifacts::Change, reply: Reply<Answer>) -> store::Result<()> {
+        // A job that is not saved yet may use it.
+        self.flush();
+        match self.store.refuse_artifact(&change)? {
+            Some(refusal) => drop(reply.send(Err(refusal))),
+            None => self.writes.push((Write::Artifact(change), reply)),
+        }
+        Ok(())
     }
 
     /// Retries a job, but only once: the answer to the first request may have been lost.

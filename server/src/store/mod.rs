@@ -1,6 +1,7 @@
 //! The database.
 
 pub(crate) mod accounts;
+pub(crate) mod artifacts;
 mod database;
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -26,7 +27,8 @@ pub(crate) use database::{Failure, Place, Result};
 use rows::{EVENT, HOST, JOB, STAGE, TASK, number, some_number, word};
 
 /// Changes of the tables since version 0, in order.
-const MIGRATIONS: [&str; 2] = [include_str!("0001.sql"), include_str!("0002.sql")];
+const MIGRATIONS: [&str; 3] =
+    [include_str!("0001.sql"), include_str!("0002.sql"), concat!(include_str!("0003-artifacts.sql"))];
 
 /// Finds the schema version. There is no such row before the first migration.
 const VERSION_QUERY: &str = "SELECT value FROM meta WHERE name = 'schema'";
@@ -45,6 +47,8 @@ pub(crate) enum Write {
     Options(JobId, JobOptions),
     /// One of accounts or tokens.
     Access(accounts::Change),
+    /// One of artifacts.
+    Artifact(artifacts::Change),
     /// Uses up the join token with this hash once.
     UseToken(String),
 }
@@ -184,6 +188,7 @@ impl Store {
                 Write::Change(change) => rows::write(&self.0, change),
                 Write::Options(job, options) => rows::write_options(&self.0, *job, options),
                 Write::Access(change) => accounts::write(&self.0, change),
+                Write::Artifact(change) => artifacts::write(&self.0, change),
                 Write::UseToken(hash) => {
                     self.0.execute("UPDATE token SET uses_left = uses_left - 1 WHERE hash = ?1", params![hash])
                 }

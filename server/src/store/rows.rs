@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::database::{Database, Failure, Result, Row, Value, params};
-use super::{Purpose, Token};
+use super::{Purpose, Token, artifacts};
 
 /// Columns in the order in which the functions below read and write them. The first ones are the key.
 pub(super) const HOST: &str =
@@ -93,7 +93,8 @@ fn write_stage(database: &Database, row: &Stage) -> Result<()> {
         row.wait.map(millis),
         millis(row.timeout)
     ];
-    put(database, "stage", 2, STAGE, values)
+    put(database, "stage", 2, STAGE, values)?;
+    artifacts::write_uses(database, row)
 }
 
 fn write_task(database: &Database, row: &Task) -> Result<()> {

@@ -176,11 +176,21 @@ impl Agent {
     }
 
     async fn connect(&self) -> ControlClient<Channel> {
+        ControlClient::new(self.channel().await)
+    }
+
+    pub(crate) fn with_key<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        request.metadata_mut().insert(grpc::KEY, self.key.parse().unwrap());
+        request
+    }
+
+    pub(crate) async fn channel(&self) -> Channel {
         let tls = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(self.token.certificate_pem()))
             .domain_name(SERVER_NAME);
         let endpoint = Endpoint::from_shared(format!("https://{}", self.token.server)).unwrap();
-        ControlClient::new(endpoint.tls_config(tls).unwrap().connect().await.unwrap())
+        endpoint.tls_config(tls).unwrap().connect().await.unwrap()
     }
 
     /// Returns the keys of the gossip network.
@@ -200,8 +210,7 @@ impl Agent {
         let hello = Hello { version: VERSION, last_order, open_orders: open_orders.to_vec(), ..Hello::default() };
         outgoing.send(FromHost::Hello(hello).into()).await.unwrap();
         let stream = futures_util::stream::poll_fn(move |context| messages.poll_recv(context));
-        let mut request = Request::new(stream);
-        request.metadata_mut().insert(grpc::KEY, self.key.parse().unwrap());
+        let request = self.with_key(stream);
         let mut incoming = self.connect().await.session(request).await?.into_inner();
         let welcome = match receive(&mut incoming).await? {
             ToHost::Welcome(welcome) => welcome,

@@ -1,0 +1,138 @@
+//! Artifacts: who may use them, and the routes that list and remove them. `upload` has the route that adds one.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use control::model::account::{ALL, Role};
+use control::model::digest::Digest;
+use control::model::job::NewJob;
+use control::model::step::Step;
+use gossip_node::http::{Parameters, Problem, Segment};
+use serde::{Deserialize, Serialize};
+use tracing::info;
+
+use super::access::Account;
+use super::{App, Shares, limit};
+use crate::files::parts::{self, Extent};
+use crate::files::{blocking, disk_problem};
+use crate::store::artifacts::Artifact;
+use crate::store::readers::Lane;
+
+/// The state of an upload. The artifact can be used once all is received.
+#[derive(Serialize)]
+pub(super) struct Status {
+    pub(super) sha256: Digest,
+    pub(super) size: u64,
+    pub(super) received: u64,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Page {
+    after: Option<Digest>,
+    limit: Option<u64>,
+}
+
+/// Reads the name of an artifact in a path, for an operator.
+pub(super) fn name(account: &Account, text: &str) -> Result<Digest, Problem> {
+    account.need_somewhere(Role::Operator)?;
+    text.parse().map_err(|detail| Problem::new(400, "not valid", detail).at("sha256"))
+}
+
+/// Returns the uploader whose artifacts an account may use. An admin of all clusters may use those of all.
+fn uploader(account: &Account) -> Option<String> {
+    account.need(Role::Admin, ALL).is_err().then(|| account.name.clone())
+}
+
+fn unknown(account: &Account, sha256: &Digest) -> String {
+    format!("{} has no artifact {sha256}: upload the file with `hearsay artifact add`", account.name)
+}
+
+impl App {
+    /// Returns the size of an artifact that an account may use. A database may have been restored without the files.
+    pub(super) async fn usable(self: &Arc<Self>, account: &Account, sha256: &Digest) -> Result<Option<u64>, Problem> {
+        let (name, uploader, path) = (sha256.clone(), uploader(account), self.artifacts.path(sha256));
+        let row = self.read(move |store| store.artifact(&name, uploader.as_deref())).await?;
+        let length = tokio::fs::metadata(path).await.ok().map(|file| file.len());
+        Ok(row.map(|row| row.size).filter(|&size| length == Some(size)))
+    }
+
+    /// Refuses an artifact that is unknown or not the account's. `field` is its place in the request.
+    pub(super) async fn check_artifact(
+        self: &Arc<Self>,
+        account: &Account,
+        sha256: &Digest,
+        field: &str,
+    ) -> Result<(), Problem> {
+        let size = self.usable(account, sha256).await?;
+        size.map(drop).ok_or_else(|| Problem::new(400, "not valid", unknown(account, sha256)).at(field))
+    }
+
+    /// Checks the artifacts of all stages.
+    pub(super) async fn check_artifacts(self: &Arc<Self>, account: &Account, job: &NewJob) -> Result<(), Problem> {
+        for (i, stage) in job.stage.iter().enumerate() {
+            let Some(step) = Step::from_action(&stage.action) else { continue };
+            let field = if matches!(step, Step::Put(_)) { "file.artifact" } else { "exec.command" };
+            for sha256 in step.artifacts() {
+                self.check_artifact(account, sha256, &format!("stage[{i}].{field}")).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `GET /api/artifacts`
+pub(super) async fn list(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Parameters(page): Parameters<Page>,
+) -> Result<Json<Vec<Artifact>>, Problem> {
+    account.need_somewhere(Role::Operator)?;
+    let (uploader, limit) = (uploader(&account), limit(page.limit));
+    app.read_in(Lane::List, move |store| store.artifacts(uploader.as_deref(), page.after.as_ref(), limit))
+        .await
+        .map(Json)
+}
+
+/// `GET /api/artifacts/{sha256}`
+pub(super) async fn show(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(text): Segment,
+) -> Result<Json<Status>, Problem> {
+    let sha256 = name(&account, &text)?;
+    if let Some(size) = app.usable(&account, &sha256).await? {
+        return Ok(Json(Status { sha256, size, received: size }));
+    }
+    let path = app.artifacts.parts.path(&sha256, &account.name);
+    let extent = blocking(move || Ok(parts::extent(&path))).await.map_err(|error| disk_problem(&error))?;
+    let Extent { size, received } = extent.ok_or_else(|| missing(&account, &sha256))?;
+    Ok(Json(Status { sha256, size, received }))
+}
+
+/// `DELETE /api/artifacts/{sha256}`
+pub(super) async fn remove(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(text): Segment,
+) -> Result<StatusCode, Problem> {
+    let sha256 = name(&account, &text)?;
+    let claim = app.claim_upload(&account, &sha256)?;
+    let discard = move || Ok((claim.extent().is_some(), claim.discard()?).0);
+    let had_part = blocking(discard).await.map_err(|error| disk_problem(&error))?;
+    let (name, owner) = (sha256.clone(), uploader(&account));
+    if app.read(move |store| store.artifact(&name, owner.as_deref())).await?.is_some() {
+        app.remove_artifact(sha256.clone(), uploader(&account)).await?;
+        info!(account = account.name, %sha256, "removed an artifact");
+    } else if !had_part {
+        return Err(missing(&account, &sha256));
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn missing(account: &Account, sha256: &Digest) -> Problem {
+    let detail = format!("{} has no artifact {sha256}: `hearsay artifact ls` lists them", account.name);
+    Problem::new(404, "not found", detail)
+}

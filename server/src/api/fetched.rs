@@ -1,0 +1,90 @@
+//! The file that a host sent in a `get` task.
+
+use std::io::{self, Seek as _, SeekFrom};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::{HeaderName, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use control::model::account::Role;
+use control::model::job;
+use futures_util::stream::try_unfold;
+use gossip_node::http::{Parameters, Problem, Segment};
+use serde::Deserialize;
+
+use super::access::Account;
+use super::jobs::job_id;
+use super::{App, Shares, streams};
+use crate::files::{blocking, disk_problem, fetched, read_chunk};
+use crate::store::Store;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Choice {
+    host: Option<String>,
+    stage: Option<u32>,
+    #[serde(default)]
+    offset: u64,
+}
+
+impl App {
+    /// Returns the folder of a successful `get`, for an operator of all hosts of its job.
+    async fn fetched(self: &Arc<Self>, account: &Account, id: &str, choice: Choice) -> Result<PathBuf, Problem> {
+        let id = job_id(id)?;
+        self.check_job(account, id, Role::Operator).await?;
+        let find = move |store: &Store| match store.task(id, choice.host.as_deref(), choice.stage)? {
+            Some(task) if task.state == job::State::Successful && store.is_get(&task)? => Ok(Some(task)),
+            _ => Ok(None),
+        };
+        let detail = format!("job {id} has no such successful `get`: name its host and stage");
+        let task = self.read(find).await?.ok_or_else(|| Problem::new(404, "not found", detail))?;
+        Ok(fetched::folder(&self.data, &task))
+    }
+}
+
+/// `GET /api/jobs/{id}/file`
+pub(super) async fn download(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+    Parameters(choice): Parameters<Choice>,
+) -> Result<Response, Problem> {
+    let offset = choice.offset;
+    let folder = app.fetched(&account, &id, choice).await?;
+    let permit = app.admit_stream()?;
+    let open = move || {
+        let (mut file, about) = fetched::open(&folder)?;
+        let offset = file.seek(SeekFrom::Start(offset.min(about.size)))?;
+        Ok((file, about, offset))
+    };
+    let (file, about, offset) = blocking(open).await.map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => Problem::new(404, "not found", "the server has deleted this file: get it again"),
+        _ => disk_problem(&error),
+    })?;
+    let chunks = try_unfold((file, permit), async |(file, permit)| {
+        let (file, chunk) = read_chunk(file).await?;
+        Ok((!chunk.is_empty()).then_some((chunk, (file, permit))))
+    });
+    let headers = [
+        (header::CONTENT_LENGTH, (about.size - offset).to_string()),
+        (header::CONTENT_DISPOSITION, "attachment".to_owned()),
+        (HeaderName::from_static("file-sha256"), about.sha256.to_string()),
+        (HeaderName::from_static("file-size"), about.size.to_string()),
+        (HeaderName::from_static("file-mode"), format!("{:03o}", about.mode)),
+    ];
+    Ok((headers, streams::respond("application/octet-stream", chunks)).into_response())
+}
+
+/// `DELETE /api/jobs/{id}/file`
+pub(super) async fn remove(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+    Parameters(choice): Parameters<Choice>,
+) -> Result<StatusCode, Problem> {
+    let folder = app.fetched(&account, &id, choice).await?;
+    blocking(move || fetched::remove(&folder)).await.map_err(|error| disk_problem(&error))?;
+    Ok(StatusCode::NO_CONTENT)
+}

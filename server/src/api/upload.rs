@@ -1,0 +1,169 @@
+//! `PUT /api/artifacts/{sha256}`: the only route whose body is not read in advance.
+
+use std::sync::Arc;
+
+use axum::body::{Body, BodyDataStream, HttpBody as _};
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::{Extension, Json};
+use control::model::digest::Digest;
+use control::model::step::transfer::SIZE_MAX;
+use futures_util::StreamExt as _;
+use gossip_node::http::{Parameters, Problem, Segment};
+use serde::Deserialize;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tracing::info;
+
+use super::access::Account;
+use super::artifacts::{Status, name};
+use super::{App, Shares};
+use crate::driver::wall;
+use crate::files::parts::{Claim, Part};
+use crate::files::sink::{BATCH, STALL};
+use crate::files::{blocking, disk_problem};
+use crate::store::artifacts::Change;
+
+/// Longest body that is read although it is refused.
+const DRAINED_MAX: u64 = 32 << 20;
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Section {
+    offset: Option<u64>,
+    size: Option<u64>,
+}
+
+pub(super) async fn put(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(text): Segment,
+    Parameters(section): Parameters<Section>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<(StatusCode, Json<Status>), Problem> {
+    let length = body.size_hint().exact();
+    let mut body = body.into_data_stream();
+    let result = async { app.upload(&account, name(&account, &text)?, section, length, &mut body).await }.await;
+    // A client that is still sending would get a reset connection in place of the reason.
+    let is_sending = !headers.contains_key(header::EXPECT) && length.is_some_and(|length| length <= DRAINED_MAX);
+    if is_sending && result.as_ref().is_err_and(|problem| problem.status != 408) {
+        let _ = timeout(STALL, async { while let Some(Ok(_)) = body.next().await {} }).await;
+    }
+    result.map(|it| (if it.received == it.size { StatusCode::CREATED } else { StatusCode::ACCEPTED }, Json(it)))
+}
+
+impl Section {
+    /// Returns the size of the file, if it is known before the end of a body of this length.
+    fn size(self, length: Option<u64>) -> Result<Option<u64>, Problem> {
+        if self.offset.is_some() && self.size.is_none() {
+            return Err(wrong("size", "a part needs the size of the whole file: write ?offset=N&size=TOTAL"));
+        }
+        let size = self.size.or(length);
+        check_end(self.offset.unwrap_or(0).saturating_add(length.unwrap_or(0)), size)?;
+        Ok(size)
+    }
+}
+
+/// Refuses bytes past the end of the file, and a file past the limit.
+fn check_end(end: u64, size: Option<u64>) -> Result<(), Problem> {
+    match size.unwrap_or(end) {
+        size if size > SIZE_MAX => {
+            let detail = format!("an artifact may have {} GiB: split the file", SIZE_MAX >> 30);
+            Err(Problem::new(413, "the artifact is too large", detail).at("size"))
+        }
+        size if end > size => Err(wrong("size", format!("this part ends after the file's {size} bytes"))),
+        _ => Ok(()),
+    }
+}
+
+fn wrong(field: &str, detail: impl std::fmt::Display) -> Problem {
+    Problem::new(400, "not valid", detail).at(field)
+}
+
+impl App {
+    pub(super) fn claim_upload(&self, account: &Account, sha256: &Digest) -> Result<Claim, Problem> {
+        let parts = &self.artifacts.parts;
+        parts.claim(parts.path(sha256, &account.name)).ok_or_else(|| {
+            let detail =
+                format!("another upload of this file is running. A silent one ends after {} s", STALL.as_secs());
+            Problem::new(409, "conflict", detail)
+        })
+    }
+
+    async fn upload(
+        self: &Arc<Self>,
+        account: &Account,
+        sha256: Digest,
+        section: Section,
+        length: Option<u64>,
+        body: &mut BodyDataStream,
+    ) -> Result<Status, Problem> {
+        let size = section.size(length)?;
+        let claim = self.claim_upload(account, &sha256)?;
+        if let Some(size) = size.filter(|&size| section.offset == Some(size) && length == Some(0))
+            && self.usable(account, &sha256).await? == Some(size)
+        {
+            self.change_artifact(Change::Renew(sha256.clone(), wall())).await?;
+            return Ok(Status { sha256, size, received: size });
+        }
+        let mut part = receive(open(claim, section.offset, size).await?, size, body).await?;
+        let received = part.sink.length();
+        if let Some(size) = size.filter(|&size| received < size) {
+            return Ok(Status { sha256, size, received });
+        }
+        let found = part.sink.digest();
+        if found != sha256 {
+            part.is_resumable = false;
+            // Deleting a large file takes a while.
+            let _ = spawn_blocking(move || drop(part)).await;
+            return Err(wrong(
+                "sha256",
+                format!("the content has the SHA-256 {found}, so it was dropped: send it again"),
+            ));
+        }
+        self.add_artifact(part, sha256, account.name.clone()).await?;
+        info!(account = account.name, sha256 = %found, size = received, "added an artifact");
+        Ok(Status { sha256: found, size: received, received })
+    }
+}
+
+/// Opens the part at an offset, which must be its end. Without one the upload starts anew.
+async fn open(claim: Claim, offset: Option<u64>, size: Option<u64>) -> Result<Part, Problem> {
+    let open = move || {
+        let received = claim.extent().filter(|extent| Some(extent.size) == size).map_or(0, |extent| extent.received);
+        if let Some(offset) = offset.filter(|&offset| offset != received) {
+            let detail = format!("the server has {received} bytes of this file, not {offset}: go on from there");
+            return Ok(Err(Problem::new(409, "conflict", detail).at("offset")));
+        }
+        claim.open(offset.unwrap_or(0), size).map(Ok)
+    };
+    blocking(open).await.map_err(|error| disk_problem(&error))?
+}
+
+/// Appends a body to a part. The bytes before an interruption stay.
+async fn receive(mut part: Part, size: Option<u64>, body: &mut BodyDataStream) -> Result<Part, Problem> {
+    let mut batch = Vec::new();
+    loop {
+        let end = match timeout(STALL, body.next()).await {
+            Ok(Some(Ok(bytes))) => {
+                batch.extend_from_slice(&bytes);
+                None
+            }
+            Ok(None) => Some(Ok(())),
+            Ok(Some(Err(_))) | Err(_) => {
+                let detail = "GET on this path tells how much has arrived: send the rest with ?offset=N&size=TOTAL";
+                Some(Err(Problem::new(408, "the body does not come", detail)))
+            }
+        };
+        check_end(part.sink.length() + batch.len() as u64, size)?;
+        if batch.len() >= BATCH || end.is_some() {
+            let write = move || part.sink.append(&batch).map(|()| (part, batch));
+            (part, batch) = blocking(write).await.map_err(|error| disk_problem(&error))?;
+            batch.clear();
+        }
+        if let Some(end) = end {
+            return end.map(|()| part);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Deletes unused artifacts, abandoned uploads and the files of old `get` jobs.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::model::digest::Digest;
+use control::model::job::JobId;
+use control::model::time::Time;
+use gossip_node::http::Problem;
+use tracing::{info, warn};
+
+use super::{blocking, disk_problem, fetched, remove};
+use crate::api::App;
+use crate::driver::wall;
+use crate::store::artifacts::Artifact;
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// Time for which an artifact stays after its last upload or job.
+const UNUSED_MAX: Duration = DAY.saturating_mul(30);
+
+/// Time between two clean-ups.
+const PAUSE: Duration = Duration::from_secs(600);
+
+/// Cleans up for as long as the server runs.
+pub(crate) async fn clean(app: Arc<App>) {
+    loop {
+        let parts = Arc::clone(&app.artifacts.parts);
+        let parts = blocking(move || parts.clean(DAY)).await.map_err(|error| disk_problem(&error));
+        for result in [parts, clean_fetched(&app).await, clean_artifacts(&app).await] {
+            if let Err(problem) = result {
+                warn!("cannot delete old files: {}", problem.detail);
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
+    let mut names: Vec<Digest> = names(app.artifacts.folder.clone()).await?;
+    let rows = app.read(|store| store.artifacts(None, None, u64::MAX)).await?;
+    names.retain(|name| rows.binary_search_by(|row| row.sha256.cmp(name)).is_err());
+    names.extend(rows.into_iter().filter(is_expired).map(|row| row.sha256));
+    for sha256 in names {
+        // It may have been uploaded since.
+        let _held = app.artifacts.catalogue.lock().await;
+        let (name, path) = (sha256.clone(), app.artifacts.path(&sha256));
+        let is_due = match app.read(move |store| store.artifact(&name, None)).await? {
+            Some(row) => is_expired(&row),
+            // A crash left it, or the database is not the right one yet.
+            None => blocking(move || Ok(is_older(&path, UNUSED_MAX))).await.unwrap_or(false),
+        };
+        if is_due {
+            match app.remove_under_lock(sha256.clone(), None).await {
+                Ok(()) => info!(%sha256, "deleted an unused artifact"),
+                Err(problem) if problem.status == 409 => {}
+                Err(problem) => return Err(problem),
+            }
+        }
+    }
+    Ok(())
+}
+
+fn is_expired(artifact: &Artifact) -> bool {
+    artifact.uploaded_at.max(artifact.used_at.unwrap_or(Time(0))) < ago(UNUSED_MAX)
+}
+
+async fn clean_fetched(app: &Arc<App>) -> Result<(), Problem> {
+    let folder = app.data.join(fetched::FOLDER);
+    for job in names::<JobId>(folder.clone()).await? {
+        if !app.read(move |store| store.was_open_after(job, ago(DAY))).await? {
+            let path = folder.join(job.to_string());
+            blocking(move || remove(&path)).await.map_err(|error| disk_problem(&error))?;
+        }
+    }
+    Ok(())
+}
+
+fn ago(time: Duration) -> Time {
+    Time(wall().0.saturating_sub(time.as_secs() * 1000))
+}
+
+/// Returns the names in a folder that have the form of this type.
+async fn names<T: FromStr>(folder: PathBuf) -> Result<Vec<T>, Problem> {
+    let paths = blocking(move || entries(&folder)).await.map_err(|error| disk_problem(&error))?;
+    Ok(paths.iter().filter_map(|path| path.file_name()?.to_str()?.parse().ok()).collect())
+}
+
+/// Returns the paths in a folder, which may be missing.
+pub(super) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    match fs::read_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
+pub(super) fn is_older(path: &Path, age: Duration) -> bool {
+    fs::metadata(path).and_then(|file| file.modified()).is_ok_and(|time| time.elapsed().is_ok_and(|time| time > age))
+}

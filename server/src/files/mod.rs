@@ -1,0 +1,150 @@
+//! Artifacts, and the files that hosts have sent. No call here holds more than a few chunks of a file in memory.
+//!
+//! ```text
+//! artifacts/SHA256                     complete and verified
+//! artifacts/parts/SHA256.ACCOUNT       an unfinished upload, beside the same name with `.size`
+//! fetched/JOB/STAGE-HOST/{file,about}  the file of a `get`, and its checksum and mode
+//! ```
+
+mod clean;
+pub(crate) mod fetched;
+pub(crate) mod parts;
+pub(crate) mod sink;
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use control::engine::Answer;
+use control::model::digest::Digest;
+use gossip_node::http::Problem;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+use tracing::warn;
+
+use crate::api::App;
+use crate::driver::{Message, wall};
+use crate::store::artifacts::Change;
+pub(crate) use clean::clean;
+use parts::{Part, Parts};
+
+/// Most bytes that are read at once.
+const CHUNK: usize = 64 << 10;
+
+/// The folder of artifacts.
+pub(crate) struct Artifacts {
+    folder: PathBuf,
+    pub(crate) parts: Arc<Parts>,
+    /// Held while a file and its row appear or disappear.
+    catalogue: Mutex<()>,
+}
+
+impl Artifacts {
+    pub(crate) fn new(data: &Path) -> Self {
+        let folder = data.join("artifacts");
+        Self { parts: Arc::new(Parts::new(folder.join("parts"))), folder, catalogue: Mutex::new(()) }
+    }
+
+    pub(crate) fn path(&self, sha256: &Digest) -> PathBuf {
+        self.folder.join(sha256.as_str())
+    }
+}
+
+impl App {
+    /// Makes a verified part an artifact. The file comes before its row, so a crash leaves no row without a file.
+    pub(crate) async fn add_artifact(
+        self: &Arc<Self>,
+        part: Part,
+        sha256: Digest,
+        account: String,
+    ) -> Result<(), Problem> {
+        let app = Arc::clone(self);
+        to_the_end(async move {
+            let _held = app.artifacts.catalogue.lock().await;
+            let (size, path) = (part.sink.length(), app.artifacts.path(&sha256));
+            blocking(move || part.keep_as(&path)).await.map_err(|error| disk_problem(&error))?;
+            app.change_artifact(Change::Add { sha256, size, account, at: wall() }).await.map(drop)
+        })
+        .await
+    }
+
+    /// Removes an artifact for one uploader, or for all. Its file goes with the last one.
+    pub(crate) async fn remove_artifact(
+        self: &Arc<Self>,
+        sha256: Digest,
+        account: Option<String>,
+    ) -> Result<(), Problem> {
+        let app = Arc::clone(self);
+        to_the_end(async move {
+            let _held = app.artifacts.catalogue.lock().await;
+            app.remove_under_lock(sha256, account).await
+        })
+        .await
+    }
+
+    async fn remove_under_lock(self: &Arc<Self>, sha256: Digest, account: Option<String>) -> Result<(), Problem> {
+        let path = self.artifacts.path(&sha256);
+        let release = |account| Change::Release(sha256.clone(), account);
+        self.change_artifact(account.map_or_else(|| Change::Remove(sha256.clone()), release)).await?;
+        if self.read(move |store| store.artifact(&sha256, None)).await?.is_none() {
+            blocking(move || remove(&path)).await.map_err(|error| disk_problem(&error))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn change_artifact(&self, change: Change) -> Result<Answer, Problem> {
+        self.ask(|reply| Message::Artifact(change, reply)).await
+    }
+}
+
+/// Does some work even if the caller leaves.
+async fn to_the_end(work: impl Future<Output = Result<(), Problem>> + Send + 'static) -> Result<(), Problem> {
+    tokio::spawn(work).await.map_err(|error| Problem::new(503, "not saved", error))?
+}
+
+/// Works with the disk, on another thread.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    spawn_blocking(work).await?
+}
+
+/// Reads the next bytes of a file. There are none at its end.
+pub(crate) async fn read_chunk(mut file: File) -> io::Result<(File, Vec<u8>)> {
+    // Allocated here, since each other thread would keep an arena of its own.
+    let mut chunk = vec![0; CHUNK];
+    blocking(move || {
+        let length = file.read(&mut chunk)?;
+        chunk.truncate(length);
+        Ok((file, chunk))
+    })
+    .await
+}
+
+/// Returns the API's error for one of the disk.
+pub(crate) fn disk_problem(error: &io::Error) -> Problem {
+    warn!(%error, "cannot use a file");
+    if is_full(error) {
+        let detail = format!("the server's disk is full: {error}. Free space there, as with `hearsay artifact rm`");
+        return Problem::new(507, "no room", detail);
+    }
+    Problem::new(503, "not saved", format!("the server cannot use its folder: {error}"))
+}
+
+pub(crate) fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
+}
+
+/// Removes a file or a folder, if it is there.
+fn remove(path: &Path) -> io::Result<()> {
+    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Makes the name of a file safe, and those of the folders above it that may be new.
+fn sync_names(path: &Path, levels: usize) -> io::Result<()> {
+    path.ancestors().skip(1).take(levels).try_for_each(|folder| File::open(folder)?.sync_all())
+}

@@ -1,0 +1,145 @@
+//! Unfinished uploads. Each account has its own, so that nobody completes or spoils that of another.
+
+use std::collections::{HashMap, HashSet};
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use control::model::digest::Digest;
+
+use super::clean::{entries, is_older};
+use super::sink::{Progress, Sink};
+use super::{remove, sync_names};
+use crate::secret;
+
+/// Most checksums that are kept between requests. A part without one is read again.
+const PAUSED_MAX: usize = 1024;
+
+pub(crate) struct Parts {
+    folder: PathBuf,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    claimed: HashSet<PathBuf>,
+    paused: HashMap<PathBuf, Progress>,
+}
+
+/// The right to change a part. It moves with the work, so it lasts as long as a write whose caller has left.
+pub(crate) struct Claim {
+    parts: Arc<Parts>,
+    path: PathBuf,
+}
+
+/// An open part.
+pub(crate) struct Part {
+    pub(crate) sink: Sink,
+    claim: Claim,
+    /// False if it is of no use to a later request.
+    pub(crate) is_resumable: bool,
+}
+
+/// The size of an upload, and the offset at which it goes on.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Extent {
+    pub(crate) size: u64,
+    pub(crate) received: u64,
+}
+
+impl Parts {
+    pub(super) fn new(folder: PathBuf) -> Self {
+        Self { folder, state: Mutex::default() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn path(&self, sha256: &Digest, account: &str) -> PathBuf {
+        // Some file systems ignore letter case, and names of accounts do not.
+        self.folder.join(format!("{sha256}.{}", &secret::hash(account)[..16]))
+    }
+
+    /// Returns nothing while somebody else has the claim.
+    pub(crate) fn claim(self: &Arc<Self>, path: PathBuf) -> Option<Claim> {
+        let is_free = self.state().claimed.insert(path.clone());
+        is_free.then(|| Claim { parts: Arc::clone(self), path })
+    }
+
+    /// Deletes the parts that nobody has written for a time.
+    pub(super) fn clean(self: &Arc<Self>, kept: Duration) -> io::Result<()> {
+        for path in entries(&self.folder)? {
+            let part = if path.extension().is_some_and(|end| end == "size") { path.with_extension("") } else { path };
+            if let Some(claim) = self.claim(part).filter(|claim| !claim.path.exists() || is_older(&claim.path, kept)) {
+                claim.discard()?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn size_path(part: &Path) -> PathBuf {
+    part.with_added_extension("size")
+}
+
+/// Returns how far the upload at a path has come. The last byte counts only once all is verified.
+pub(crate) fn extent(part: &Path) -> Option<Extent> {
+    let size: u64 = fs::read_to_string(size_path(part)).ok()?.parse().ok()?;
+    Some(Extent { size, received: fs::metadata(part).ok()?.len().min(size.checked_sub(1)?) })
+}
+
+impl Claim {
+    pub(crate) fn extent(&self) -> Option<Extent> {
+        extent(&self.path)
+    }
+
+    /// Opens the part for the bytes from `offset` on. Without a size it cannot be resumed.
+    pub(crate) fn open(self, offset: u64, size: Option<u64>) -> io::Result<Part> {
+        fs::create_dir_all(&self.parts.folder)?;
+        let known = self.parts.state().paused.remove(&self.path);
+        let mut part = Part { sink: Sink::open(&self.path, offset, known)?, claim: self, is_resumable: offset > 0 };
+        part.sink.check_room(size.unwrap_or(0).saturating_sub(offset))?;
+        if let (0, Some(size)) = (offset, size) {
+            fs::write(size_path(&part.claim.path), size.to_string())?;
+            part.is_resumable = true;
+        }
+        Ok(part)
+    }
+
+    pub(crate) fn discard(&self) -> io::Result<()> {
+        self.parts.state().paused.remove(&self.path);
+        remove(&self.path).and_then(|()| remove(&size_path(&self.path)))
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.parts.state().claimed.remove(&self.path);
+    }
+}
+
+impl Part {
+    /// Gives it its lasting name.
+    pub(super) fn keep_as(mut self, path: &Path) -> io::Result<()> {
+        self.is_resumable = false;
+        self.sink.sync()?;
+        fs::rename(&self.claim.path, path)?;
+        sync_names(path, 2)
+    }
+}
+
+impl Drop for Part {
+    fn drop(&mut self) {
+        let Some(progress) = self.sink.progress().filter(|_| self.is_resumable) else {
+            // The clean-up tries again.
+            return drop(self.claim.discard());
+        };
+        let mut state = self.claim.parts.state();
+        if state.paused.len() < PAUSED_MAX {
+            state.paused.insert(self.claim.path.clone(), progress);
+        }
+    }
+}

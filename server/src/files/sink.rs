@@ -1,0 +1,95 @@
+//! A file that grows, with its checksum.
+
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use control::model::digest::Digest;
+use sha2::{Digest as _, Sha256};
+
+/// Longest silence of somebody who sends a file. Until then nobody else can resume it.
+pub(crate) const STALL: Duration = Duration::from_secs(20);
+
+/// Bytes that are collected for one write.
+pub(crate) const BATCH: usize = 256 << 10;
+
+/// Bytes between two syncs, so that the last one is short. Disk space is checked as often.
+const SYNC_EVERY: u64 = 16 << 20;
+
+/// Bytes that files leave free for the database and the logs.
+const RESERVE: u64 = 64 << 20;
+
+pub(crate) struct Sink {
+    file: File,
+    progress: Progress,
+    /// False after a failed write, of which a part may be in the file.
+    is_intact: bool,
+}
+
+/// A length, and the checksum of the bytes up to it.
+#[derive(Clone, Default)]
+pub(super) struct Progress {
+    length: u64,
+    hash: Sha256,
+}
+
+impl Sink {
+    /// Opens a file, and cuts it off at `offset`. It reads what is before that, unless `known` has the same length.
+    pub(super) fn open(path: &Path, offset: u64, known: Option<Progress>) -> io::Result<Self> {
+        let mut file = File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
+        file.set_len(offset)?;
+        let mut progress = known.filter(|known| known.length == offset).unwrap_or_default();
+        file.seek(SeekFrom::Start(progress.length))?;
+        let mut buffer = vec![0; super::CHUNK];
+        while let length @ 1.. = file.read(&mut buffer)? {
+            progress.hash.update(&buffer[..length]);
+            progress.length += length as u64;
+        }
+        Ok(Self { file, progress, is_intact: true })
+    }
+
+    /// Fails unless the disk has room for so many more bytes.
+    pub(super) fn check_room(&self, bytes: u64) -> io::Result<()> {
+        let disk = rustix::fs::fstatvfs(&self.file)?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        // Some file systems report no sizes.
+        if disk.f_blocks == 0 || free >= bytes.saturating_add(RESERVE) {
+            return Ok(());
+        }
+        let (needed, reserve, free) = (bytes.div_ceil(1 << 20), RESERVE >> 20, free >> 20);
+        let detail = format!("{needed} MiB and a reserve of {reserve} MiB are needed, and {free} MiB are free");
+        Err(io::Error::new(io::ErrorKind::StorageFull, detail))
+    }
+
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let before = self.progress.length;
+        self.is_intact = false;
+        self.file.write_all(bytes)?;
+        self.progress.hash.update(bytes);
+        self.progress.length += bytes.len() as u64;
+        if before / SYNC_EVERY != self.progress.length / SYNC_EVERY {
+            self.file.sync_data()?;
+            self.check_room(0)?;
+        }
+        self.is_intact = true;
+        Ok(())
+    }
+
+    pub(crate) fn length(&self) -> u64 {
+        self.progress.length
+    }
+
+    pub(crate) fn digest(&self) -> Digest {
+        <[u8; 32]>::from(self.progress.hash.clone().finalize()).into()
+    }
+
+    pub(super) fn progress(&self) -> Option<Progress> {
+        self.is_intact.then(|| self.progress.clone())
+    }
+
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.file.sync_all()
+    }
+}

@@ -1,0 +1,141 @@
+//! Artifacts: who uploaded them, and which stages use them.
+
+use control::engine::{Problem, Refusal};
+use control::model::digest::Digest;
+use control::model::job::{JobId, Stage, State, Task};
+use control::model::step::Step;
+use control::model::time::Time;
+use serde::Serialize;
+
+use super::database::{Database, Row, params};
+use super::rows::{self, TASK, from_json, from_name, number, some_number, word};
+use super::{Result, Store};
+
+/// Columns for [`artifact`].
+const ARTIFACT: &str = "sha256, size, uploaded_at, (SELECT max(coalesce(job.ended_at, job.created_at))
+    FROM artifact_use JOIN job ON job.id = artifact_use.job_id WHERE artifact_use.sha256 = artifact.sha256)";
+
+/// A change of artifacts.
+#[derive(Debug, Clone)]
+pub(crate) enum Change {
+    /// An account has sent the whole content.
+    Add {
+        sha256: Digest,
+        size: u64,
+        account: String,
+        at: Time,
+    },
+    /// Starts an artifact's time of retention anew.
+    Renew(Digest, Time),
+    /// An account gives up an artifact, which stays for its other uploaders.
+    Release(Digest, String),
+    Remove(Digest),
+}
+
+/// A complete artifact.
+#[derive(Debug, Serialize)]
+pub(crate) struct Artifact {
+    pub(crate) sha256: Digest,
+    pub(crate) size: u64,
+    pub(crate) uploaded_at: Time,
+    /// End of the last job that used it, or the creation of one that is open.
+    pub(crate) used_at: Option<Time>,
+}
+
+fn artifact(row: &Row) -> Result<Artifact> {
+    let (uploaded_at, used_at) = (Time(number(row, 2)?), some_number(row, 3)?.map(Time));
+    Ok(Artifact { sha256: from_name(row, 0)?, size: number(row, 1)?, uploaded_at, used_at })
+}
+
+/// Returns a condition: the parameter is NULL, or names an uploader.
+fn uploaded_by(account: &str) -> String {
+    format!("({account} IS NULL OR sha256 IN (SELECT sha256 FROM artifact_uploader WHERE account = {account}))")
+}
+
+pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+    match change {
+        Change::Add { sha256, size, account, at } => {
+            let sql = "INSERT INTO artifact VALUES (?1, ?2, ?3) ON CONFLICT (sha256) DO UPDATE SET uploaded_at = ?3";
+            database.execute(sql, params![sha256.as_str(), word(*size), word(at.0)])?;
+            // The account may have been removed during the upload.
+            let sql = "INSERT INTO artifact_uploader SELECT ?1, name FROM account WHERE name = ?2
+                       ON CONFLICT (sha256, account) DO NOTHING";
+            database.execute(sql, params![sha256.as_str(), account])
+        }
+        Change::Renew(sha256, at) => {
+            let sql = "UPDATE artifact SET uploaded_at = ?2 WHERE sha256 = ?1";
+            database.execute(sql, params![sha256.as_str(), word(at.0)])
+        }
+        Change::Release(sha256, account) => {
+            let sql = "DELETE FROM artifact_uploader WHERE sha256 = ?1 AND account = ?2";
+            database.execute(sql, params![sha256.as_str(), account])?;
+            let sql = "DELETE FROM artifact WHERE sha256 = ?1
+                       AND NOT EXISTS (SELECT 1 FROM artifact_uploader WHERE sha256 = ?1)";
+            database.execute(sql, params![sha256.as_str()])
+        }
+        Change::Remove(sha256) => database.execute("DELETE FROM artifact WHERE sha256 = ?1", params![sha256.as_str()]),
+    }
+}
+
+/// Notes the artifacts of a stage that has been written.
+pub(super) fn write_uses(database: &Database, stage: &Stage) -> Result<()> {
+    let sql = "INSERT INTO artifact_use VALUES (?1, ?2, ?3) ON CONFLICT (job_id, stage, sha256) DO NOTHING";
+    let step = Step::from_action(&stage.action);
+    let mut artifacts = step.iter().flat_map(Step::artifacts);
+    artifacts.try_for_each(|sha256| database.execute(sql, params![word(stage.job), stage.number, sha256.as_str()]))
+}
+
+impl Store {
+    /// Returns an artifact. With an account it must be one that the account has uploaded.
+    pub(crate) fn artifact(&self, sha256: &Digest, account: Option<&str>) -> Result<Option<Artifact>> {
+        let sql = format!("SELECT {ARTIFACT} FROM artifact WHERE sha256 = ?1 AND {}", uploaded_by("?2"));
+        self.one(&sql, params![sha256.as_str(), account], artifact)
+    }
+
+    /// Returns the artifacts after a name, in order: those of an account, or all.
+    pub(crate) fn artifacts(&self, account: Option<&str>, after: Option<&Digest>, limit: u64) -> Result<Vec<Artifact>> {
+        let sql = format!(
+            "SELECT {ARTIFACT} FROM artifact WHERE sha256 > ?2 AND {} ORDER BY sha256 LIMIT ?3",
+            uploaded_by("?1")
+        );
+        self.all(&sql, params![account, after.map_or("", Digest::as_str), word(limit)], artifact)
+    }
+
+    /// Refuses to remove an artifact that an open job uses.
+    pub(crate) fn refuse_artifact(&self, change: &Change) -> Result<Option<Refusal>> {
+        let (Change::Release(sha256, _) | Change::Remove(sha256)) = change else { return Ok(None) };
+        let sql = "SELECT id FROM job JOIN artifact_use ON job_id = id WHERE sha256 = ?1 AND ended_at IS NULL LIMIT 1";
+        let job: Option<JobId> = self.one(sql, params![sha256.as_str()], |row| number(row, 0))?;
+        let detail = |job| format!("job {job} uses the artifact {sha256}: wait for its end, or cancel it");
+        Ok(job.map(|job| Refusal { problem: Problem::Conflict, detail: detail(job) }))
+    }
+
+    /// Returns whether a running task of a host uses an artifact.
+    pub(crate) fn is_used_on(&self, sha256: &Digest, host: &str) -> Result<bool> {
+        let sql = "SELECT job_id FROM artifact_use JOIN task USING (job_id, stage)
+                   WHERE sha256 = ?1 AND host = ?2 AND state = ?3 LIMIT 1";
+        Ok(self.one(sql, params![sha256.as_str(), host, State::Running.name()], |_| Ok(()))?.is_some())
+    }
+
+    /// Returns whether a task is that of a `get`.
+    pub(crate) fn is_get(&self, task: &Task) -> Result<bool> {
+        let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = ?2";
+        let action = self.one(sql, params![word(task.job), task.stage], |row| from_json(row, 0))?;
+        Ok(matches!(action.as_ref().and_then(Step::from_action), Some(Step::Get(_))))
+    }
+
+    /// Returns the task of an order, if it is a running `get`.
+    pub(crate) fn running_get(&self, host: &str, order: u64) -> Result<Option<Task>> {
+        let sql = format!("SELECT {TASK} FROM task WHERE host = ?1 AND order_number = ?2 AND state = ?3");
+        let Some(task) = self.one(&sql, params![host, word(order), State::Running.name()], rows::task)? else {
+            return Ok(None);
+        };
+        Ok(self.is_get(&task)?.then_some(task))
+    }
+
+    /// Returns whether a job is open, or ended after this time.
+    pub(crate) fn was_open_after(&self, job: JobId, time: Time) -> Result<bool> {
+        let sql = "SELECT id FROM job WHERE id = ?1 AND (ended_at IS NULL OR ended_at > ?2)";
+        Ok(self.one(sql, params![word(job), word(time.0)], |_| Ok(()))?.is_some())
+    }
+}

@@ -1,0 +1,165 @@
+//! The second service for agents: artifacts go to hosts, and the files of `get` come from them.
+
+use std::fs::File;
+use std::io::{self, Seek as _, SeekFrom};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::model::digest::Digest;
+use control::model::step::transfer::SIZE_MAX;
+use control::session::grpc::KEY;
+use control::session::grpc::transfer::transfer_server::Transfer;
+use control::session::grpc::transfer::{
+    FetchReply, FetchRequest, UpdateReply, UpdateRequest, UploadReply, UploadRequest,
+};
+use futures_util::Stream;
+use futures_util::stream::poll_fn;
+use gossip_node::http::Problem;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
+use tonic::metadata::MetadataMap;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::api::App;
+use crate::files::fetched::{self, Arrival};
+use crate::files::sink::STALL;
+use crate::files::{blocking, disk_problem, is_full, read_chunk};
+use crate::{relay, secret};
+
+/// Most hosts that are sent an artifact at a time. Each costs the buffers of a connection.
+const SENDING_MAX: usize = 32;
+
+/// Bytes of one call. After them a host waits behind the others, and its right to the artifact is checked again.
+const SECTION: u64 = 32 << 20;
+
+/// Time between two replies to a host that waits for its turn.
+const HEARTBEAT: Duration = Duration::from_secs(10);
+
+type Replies = mpsc::Sender<Result<FetchReply, Status>>;
+
+/// The gRPC service.
+pub(crate) struct Transfers {
+    app: Arc<App>,
+    turns: Arc<Semaphore>,
+}
+
+impl Transfers {
+    pub(crate) fn new(app: Arc<App>) -> Self {
+        Self { app, turns: Arc::new(Semaphore::new(SENDING_MAX)) }
+    }
+
+    /// Returns the name of the host whose key a call has.
+    async fn host(&self, metadata: &MetadataMap) -> Result<String, Status> {
+        let hash = secret::hash(metadata.get(KEY).and_then(|key| key.to_str().ok()).unwrap_or_default());
+        let host = self.app.read(move |store| store.host_of_key(&hash)).await.map_err(unavailable)?;
+        host.ok_or_else(|| Status::unauthenticated("the server does not know this host's key: enrol the host again"))
+    }
+}
+
+#[tonic::async_trait]
+impl Transfer for Transfers {
+    type FetchStream = Pin<Box<dyn Stream<Item = Result<FetchReply, Status>> + Send>>;
+
+    async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
+        let host = self.host(request.metadata()).await?;
+        let FetchRequest { sha256, offset } = request.into_inner();
+        let sha256: Digest = sha256.parse().map_err(Status::invalid_argument)?;
+        let (name, path) = (sha256.clone(), self.app.artifacts.path(&sha256));
+        if !self.app.read(move |store| store.is_used_on(&name, &host)).await.map_err(unavailable)? {
+            return Err(Status::permission_denied("no running task of this host uses the artifact"));
+        }
+        let open = move || {
+            let mut file = File::open(path)?;
+            let size = file.metadata()?.len();
+            file.seek(SeekFrom::Start(offset.min(size)))?;
+            Ok((file, size))
+        };
+        let (file, size) = blocking(open).await.map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => Status::not_found("the server has deleted the artifact: upload the file again"),
+            _ => disk_status(&error),
+        })?;
+        let (replies, mut receiver) = mpsc::channel(1);
+        tokio::spawn(send(file, size, Arc::clone(&self.turns), replies));
+        Ok(Response::new(Box::pin(poll_fn(move |context| receiver.poll_recv(context)))))
+    }
+
+    async fn upload(&self, request: Request<Streaming<UploadRequest>>) -> Result<Response<UploadReply>, Status> {
+        let host = self.host(request.metadata()).await?;
+        let mut incoming = request.into_inner();
+        let mut message = next(&mut incoming).await?;
+        let UploadRequest { order, size, mode, .. } = message;
+        check_size(size)?;
+        let task = self.app.read(move |store| store.running_get(&host, order)).await.map_err(unavailable)?;
+        let task = task.ok_or_else(|| Status::permission_denied("this order is no running `get` of this host"))?;
+        let folder = fetched::folder(&self.app.data, &task);
+        let claim = self.app.artifacts.parts.claim(folder.clone());
+        let claim = claim.ok_or_else(|| Status::unavailable("an earlier attempt to send the file has not ended"))?;
+        let mut arrival = blocking(move || Arrival::begin(folder, claim, size)).await.map_err(|it| disk_status(&it))?;
+        loop {
+            let UploadRequest { data, sha256, .. } = message;
+            check_size(arrival.sink.length() + data.len() as u64)?;
+            let write = move || arrival.sink.append(&data).map(|()| arrival);
+            arrival = blocking(write).await.map_err(|error| disk_status(&error))?;
+            if sha256 == arrival.sink.digest().as_str() {
+                blocking(move || arrival.keep(mode)).await.map_err(|error| disk_status(&error))?;
+                return Ok(Response::new(UploadReply {}));
+            }
+            if !sha256.is_empty() {
+                return Err(Status::data_loss("the file has arrived with another SHA-256 than the host computed"));
+            }
+            message = next(&mut incoming).await?;
+        }
+    }
+
+    async fn update(&self, request: Request<UpdateRequest>) -> Result<Response<UpdateReply>, Status> {
+        let host = self.host(request.metadata()).await?;
+        relay::update(Arc::clone(&self.app), host, request.into_inner()).await.map(Response::new)
+    }
+}
+
+/// Sends a section of a file, when it is this host's turn. Returns nothing if the host leaves.
+async fn send(mut file: File, size: u64, turns: Arc<Semaphore>, replies: Replies) -> Option<()> {
+    // A host that takes nothing must not keep its turn.
+    let reply = async |reply| replies.send_timeout(reply, STALL * 3).await.ok();
+    let mut turn = pin!(turns.acquire());
+    let _turn = loop {
+        reply(Ok(FetchReply { size, data: Vec::new() })).await?;
+        if let Ok(turn) = timeout(HEARTBEAT, &mut turn).await {
+            break turn;
+        }
+    };
+    let mut sent = 0;
+    while sent < SECTION {
+        let data;
+        (file, data) = match read_chunk(file).await {
+            Ok((_, data)) if data.is_empty() => break,
+            Ok(read) => read,
+            Err(error) => return reply(Err(disk_status(&error))).await,
+        };
+        sent += data.len() as u64;
+        reply(Ok(FetchReply { size, data })).await?;
+    }
+    Some(())
+}
+
+async fn next(incoming: &mut Streaming<UploadRequest>) -> Result<UploadRequest, Status> {
+    let message = timeout(STALL, incoming.message()).await;
+    let message = message.map_err(|_| Status::deadline_exceeded("the rest of the file does not come"))??;
+    message.ok_or_else(|| Status::aborted("the file has ended without its SHA-256"))
+}
+
+fn check_size(size: u64) -> Result<(), Status> {
+    let refusal = || Status::out_of_range(format!("the file has more than {} GiB: split it", SIZE_MAX >> 30));
+    if size > SIZE_MAX { Err(refusal()) } else { Ok(()) }
+}
+
+fn unavailable(problem: Problem) -> Status {
+    Status::unavailable(problem.detail)
+}
+
+/// Returns a status after which a host does not try again, if the disk is full.
+fn disk_status(error: &io::Error) -> Status {
+    let problem = disk_problem(error);
+    if is_full(error) { Status::failed_precondition(problem.detail) } else { unavailable(problem) }
+}
