@@ -1,0 +1,223 @@
+#!/usr/bin/env bash
+# Checks `hearsay update --container` on three hosts: container.sh PROGRAM [CHECK...]
+# A host is an agent and a Docker engine with their own /run and processes. They share a network with the server and a
+# registry. This machine's engine is not used.
+# shellcheck source=.ci/updates/library.sh
+. "$(dirname "${BASH_SOURCE[0]}")/library.sh"
+
+registry=127.0.0.1:5000
+options=(--restart unless-stopped --network none --volume /run/config:/config --env GREETING='two words')
+
+# ---- hosts ----
+
+engine() { docker --host "unix://$work/$1/docker.sock" "${@:2}"; }
+
+start_host() {
+    mkdir "$1"
+    # The engine listens at the usual socket too, which tasks use.
+    printf '{"hosts": ["unix:///run/docker.sock", "unix://%s"], "data-root": "%s", "cgroup-parent": "/%s",
+        "exec-opts": ["native.cgroupdriver=cgroupfs"], "storage-driver": "vfs", "bridge": "none", "iptables": false}' \
+        "$work/$1/docker.sock" "$work/$1/docker" "$name" >"$1/daemon.json"
+    tr -d - </proc/sys/kernel/random/uuid >"$1/machine-id"
+    cat >"$1/init" <<END
+set -e
+hostname $1
+[ ! -e /etc/machine-id ] || mount --bind $1/machine-id /etc/machine-id
+mount -t tmpfs tmpfs /run
+mkdir /run/config
+echo 'edited on $1' >/run/config/settings
+dockerd --config-file $1/daemon.json >$1/docker.log 2>&1 &
+'$program' agent --name $1 --api /run/agent.sock --bind 127.0.0.1${1#h} --data '$work/$1/agent' &
+wait
+END
+    HEARSAY_SERVER=$(join_token "$1") "${inside[@]}" unshare --mount --uts --pid --mount-proc --kill-child \
+        bash "$1/init" >"$1.log" 2>&1 &
+}
+
+await_engine() { await vfs engine "$1" info --format '{{.Driver}}'; }
+
+# The processes of the containers end with their hosts, but their control groups stay.
+remove_hosts() {
+    local groups
+    for _ in {1..50}; do
+        mapfile -t groups < <(find /sys/fs/cgroup -maxdepth 2 -name "$name")
+        [ "${#groups[@]}" != 0 ] || break
+        find "${groups[@]}" -depth -type d -delete 2>/dev/null || sleep 0.2
+    done
+}
+
+start_registry() {
+    cached registry unpack docker-registry
+    printf '%s\n' 'version: 0.1' 'log: {level: error, accesslog: {disabled: true}}' "http: {addr: '$registry'}" \
+        "storage: {filesystem: {rootdirectory: '$work/images'}}" >registry.yml
+    "${inside[@]}" "$cache/registry/usr/bin/docker-registry" serve registry.yml >registry.log 2>&1 &
+    await '{}' "${inside[@]}" busybox wget -q -Y off -O - "http://$registry/v2/"
+}
+
+# ---- images ----
+
+image() { echo "$registry/$app:$1"; }
+
+# Makes version N on h1. Version 3 is unhealthy on h3: build N [INSTRUCTION]
+build() {
+    mkdir -p tree/bin
+    cp "$(command -v busybox)" tree/bin
+    ln -sf busybox tree/bin/sh
+    echo "$1" >tree/version
+    cat >tree/serve <<'END'
+trap exit TERM
+echo "$(cat /version), $(cut -d ' ' -f 1 /config/settings), $GREETING, ${1:-default}" >/state
+cat /version >>"/config/$(cat /name).starts"
+sleep 86400 &
+wait
+END
+    echo "$app" >tree/name
+    echo "[ -e /state ] && ! { [ $1 = 3 ] && grep h3 /config/settings; }" >tree/check
+    tar -C tree -c . |
+        quietly engine h1 import --change 'CMD ["/bin/sh", "/serve"]' ${2:+--change "$2"} - "$(image "$1")"
+}
+
+# Puts versions with a HEALTHCHECK into the registry, and on no host.
+publish() {
+    local version
+    for version; do
+        build "$version" 'HEALTHCHECK --interval=1s --retries=2 CMD sh /check'
+        quietly engine h1 push "$(image "$version")"
+        quietly engine h1 image rm "$(image "$version")"
+    done
+}
+
+# Starts version 1 without an update: by_hand HOST OPTION...
+by_hand() {
+    engine "$1" run --detach --name "$app" "${@:2}" "$(image 1)" >"$1.out" 2>&1 || fail "$1: $(cat "$1.out")"
+}
+
+# Sets $request to the arguments for an update to version N, up to the options for Docker.
+request() {
+    request=("$app=$1" --container --image "$(image "$1")" "${pace[@]}" --ready 12s --soak 1s "${@:2}" --)
+}
+
+# Prints the containers that run for $app, also under another name, and the restart policy and state of the right one.
+state() {
+    engine "$1" ps --filter "name=$app" --format '{{.Names}}' | tr '\n' ' '
+    engine "$1" inspect --format '{{.HostConfig.RestartPolicy.Name}}' "$app" | tr '\n' ' '
+    engine "$1" exec "$app" busybox cat /state
+}
+all_run() { everywhere "$app unless-stopped $1, edited, two words, ${2:-default}" state; }
+all_tried() { everywhere "$1" engine exec "$app" busybox grep -m 1 "$1" "/config/$app.starts"; }
+leftovers() { engine "$1" ps --all --format '{{.Image}}' | grep -cxF "$(image "$2")"; }
+
+# Prints something about the container of each host: inspect FORMAT
+inspect() { for host in "${hosts[@]}"; do engine "$host" inspect --format "$1" "$app"; done; }
+
+# ---- checks ----
+
+check_versions() {
+    local first
+    publish 1 2 3
+    request 1
+    succeeds "${request[@]}" "${options[@]}"
+    all_run 1
+
+    request 2
+    succeeds "${request[@]}" "${options[@]}" -- /bin/sh /serve "\$own command"
+    first=$id
+    all_run 2 "\$own command"
+    tracked "$app" 2
+
+    request 3
+    rolls_back "${request[@]}" "${options[@]}"
+    all_tried 3
+    all_run 2 "\$own command"
+    everywhere 0 leftovers 3
+    tracked "$app" 2
+
+    roll_back "$first"
+    all_run 1
+}
+
+check_existing() {
+    local before format='{{.Id}} {{.HostConfig.RestartPolicy}} {{.State.Running}}'
+    publish 1 3
+    each by_hand "${options[@]:2}" --restart on-failure:7
+    before=$(inspect "$format")
+    request 3
+    rolls_back "${request[@]}" "${options[@]}"
+    all_tried 3
+    is "$before" inspect "$format"
+    everywhere "$app on-failure 1, edited, two words, default" state
+    everywhere 0 leftovers 3
+}
+
+check_file() {
+    local version check=(--check "docker exec $app sh /check")
+    publish 1
+    each by_hand "${options[@]}"
+    for version in 2 3; do
+        build "$version"
+        engine h1 save --output "$version.tar" "$(image "$version")"
+        quietly engine h1 image rm "$(image "$version")"
+    done
+    request 2 --file 2.tar "${check[@]}"
+    succeeds "${request[@]}" "${options[@]}"
+    all_run 2
+    request 3 --file 3.tar "${check[@]}"
+    rolls_back "${request[@]}" "${options[@]}"
+    all_run 2
+}
+
+check_first() {
+    publish 3
+    request 3
+    rolls_back "${request[@]}" "${options[@]}"
+    everywhere '' engine ps --all --quiet --filter "name=$app"
+}
+
+check_refused() {
+    local before format='{{.Id}} {{.State.Pid}}'
+    publish 1 2
+    by_hand h1 "${options[@]}"
+    by_hand h2 "${options[@]:2}" --rm
+    by_hand h3 "${options[@]}"
+    before=$(inspect "$format")
+    request 2
+    refused --rm "${request[@]}" "${options[@]}"
+    is "$before" inspect "$format"
+}
+
+check_missing() {
+    local before format='{{.Id}} {{.State.Pid}}'
+    publish 1
+    each by_hand "${options[@]}"
+    before=$(inspect "$format")
+    request 2
+    refused "$(image 2)" "${request[@]}" "${options[@]}"
+    is "$before" inspect "$format"
+}
+
+# Health checks of earlier containers would slow down later checks.
+remove_containers() {
+    local container
+    for container in $(engine "$1" ps --all --quiet); do engine "$1" rm --force "$container" >/dev/null; done
+}
+after_check() { each remove_containers; }
+
+need dockerd docker.io
+need busybox busybox-static
+isolate
+start_registry
+start_server 127.0.0.1
+for host in "${hosts[@]}"; do start_host "$host"; done
+each await_engine
+all_connected
+# Tasks must reach the engine of their host, and not that of this machine.
+for host in "${hosts[@]}"; do
+    quietly hearsay exec --on "$host" --shell "docker info | grep -F '$work/$host/docker'"
+done
+checks \
+    versions '1 to 2 succeeds, 3 fails its HEALTHCHECK on h3 and all return to 2, rollback brings back 1' \
+    existing 'a container that no update started is revived with its id and restart policy' \
+    file 'saved images are installed from --file, and --check decides' \
+    first 'a failed first container is removed' \
+    refused 'a container with --rm is refused before anything stops' \
+    missing 'an image that the registry lacks is refused before anything stops'

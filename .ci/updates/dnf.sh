@@ -1,0 +1,57 @@
+#!/usr/bin/env bash
+# Checks `hearsay update --dnf` on three containers with systemd and Debian's dnf: dnf.sh PROGRAM [CHECK...]
+# Debian and conda-forge have no yum, so hosts with only yum are not checked.
+# shellcheck source=.ci/updates/packages.sh
+. "$(dirname "${BASH_SOURCE[0]}")/packages.sh"
+
+kind=dnf
+refresh='dnf clean all && dnf makecache'
+install='dnf install -y'
+install_file='rpm -i'
+equals=-
+
+file_of() { echo "built/$1-$2.0-1.noarch.rpm"; }
+
+pack() {
+    local dependency
+    {
+        printf '%s\n' "Name: $1" "Version: $2" 'Release: 1' 'Summary: package for a test' 'License: MIT' \
+            'BuildArch: noarch'
+        for dependency in "${@:3}"; do echo "Requires: ${dependency/ / >= }"; done
+        # Debian's shell is in no RPM.
+        [ "$1" != base ] || echo 'Provides: /bin/sh'
+        printf '%s\n' %description 'A package for a test.' %install "cp -a '$work/tree/.' %{buildroot}"
+        [ ! -e after ] || { echo %post && cat after; }
+        [ ! -e tree/etc ] || printf '%s\n' %preun "[ \$1 != 0 ] || systemctl --quiet disable --now $1"
+        echo %files
+        find tree -type f -printf '/%P\n' | sed 's|^/etc/|%config(noreplace) &|'
+    } >package.spec
+    quietly rpmbuild -bb --define "_topdir $work/rpm" --define "_dbpath $work/rpm/db" --define "_rpmdir $work/built" \
+        --define '_build_name_fmt %%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm' --define '__os_install_post %{nil}' \
+        package.spec
+}
+
+index() { quietly createrepo_c public; }
+
+need rpmbuild rpm
+need createrepo_c createrepo-c
+start procps,dnf,rpm
+mkdir -p files/etc/{yum.repos.d,dnf/vars,rpm} files/opt
+printf '%s\n' '[test]' name=test "baseurl=$url" gpgcheck=0 >files/etc/yum.repos.d/test.repo
+echo 1 >files/etc/dnf/vars/releasever
+# Debian's default is a database in the user's home folder.
+echo '%_dbpath /var/lib/rpm' >files/etc/rpm/macros
+cat >files/usr/local/bin/installed <<'END'
+#!/bin/sh
+versions=$(rpm --query --queryformat '%{VERSION}-%{RELEASE} ' "$1") || versions=absent
+echo $versions
+END
+cat >files/usr/local/bin/changed <<'END'
+#!/bin/sh
+rpm --verify "$1" | sed 's/.* //'
+END
+library base 1
+cp "$(file_of base 1)" files/opt/base.rpm
+set_up='rpm -i /opt/base.rpm'
+# shellcheck disable=SC2119 # It has no further checks.
+package_checks

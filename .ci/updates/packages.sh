@@ -1,0 +1,285 @@
+# shellcheck shell=bash
+# Hosts with systemd, test packages and the checks that apt.sh and dnf.sh share. Those set $kind and define:
+#     pack NAME N.0 ['NAME LEAST'...]     packs the folder `tree` and the script `after`, if any, with dependencies
+#     file_of NAME N                      prints the path of such a package
+#     index                               makes the folder `public` a repository
+#     $refresh, $install, $install_file   commands for a host, and optionally $set_up
+#     $equals                             stands between a name and a version for $install
+# and on each host the commands `installed NAME`, which prints the version, and `changed NAME`, which prints files.
+# Version N is called N.0-1.
+# shellcheck source=.ci/updates/library.sh
+. "$(dirname "${BASH_SOURCE[0]}")/library.sh"
+# That file has a `fail` of its own, which writes to standard output.
+own_fail=$(declare -f fail)
+# shellcheck source=/dev/null
+. "$repository/packaging/hosts.sh"
+eval "$own_fail"
+declare kind refresh install install_file equals
+has_docker || { skip "$0 needs Docker"; exit; }
+
+# ---- hosts ----
+
+# Runs a line of shell on a host: on HOST LINE
+on() { docker exec "$name-$1" sh -c "$2"; }
+
+# The same, but its output is only shown if it fails.
+run() { on "$@" >"$1.out" 2>&1 || fail "$1: $2: $(cat "$1.out")"; }
+
+export_root() {
+    make_hosts "$1"
+    docker create --name "$name-root" --label hearsay=1 "$name" >/dev/null
+    docker export --output root.tar "$name-root"
+    remove_hosts
+}
+
+# Starts the server, the repository's web server at $url, and hosts with these Debian packages.
+start() {
+    need busybox busybox-static
+    cached "$kind" export_root "$1"
+    docker import --change 'CMD ["/sbin/init"]' "$cache/$kind/root.tar" "$name" >/dev/null
+    docker network create --label hearsay=1 "$name" >/dev/null
+    local gateway
+    gateway=$(docker network inspect --format '{{(index .IPAM.Config 0).Gateway}}' "$name")
+    each add_host
+    start_server "$gateway"
+    mkdir -p built public files/{etc/hearsay,etc/systemd/system,usr/bin,usr/local/bin}
+    busybox httpd -f -p "$gateway:$((port + 2))" -h public &
+    # shellcheck disable=SC2034 # The scripts use it.
+    url=http://$gateway:$((port + 2))
+    ln "$program" files/usr/bin
+    cp "$repository"/packaging/hearsay-{agent,host}.service files/etc/systemd/system
+    cp "$repository/packaging/agent.toml" files/etc/hearsay
+}
+
+# Copies the folder `files` to a host, and adds the host as the guide does.
+enrol() {
+    docker cp --quiet files/. "$name-$1:/"
+    await booted on "$1" 'systemctl is-system-running --wait 2>&1 | grep -qE "running|degraded" && echo booted'
+    run "$1" "chmod +x /usr/local/bin/* && ${set_up:-true} && systemctl daemon-reload"
+    run "$1" "$(hearsay host add "$1")"
+}
+
+# ---- packages ----
+
+# Builds version N of a library: library NAME N
+library() {
+    rm -rf tree after
+    mkdir -p "tree/usr/share/$1"
+    echo "$2" >"tree/usr/share/$1/version"
+    pack "$1" "$2.0"
+}
+
+# Builds version N of the service $app. Version 3 is unhealthy on h3. The line runs after the files are installed:
+# service N [LINE [DEPENDENCY...]]
+service() {
+    rm -rf tree
+    mkdir -p tree/{etc,usr/bin,usr/lib/systemd/system}
+    # It differs in each version, or the package manager would have no conflict with an edit.
+    echo "default of version $1" >"tree/etc/$app.conf"
+    cat >"tree/usr/bin/$app" <<END
+#!/bin/sh
+if [ "\$1" = check ]; then
+    [ "\$(cut -d ' ' -f 1 /run/$app/state)" = $1 ] && [ "$1 \$(uname -n)" != '3 h3' ]
+    exit
+fi
+echo $1 >>/var/log/$app.starts
+echo "$1 \$(cat /etc/$app.conf)" >/run/$app/state
+exec sleep infinity
+END
+    chmod +x "tree/usr/bin/$app"
+    printf '%s\n' '[Service]' "ExecStart=/usr/bin/$app" "RuntimeDirectory=$app" '[Install]' \
+        'WantedBy=multi-user.target' >"tree/usr/lib/systemd/system/$app.service"
+    printf '%s\n' 'set -e' "${2:-}" 'systemctl daemon-reload' "systemctl --quiet enable $app" \
+        "systemctl restart $app" >after
+    pack "$app" "$1.0" "${@:3}"
+}
+
+# Prints a line for a package that stops on a host until the file `go` exists. `held` has the package manager's pid.
+gate() {
+    echo "if [ \$(uname -n) = $1 ]; then echo \$PPID >/run/$app.held;" \
+        "sh -c 'until [ -e /run/$app.go ]; do sleep 0.2; done'; fi"
+}
+at_gate() { await yes on "$1" "[ -s /run/$app.held ] && echo yes"; }
+
+# The repository has exactly these files from now on, and the hosts have no others in their caches.
+publish() {
+    find public -mindepth 1 -delete
+    cp "$@" public
+    index
+    each run "$refresh"
+}
+publish_all() { publish built/"$app"*; }
+
+# Version 1 runs everywhere with edited configuration, and no update has installed it.
+install_first() {
+    each run "$install $app${equals}1.0-1 && echo edited >/etc/$app.conf && systemctl restart $app"
+    each await_first
+}
+await_first() { await '1 edited' on "$1" "cat /run/$app/state"; }
+
+# Sets $request to the arguments for an update to version N.
+request() {
+    request=("$app=$1.0-1" "--$kind" --service "$app" --check "$app check" "${pace[@]}" --ready 4s --soak 1s "${@:2}")
+}
+
+# All hosts have version N and run it. The edited configuration is in use, and no other file differs from the package.
+all_run() {
+    everywhere "$1.0-1, active, $1 edited, /etc/$app.conf" on \
+        "echo \$(installed $app), \$(systemctl is-active $app), \$(cat /run/$app/state), \$(changed $app)"
+}
+
+# Prints the pids of the service.
+pids() { for host in "${hosts[@]}"; do on "$host" "systemctl show --value --property MainPID $app"; done; }
+
+# ---- checks ----
+
+check_versions() {
+    library "$app-lib" 1
+    service 1 '' "$app-lib 1.0"
+    publish_all
+    install_first
+    library "$app-lib" 2
+    library "$app-extra" 1
+    service 2 '' "$app-lib 2.0"
+    service 3 '' "$app-lib 2.0" "$app-extra 1.0"
+    publish_all
+    local first libraries="echo \$(installed $app-lib), \$(installed $app-extra)"
+
+    request 2
+    succeeds "${request[@]}"
+    first=$id
+    all_run 2
+    everywhere '2.0-1, absent' on "$libraries"
+    tracked "$app" 2.0-1
+
+    request 3
+    rolls_back "${request[@]}"
+    everywhere 3 on "grep -m 1 3 /var/log/$app.starts"
+    all_run 2
+    everywhere '2.0-1, absent' on "$libraries"
+    tracked "$app" 2.0-1
+
+    roll_back "$first"
+    all_run 1
+    everywhere '1.0-1, absent' on "$libraries"
+}
+
+check_dropped() {
+    service 1
+    publish_all
+    install_first
+    service 3
+    publish "$(file_of "$app" 3)"
+    local before
+    before=$(pids)
+    request 3
+    refused --previous "${request[@]}"
+    is "$before" pids
+    rolls_back "${request[@]}" --previous "$(file_of "$app" 1)"
+    all_run 1
+}
+
+check_file() {
+    service 1
+    publish_all
+    install_first
+    service 2
+    service 3
+    request 2 --file "$(file_of "$app" 2)"
+    succeeds "${request[@]}"
+    all_run 2
+    # Only the last update has the file of version 2.
+    request 3 --file "$(file_of "$app" 3)"
+    rolls_back "${request[@]}"
+    all_run 2
+}
+
+check_first() {
+    library "$app-lib" 1
+    service 3 '' "$app-lib 1.0"
+    publish_all
+    request 3
+    rolls_back "${request[@]}"
+    everywhere 3 on "grep -m 1 3 /var/log/$app.starts"
+    everywhere 'absent, absent, 0' on \
+        "echo \$(installed $app), \$(installed $app-lib), \$(systemctl show --value --property MainPID $app)"
+}
+
+# Version 1 runs, and the repository also has version N with a line for its installation: offer N [LINE]
+offer() {
+    service 1
+    service "$@"
+    publish_all
+    install_first
+    request "$1"
+}
+
+check_script() {
+    # The service would be healthy, so only the script's failure can stop the update.
+    offer 2 "if [ \$(uname -n) = h3 ]; then systemctl daemon-reload; systemctl restart $app; exit 1; fi"
+    rolls_back "${request[@]}"
+    all_run 1
+}
+
+# Runs a line on h2 in the middle of its installation.
+interrupt() {
+    offer 2 "$(gate h2)"
+    begin "${request[@]}"
+    at_gate h2
+    run h2 "$1"
+    ends 1 ROLLED_BACK
+    is 'restored restored untouched' host_states
+    all_run 1
+    # The package's script would otherwise go on at any time.
+    is 0 on h2 "pgrep -fc '/run/${app}[.]go'"
+}
+check_killed_tool() { interrupt "kill -9 \$(cat /run/$app.held)"; }
+check_killed_step() { interrupt "kill -9 \$(pgrep -f 'step [i]nstall')"; }
+
+check_lock() {
+    offer 2
+    # Its installation lasts until the update's has waited for 3 s, or at most 20 s.
+    library "$app-other" 1
+    printf '%s\n' "echo 1 >/run/$app.held" \
+        "for i in \$(seq 17); do pgrep -f 'step install' && break; sleep 1; done" 'sleep 3' >after
+    pack "$app-other" 1.0
+    docker cp --quiet "$(file_of "$app-other" 1)" "$name-h1:/root/other"
+    run h1 "$install_file /root/other" &
+    local other=$!
+    at_gate h1
+    succeeds "${request[@]}"
+    wait "$other"
+    all_run 2
+    is 1.0-1 on h1 "installed $app-other"
+}
+
+check_away() {
+    offer 3 "$(gate h3)"
+    begin "${request[@]}"
+    at_gate h3
+    docker stop "$name-h1" >/dev/null
+    await 2 connected
+    run h3 "touch /run/$app.go"
+    ends 1 ROLLING_BACK
+    is 'owed restored restored' host_states
+    docker start "$name-h1" >/dev/null
+    await ROLLED_BACK shown .state
+    all_run 1
+}
+
+# Adds the hosts and runs these checks and further ones: package_checks [NAME TEXT]...
+package_checks() {
+    each enrol
+    all_connected
+    checks \
+        versions '1 to 2 succeeds, 3 fails on h3 and all return to 2, rollback brings back 1; dependencies follow' \
+        dropped 'without the old package nothing stops, and --previous supplies it' \
+        file 'packages from --file are installed and restored' \
+        first 'a failed first installation is removed with its dependency' \
+        script "a failure of the package's script rolls all hosts back" \
+        killed_tool 'all hosts are old after kill -9 of the package manager' \
+        killed_step 'all hosts are old after kill -9 of the step' \
+        lock "the update waits for the package manager's lock" \
+        away 'a host that is stopped while it owes restores on its return' \
+        "$@"
+}
