@@ -28,6 +28,9 @@ pub(crate) enum Error {
     /// The answer did not come, or did not come to its end.
     #[error("{0}")]
     Lost(String),
+    /// The command has printed why it failed.
+    #[error("")]
+    Reported,
     /// The reader of standard output wants no more. That is no error.
     #[error("")]
     Closed,
@@ -41,7 +44,7 @@ impl Error {
 
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Failed(_) | Self::Lost(_) => 1.into(),
+            Self::Failed(_) | Self::Lost(_) | Self::Reported => 1.into(),
             Self::Usage(_) => 2.into(),
             Self::NoAgent(_) | Self::NoServer(..) => 3.into(),
             Self::Closed => ExitCode::SUCCESS,

@@ -41,10 +41,14 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    match run() {
-        Ok(()) => ExitCode::SUCCESS,
+    #[cfg(feature = "tasks")]
+    let step = tasks::steps::from_agent();
+    #[cfg(not(feature = "tasks"))]
+    let step = None;
+    match step.unwrap_or_else(|| run().map(|()| ExitCode::SUCCESS)) {
+        Ok(code) => code,
         Err(error) => {
-            if !matches!(error, Error::Closed) {
+            if !matches!(error, Error::Closed | Error::Reported) {
                 output::complain(&error);
             }
             error.exit_code()

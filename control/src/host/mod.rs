@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 
+use crate::model::options::Work;
+use crate::model::step::Step;
 use crate::session::{FromHost, Hello, Log, LogSaved, Order, Outcome, TaskResult, ToHost, VERSION, Welcome};
 
 /// Most bytes of a log in one message.
@@ -38,6 +40,8 @@ pub struct Host<S: System> {
     messages: VecDeque<FromHost>,
     /// The order whose log was sent last. The next one follows, so no log holds up the others.
     last_log: u64,
+    /// True if a step of an update has ended since somebody asked.
+    has_ended_update: bool,
 }
 
 #[derive(Debug, Default)]
@@ -53,10 +57,20 @@ struct Session {
 struct Task<S: System> {
     state: State<S>,
     is_exclusive: bool,
+    /// True for a step of an update, which may change the facts.
+    is_update: bool,
     /// Length of the log that was sent in this session.
     sent: u64,
     /// Length of the log that is safe at the server.
     saved: u64,
+}
+
+impl<S: System> Task<S> {
+    fn new(state: State<S>, order: Option<&Order>) -> Self {
+        let work = order.and_then(|order| Work::from_json(&order.action).ok());
+        let is_update = work.and_then(|work| Step::from_action(&work.action)).is_some_and(|step| step.is_update());
+        Self { state, is_exclusive: order.is_some_and(|order| order.exclusive), is_update, sent: 0, saved: 0 }
+    }
 }
 
 #[derive(Debug)]
@@ -72,12 +86,9 @@ impl<S: System> Host<S> {
     /// Opens the orders in the agent's folder.
     pub fn open(system: S, data: &Path) -> io::Result<Self> {
         let (orders, open) = Orders::open(system, data)?;
-        let task = |number| {
-            let is_exclusive = orders.folder(number).read_order().is_ok_and(|order| order.exclusive);
-            (number, Task { state: State::Running(None), is_exclusive, sent: 0, saved: 0 })
-        };
+        let task = |number| (number, Task::new(State::Running(None), orders.folder(number).read_order().ok().as_ref()));
         let tasks = open.into_iter().map(task).collect();
-        Ok(Self { orders, tasks, session: None, messages: VecDeque::new(), last_log: 0 })
+        Ok(Self { orders, tasks, session: None, messages: VecDeque::new(), last_log: 0, has_ended_update: false })
     }
 
     /// Begins a session. Its first message is a Hello. The host is at this address in the gossip network.
@@ -115,6 +126,9 @@ impl<S: System> Host<S> {
     fn on_welcome(&mut self, welcome: &Welcome) {
         let Some(session) = &mut self.session else { return };
         session.window = Some(welcome.log_window.into());
+        if self.tasks.values().any(|task| task.is_update && matches!(task.state, State::Ended(_))) {
+            self.tell_facts();
+        }
         for (&number, task) in &mut self.tasks {
             let log = welcome.logs.iter().find(|log| log.order == number);
             task.saved = log.map_or(0, |log| log.offset);
@@ -133,8 +147,7 @@ impl<S: System> Host<S> {
         match self.orders.accept(order) {
             Ok(file) => {
                 info!(order = number, "accepted");
-                let state = State::Waiting(file);
-                self.tasks.insert(number, Task { state, is_exclusive: order.exclusive, sent: 0, saved: 0 });
+                self.tasks.insert(number, Task::new(State::Waiting(file), Some(order)));
                 self.send(FromHost::Log(Log { order: number, offset: 0, data: Vec::new() }));
             }
             Err(error) => {
@@ -172,6 +185,23 @@ impl<S: System> Host<S> {
     /// Returns whether a command may write or end at any time.
     pub fn is_busy(&self) -> bool {
         self.tasks.values().any(|task| !matches!(task.state, State::Ended(_)))
+    }
+
+    /// Returns whether a step of an update is running.
+    pub fn is_updating(&self) -> bool {
+        self.tasks.values().any(|task| task.is_update && matches!(task.state, State::Running(_)))
+    }
+
+    /// Returns whether a step of an update has ended since the last call.
+    pub fn take_ended_update(&mut self) -> bool {
+        std::mem::take(&mut self.has_ended_update)
+    }
+
+    /// Sends the facts now, if there is a session.
+    pub fn tell_facts(&mut self) {
+        if let Some(Session { window: Some(_), .. }) = self.session {
+            self.messages.push_back(FromHost::Facts(self.orders.system.facts(self.orders.path())));
+        }
     }
 
     /// Returns the folders of the orders that have started and not ended.
@@ -220,6 +250,11 @@ impl<S: System> Host<S> {
         info!(order = number, outcome = ?result.outcome, reason = result.reason, "ended");
         if let Some(task) = self.tasks.get_mut(&number) {
             task.state = State::Ended(result.clone());
+            // The server must know the components when the update ends.
+            if task.is_update {
+                self.has_ended_update = true;
+                self.tell_facts();
+            }
         }
         self.send(FromHost::Result(result));
     }
@@ -272,7 +307,7 @@ impl<S: System> Host<S> {
             && facts_at.is_none_or(|at| now >= at + FACTS)
         {
             *facts_at = Some(now);
-            self.messages.push_back(FromHost::Facts(self.orders.system.facts(self.orders.path())));
+            self.tell_facts();
         }
     }
 

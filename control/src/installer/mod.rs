@@ -9,9 +9,11 @@
 mod health;
 mod record;
 mod surroundings;
+mod tracker;
 
 pub use record::{FORMAT, Findings, Phase, Record, Side, current, unfinished};
 pub use surroundings::Surroundings;
+pub use tracker::{Duty, Tracker, Verdict, describe};
 
 use std::time::Duration;
 

@@ -134,11 +134,12 @@ impl Demo {
         let until = Instant::now() + PATIENCE;
         loop {
             let running = self.running().map_err(Error::failed)?;
-            if running.is_empty() {
+            let steps = self.of_steps().map_err(Error::failed)?;
+            if running.is_empty() && steps.is_empty() {
                 break;
             }
             if Instant::now() > until {
-                let pids: Vec<_> = running.iter().map(|(pid, _)| pid.to_string()).collect();
+                let pids: Vec<_> = running.iter().map(|(pid, _)| pid).chain(&steps).map(Pid::to_string).collect();
                 return Err(Error::Failed(format!("these processes do not end: {}", pids.join(" "))));
             }
             for (pid, arguments) in running {
@@ -147,6 +148,9 @@ impl Demo {
                     Some(order) => drop(File::create(Path::new(order).join("cancel"))),
                     None => drop(kill_process(pid, Signal::TERM)),
                 }
+            }
+            for pid in steps {
+                let _ = kill_process(pid, Signal::KILL);
             }
             sleep(LOOK * 10).await;
         }
@@ -261,6 +265,21 @@ impl Demo {
             let is_ours = arguments.get(1).is_some_and(|command| ["server", "agent", "runner"].contains(&&**command))
                 && arguments.iter().any(|argument| argument.contains(&folder));
             is_ours.then_some((pid, arguments))
+        };
+        Ok(fs::read_dir("/proc")?.filter_map(|entry| read(entry.ok()?)).collect())
+    }
+
+    /// Returns the steps of updates, their hooks, and the daemons of those. Cancelling would not end them.
+    fn of_steps(&self) -> io::Result<Vec<Pid>> {
+        let folder = format!("{}/", fs::canonicalize(&self.folder)?.display());
+        let (task, step) = (format!("HEARSAY_TASK={folder}"), format!("HEARSAY_STEP={folder}"));
+        let read = |entry: fs::DirEntry| {
+            let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+            let read = |name| fs::read(entry.path().join(name)).map(|it| String::from_utf8_lossy(&it).into_owned());
+            let (arguments, variables) = (read("cmdline").ok()?, read("environ").ok()?);
+            let has = |words: &str, start: &str| words.split('\0').any(|word| word.starts_with(start));
+            let is_step = arguments.split('\0').nth(1) == Some("step");
+            (has(&variables, &step) || is_step && (has(&variables, &task) || has(&arguments, &folder))).then_some(pid)
         };
         Ok(fs::read_dir("/proc")?.filter_map(|entry| read(entry.ok()?)).collect())
     }

@@ -11,6 +11,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use control::model::step::Step;
 use rustix::fs::{Access, MemfdFlags, access, memfd_create};
 use rustix::io::{Errno, ioctl_fionread};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, set_child_subreaper, wait};
@@ -38,6 +39,8 @@ pub(super) struct Launch<'a> {
     pub(super) user: Option<&'a Account>,
     pub(super) cwd: Option<&'a str>,
     pub(super) stdin: Option<&'a [u8]>,
+    /// The step that the command is.
+    pub(super) step: Option<Step>,
 }
 
 /// A command at work.
@@ -67,13 +70,17 @@ impl Launch<'_> {
             if let Some(status) = running.status {
                 running.read_rest(task);
                 let signal = status.signal().unwrap_or_default();
-                return status.code().ok_or_else(|| format!("the command was ended by signal {signal}").into());
+                let how = if self.step.is_some() { "interrupted" } else { "the command was ended" };
+                return status.code().ok_or_else(|| format!("{how} by signal {signal}").into());
             }
-            if let Err(stop) = task.check_cancel("cancelled") {
+            if let Err(stop) = task.check_cancel("cancelled")
+                && !self.step.as_ref().is_some_and(Step::is_uninterruptible)
+            {
                 break stop;
             }
             if task.time_left().is_zero() {
-                break format!("the command took longer than {} s", task.order.timeout_seconds).into();
+                let name = self.step.as_ref().map_or_else(|| "the command".to_owned(), Step::to_string);
+                break format!("{name} took longer than {} s", task.order.timeout_seconds).into();
             }
         };
         running.end(task);
@@ -83,15 +90,10 @@ impl Launch<'_> {
     fn start(&self, task: &Task<'_>) -> Result<Running, String> {
         let (program, arguments) = self.words.split_first().ok_or("the command is empty")?;
         let mut command = Command::new(program);
-        command
-            .args(arguments)
-            .env_clear()
-            .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
-            .env("LANG", "C.UTF-8");
-        match self.user {
-            Some(user) => command.envs(user.variables()),
-            None => command.env("HOME", std::env::home_dir().unwrap_or_else(|| "/".into())),
-        };
+        command.args(arguments).env_clear().envs(environment());
+        if let Some(user) = self.user {
+            command.envs(user.variables());
+        }
         command
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
             .envs(&task.order.variables)
@@ -132,6 +134,15 @@ impl Launch<'_> {
         let child = command.stdin(input).stdout(output.try_clone()?).stderr(output).spawn()?;
         Ok((pipe, Pid::from_child(&child)))
     }
+}
+
+/// Returns the variables with which every command starts.
+pub(super) fn environment() -> [(&'static str, OsString); 3] {
+    [
+        ("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into()),
+        ("LANG", "C.UTF-8".into()),
+        ("HOME", std::env::home_dir().unwrap_or_else(|| "/".into()).into()),
+    ]
 }
 
 /// Returns a file without a name. Unlike a pipe it needs no writer that waits for the command.

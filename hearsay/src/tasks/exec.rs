@@ -4,6 +4,7 @@ use std::fs;
 
 use control::model::action::Exec;
 use control::model::options::HostOptions;
+use control::model::step::Step;
 
 use super::account::Account;
 use super::command::Launch;
@@ -14,13 +15,29 @@ use super::task::{Stop, Task};
 /// Longest file with secrets, in bytes.
 const SECRETS_MAX: u64 = 1 << 20;
 
+/// Runs the command of a step. If that fails, its last line is the reason.
+pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
+    let code = launch(exec, Some(step), options, task)?;
+    let line = task.last_line();
+    match line.strip_prefix("hearsay: ").filter(|_| code == 1) {
+        Some(reason @ "cancelled") => task.check_cancel(reason).and(Err(reason.to_owned().into())),
+        Some(reason) => Err(reason.to_owned().into()),
+        None => Ok(code),
+    }
+}
+
 /// Returns the exit code.
 pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
+    launch(exec, None, options, task)
+}
+
+fn launch(exec: &Exec, step: Option<Step>, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
     let user = options.user.as_deref().map(Account::find).transpose()?;
     let mut launch = Launch {
         user: user.as_ref(),
         cwd: options.cwd.as_deref(),
         stdin: options.stdin.as_deref(),
+        step,
         ..Launch::new(&exec.command)
     };
     if let Some(path) = &exec.env_file {

@@ -7,12 +7,14 @@ use rustix::fs::statvfs;
 use rustix::system::{sysinfo, uname};
 use serde_json::{Value, json};
 
-/// Reads the facts. The disk is the one with `folder`.
+use super::steps::report;
+
+/// Reads the facts. `folder` is that of the orders.
 pub(super) fn read(folder: &Path) -> Value {
     let (machine, load) = (uname(), sysinfo());
     let disk = statvfs(folder).ok();
     let unit = u64::from(load.mem_unit);
-    json!({
+    let mut facts = json!({
         "system": system().unwrap_or_else(|| "Linux".to_owned()),
         "kernel": machine.release().to_string_lossy(),
         "architecture": machine.machine().to_string_lossy(),
@@ -24,7 +26,12 @@ pub(super) fn read(folder: &Path) -> Value {
         "disk_bytes": disk.as_ref().map(|disk| disk.f_blocks * disk.f_frsize),
         "disk_free_bytes": disk.as_ref().map(|disk| disk.f_bavail * disk.f_frsize),
         "uptime_seconds": load.uptime,
-    })
+    });
+    let updates = json!(report::read(folder.parent().unwrap_or(folder)));
+    for (key, value) in updates.as_object().into_iter().flatten() {
+        facts[key] = value.clone();
+    }
+    facts
 }
 
 /// Returns the name of the distribution, such as `Debian GNU/Linux 12 (bookworm)`.

@@ -10,6 +10,7 @@
 //! - `runner`: the process that runs one order, its `task`. It and the agent `wake` each other.
 //! - `command` starts and ends a command, perhaps under another `account`. `processes` finds what that started.
 //! - `exec`, `file`, `reboot`: the actions. `env_file` and `script` serve `exec`.
+//! - `steps`: the parts of updates, and the health of what they installed. `unpack` extracts archives.
 //!
 //! No order runs twice: one whose runner has died without a result ends as "interrupted". Neither the end of the agent nor that of the server
 //! disturbs a command.
@@ -29,9 +30,10 @@ mod reboot;
 pub(crate) mod runner;
 mod script;
 mod session;
-mod steps;
+pub(crate) mod steps;
 mod task;
 mod transfer;
+mod unpack;
 mod wake;
 
 use std::future::poll_fn;
@@ -49,6 +51,7 @@ use crate::error::Error;
 use identity::Identity;
 pub(crate) use identity::join_network;
 use machine::Machine;
+use steps::tracker::Components;
 use wake::Watches;
 
 /// Most messages of the server that wait for the disk.
@@ -70,6 +73,7 @@ enum Input {
 pub(crate) struct Tasks {
     identity: Identity,
     host: Host<Machine>,
+    components: Components,
 }
 
 impl Tasks {
@@ -79,20 +83,21 @@ impl Tasks {
         let host = Host::open(Machine, identity.data()).map_err(|error| {
             Error::Failed(format!("cannot read the orders in {}: {error}", identity.data().display()))
         })?;
-        Ok(Self { identity, host })
+        let components = Components::new(identity.data(), config.name.clone().unwrap_or_default());
+        Ok(Self { identity, host, components })
     }
 
     /// Runs orders until the agent ends. `address` is that of the agent in the gossip network.
     pub(crate) fn start(self, address: SocketAddr) {
-        let Self { identity, host } = self;
+        let Self { identity, host, components } = self;
         let (sender, inputs) = channel(INPUTS_MAX);
         // Disks are slow at times, and the members wait for this agent's answers.
-        tokio::task::spawn_blocking(|| work(host, inputs));
+        tokio::task::spawn_blocking(|| work(host, components, inputs));
         tokio::spawn(session::run(identity, address, sender));
     }
 }
 
-fn work(mut host: Host<Machine>, mut inputs: Receiver<Input>) {
+fn work(mut host: Host<Machine>, mut components: Components, mut inputs: Receiver<Input>) {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
     let _context = runtime.enter();
     let mut watches = Watches::default();
@@ -100,6 +105,13 @@ fn work(mut host: Host<Machine>, mut inputs: Receiver<Input>) {
     let mut session: Option<UnboundedSender<FromHost>> = None;
     loop {
         host.work(begin.elapsed());
+        if host.take_ended_update() {
+            components.forget();
+        }
+        let is_tracking = !host.is_updating();
+        if is_tracking && components.work(begin.elapsed()) {
+            host.tell_facts();
+        }
         while let Some(message) = host.poll_message() {
             // Should the session have ended, the next one begins with all that is still worth telling.
             if let Some(session) = &session {
@@ -107,7 +119,9 @@ fn work(mut host: Host<Machine>, mut inputs: Receiver<Input>) {
             }
         }
         let time = watches.update(host.running()).unwrap_or(host::FACTS);
+        let time = components.patience(begin.elapsed()).filter(|_| is_tracking).map_or(time, |due| due.min(time));
         let woken = poll_fn(|context| match inputs.poll_recv(context) {
+            Poll::Pending if is_tracking && components.poll(context).is_ready() => Poll::Ready(Err(())),
             Poll::Pending => watches.poll(context).map(Err),
             input => input.map(Ok),
         });

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use control::model::action::Action;
 use control::model::options::Work;
+use control::model::step::Step;
 use control::session::Order;
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::setsid;
@@ -50,6 +51,9 @@ fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
     task.check_cancel("cancelled before it started")?;
     let Work { action, options, .. } =
         Work::from_json(&task.order.action).map_err(|error| format!("this version cannot read the action: {error}"))?;
+    if let (Some(step), Action::Exec(exec)) = (Step::from_action(&action), &action) {
+        return exec::run_step(step, exec, &options, task);
+    }
     match action {
         Action::Exec(exec) => exec::run(&exec, &options, task),
         Action::File(file) => file::run(&file, options.owner.as_deref(), task).map(|()| 0),

@@ -19,14 +19,17 @@ const LOOK: Duration = Duration::from_secs(1);
 /// Shortest time between two announcements of output, so that many small writes do not become as many messages.
 const PACE: Duration = Duration::from_millis(10);
 
+/// Most bytes of the log that are kept in memory.
+const TAIL_MAX: usize = 8192;
+
 /// The order of this runner.
 pub(super) struct Task<'a> {
     pub(super) order: &'a Order,
     pub(super) folder: &'a Folder<'a>,
     begin: Instant,
     log: Writer,
-    /// False while the last line of the log is unfinished.
-    is_at_line_start: bool,
+    /// The end of the log, which a full disk cannot take.
+    tail: Vec<u8>,
     /// Length of the log that the agent was woken for.
     announced: u64,
     next_announcement: Instant,
@@ -51,20 +54,26 @@ impl<'a> Task<'a> {
     pub(super) fn new(order: &'a Order, folder: &'a Folder<'a>) -> Self {
         let (begin, bell) = (Instant::now(), wake::create_for_runner(folder.path()).ok());
         let log = Writer::new(folder.path());
-        Self { order, folder, begin, log, is_at_line_start: true, announced: 0, next_announcement: begin, bell }
+        Self { order, folder, begin, log, tail: Vec::new(), announced: 0, next_announcement: begin, bell }
     }
 
     /// Appends output to the log.
     pub(super) fn write(&mut self, bytes: &[u8]) {
-        if let Some(&last) = bytes.last() {
-            self.is_at_line_start = last == b'\n';
+        if !bytes.is_empty() {
+            self.tail.extend(&bytes[bytes.len().saturating_sub(TAIL_MAX)..]);
+            self.tail.drain(..self.tail.len().saturating_sub(TAIL_MAX));
             self.log.write(bytes);
         }
     }
 
+    /// Returns the last line of the log.
+    pub(super) fn last_line(&self) -> String {
+        String::from_utf8_lossy(&self.tail).lines().next_back().unwrap_or_default().to_owned()
+    }
+
     /// Appends a line of its own to the log.
     pub(super) fn say(&mut self, line: &str) {
-        let before = if self.is_at_line_start { "" } else { "\n" };
+        let before = if self.tail.last().is_none_or(|&last| last == b'\n') { "" } else { "\n" };
         self.write(format!("{before}{line}\n").as_bytes());
     }
 

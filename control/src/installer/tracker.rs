@@ -1,0 +1,161 @@
+//! The health of a host's components between updates, and the times of its checks and recoveries.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Phase, RECOVERIES_MAX, Record, current, unfinished};
+use crate::model::component::{Component, Health};
+use crate::model::text;
+
+/// Number of consecutive failures after which a component is unhealthy.
+const FAILURES: u32 = 2;
+
+/// Longest reason that is remembered, in bytes.
+const REASON_MAX: usize = 200;
+
+/// Longest time until the first check of a component.
+const FIRST_CHECK: Duration = Duration::from_secs(2);
+
+/// Time between two recoveries of a component.
+const RECOVERY_PAUSE: Duration = Duration::from_secs(60);
+
+/// Most checks at a time.
+const CHECKS_MAX: usize = 4;
+
+/// The outcome of a component's latest checks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Verdict {
+    /// Number and phase of the record that last changed the component. Another change makes the verdict obsolete.
+    change: Option<(u64, Phase)>,
+    failures: u32,
+    reason: Option<String>,
+}
+
+impl Verdict {
+    /// Returns the verdict after one more check.
+    #[must_use]
+    pub fn after(&self, records: &[Record], check: Result<(), String>) -> Self {
+        let Self { change, failures, .. } = self.valid_for(records);
+        let reason = check.err().map(|reason| text::clean(&reason, REASON_MAX));
+        Self { change, failures: if reason.is_some() { FAILURES.min(failures + 1) } else { 0 }, reason }
+    }
+
+    /// Returns itself, or what the last step found if there was no check since.
+    fn valid_for(&self, records: &[Record]) -> Self {
+        let changes = records.iter().filter(|record| !matches!(record.phase, Phase::Prepared | Phase::Dropped));
+        let last = changes.max_by_key(|record| record.number);
+        let change = last.map(|record| (record.number, record.phase));
+        if change == self.change {
+            return self.clone();
+        }
+        let reason = last.and_then(|record| match record.phase {
+            Phase::Failed => Some("its installation failed"),
+            Phase::Restored if !record.was_healthy => Some("it failed its health check before the last update"),
+            _ => None,
+        });
+        Self { change, failures: reason.map_or(0, |_| FAILURES), reason: reason.map(str::to_owned) }
+    }
+}
+
+/// Returns a component as the facts list it, if an update installed it. `is_changing` says that the step which began
+/// its unfinished record is still running.
+#[must_use]
+pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Option<Component> {
+    let entry = |record: &Record, state, reason| {
+        Component::new(record.release.name.clone(), record.release.version.clone(), state, reason)
+    };
+    let verdict = match unfinished(records) {
+        Some(record) if !is_changing => {
+            let work = if record.phase == Phase::Installing { "installation" } else { "rollback" };
+            return Some(entry(record, Health::Inconsistent, Some(format!("its {work} did not finish"))));
+        }
+        Some(_) => verdict.valid_for(&records.iter().filter(|it| !it.is_unfinished()).cloned().collect::<Vec<_>>()),
+        None => verdict.valid_for(records),
+    };
+    let (state, reason) =
+        if verdict.failures >= FAILURES { (Health::Unhealthy, verdict.reason) } else { (Health::Healthy, None) };
+    current(records).map(|record| entry(record, state, reason))
+}
+
+/// Work that an agent does for a component by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Duty {
+    /// A health check.
+    Check,
+    /// [`recover`](super::recover).
+    Recover,
+}
+
+/// The schedule of an agent's checks and recoveries.
+///
+/// Call [`observe`](Self::observe) with each component at the start, and again after anything has changed its records.
+/// Call [`next`](Self::next) when it is [`due`](Self::due), unless a step is running, and [`end`](Self::end) after the
+/// duty.
+#[derive(Debug, Default)]
+pub struct Tracker {
+    plans: BTreeMap<String, Plan>,
+    running: BTreeMap<String, Duty>,
+}
+
+#[derive(Debug)]
+struct Plan {
+    duty: Duty,
+    /// Number of the record that it is for.
+    record: u64,
+    pause: Duration,
+    due: Duration,
+}
+
+impl Tracker {
+    /// Takes note of a component's records.
+    pub fn observe(&mut self, name: &str, records: &[Record], now: Duration) {
+        let plan = |duty, record: &Record, pause, delay| Plan { duty, record: record.number, pause, due: now + delay };
+        let new = match (unfinished(records), current(records)) {
+            (Some(record), _) if record.recoveries < RECOVERIES_MAX => {
+                plan(Duty::Recover, record, RECOVERY_PAUSE, Duration::ZERO)
+            }
+            (None, Some(record)) => {
+                plan(Duty::Check, record, record.release.every, FIRST_CHECK.min(record.release.every))
+            }
+            _ => return drop(self.plans.remove(name)),
+        };
+        if self.plans.get(name).is_none_or(|old| (old.duty, old.record) != (new.duty, new.record)) {
+            self.plans.insert(name.to_owned(), new);
+        }
+    }
+
+    /// Returns the time of the next duty that does not wait for the end of another.
+    #[must_use]
+    pub fn due(&self) -> Option<Duration> {
+        self.first().map(|(_, plan)| plan.due)
+    }
+
+    /// Returns a duty to begin now, with the name of its component.
+    pub fn next(&mut self, now: Duration) -> Option<(String, Duty)> {
+        let (name, duty) =
+            self.first().filter(|(_, plan)| plan.due <= now).map(|(name, plan)| (name.clone(), plan.duty))?;
+        self.running.insert(name.clone(), duty);
+        Some((name, duty))
+    }
+
+    /// Notes the end of a component's duty.
+    pub fn end(&mut self, name: &str, now: Duration) {
+        let duty = self.running.remove(name);
+        if let Some(plan) = self.plans.get_mut(name).filter(|plan| Some(plan.duty) == duty) {
+            plan.due = now + plan.pause;
+        }
+    }
+
+    fn first(&self) -> Option<(&String, &Plan)> {
+        if self.running.values().any(|&duty| duty == Duty::Recover) {
+            return None;
+        }
+        let has_room = |plan: &Plan| plan.duty == Duty::Recover || self.running.len() < CHECKS_MAX;
+        let ready = self.plans.iter().filter(|(name, plan)| !self.running.contains_key(*name) && has_room(plan));
+        ready.min_by_key(|(_, plan)| plan.due)
+    }
+}

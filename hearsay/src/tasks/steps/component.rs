@@ -1,0 +1,173 @@
+//! The folder of a component.
+//!
+//! ```text
+//! components/
+//!   .lock              held by the step that installs or restores
+//!   .recovery          held as well if the agent began that step by itself
+//!   web/
+//!     root/            HEARSAY_ROOT, which belongs to the hooks
+//!     releases/        the stored versions
+//!     state/           only the agent's user may enter
+//!       TICKET.json    a record
+//!       health         the tracker's verdict
+//!       restarts       the restart counters of the services at the last check
+//!       changing       held by a step that found the component consistent
+//!       downloads/
+//!       output.log     output of daemons and recoveries
+//! ```
+
+use std::fs::{self, DirBuilder, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use control::installer::{FORMAT, Record, Verdict};
+use control::model::release::check_name;
+use serde_json::Value;
+
+use super::{cannot, lock, reserved};
+use crate::tasks::machine::sync;
+
+#[derive(Debug, Clone)]
+pub(super) struct Component {
+    path: PathBuf,
+}
+
+impl Component {
+    pub(super) fn new(data: &Path, name: &str) -> Self {
+        Self::at(data.join("components").join(name))
+    }
+
+    pub(super) fn at(path: PathBuf) -> Self {
+        Self { path }
+    }
+
+    /// Returns the components in the agent's folder, sorted by name.
+    pub(super) fn all(data: &Path) -> io::Result<Vec<Self>> {
+        let names = list(&data.join("components"))?;
+        Ok(names.iter().filter(|name| check_name(name).is_ok()).map(|name| Self::new(data, name)).collect())
+    }
+
+    pub(super) fn name(&self) -> String {
+        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the agent's folder.
+    pub(super) fn data(&self) -> &Path {
+        self.path.ancestors().nth(2).unwrap_or(&self.path)
+    }
+
+    pub(super) fn root(&self) -> PathBuf {
+        self.path.join("root")
+    }
+
+    pub(super) fn releases(&self) -> PathBuf {
+        self.path.join("releases")
+    }
+
+    /// Returns the path of one of the agent's own files.
+    pub(super) fn state(&self, name: &str) -> PathBuf {
+        self.path.join("state").join(name)
+    }
+
+    pub(super) fn agent_lock(&self) -> PathBuf {
+        self.path.with_file_name(".lock")
+    }
+
+    pub(super) fn recovery_lock(&self) -> PathBuf {
+        self.path.with_file_name(".recovery")
+    }
+
+    pub(super) fn change_lock(&self) -> PathBuf {
+        self.state("changing")
+    }
+
+    /// Creates all that must not need room on the disk later.
+    pub(super) fn create(&self) -> Result<(), String> {
+        for folder in [self.data().join("components"), self.path.clone(), self.root(), self.releases()] {
+            create_folder(&folder, 0o755)?;
+        }
+        create_folder(&self.path.join("state"), 0o700)?;
+        for file in [self.agent_lock(), self.recovery_lock(), self.change_lock()] {
+            lock::open(&file)?;
+        }
+        if self.state("health").exists() { Ok(()) } else { self.write_verdict(&Verdict::default()) }
+    }
+
+    pub(super) fn records(&self) -> Result<Vec<Record>, String> {
+        let folder = self.path.join("state");
+        let names = list(&folder).map_err(cannot("read", &folder))?;
+        let files = names.iter().filter(|name| name.ends_with(".json"));
+        files.filter_map(|name| read_record(&folder.join(name)).transpose()).collect()
+    }
+
+    pub(super) fn write(&self, record: &Record) -> Result<(), String> {
+        let path = self.record(record);
+        reserved::write(&path, record).map_err(cannot("write", &path))
+    }
+
+    pub(super) fn remove(&self, record: &Record) -> Result<(), String> {
+        let path = self.record(record);
+        reserved::remove(&path).map_err(cannot("delete", &path))
+    }
+
+    fn record(&self, record: &Record) -> PathBuf {
+        self.state(&format!("{}.json", record.ticket))
+    }
+
+    /// Returns the tracker's verdict. The next check replaces one that is unreadable.
+    pub(super) fn verdict(&self) -> Verdict {
+        reserved::read(&self.state("health")).ok().flatten().unwrap_or_default()
+    }
+
+    pub(super) fn write_verdict(&self, verdict: &Verdict) -> Result<(), String> {
+        let path = self.state("health");
+        reserved::write(&path, verdict).map_err(cannot("write", &path))
+    }
+}
+
+fn read_record(path: &Path) -> Result<Option<Record>, String> {
+    let unreadable = |error: String| format!("cannot read {}: {error}. Repair it, or move it away", path.display());
+    let Some(json) = reserved::read::<Value>(path).map_err(|error| unreadable(error.to_string()))? else {
+        return Ok(None);
+    };
+    if json["format"].as_u64().is_some_and(|format| format > FORMAT.into()) {
+        return Err(format!("a newer version of Hearsay wrote {}: upgrade this agent", path.display()));
+    }
+    serde_json::from_value(json).map_err(|error| unreadable(error.to_string()))
+}
+
+/// Returns the sorted names in a folder, and none if it is missing.
+pub(super) fn list(folder: &Path) -> io::Result<Vec<String>> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    names.sort();
+    Ok(names)
+}
+
+/// Creates a folder durably, with this mode whatever the umask. One that exists stays as it is.
+pub(super) fn create_folder(path: &Path, mode: u32) -> Result<(), String> {
+    let created = match DirBuilder::new().mode(mode).create(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
+        created => created.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode))),
+    };
+    created.and_then(|()| sync(path.parent().unwrap_or(path))).map_err(cannot("create", path))
+}
+
+/// Deletes a file, or a folder with all that is in it. It may be missing.
+pub(super) fn delete(path: &Path) -> Result<(), String> {
+    let deleted = match fs::symlink_metadata(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Ok(found) if found.is_dir() => fs::remove_dir_all(path),
+        _ => fs::remove_file(path),
+    };
+    deleted.map_err(cannot("delete", path))
+}

@@ -1,0 +1,85 @@
+//! The three programs at the top of an archive.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use rustix::fs::{Access, access};
+
+use super::component::list;
+use super::shell::has;
+
+pub(super) const INSTALL: &str = "install_update.sh";
+pub(super) const CHECK: &str = "health_check.sh";
+pub(super) const ROLLBACK: &str = "rollback.sh";
+
+const ELF: &[u8] = b"\x7fELF";
+
+/// Fails if a hook of an unpacked archive is missing, or could not start.
+pub(super) fn check(folder: &Path) -> Result<(), String> {
+    for name in [INSTALL, CHECK, ROLLBACK] {
+        let path = folder.join(name);
+        let Some(file) = fs::metadata(&path).ok().filter(fs::Metadata::is_file) else {
+            return Err(missing(folder, name));
+        };
+        if file.permissions().mode() & 0o100 == 0 {
+            return Err(format!("{name} is not executable: run `chmod +x {name}`, and pack the archive again"));
+        }
+        if access(&path, Access::EXEC_OK).is_err() {
+            return Err(format!("{name} may not run: the agent's folder needs a file system without `noexec`"));
+        }
+        let start = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
+        check_start(name, &start)?;
+    }
+    Ok(())
+}
+
+/// Returns the command that runs a hook in its folder. A script without `#!` is one for `sh`.
+pub(super) fn command(folder: &Path, name: &str) -> Command {
+    let path = folder.join(name);
+    let is_bare = start(&path).is_ok_and(|start| !start.starts_with(b"#!") && !start.starts_with(ELF));
+    let mut command = Command::new(if is_bare { Path::new("/bin/sh") } else { &path });
+    command.args(is_bare.then_some(&path)).current_dir(folder);
+    command
+}
+
+fn start(path: &Path) -> io::Result<Vec<u8>> {
+    let mut start = Vec::new();
+    File::open(path)?.take(4096).read_to_end(&mut start)?;
+    Ok(start)
+}
+
+fn check_start(name: &str, start: &[u8]) -> Result<(), String> {
+    if start.starts_with(ELF) {
+        return Ok(());
+    }
+    if [&b"\xef\xbb\xbf"[..], b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| start.starts_with(mark)) {
+        return Err(format!("{name} begins with a byte order mark: save it as UTF-8 without one"));
+    }
+    let line = String::from_utf8_lossy(start.split(|&byte| byte == b'\n').next().unwrap_or_default());
+    if line.ends_with('\r') {
+        return Err(format!("{name} has Windows line endings (CRLF): convert it with `dos2unix`"));
+    }
+    // The installation may bring the interpreter of the health check.
+    let mut words = line.strip_prefix("#!").filter(|_| name != CHECK).unwrap_or_default().split_whitespace();
+    let absent = match (words.next(), words.next()) {
+        (Some(program), _) if program.starts_with('/') && !Path::new(program).exists() => program,
+        (Some("/usr/bin/env"), Some(program)) if !program.contains(['-', '=', '/']) && !has(program) => program,
+        _ => return Ok(()),
+    };
+    Err(format!("{name} needs {absent}, which this host does not have: install it, or change the first line"))
+}
+
+/// Explains a missing hook, with the usual mistakes.
+fn missing(folder: &Path, name: &str) -> String {
+    let names = list(folder).unwrap_or_default();
+    if let Some(top) = names.iter().find(|top| folder.join(top).join(name).is_file()) {
+        return format!("{name} is in the folder {top}, not at the top of the archive: use `tar -czf FILE -C {top} .`");
+    }
+    match names.iter().find(|other| *other != name && other.eq_ignore_ascii_case(name)) {
+        Some(other) => format!("the archive has {other}, but no {name}: rename it"),
+        None => format!("the archive has no {name}: it needs {INSTALL}, {CHECK} and {ROLLBACK} at its top"),
+    }
+}

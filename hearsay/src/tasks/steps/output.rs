@@ -1,0 +1,86 @@
+//! The destinations of what steps and their commands write.
+//!
+//! A daemon keeps the pipe of the command that started it. Without a reader it would die of SIGPIPE, so a small process
+//! takes over the pipe until its last writer has ended, and keeps the newest output in the component's `output.log`.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, PipeReader, Read as _, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use super::DRAIN;
+
+/// Length at which `output.log` replaces `output.log.1`.
+const LOG_MAX: u64 = 1 << 20;
+
+/// The log of a step.
+pub(super) struct Output {
+    /// The component's log.
+    file: PathBuf,
+    /// True if standard output is the log of a task.
+    has_task: bool,
+    is_at_line_start: bool,
+}
+
+impl Output {
+    pub(super) fn new(file: PathBuf, has_task: bool) -> Self {
+        Self { file, has_task, is_at_line_start: true }
+    }
+
+    /// Appends output. A step goes on if nobody takes it.
+    pub(super) fn write(&mut self, bytes: &[u8]) {
+        let Some(&last) = bytes.last() else { return };
+        self.is_at_line_start = last == b'\n';
+        if self.has_task {
+            let _ = crate::output::write(bytes);
+        } else {
+            let _ = append(&self.file, bytes);
+        }
+    }
+
+    pub(super) fn end_line(&mut self) {
+        if !self.is_at_line_start {
+            self.write(b"\n");
+        }
+    }
+
+    pub(super) fn say(&mut self, line: &str) {
+        self.end_line();
+        self.write(format!("{line}\n").as_bytes());
+    }
+
+    /// Returns the command that takes over a pipe.
+    pub(super) fn keeper(&self, pipe: PipeReader) -> Command {
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0("hearsay").args(["step", DRAIN]).arg(&self.file);
+        command.env_clear().current_dir("/").process_group(0).stdin(pipe).stdout(Stdio::null()).stderr(Stdio::null());
+        command
+    }
+}
+
+/// Copies standard input to a log until its end. Output for which the disk has no room is dropped.
+pub(super) fn drain(file: &Path) {
+    let mut buffer = vec![0; 64 << 10];
+    loop {
+        match io::stdin().read(&mut buffer) {
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Ok(0) | Err(_) => return,
+            Ok(length) => drop(append(file, &buffer[..length])),
+        }
+    }
+}
+
+/// Opens the log each time, since several processes write and rotate it.
+fn append(file: &Path, bytes: &[u8]) -> io::Result<()> {
+    if fs::metadata(file).is_ok_and(|log| log.len() >= LOG_MAX) {
+        fs::rename(file, file.with_added_extension("1"))?;
+    }
+    File::options().append(true).create(true).open(file)?.write_all(bytes)
+}
+
+/// Returns a text without line breaks and control characters.
+pub(super) fn one_line(text: &str) -> String {
+    let words = text.split(crate::output::is_unsafe).map(str::trim).filter(|part| !part.is_empty());
+    words.collect::<Vec<_>>().join(" ")
+}
