@@ -4,6 +4,7 @@
 //! with the agents by the messages of [`session`].
 
 pub mod engine;
+pub mod fleet;
 pub mod host;
 pub mod installer;
 pub mod model;

@@ -1,10 +1,23 @@
 //! Server and hosts among random faults. `gossip-sim control seeds` runs many more of these worlds.
 
-use gossip_sim::control::run;
+use gossip_sim::control::{Tally, run, run_updates};
 
 #[test]
 fn the_promises_hold_among_faults() {
     for seed in 0..50 {
         assert_eq!(run(seed, None).violation, None, "gossip-sim control replay {seed}");
+    }
+}
+
+#[test]
+fn updates_end_all_new_or_all_old_among_faults() {
+    let mut tally = Tally::default();
+    for seed in 0..50 {
+        let outcome = run_updates(seed, None);
+        assert_eq!(outcome.violation, None, "gossip-sim updates replay {seed}");
+        tally.add(&outcome.tally);
+    }
+    for kind in ["updates that succeeded", "updates that were rolled back", "agents restore by themselves"] {
+        assert!(tally.counts.contains_key(kind), "{kind}:\n{}", tally.report());
     }
 }

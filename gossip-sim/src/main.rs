@@ -41,6 +41,10 @@ enum Task {
     #[cfg(feature = "control")]
     #[command(subcommand)]
     Control(commands::control::Task),
+    /// Runs updates among hosts that fail.
+    #[cfg(feature = "control")]
+    #[command(subcommand)]
+    Updates(commands::control::Task),
     /// Computes rounds of single strategies on the complete graph (older studies; see `rounds`).
     #[command(subcommand)]
     Kernel(commands::kernel::Task),
@@ -64,7 +68,9 @@ fn main() -> ExitCode {
         Task::Replay(args) => commands::replay::run(&args),
         Task::Shrink(args) => commands::shrink::run(&args),
         #[cfg(feature = "control")]
-        Task::Control(task) => commands::control::run(&task),
+        Task::Control(task) => commands::control::run(&task, "control", gossip_sim::control::run),
+        #[cfg(feature = "control")]
+        Task::Updates(task) => commands::control::run(&task, "updates", gossip_sim::control::run_updates),
     };
     result.unwrap_or_else(|message| {
         // `eprintln` would panic if the terminal has gone.

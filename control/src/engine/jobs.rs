@@ -6,11 +6,12 @@ use super::{Answer, Change, Effect, Engine, Job, Place, Problem, Refusal, Stage,
 use crate::model::event::What;
 use crate::model::job::{self, JobId, State, Task};
 use crate::model::options::JobOptions;
+use crate::model::step::Step;
 use crate::model::time::Now;
 
 impl Job {
     pub(super) fn new(row: job::Job, stages: Vec<Stage>, options: JobOptions) -> Self {
-        let mut job = Self { row, stages, at: 0, is_stopped: false, options, dropped: BTreeMap::new() };
+        let mut job = Self { row, stages, at: 0, is_stopped: false, halted: None, options, dropped: BTreeMap::new() };
         // A stage that stops its job stays RUNNING until the job ends.
         while job.stages.get(job.at).is_some_and(|stage| !stage.row.state.is_open()) {
             job.leave_stage();
@@ -27,8 +28,16 @@ impl Job {
         self.at += 1;
     }
 
+    /// Returns whether its running orders are to be cancelled.
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.row.cancelled_at.is_some() || self.halted.is_some()
+    }
+
     /// Says why the job fails.
     fn failure(&self) -> String {
+        if let Some(reason) = &self.halted {
+            return reason.clone();
+        }
         let count = |stage: &Stage| stage.tasks.iter().filter(|task| task.state == State::Failed).count();
         match self.stages.get(self.at) {
             Some(stage) => format!("stage {} failed on {} of {} hosts", self.at + 1, count(stage), stage.tasks.len()),
@@ -64,7 +73,12 @@ impl Stage {
         let active = count(|task| task.state.is_open() && task.start_by.is_some());
         let failed = count(|task| !task.state.is_open() && task.state != State::Successful);
         let skipped = count(|task| task.state == State::Canceled && task.start_by.is_none());
-        Self { row, tasks, next: 0, open, active, failed, skipped }
+        Self { step: Step::from_action(&row.action), row, tasks, next: 0, open, active, failed, skipped }
+    }
+
+    /// Returns whether a task that has started keeps all its time although it is cancelled.
+    pub(super) fn is_uninterruptible(&self) -> bool {
+        self.step.as_ref().is_some_and(Step::is_uninterruptible)
     }
 
     /// Returns whether so many tasks have failed that the job stops. With `keep_going` only a `tolerate` sets a limit.
@@ -103,7 +117,7 @@ impl Engine {
         if !job.row.state.is_open() {
             return;
         }
-        if job.row.state == State::Pending && job.row.cancelled_at.is_none() {
+        if job.row.state == State::Pending && !job.is_cancelled() {
             let obstacle = self.obstacle(job);
             let (is_blocked, is_new) = (obstacle.is_some(), obstacle != job.row.reason);
             self.change_job(id, |row| {
@@ -120,11 +134,12 @@ impl Engine {
             self.record(now, "server", What::JobStarted, Some(id), None, String::new());
         }
         while let Some(job) = self.jobs.get_mut(&id) {
+            let is_cancelled = job.is_cancelled();
             let Some(stage) = job.stages.get_mut(job.at) else {
                 let state = if job.dropped.is_empty() { State::Successful } else { State::Failed };
                 return self.end_job(now, id, state);
             };
-            if job.row.cancelled_at.is_some() {
+            if is_cancelled {
                 return self.stop(now, id);
             }
             if stage.row.state == State::Pending {
@@ -228,7 +243,7 @@ impl Engine {
         self.record(now, "server", What::JobEnded, Some(id), None, detail);
     }
 
-    pub(super) fn cancel(&mut self, now: Now, who: &str, id: JobId) -> Result<Answer, Refusal> {
+    pub(crate) fn cancel(&mut self, now: Now, who: &str, id: JobId) -> Result<Answer, Refusal> {
         let Some(job) = self.jobs.get(&id).filter(|job| job.row.state.is_open()) else {
             return Err(if id <= self.last_job {
                 refuse(Problem::Conflict, format!("job {id} has ended"))

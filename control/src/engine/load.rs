@@ -62,7 +62,8 @@ impl Engine {
         let (end, longest) = match (task.order_number, task.start_by) {
             (Some(number), _) => {
                 host.running.insert(number, place);
-                (task.deadline, if job.row.cancelled_at.is_some() { GRACE } else { stage.timeout + GRACE })
+                let ends_soon = job.row.cancelled_at.is_some() && !job.stages[place.stage].is_uninterruptible();
+                (task.deadline, if ends_soon { GRACE } else { stage.timeout + GRACE })
             }
             (None, Some(start_by)) => {
                 host.due.insert(place);

@@ -9,6 +9,7 @@
 
 mod api;
 mod hosts;
+mod inside;
 mod jobs;
 mod load;
 mod sessions;
@@ -21,6 +22,8 @@ pub use api::{
     SavedJob, Submission,
 };
 
+pub(crate) use submit::{StageHosts, list_hosts};
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -28,6 +31,7 @@ use crate::model::event::{Event, What};
 use crate::model::host;
 use crate::model::job::{self, JobId, Task};
 use crate::model::options::JobOptions;
+use crate::model::step::Step;
 use crate::model::time::Now;
 use crate::session::ToHost;
 use timers::{Timer, Timers};
@@ -98,6 +102,8 @@ struct Job {
     at: usize,
     /// True if no further task of this job may start.
     is_stopped: bool,
+    /// The reason for which the fleet halted it.
+    halted: Option<String>,
     options: JobOptions,
     /// With `keep_going`: the hosts that failed in a stage before `at`, with the number of that stage.
     dropped: BTreeMap<String, u32>,
@@ -106,6 +112,8 @@ struct Job {
 #[derive(Debug)]
 struct Stage {
     row: job::Stage,
+    /// Its action, if that is a step.
+    step: Option<Step>,
     /// In the order of the names of their hosts.
     tasks: Vec<Task>,
     /// Tasks before this index have had their turn.
@@ -248,6 +256,6 @@ impl Engine {
     }
 }
 
-fn refuse(problem: Problem, detail: impl Into<String>) -> Refusal {
+pub(crate) fn refuse(problem: Problem, detail: impl Into<String>) -> Refusal {
     Refusal { problem, detail: detail.into() }
 }

@@ -100,7 +100,7 @@ impl Engine {
     fn compare_running(&mut self, now: Now, name: &str, last_order: u64, open_orders: &BTreeSet<u64>) {
         let running = self.hosts.get(name).map(|host| host.running.clone()).unwrap_or_default();
         for (order, place) in running {
-            let is_cancelled = self.jobs[&place.job].row.cancelled_at.is_some();
+            let is_cancelled = self.jobs[&place.job].is_cancelled();
             if open_orders.contains(&order) {
                 if is_cancelled {
                     self.send(name, ToHost::Cancel(order));

@@ -6,9 +6,11 @@ use super::tasks::clock;
 use super::{
     Answer, Change, Engine, Host, Job, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob, Stage, Submission, refuse,
 };
+use crate::model::action::Action;
 use crate::model::event::What;
 use crate::model::job::{self, JobId, NewJob, NewStage, State, Task};
 use crate::model::options::{HostOptions, JobOptions, LEVEL};
+use crate::model::step::{self, Step};
 use crate::model::text;
 use crate::model::time::Now;
 
@@ -19,57 +21,70 @@ const TEXT_MAX: usize = 256;
 const NAMED_MAX: usize = 100;
 
 /// A stage and the names of its hosts.
-type StageHosts = (job::Stage, Vec<String>);
+pub(crate) type StageHosts = (job::Stage, Vec<String>);
 
 impl Engine {
     pub(super) fn submit(&mut self, now: Now, submission: Submission, options: JobOptions) -> Result<Answer, Refusal> {
         let Submission { author, job: new, key, former } = submission;
-        if let Some((key, hash)) = &key {
-            text::check("the key of the request", key, TEXT_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
-            let same = |job: &&Job| job.row.author == author && job.row.request_key.as_ref() == Some(key);
-            let known =
-                self.jobs.values().find(same).map(|job| (job.row.id, job.row.request_hash.clone().unwrap_or_default()));
-            if let Some((id, known_hash)) = known.or(former) {
-                if known_hash != *hash {
-                    return Err(refuse(
-                        Problem::Conflict,
-                        format!("the key {key:?} belongs to job {id}, which is another one: use a new key"),
-                    ));
-                }
-                return Ok(Answer::Job(id));
-            }
+        if let Some(id) = self.replay(&author, key.as_ref(), former)? {
+            return Ok(Answer::Job(id));
         }
         let name = new.name.clone();
         let (exclusive, stages) = self.resolve(new, &options)?;
-        let (request_key, request_hash) = key.unzip();
-        let row = job::Job {
-            id: 0,
-            name,
-            state: State::Pending,
-            reason: None,
-            author,
-            request_key,
-            request_hash,
-            exclusive,
-            retry_of: None,
-            created_at: now.wall,
-            started_at: None,
-            cancelled_at: None,
-            ended_at: None,
-        };
-        Ok(self.create(now, row, stages, options))
+        Ok(self.create(now, new_job(now, author, name, key, exclusive), stages, options))
+    }
+
+    /// Returns the job that a request with this key has already.
+    pub(crate) fn replay(
+        &self,
+        author: &str,
+        key: Option<&(String, String)>,
+        former: Option<(JobId, String)>,
+    ) -> Result<Option<JobId>, Refusal> {
+        let Some((key, hash)) = key else { return Ok(None) };
+        text::check("the key of the request", key, TEXT_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
+        let same = |job: &&Job| job.row.author == author && job.row.request_key.as_ref() == Some(key);
+        let known =
+            self.jobs.values().find(same).map(|job| (job.row.id, job.row.request_hash.clone().unwrap_or_default()));
+        match known.or(former) {
+            Some((id, known_hash)) if known_hash != *hash => Err(refuse(
+                Problem::Conflict,
+                format!("the key {key:?} belongs to job {id}, which is another one: use a new key"),
+            )),
+            known => Ok(known.map(|(id, _)| id)),
+        }
+    }
+
+    /// Starts a job of steps whose hosts the caller has checked.
+    pub(crate) fn submit_steps(
+        &mut self,
+        now: Now,
+        author: &str,
+        name: String,
+        key: Option<(String, String)>,
+        exclusive: bool,
+        stages: Vec<StageHosts>,
+    ) -> JobId {
+        self.create(now, new_job(now, author.to_owned(), name, key, exclusive), stages, JobOptions::default());
+        self.settle(now);
+        self.last_job
+    }
+
+    /// Names the exclusive jobs for which a new one on these hosts would wait.
+    pub(crate) fn queue<'a>(&self, hosts: impl DoubleEndedIterator<Item = &'a String>) -> Vec<String> {
+        // For each job the first host.
+        let mut jobs = BTreeMap::new();
+        for host in hosts.rev() {
+            jobs.extend(self.exclusive.get(host).and_then(BTreeSet::last).map(|job| (job, host)));
+        }
+        jobs.into_iter().map(|(job, host)| format!("job {job} on {host}")).collect()
     }
 
     /// Tells what a job would do and wait for, and starts nothing.
     pub(super) fn plan(&self, now: Now, new: NewJob, options: &JobOptions) -> Result<Answer, Refusal> {
         let (exclusive, stages) = self.resolve(new, options)?;
         let hosts: Vec<Vec<String>> = stages.into_iter().map(|(_, hosts)| hosts).collect();
-        // For each job the first host.
-        let mut jobs = BTreeMap::new();
-        for host in hosts.iter().flatten().rev().filter(|_| exclusive) {
-            jobs.extend(self.exclusive.get(host).and_then(BTreeSet::last).map(|job| (job, host)));
-        }
-        let jobs = jobs.into_iter().map(|(job, host)| format!("job {job} on {host}"));
+        let jobs = self.queue(hosts.iter().flatten().filter(|_| exclusive)).into_iter();
         let absent = hosts[0].iter().filter_map(|host| self.hosts.get(host).filter(|host| host.session.is_none()));
         let absent = absent.map(|Host { row, .. }| {
             format!("{}, which is not connected, last seen {}", row.name, clock(now, row.seen_at))
@@ -96,7 +111,7 @@ impl Engine {
             let hosts = stage.on.choose(self.hosts.values().map(|host| &host.row)).map_err(at)?;
             count += hosts.len();
             self.check_room(count)?;
-            self.check_agents(&hosts, &options.host)?;
+            self.check_agents(&hosts, &stage.action, &options.host)?;
             let NewStage { on: _, parallel, tolerate, wait, timeout, action } = stage;
             let share = |percent| u32::try_from(hosts.len() * percent as usize / 100).unwrap_or(u32::MAX).max(1);
             let parallel = options.parallel_percent.map_or(parallel, share);
@@ -106,25 +121,20 @@ impl Engine {
         Ok((exclusive, stages))
     }
 
-    /// Refuses options that the agent of a host does not implement. One that has not sent its facts refuses the order.
-    fn check_agents(&self, hosts: &[String], options: &HostOptions) -> Result<(), Refusal> {
-        let names = options.names();
-        if names.is_empty() {
-            return Ok(());
-        }
+    /// Refuses what the agent of a host does not implement. One that has not sent its facts refuses the order.
+    fn check_agents(&self, hosts: &[String], action: &Action, options: &HostOptions) -> Result<(), Refusal> {
+        let (fact, level, what) = match (Step::from_action(action), options.names()) {
+            (Some(step), _) => ("steps", step::LEVEL, step.to_string()),
+            (None, names) if names.is_empty() => return Ok(()),
+            (None, names) => ("options", LEVEL, names.join("`, `")),
+        };
         let is_old = |name: &&str| {
             let facts = self.hosts.get(*name).and_then(|host| serde_json::from_str(&host.row.facts).ok());
-            facts.is_some_and(|facts: serde_json::Value| facts["options"].as_u64().unwrap_or(0) < LEVEL)
+            facts.is_some_and(|facts: serde_json::Value| facts[fact].as_u64().unwrap_or(0) < level)
         };
-        let old: Vec<&str> = hosts.iter().map(String::as_str).filter(is_old).collect();
-        let more = match old.len() {
-            0 => return Ok(()),
-            count if count > NAMED_MAX => format!(" and {} more", count - NAMED_MAX),
-            _ => String::new(),
-        };
-        let (old, names) = (old[..old.len().min(NAMED_MAX)].join(", "), names.join("`, `"));
+        let Some(old) = list_hosts(hosts.iter().map(String::as_str).filter(is_old)) else { return Ok(()) };
         let detail = format!(
-            "the agent is too old for `{names}` on {old}{more}: upgrade it there, or exclude those hosts with `!NAME`. \
+            "the agent is too old for `{what}` on {old}: upgrade it there, or exclude those hosts with `!NAME`. \
              Nothing was started"
         );
         Err(refuse(Problem::Conflict, detail))
@@ -138,6 +148,10 @@ impl Engine {
         old_options: &JobOptions,
     ) -> Result<Answer, Refusal> {
         let SavedJob { job: old, stages: old_stages, tasks } = old;
+        if old_stages.iter().filter_map(|stage| Step::from_action(&stage.action)).any(|step| step.is_update()) {
+            let detail = format!("job {} belongs to an update: start a new one with `hearsay update`", old.id);
+            return Err(refuse(Problem::Conflict, detail));
+        }
         if self.jobs.get(&old.id).map_or(old.state, |job| job.row.state).is_open() {
             return Err(refuse(
                 Problem::Conflict,
@@ -154,7 +168,7 @@ impl Engine {
             }
             if !hosts.is_empty() {
                 let hosts: Vec<String> = hosts.into_iter().collect();
-                self.check_agents(&hosts, &old_options.stage(i).host)?;
+                self.check_agents(&hosts, &stage.action, &old_options.stage(i).host)?;
                 stages.push((stage, hosts));
                 options.stages.push(old_options.stage(i).clone());
             }
@@ -186,7 +200,7 @@ impl Engine {
     }
 
     /// Refuses a job whose first `count` tasks are too many already.
-    fn check_room(&self, count: usize) -> Result<(), Refusal> {
+    pub(crate) fn check_room(&self, count: usize) -> Result<(), Refusal> {
         if self.open_tasks + count <= OPEN_TASKS_MAX {
             return Ok(());
         }
@@ -231,6 +245,35 @@ impl Engine {
         }
         self.touched.insert(job.row.id);
         self.jobs.insert(job.row.id, job);
+    }
+}
+
+/// Names some hosts in a message, if there are any.
+pub(crate) fn list_hosts<T: AsRef<str>>(mut hosts: impl Iterator<Item = T>) -> Option<String> {
+    let named: Vec<T> = hosts.by_ref().take(NAMED_MAX).collect();
+    let named = named.iter().map(T::as_ref).collect::<Vec<_>>().join(", ");
+    match hosts.count() {
+        0 => Some(named).filter(|named| !named.is_empty()),
+        more => Some(format!("{named} and {more} more")),
+    }
+}
+
+fn new_job(now: Now, author: String, name: String, key: Option<(String, String)>, exclusive: bool) -> job::Job {
+    let (request_key, request_hash) = key.unzip();
+    job::Job {
+        id: 0,
+        name,
+        state: State::Pending,
+        reason: None,
+        author,
+        request_key,
+        request_hash,
+        exclusive,
+        retry_of: None,
+        created_at: now.wall,
+        started_at: None,
+        cancelled_at: None,
+        ended_at: None,
     }
 }
 

@@ -96,8 +96,11 @@ impl Engine {
         let Some(number) = self.task(place).order_number else {
             return self.end_task(now, place, State::Canceled, Some(reason.to_owned()));
         };
-        let task = self.change_task(place, |task| task.deadline = task.deadline.min(Some(now.wall.after(GRACE))));
-        self.timers.bring_forward(&Timer::Task(place), now.steady + GRACE);
+        if !self.jobs[&place.job].stages[place.stage].is_uninterruptible() {
+            self.change_task(place, |task| task.deadline = task.deadline.min(Some(now.wall.after(GRACE))));
+            self.timers.bring_forward(&Timer::Task(place), now.steady + GRACE);
+        }
+        let task = self.task(place).clone();
         let has_session = self.hosts.get(&task.host).is_some_and(|host| host.session.is_some());
         if has_session {
             self.send(&task.host, ToHost::Cancel(number));

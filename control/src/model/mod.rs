@@ -17,3 +17,4 @@ pub mod spec;
 pub mod step;
 pub mod text;
 pub mod time;
+pub mod update;

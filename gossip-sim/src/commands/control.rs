@@ -1,9 +1,9 @@
-//! `gossip-sim control`: the server of the control plane and its hosts in virtual time.
+//! `gossip-sim control` and `updates`: the server of the control plane and its hosts in virtual time.
 
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use gossip_sim::control::{Outcome, Tally, Trace, run as run_seed};
+use gossip_sim::control::{Outcome, Tally, Trace};
 
 use super::seeds::{self, Counts, say};
 
@@ -39,17 +39,21 @@ impl Counts for Tally {
     }
 }
 
-pub(crate) fn run(task: &Task) -> Result<ExitCode, String> {
+/// Runs the world of a seed.
+type World = fn(u64, Option<Trace>) -> Outcome;
+
+/// `command` is the one that has this task.
+pub(crate) fn run(task: &Task, command: &str, run_seed: World) -> Result<ExitCode, String> {
     match *task {
-        Task::Seeds(ref args) => seeds::search(args, "control replay", |seed| {
+        Task::Seeds(ref args) => seeds::search(args, &format!("{command} replay"), |seed| {
             let Outcome { violation, tally } = run_seed(seed, None);
             (violation, tally)
         }),
-        Task::Replay { seed, quiet } => Ok(replay(seed, quiet)),
+        Task::Replay { seed, quiet } => Ok(replay(seed, quiet, run_seed)),
     }
 }
 
-fn replay(seed: u64, quiet: bool) -> ExitCode {
+fn replay(seed: u64, quiet: bool, run_seed: World) -> ExitCode {
     let trace = || -> Trace {
         let mut out = std::io::BufWriter::new(std::io::stdout());
         Box::new(move |line| {

@@ -44,6 +44,7 @@ enum Kind {
     Reinstalled,
     ClockJumps,
     OldState,
+    StepDies,
 }
 
 /// The faults of a seed.
@@ -58,6 +59,17 @@ impl Faults {
     pub(super) fn draw(draw: &mut Draw) -> Self {
         let kinds = KINDS.into_iter().filter(|&(kind, ..)| kind == Kind::DiskHasRoom || draw.chance(60)).collect();
         Self { kinds, is_database_old: draw.chance(50) }
+    }
+
+    /// Lets steps die too, and makes faults rare enough in some seeds that updates succeed. No old state comes back:
+    /// it would not know of the updates since.
+    pub(super) fn adapt_to_updates(&mut self, draw: &mut Draw) {
+        self.kinds.retain(|&(kind, ..)| kind != Kind::OldState);
+        self.kinds.push((Kind::StepDies, 40, "a step dies"));
+        let divisor = draw.pick(&[1, 1, 2, 4]);
+        for (_, rate, _) in self.kinds.iter_mut().filter(|(kind, ..)| *kind != Kind::DiskHasRoom) {
+            *rate /= divisor;
+        }
     }
 }
 
@@ -77,7 +89,7 @@ impl World {
 
     /// Returns whether the fault could happen.
     fn act(&mut self, kind: Kind, index: usize) -> bool {
-        let Self { base, network, server, hosts, alive, faults } = self;
+        let Self { base, network, server, hosts, alive, faults, .. } = self;
         let host = &mut hosts[index];
         let now = base.now.steady;
         let until = now + base.draw.time(Duration::from_secs(1), Duration::from_secs(90));
@@ -86,6 +98,7 @@ impl World {
             Kind::ServerLosesPower => server.lose_power(base, network),
             Kind::AgentDies => host.kill_agent(base, network),
             Kind::RunnerDies => return host.kill_runner(base),
+            Kind::StepDies => return host.machine.borrow_mut().site.kill_step(&mut base.draw),
             Kind::MachineLosesPower => host.lose_power(base, network),
             Kind::LinkBreaks => network.cut(&host.name, now, &mut base.draw),
             Kind::HostIsCutOff => {

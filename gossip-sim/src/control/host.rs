@@ -1,7 +1,6 @@
 //! A machine with its agent: the real decisions about orders, on simulated files and processes.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 use std::rc::Rc;
@@ -70,13 +69,12 @@ impl fmt::Debug for Host {
 
 impl Host {
     pub(super) fn new(name: String) -> Self {
-        let machine = Machine { disk: Disk::new(), commands: BTreeMap::new(), started: Vec::new() };
         Self {
             id: format!("machine {name}"),
             key: format!("key {name}"),
             name,
             is_enrolled: false,
-            machine: Rc::new(RefCell::new(machine)),
+            machine: Rc::new(RefCell::new(Machine::new())),
             agent: None,
             starts_at: Duration::ZERO,
             runners: Vec::new(),
@@ -93,6 +91,7 @@ impl Host {
     pub(super) fn is_idle(&self) -> bool {
         self.agent.as_ref().is_some_and(|agent| agent.has_session)
             && self.runners.is_empty()
+            && self.machine.borrow().site.is_idle()
             && self.machine.borrow().commands.is_empty()
             && self.machine.borrow().orders().1.is_empty()
     }
@@ -126,6 +125,7 @@ impl Host {
         let mut runners = std::mem::take(&mut self.runners);
         runners.retain_mut(|runner| runner.work(base, &self.machine));
         self.runners = runners;
+        self.machine.borrow_mut().site.work(base, self.agent.is_some());
     }
 
     fn work_agent(&mut self, base: &mut Base, network: &mut Network, server: &mut Server) {
@@ -257,6 +257,7 @@ impl Host {
         let mut machine = self.machine.borrow_mut();
         machine.started.clear();
         machine.commands.clear();
+        machine.site.lose_power(&mut base.draw);
     }
 
     /// Notes that output of the open orders may be lost. It is not safe until the server has it.
@@ -277,6 +278,7 @@ impl Host {
     /// The machine gets a new disk, and with it a new identity.
     pub(super) fn reinstall(&mut self, base: &mut Base, network: &mut Network) {
         self.restore(base, network, Disk::new());
+        self.machine.borrow().site.lose_records();
         self.renew_key(base, network);
         self.id = format!("machine {}", self.key);
     }

@@ -16,6 +16,7 @@ mod process;
 mod runner;
 mod server;
 mod store;
+mod updates;
 mod world;
 
 pub use base::{Tally, Trace};
@@ -31,5 +32,10 @@ pub struct Outcome {
 
 /// Runs the world of a seed.
 pub fn run(seed: u64, trace: Option<Trace>) -> Outcome {
-    world::World::new(seed, trace).run()
+    world::World::new(seed, trace, false).run()
+}
+
+/// Runs the world of a seed in which people start updates in place of jobs.
+pub fn run_updates(seed: u64, trace: Option<Trace>) -> Outcome {
+    world::World::new(seed, trace, true).run()
 }

@@ -11,10 +11,12 @@ use control::model::options::LEVEL;
 use control::session::Order;
 
 use super::disk::{Disk, File};
+use super::updates::Site;
 
 /// The disk of a machine, and the commands that run there.
 #[derive(Debug)]
 pub(super) struct Machine {
+    pub(super) site: Site,
     pub(super) disk: Disk,
     /// By the folder of their order.
     pub(super) commands: BTreeMap<PathBuf, Command>,
@@ -23,6 +25,10 @@ pub(super) struct Machine {
 }
 
 impl Machine {
+    pub(super) fn new() -> Self {
+        Self { site: Site::default(), disk: Disk::new(), commands: BTreeMap::new(), started: Vec::new() }
+    }
+
     /// Returns the number of the last order, and the orders that are not forgotten. Unlike an agent, this changes nothing.
     pub(super) fn orders(&self) -> (u64, Vec<Order>) {
         let names = self.disk.list(Path::new("orders")).unwrap_or_default();
@@ -179,7 +185,8 @@ impl System for Process {
 
     fn kill_left(&self, folder: &Path) -> io::Result<bool> {
         self.disk(|_| Ok(()))?;
-        Ok(self.machine.borrow_mut().commands.remove(folder).is_some())
+        let mut machine = self.machine.borrow_mut();
+        Ok(machine.commands.remove(folder).is_some() | machine.site.kill(&folder.to_string_lossy()))
     }
 
     fn has_restarted(&self, _: &Path) -> io::Result<Option<bool>> {
@@ -191,7 +198,9 @@ impl System for Process {
     }
 
     fn facts(&self, _: &Path) -> String {
-        format!(r#"{{"options":{LEVEL}}}"#)
+        let mut facts = serde_json::json!(self.machine.borrow().site.facts());
+        facts["options"] = LEVEL.into();
+        facts.to_string()
     }
 }
 
@@ -204,7 +213,7 @@ mod tests {
     use crate::chaos::draw::Draw;
 
     fn machine() -> Rc<RefCell<Machine>> {
-        Rc::new(RefCell::new(Machine { disk: Disk::new(), commands: BTreeMap::new(), started: Vec::new() }))
+        Rc::new(RefCell::new(Machine::new()))
     }
 
     fn last_order(machine: &Rc<RefCell<Machine>>) -> u64 {

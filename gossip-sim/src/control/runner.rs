@@ -6,6 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use control::host::{Folder, without_code};
+use control::installer::Failure;
+use control::model::options::Work;
+use control::model::step::{LATER, Step};
 use control::session::{Order, Outcome, TaskResult};
 
 use super::base::Base;
@@ -36,6 +39,8 @@ enum State {
     New(Duration),
     /// The command runs since a time, and ends at one.
     Runs(Duration, Duration),
+    /// A step runs since a time. It may be interruptible.
+    Steps(Duration, bool),
     /// It waits until then for the end of all processes.
     Ends(Duration, Outcome, &'static str),
 }
@@ -83,12 +88,48 @@ impl Runner {
                 }
                 true
             }
+            State::Steps(begin, is_interruptible) => {
+                let is_late = now >= begin + Duration::from_secs(self.order.timeout_seconds.into());
+                let end = self.watch_step(&mut machine.borrow_mut(), is_cancelled, is_interruptible, is_late);
+                end.is_none_or(|result| self.report(base, &result))
+            }
             State::Ends(end, ..) if end > now => true,
             State::Ends(_, outcome, reason) => {
                 machine.borrow_mut().commands.remove(&self.folder);
                 self.report(base, &without_code(number, outcome, reason, self.written as u64))
             }
         }
+    }
+
+    /// Returns the result of the step, if it has ended or is ended now.
+    fn watch_step(
+        &self,
+        machine: &mut Machine,
+        is_cancelled: bool,
+        is_interruptible: bool,
+        is_late: bool,
+    ) -> Option<TaskResult> {
+        let (mark, number) = (self.folder.to_string_lossy(), self.order.number);
+        if is_cancelled {
+            machine.site.cancel(&mark);
+        }
+        let result = match machine.site.take_end(&mark) {
+            Some(Ok(())) => without_code(number, Outcome::Successful, "", 0),
+            Some(Err(Failure::Failed(reason))) => without_code(number, Outcome::Failed, &reason, 0),
+            Some(Err(_)) => TaskResult { exit_code: LATER.into(), ..without_code(number, Outcome::Failed, "", 0) },
+            None if is_late || is_cancelled && is_interruptible => {
+                machine.site.kill(&mark);
+                without_code(
+                    number,
+                    if is_late { Outcome::Failed } else { Outcome::Canceled },
+                    "ended by the runner",
+                    0,
+                )
+            }
+            None => return None,
+        };
+        machine.commands.remove(&self.folder);
+        Some(result)
     }
 
     fn folder(&self) -> Folder<'_, Process> {
@@ -107,6 +148,10 @@ impl Runner {
         base.checkers.note("ended", verdict);
         base.checkers.note("exclusive", Exclusive::start(&command, machine.commands.values()));
         machine.commands.insert(self.folder.clone(), command);
+        if let Some(step) = Work::from_json(&self.order.action).ok().and_then(|work| Step::from_action(&work.action)) {
+            self.state = State::Steps(now, !step.is_uninterruptible());
+            return machine.site.start(&self.folder.to_string_lossy(), step);
+        }
         let length = Duration::from_secs(base.draw.below(u64::from(self.order.timeout_seconds) + 1));
         let is_stuck = base.fault(50);
         self.state = State::Runs(now, if is_stuck { Duration::MAX } else { now + length });

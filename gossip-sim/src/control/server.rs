@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use control::engine::{Answer, Call, Change, Effect, Engine, Enrolment, Input, Problem, Refusal, Request};
+use control::fleet::{self, Fleet};
 use control::model::job::State;
 use control::session::{FromHost, Hello, Log, LogSaved, ToHost, Welcome};
 
@@ -20,7 +21,7 @@ pub(super) const TASK: &str = "TASK";
 pub(super) struct Server {
     pub(super) store: Store,
     /// Nothing while the server is down.
-    engine: Option<Engine>,
+    engine: Option<Fleet>,
     /// Time at which it starts again.
     starts_at: Duration,
     /// The links of sessions, by host.
@@ -31,6 +32,8 @@ pub(super) struct Server {
     backup: Option<Store>,
     /// Tasks whose end was reported since the last look.
     pub(super) reported: Vec<String>,
+    /// Changes of updates that were saved since the last look.
+    pub(super) said: Vec<fleet::Change>,
     /// Hosts that were enrolled since the last look.
     pub(super) enrolled: Vec<String>,
 }
@@ -53,7 +56,9 @@ impl Server {
             if base.now.steady < self.starts_at {
                 return;
             }
-            self.engine = Some(Engine::load_with(base.now, self.store.saved(), self.store.open_options()));
+            let engine = Engine::load_with(base.now, self.store.saved(), self.store.open_options());
+            let (updates, components) = self.store.updates.saved();
+            self.engine = Some(Fleet::load(base.now, engine, updates, components));
         }
         for (link, host, key) in network.at_server() {
             let mut is_new = false;
@@ -103,6 +108,15 @@ impl Server {
             self.requests += 1;
             self.waiting.insert(self.requests, Waiting::Person);
             engine.call(base.now, self.requests, call);
+        }
+    }
+
+    /// A person asks for something about an update.
+    pub(super) fn request_update(&mut self, base: &Base, request: fleet::Request) {
+        if let Some(engine) = &mut self.engine {
+            self.requests += 1;
+            self.waiting.insert(self.requests, Waiting::Person);
+            engine.request(base.now, self.requests, request);
         }
     }
 
@@ -175,7 +189,7 @@ impl Server {
     }
 
     /// Saves all that the engine decided, and carries out the rest. The server may die at any moment of it.
-    fn flush(&mut self, base: &mut Base, network: &mut Network) {
+    pub(super) fn flush(&mut self, base: &mut Base, network: &mut Network) {
         let Some(engine) = &mut self.engine else { return };
         let effects: Vec<Effect> = std::iter::from_fn(|| engine.poll_effect()).collect();
         if base.fault(3) {
@@ -183,6 +197,7 @@ impl Server {
             return self.crash(base, network, Duration::from_secs(1));
         }
         self.store.options.extend(std::iter::from_fn(|| engine.poll_options()));
+        let said: Vec<fleet::Change> = std::iter::from_fn(|| engine.poll_change()).collect();
         let (changes, others): (Vec<Effect>, _) =
             effects.into_iter().partition(|effect| matches!(effect, Effect::Save(_)));
         let mut jobs = Vec::new();
@@ -194,6 +209,14 @@ impl Server {
                 _ => {}
             }
             self.store.apply(change, &mut self.births, &mut base.checkers);
+        }
+        for change in said {
+            base.say(|| format!("server: {change:?}"));
+            if let fleet::Change::Event(event) = &change {
+                self.store.last_event = self.store.last_event.max(event.id);
+            }
+            self.store.updates.apply(change.clone());
+            self.said.push(change);
         }
         // One may have ended and let another one start.
         jobs.sort_by_key(|job| self.store.jobs[job].state == State::Running);

@@ -8,6 +8,7 @@ use control::model::job::{Job, JobId, Stage, Task};
 use control::model::options::JobOptions;
 
 use super::checkers::{Checkers, Verdict, job_stays, stage_stays, task_stays};
+use super::updates::Tables;
 
 /// Key of a task in its table.
 type Key = (JobId, u32, String);
@@ -25,7 +26,8 @@ pub(super) struct Store {
     pub(super) tasks: BTreeMap<Key, Task>,
     /// Tasks by host and order.
     orders: BTreeMap<(String, u64), Key>,
-    last_event: u64,
+    pub(super) updates: Tables,
+    pub(super) last_event: u64,
     /// A number for each job that no other has, also after an old database has come back.
     births: BTreeMap<JobId, u64>,
     logs: BTreeMap<Key, Log>,

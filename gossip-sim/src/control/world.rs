@@ -14,6 +14,7 @@ use super::faults::Faults;
 use super::host::Host;
 use super::network::Network;
 use super::server::Server;
+use super::updates::Checker;
 
 /// Number of steps with faults.
 const STEPS: u32 = 500;
@@ -30,15 +31,21 @@ pub(super) struct World {
     /// The opinion of membership about each host.
     pub(super) alive: Vec<bool>,
     pub(super) faults: Faults,
+    /// Only where people start updates.
+    updates: Option<Checker>,
 }
 
 impl World {
-    pub(super) fn new(seed: u64, trace: Option<Trace>) -> Self {
+    pub(super) fn new(seed: u64, trace: Option<Trace>, has_updates: bool) -> Self {
         let mut base = Base::new(seed, trace);
         let hosts: Vec<Host> = (1..=base.draw.between(2, 5)).map(|i| Host::new(format!("h{i}"))).collect();
-        let faults = Faults::draw(&mut base.draw);
+        let mut faults = Faults::draw(&mut base.draw);
+        if has_updates {
+            faults.adapt_to_updates(&mut base.draw);
+        }
+        let updates = has_updates.then(Checker::default);
         let alive = vec![true; hosts.len()];
-        Self { base, network: Network::default(), server: Server::default(), hosts, alive, faults }
+        Self { base, network: Network::default(), server: Server::default(), hosts, alive, faults, updates }
     }
 
     /// Runs until a promise is broken, or all is calm after the faults.
@@ -49,7 +56,7 @@ impl World {
             }
             self.step();
             self.strike();
-            self.live();
+            if self.updates.is_some() { self.live_with_updates() } else { self.live() }
         }
         self.calm_down();
         self.count_ends();
@@ -65,7 +72,7 @@ impl World {
 
     /// All processes work for a moment.
     fn step(&mut self) {
-        let Self { base, network, server, hosts, alive, .. } = self;
+        let Self { base, network, server, hosts, alive, updates, .. } = self;
         let longest = Duration::from_secs(if base.has_faults { 2 } else { 5 });
         let pause = base.draw.time(Duration::ZERO, longest);
         base.now.steady += pause;
@@ -79,8 +86,15 @@ impl World {
             server.input(base, Input::Membership { host: host.name.clone(), is_alive: *opinion });
         }
         server.work(base, network);
+        let heard = updates.as_mut().map(|checker| {
+            server.said.drain(..).try_for_each(|change| checker.hear(&server.store.updates, hosts, &change))
+        });
         for host in &mut *hosts {
             host.work(base, network, server);
+        }
+        let watched = updates.as_mut().map(|checker| checker.watch(&server.store, hosts));
+        for (property, violation) in [heard, watched].into_iter().flatten().filter_map(Result::err) {
+            base.checkers.note(property, Err(violation));
         }
         for name in server.enrolled.drain(..) {
             hosts.iter_mut().filter(|host| host.name == name).for_each(Host::enrolled);
@@ -165,12 +179,16 @@ impl World {
         // All ends notice which links are broken.
         (0..20).for_each(|_| self.step());
         self.wait("recovery", |world, time| all_work(&world.server.store, None, world.hosts.iter(), time));
+        self.wait("debt", |world, _| Checker::all_ended(&world.server.store));
         let job = NewJob { name: String::new(), exclusive: Some(true), stage: vec![stage("all")] };
         self.server.request(&self.base, Request::Submit(submission(job)));
         self.step();
         self.wait("jobs", |world, time| all_ended(&world.server.store, time));
         let last = self.server.store.jobs.last_key_value().map(|(&id, _)| id);
         self.wait("recovery", |world, time| all_work(&world.server.store, last, world.hosts.iter(), time));
+        if let Some(checker) = &self.updates {
+            self.base.checkers.note("all_or_none", checker.all_keep_their_version(&self.hosts));
+        }
     }
 
     /// Waits until a promise holds, but not for ever.
@@ -193,6 +211,9 @@ impl World {
         for task in self.server.store.tasks.values() {
             self.base.tally.tasks += 1;
             *self.base.tally.counts.entry(task.state.name()).or_default() += 1;
+        }
+        for kind in self.server.store.updates.ends() {
+            *self.base.tally.counts.entry(kind).or_default() += 1;
         }
     }
 }

@@ -1,0 +1,67 @@
+//! What the [fleet](crate::fleet) needs of the engine beyond its public functions.
+
+use std::time::Duration;
+
+use super::{Answer, Effect, Engine, Refusal};
+use crate::model::host::Host;
+use crate::model::job::{JobId, Task};
+use crate::model::step::Step;
+use crate::model::time::Now;
+
+impl Engine {
+    /// Returns an effect that the driver has not taken yet.
+    pub(crate) fn effect(&self, index: usize) -> Option<&Effect> {
+        self.effects.get(index)
+    }
+
+    pub(crate) fn answer(&mut self, id: u64, answer: Result<Answer, Refusal>) {
+        self.effects.push_back(Effect::Answer { id, answer });
+    }
+
+    /// Returns the number for an event that [`What`](crate::model::event::What) cannot express.
+    pub(crate) fn next_event(&mut self) -> u64 {
+        self.last_event += 1;
+        self.last_event
+    }
+
+    pub(crate) fn host_rows(&self) -> impl Iterator<Item = &Host> + Clone {
+        self.hosts.values().map(|host| &host.row)
+    }
+
+    pub(crate) fn host_row(&self, name: &str) -> Option<&Host> {
+        self.hosts.get(name).map(|host| &host.row)
+    }
+
+    /// Returns the time since which a host has had no session, or nothing while it has one.
+    pub(crate) fn absent_since(&self, name: &str) -> Option<Duration> {
+        self.hosts.get(name).map_or(Some(Duration::ZERO), |host| host.session.is_none().then_some(host.lost_at))
+    }
+
+    pub(crate) fn is_open(&self, id: JobId) -> bool {
+        self.jobs.get(&id).is_some_and(|job| job.row.state.is_open())
+    }
+
+    /// Returns whether a host has a due or running task of a job.
+    pub(crate) fn is_working(&self, name: &str, job: JobId) -> bool {
+        self.hosts.get(name).is_some_and(|host| host.due.iter().chain(host.running.values()).any(|it| it.job == job))
+    }
+
+    pub(crate) fn step_of(&self, task: &Task) -> Option<&Step> {
+        self.jobs.get(&task.job)?.stages.iter().find(|stage| stage.row.number == task.stage)?.step.as_ref()
+    }
+
+    /// Lets a job fail: nothing further starts, and its active tasks are cancelled. Those that are
+    /// [uninterruptible](Step::is_uninterruptible) run to their end if they have started. A restart forgets the reason
+    /// and the cancellations that were not delivered, so the caller repeats this then.
+    pub(crate) fn halt(&mut self, now: Now, id: JobId, reason: &str) {
+        let Some(job) = self.jobs.get_mut(&id).filter(|job| job.row.state.is_open() && !job.is_cancelled()) else {
+            return;
+        };
+        job.halted = Some(reason.to_owned());
+        for place in job.open_tasks(|task| task.start_by.is_some()) {
+            self.cancel_task(now, place, "cancelled after a failure");
+        }
+        self.touched.insert(id);
+        self.settle(now);
+    }
+}

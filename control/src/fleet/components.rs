@@ -1,0 +1,107 @@
+//! The components of hosts, as their facts and the updates describe them.
+
+use std::collections::BTreeMap;
+
+use super::{Change, Fleet, HostComponent};
+use crate::model::component::{COMPONENTS_MAX, Component, Facts, Health};
+use crate::model::host::Host;
+use crate::model::job::JobId;
+use crate::model::time::Now;
+use crate::model::{release, text};
+
+/// Longest version or reason that is taken from an agent, in bytes.
+const TEXT_MAX: usize = 256;
+
+/// Returns the facts of a host, if it has sent any.
+pub(super) fn facts(host: &Host) -> Option<Facts> {
+    (!host.facts.is_empty()).then(|| serde_json::from_str(&host.facts).unwrap_or_default())
+}
+
+impl Fleet {
+    pub(super) fn component(&self, host: &str, name: &str) -> Option<&Component> {
+        Some(&self.components.get(host)?.get(name)?.component)
+    }
+
+    pub(super) fn on_facts(&mut self, now: Now, host: &str) {
+        let Some(Facts { components, previous, .. }) = self.engine.host_row(host).and_then(facts) else { return };
+        for id in self.updates_of(host) {
+            if let Some(version) = previous.get(&self.rollouts[&id].row.ticket) {
+                self.change_host(id, host, |row| row.previous = Some(text::clean(version, TEXT_MAX)));
+            }
+        }
+        let known = self.components.get(host).cloned().unwrap_or_default();
+        // An agent that cannot tell, such as an older one, leaves no component looking healthy.
+        let unknown = |row: &HostComponent| {
+            let reason = Some("the agent does not report its components".to_owned());
+            Component { state: Health::Unknown, reason, ..row.component.clone() }
+        };
+        let components = components.unwrap_or_else(|| known.values().map(unknown).collect());
+        let valid = components.into_iter().filter(|it| release::check_name(&it.name).is_ok()).take(COMPONENTS_MAX);
+        let reported: BTreeMap<String, Component> = valid.map(|it| (it.name.clone(), it)).collect();
+        for (name, row) in &known {
+            if row.update.is_none() && !reported.contains_key(name) {
+                self.remove_component(host, name);
+            }
+        }
+        for (name, mut component) in reported {
+            component.version = text::clean(&component.version, TEXT_MAX);
+            component.reason = component.reason.map(|reason| text::clean(&reason, TEXT_MAX));
+            let row = match known.get(&name).filter(|row| row.update.is_some()) {
+                Some(row) => HostComponent {
+                    component: Component { version: component.version, ..row.component.clone() },
+                    ..row.clone()
+                },
+                None => HostComponent::new(host.to_owned(), component, None),
+            };
+            self.set_component(now, row);
+        }
+    }
+
+    /// Makes a component inconsistent until [`mark_consistent`](Self::mark_consistent).
+    pub(super) fn mark_inconsistent(&mut self, now: Now, id: JobId, host: &str, reason: &str) {
+        let release = &self.rollouts[&id].row.release;
+        let known = self.components.get(host).and_then(|rows| rows.get(&release.name));
+        if known.is_some_and(|row| row.update.is_some()) {
+            return;
+        }
+        let version = known.map_or(&release.version, |row| &row.component.version).clone();
+        let component = Component::new(release.name.clone(), version, Health::Inconsistent, Some(reason.to_owned()));
+        self.set_component(now, HostComponent::new(host.to_owned(), component, Some(id)));
+    }
+
+    /// Lets the host's facts describe a component again. The restore of an update only repairs what that one has left.
+    pub(super) fn mark_consistent(&mut self, now: Now, host: &str, name: &str, restored: Option<JobId>) {
+        let Some(row) = self.components.get_mut(host).and_then(|rows| rows.get_mut(name)) else { return };
+        if row.update.take_if(|id| restored.is_none_or(|restored| restored == *id)).is_some() {
+            self.changes.push_back(Change::Component(row.clone()));
+            self.on_facts(now, host);
+        }
+    }
+
+    pub(super) fn forget_components(&mut self, host: &str) {
+        for name in self.components.remove(host).unwrap_or_default().into_keys() {
+            self.changes.push_back(Change::RemoveComponent { host: host.to_owned(), name });
+        }
+    }
+
+    fn remove_component(&mut self, host: &str, name: &str) {
+        self.components.get_mut(host).and_then(|rows| rows.remove(name));
+        self.changes.push_back(Change::RemoveComponent { host: host.to_owned(), name: name.to_owned() });
+    }
+
+    /// Saves a component if it differs. A change of its health is an event.
+    fn set_component(&mut self, now: Now, row: HostComponent) {
+        let old = self.components.entry(row.host.clone()).or_default().insert(row.component.name.clone(), row.clone());
+        if old.as_ref() == Some(&row) {
+            return;
+        }
+        let Component { name, version, state, reason } = &row.component;
+        if old.map(|old| old.component.state) != Some(*state) {
+            let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+            let who = if row.update.is_some() { "server" } else { &row.host };
+            let (what, detail) = (format!("component.{}", state.name()), format!("{name} {version}{reason}"));
+            self.record(now, who, &what, None, Some(&row.host), detail);
+        }
+        self.changes.push_back(Change::Component(row));
+    }
+}

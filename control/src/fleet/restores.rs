@@ -1,0 +1,118 @@
+//! Restore jobs for the hosts that owe one.
+
+use std::time::Duration;
+
+use super::Fleet;
+use super::requests::{restore_time, stage};
+use super::rollout::Member;
+use crate::model::job::{self, JobId, Task};
+use crate::model::step::{LATER, Step, Target};
+use crate::model::time::Now;
+use crate::model::update::HostState;
+
+/// Time before a restore is repeated. It doubles for one that keeps ending without a verdict.
+const RETRY: Duration = Duration::from_secs(5);
+const RETRY_MAX: Duration = Duration::from_secs(300);
+
+/// Number of failed restores after which a host is inconsistent.
+const FAILURES_MAX: u32 = 3;
+
+/// A host is deferred after so long without a session, or after so many restores without a verdict.
+const ABSENCE: Duration = Duration::from_secs(15);
+const POSTPONEMENTS: u32 = 3;
+
+/// Most restore jobs that the row of a host lists.
+const JOBS_MAX: usize = 10;
+
+impl Fleet {
+    /// Starts the restores that may start now: those of failed hosts, and of others up to `parallel` at once.
+    pub(super) fn restore(&mut self, now: Now, id: JobId) {
+        let Some(rollout) = self.rollouts.get(&id) else { return };
+        let is_busy = |member: &Member| member.is_restoring || self.engine.is_working(&member.row.host, id);
+        let owing = rollout.members.values().filter(|member| member.row.state == HostState::Owed);
+        let (busy, idle): (Vec<&Member>, Vec<&Member>) = owing.partition(|member| is_busy(member));
+        let changing = busy.iter().filter(|member| !member.row.failed).count();
+        let mut room = (rollout.row.parallel as usize).saturating_sub(changing);
+        let (mut starting, mut absent, mut times) = (Vec::new(), Vec::new(), Vec::new());
+        for Member { row, retry_at, .. } in idle {
+            match self.engine.absent_since(&row.host) {
+                Some(_) if row.deferred => {}
+                Some(since) if since + ABSENCE > now.steady => times.push(since + ABSENCE),
+                Some(_) => absent.push(row.host.clone()),
+                None if *retry_at > now.steady => times.push(*retry_at),
+                None if row.failed || room > 0 => {
+                    room -= usize::from(!row.failed);
+                    starting.push(row.host.clone());
+                }
+                None => {}
+            }
+        }
+        for host in absent {
+            self.change_host(id, &host, |row| (row.deferred, row.reason) = (true, Some("not connected".to_owned())));
+        }
+        starting.into_iter().for_each(|host| self.start_restore(now, id, &host));
+        if let Some(rollout) = self.rollouts.get_mut(&id) {
+            rollout.wake_at = times.into_iter().min();
+        }
+    }
+
+    fn start_restore(&mut self, now: Now, id: JobId, host: &str) {
+        let Some(rollout) = self.rollouts.get_mut(&id) else { return };
+        let row = &rollout.row;
+        let step = Step::Restore(Target::new(&row.release, &row.ticket));
+        let stages = vec![stage(&step, 0, restore_time(&row.release), vec![host.to_owned()])];
+        // It is not exclusive, so no queue delays it.
+        let job = self.engine.submit_steps(now, &row.author, format!("{step} (update {id})"), None, false, stages);
+        rollout.members.get_mut(host).into_iter().for_each(|member| member.is_restoring = true);
+        self.restores.insert(job, id);
+        self.change_host(id, host, |row| {
+            row.jobs.drain(..row.jobs.len().saturating_sub(JOBS_MAX - 1));
+            row.jobs.push(job);
+            row.deferred = false;
+        });
+    }
+
+    pub(super) fn on_restore_ended(&mut self, now: Now, task: &Task) {
+        let Some((id, host)) = self.restores.remove(&task.job).map(|id| (id, &task.host)) else { return };
+        let Some(rollout) = self.rollouts.get_mut(&id) else { return };
+        let Some(member) = rollout.members.get_mut(host) else { return };
+        member.is_restoring = false;
+        self.touched.insert(id);
+        if member.row.state != HostState::Owed {
+            return;
+        }
+        let is_later = task.exit_code == Some(LATER.into());
+        let reason = if is_later { Some("another step is changing the host".to_owned()) } else { task.reason.clone() };
+        if task.state == job::State::Successful {
+            let name = rollout.row.release.name.clone();
+            self.change_host(id, host, |row| (row.state, row.reason) = (HostState::Restored, None));
+            self.mark_consistent(now, host, &name, Some(id));
+        } else if is_later || task.reported_at.is_none() || task.state == job::State::Canceled {
+            member.retry_at = now.steady + RETRY_MAX.min(RETRY * (1 << member.postponed.min(8)));
+            member.postponed = member.postponed.saturating_add(1);
+            let deferred = member.postponed >= POSTPONEMENTS;
+            self.change_host(id, host, |row| (row.deferred, row.reason) = (deferred, reason));
+        } else {
+            (member.retry_at, member.postponed) = (now.steady + RETRY, 0);
+            let failures = member.row.failed_restores + 1;
+            self.change_host(id, host, |row| (row.failed_restores, row.reason) = (failures, reason.clone()));
+            if failures >= FAILURES_MAX {
+                self.give_up(now, id, host, reason.unwrap_or_default());
+            }
+        }
+    }
+
+    /// A session of a host has begun or ended. A host that returns need not wait for its postponed restore.
+    pub(super) fn on_session(&mut self, _: Now, host: &str) {
+        let is_connected = self.engine.absent_since(host).is_none();
+        for (&id, rollout) in &mut self.rollouts {
+            let Some(member) = rollout.members.get_mut(host).filter(|it| it.row.state == HostState::Owed) else {
+                continue;
+            };
+            if is_connected && member.postponed > 0 {
+                member.retry_at = Duration::ZERO;
+            }
+            self.touched.insert(id);
+        }
+    }
+}

@@ -1,0 +1,415 @@
+//! The rules of updates, one case each. Hosts respond to orders as the case says.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use control::engine::{self, Answer, Effect, Engine, Enrolment, Former, Input, Problem, Refusal, Saved, SavedJob};
+use control::fleet::{Change, Fleet, HostComponent, Request, Start};
+use control::model::component::Health;
+use control::model::host::Host;
+use control::model::job::{self, Job, JobId, Stage, Task};
+use control::model::options::Work;
+use control::model::step::{LATER, Step};
+use control::model::time::{Now, Time};
+use control::model::update::{SavedUpdate, State, Update, UpdateHost};
+use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
+use serde_json::{Value, json};
+
+/// A fleet with its tables, and the orders that hosts have not finished.
+#[derive(Default)]
+struct Server {
+    fleet: Fleet,
+    seconds: u64,
+    hosts: BTreeMap<String, Host>,
+    jobs: BTreeMap<JobId, Job>,
+    stages: BTreeMap<(JobId, u32), Stage>,
+    tasks: BTreeMap<(JobId, u32, String), Task>,
+    updates: BTreeMap<JobId, Update>,
+    members: BTreeMap<(JobId, String), UpdateHost>,
+    components: BTreeMap<String, HostComponent>,
+    events: Vec<String>,
+    orders: BTreeMap<String, (u64, Step)>,
+    cancelled: Vec<String>,
+}
+
+impl Server {
+    fn with_hosts(count: usize) -> Self {
+        let mut server = Self::default();
+        for host in (1..=count).map(|i| format!("h{i}")) {
+            server.enrol(&host, "key");
+            server.connect(&host, 0);
+            server.facts(&host, &json!({"steps": 1, "components": []}));
+        }
+        server
+    }
+
+    fn now(&self) -> Now {
+        Now { wall: Time(self.seconds * 1000), steady: Duration::from_secs(self.seconds) }
+    }
+
+    /// Saves all changes, and returns the last answer.
+    fn flush(&mut self) -> Result<Answer, Refusal> {
+        let mut last = Ok(Answer::Done);
+        while let Some(effect) = self.fleet.poll_effect() {
+            match effect {
+                Effect::Save(engine::Change::Host(row)) => drop(self.hosts.insert(row.name.clone(), row)),
+                Effect::Save(engine::Change::Job(row)) => drop(self.jobs.insert(row.id, row)),
+                Effect::Save(engine::Change::Stage(row)) => drop(self.stages.insert((row.job, row.number), row)),
+                Effect::Save(engine::Change::Task(it)) => {
+                    drop(self.tasks.insert((it.job, it.stage, it.host.clone()), it))
+                }
+                Effect::Send { host, message: ToHost::Order(order) } => {
+                    let step = Step::from_action(&Work::from_json(&order.action).unwrap().action).unwrap();
+                    self.orders.insert(host, (order.number, step));
+                }
+                Effect::Send { host, message: ToHost::Cancel(_) } => self.cancelled.push(host),
+                Effect::Answer { answer, .. } => last = answer,
+                _ => {}
+            }
+        }
+        while let Some(change) = self.fleet.poll_change() {
+            match change {
+                Change::Update(row) => drop(self.updates.insert(row.id, *row)),
+                Change::UpdateHost(id, row) => drop(self.members.insert((id, row.host.clone()), row)),
+                Change::Component(row) => drop(self.components.insert(row.host.clone(), row)),
+                Change::RemoveComponent { host, .. } => drop(self.components.remove(&host)),
+                Change::Event(event) => self.events.push(format!("{} {}", event.what, event.detail)),
+                other => panic!("{other:?}"),
+            }
+        }
+        last
+    }
+
+    fn handle(&mut self, input: Input) -> Result<Answer, Refusal> {
+        self.fleet.handle(self.now(), input);
+        self.flush()
+    }
+
+    fn ask(&mut self, request: engine::Request) -> Result<Answer, Refusal> {
+        self.handle(Input::Request { id: 1, request })
+    }
+
+    fn request(&mut self, request: Request) -> Result<Answer, Refusal> {
+        self.fleet.request(self.now(), 1, request);
+        self.flush()
+    }
+
+    fn enrol(&mut self, host: &str, key: &str) {
+        let (host, cluster, key_hash) = (host.to_owned(), "web".to_owned(), format!("{key} {host}"));
+        let machine = host.clone();
+        let new = Enrolment { host, cluster, machine, key_hash, last_order: 0, used_order: 0, replaces: true };
+        self.ask(engine::Request::Enrol(new)).unwrap();
+    }
+
+    /// The agent has had `ahead` orders more than the server knows.
+    fn connect(&mut self, host: &str, ahead: u64) {
+        let row = &self.hosts[host];
+        let open_orders = self.orders.get(host).map(|&(number, _)| number).into_iter().collect();
+        let last_order = row.next_order - 1 + ahead;
+        let hello = Hello { version: VERSION, last_order, open_orders, gossip_address: String::new() };
+        let (host, key_hash) = (host.to_owned(), row.key_hash.clone());
+        self.ask(engine::Request::Open { host, key_hash, hello, former: Vec::<Former>::new() }).unwrap();
+    }
+
+    fn disconnect(&mut self, host: &str) {
+        self.handle(Input::Closed { host: host.to_owned() }).unwrap();
+    }
+
+    fn facts(&mut self, host: &str, facts: &Value) {
+        self.handle(Input::Facts { host: host.to_owned(), json: facts.to_string() }).unwrap();
+    }
+
+    fn sleep(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.seconds += 1;
+            if self.fleet.poll_timeout().is_some_and(|at| at <= self.now().steady) {
+                self.handle(Input::Timeout).unwrap();
+            }
+        }
+    }
+
+    fn job(&self, id: JobId) -> SavedJob {
+        let stages = self.stages.values().filter(|row| row.job == id).cloned().collect();
+        let tasks = self.tasks.values().filter(|row| row.job == id).cloned().collect();
+        SavedJob { job: self.jobs[&id].clone(), stages, tasks }
+    }
+
+    fn update(&self, id: JobId) -> SavedUpdate {
+        let hosts = self.members.iter().filter(|((update, _), _)| *update == id).map(|(_, row)| row.clone());
+        SavedUpdate::new(self.updates[&id].clone(), hosts.collect())
+    }
+
+    fn restart(&mut self) {
+        let jobs = self.jobs.values().filter(|job| job.state.is_open()).map(|job| self.job(job.id)).collect();
+        let (hosts, last_job) = (self.hosts.values().cloned().collect(), self.jobs.len() as u64);
+        let engine = Engine::load(self.now(), Saved { hosts, jobs, last_job, last_event: 0 });
+        let open = self.updates.values().filter(|row| row.state.is_open()).map(|row| self.update(row.id)).collect();
+        self.fleet = Fleet::load(self.now(), engine, open, self.components.values().cloned().collect());
+        self.flush().unwrap();
+    }
+
+    fn start(&mut self, more: &Value) -> Result<JobId, Refusal> {
+        let mut body = json!({"name": "web", "version": "2", "kind": "apt", "on": "all"});
+        body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        let start = Start::new("olga".to_owned(), serde_json::from_value(body).unwrap(), self.seconds.into());
+        self.request(Request::Start(Box::new(start))).map(|_| *self.updates.keys().last().unwrap())
+    }
+
+    fn roll_back(&mut self, id: JobId) -> Result<Answer, Refusal> {
+        let later = self.updates.range(id + 1..).map(|(_, row)| row.clone()).collect();
+        self.request(Request::RollBack { who: "ivan".to_owned(), update: Box::new(self.update(id)), later })
+    }
+
+    fn report(&mut self, host: &str, outcome: Outcome, exit_code: i32, reason: &str) {
+        let (order, _) = self.orders.remove(host).unwrap();
+        let result = TaskResult { order, outcome, exit_code, reason: reason.to_owned(), log_bytes: 0 };
+        self.handle(Input::Result { host: host.to_owned(), result, saved: 0, former: None }).unwrap();
+    }
+
+    fn succeed(&mut self, hosts: &str) {
+        hosts.split(' ').for_each(|host| self.report(host, Outcome::Successful, 0, ""));
+    }
+
+    fn succeed_all(&mut self) {
+        while let Some(host) = self.orders.keys().next().cloned() {
+            self.succeed(&host);
+        }
+    }
+
+    fn fail(&mut self, host: &str) {
+        self.report(host, Outcome::Failed, 0, "broken");
+    }
+
+    /// Returns the open orders, as in `h1 install, h2 roll`.
+    fn doing(&self) -> String {
+        let verb = |step: &Step| step.to_string().split(' ').next().unwrap().to_owned();
+        self.orders.iter().map(|(host, (_, step))| format!("{host} {}", verb(step))).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Returns the states of an update and its hosts.
+    fn states(&self, id: JobId) -> String {
+        let hosts: Vec<&str> = self.update(id).hosts.iter().map(|row| row.state.name()).collect();
+        format!("{}: {}", self.updates[&id].state.name(), hosts.join(" "))
+    }
+}
+
+/// Two hosts have the new version, and the third has just failed.
+fn rolling_back() -> Server {
+    let mut server = Server::with_hosts(4);
+    server.start(&json!({})).unwrap();
+    server.succeed("h1 h2 h3 h4 h1 h2");
+    server.fail("h3");
+    server
+}
+
+#[test]
+fn all_prepare_then_canaries_install_then_the_rest_and_all_verify() {
+    let mut server = Server::with_hosts(5);
+    let id = server.start(&json!({"canary": 2, "parallel": 2})).unwrap();
+    server.succeed("h1 h2 h3 h4");
+    assert_eq!(server.doing(), "h5 prepare");
+    server.succeed("h5 h1");
+    assert_eq!(server.states(id), "RUNNING: updated touched untouched untouched untouched");
+    server.succeed("h2");
+    assert_eq!(server.doing(), "h3 install, h4 install");
+    server.succeed("h3 h4 h5 h1 h2 h3 h4");
+    assert_eq!((server.doing().as_str(), server.updates[&id].state), ("h5 verify", State::Running));
+    server.succeed("h5");
+    assert_eq!(server.states(id), "SUCCESSFUL: updated updated updated updated updated");
+    assert_eq!(server.events, ["update.started web 2", "update.ended SUCCESSFUL"]);
+}
+
+#[test]
+fn a_failure_while_preparing_cancels_the_others_and_touches_nobody() {
+    let mut server = Server::with_hosts(2);
+    let id = server.start(&json!({})).unwrap();
+    server.fail("h2");
+    assert_eq!(server.cancelled, ["h1"]);
+    server.report("h1", Outcome::Canceled, 0, "cancelled");
+    assert_eq!(server.states(id), "FAILED: untouched untouched");
+    assert_eq!(server.updates[&id].reason.as_deref(), Some("h2: broken"));
+    assert_eq!((server.jobs[&id].state, server.jobs[&id].reason.as_deref()), (job::State::Failed, Some("h2: broken")));
+    let retry = server.ask(engine::Request::Retry { who: "olga".to_owned(), job: server.job(id) });
+    assert_eq!(retry.unwrap_err().problem, Problem::Conflict);
+}
+
+#[test]
+fn the_failed_host_restores_at_once_and_the_others_in_turn() {
+    let mut server = rolling_back();
+    assert_eq!(server.states(1), "ROLLING_BACK: owed owed owed untouched");
+    assert_eq!(server.doing(), "h1 roll, h3 roll");
+    server.succeed("h3");
+    assert_eq!(server.doing(), "h1 roll");
+    server.succeed("h1 h2");
+    assert_eq!(server.states(1), "ROLLED_BACK: restored restored restored untouched");
+}
+
+#[test]
+fn a_cancelled_install_keeps_its_time_and_its_place_among_the_changing_hosts() {
+    let mut server = Server::with_hosts(3);
+    let id = server.start(&json!({})).unwrap();
+    server.succeed("h1 h2 h3 h1");
+    server.ask(engine::Request::Cancel { who: "ivan".to_owned(), job: id }).unwrap();
+    server.restart();
+    ["h1", "h2"].into_iter().for_each(|host| server.connect(host, 0));
+    server.sleep(600);
+    assert_eq!(server.doing(), "h2 install");
+    server.succeed("h2 h1 h2");
+    assert_eq!(server.states(id), "ROLLED_BACK: restored restored untouched");
+    assert_eq!(server.updates[&id].reason.as_deref(), Some("cancelled by ivan"));
+}
+
+#[test]
+fn an_absent_host_owes_across_restarts_and_restores_on_its_return() {
+    let mut server = rolling_back();
+    server.disconnect("h2");
+    server.succeed("h1 h3");
+    server.sleep(14);
+    assert!(!server.update(1).is_settled());
+    server.sleep(1);
+    assert!(server.update(1).is_settled());
+    server.restart();
+    server.connect("h1", 0);
+    let next = server.start(&json!({"skip_absent": true})).unwrap();
+    server.succeed_all();
+    assert_eq!(server.states(next), "SUCCESSFUL: updated skipped skipped skipped");
+    server.connect("h2", 0);
+    assert!(server.start(&json!({"on": "h2"})).unwrap_err().detail.contains("update 1 is still rolling back on h2"));
+    server.succeed("h2");
+    assert_eq!(server.states(1), "ROLLED_BACK: restored restored restored untouched");
+}
+
+#[test]
+fn a_restore_that_asks_for_later_is_repeated_ever_more_slowly() {
+    let mut server = rolling_back();
+    server.succeed("h1 h2");
+    for pause in [5, 10, 20, 40, 80, 160, 300, 300, 300, 300, 300] {
+        server.report("h3", Outcome::Failed, LATER.into(), "");
+        server.sleep(pause - 1);
+        assert_eq!((server.doing().as_str(), server.update(1).is_settled()), ("", pause > 10));
+        server.sleep(1);
+    }
+    assert_eq!(server.update(1).hosts[2].jobs.len(), 10);
+    server.report("h3", Outcome::Failed, LATER.into(), "");
+    server.disconnect("h3");
+    server.connect("h3", 0);
+    server.succeed("h3");
+    assert_eq!(server.updates[&1].state, State::RolledBack);
+}
+
+#[test]
+fn three_failed_restores_leave_a_host_inconsistent_until_one_succeeds() {
+    let mut server = rolling_back();
+    server.succeed("h1 h2");
+    for _ in 0..3 {
+        server.fail("h3");
+        server.sleep(5);
+    }
+    assert_eq!(server.states(1), "INCONSISTENT: restored restored inconsistent untouched");
+    server.facts("h3", &json!({"steps": 1, "components": [{"name": "web", "version": "1", "state": "healthy"}]}));
+    assert_eq!(server.components["h3"].component.state, Health::Inconsistent);
+    assert!(server.start(&json!({})).unwrap_err().detail.starts_with("web is inconsistent on h3"));
+    server.roll_back(1).unwrap();
+    assert_eq!(server.doing(), "h3 roll");
+    server.succeed("h3");
+    assert_eq!(
+        (server.updates[&1].state, server.components["h3"].component.state),
+        (State::RolledBack, Health::Healthy)
+    );
+}
+
+#[test]
+fn a_forced_update_repairs_an_inconsistent_host() {
+    let mut server = rolling_back();
+    server.orders.remove("h3");
+    server.enrol("h3", "new key");
+    server.ask(engine::Request::Remove { who: "ivan".to_owned(), host: "h2".to_owned() }).unwrap();
+    server.succeed("h1");
+    assert_eq!(server.states(1), "INCONSISTENT: restored removed inconsistent untouched");
+    server.connect("h3", 0);
+    server.facts("h3", &json!({"steps": 1, "components": [{"name": "web", "version": "2", "state": "healthy"}]}));
+    server.start(&json!({"force": true})).unwrap();
+    server.succeed_all();
+    assert_eq!(server.components["h3"].component.state, Health::Healthy);
+}
+
+#[test]
+fn an_old_database_sends_nothing_by_itself() {
+    let mut server = Server::with_hosts(3);
+    let id = server.start(&json!({})).unwrap();
+    server.succeed("h1 h2 h3 h1");
+    server.orders.clear();
+    server.restart();
+    server.connect("h1", 1);
+    server.connect("h2", 1);
+    assert_eq!(server.states(id), "INCONSISTENT: inconsistent inconsistent inconsistent");
+    assert_eq!(server.doing(), "");
+}
+
+#[test]
+fn a_rollback_goes_back_one_step() {
+    let mut server = Server::with_hosts(1);
+    let first = server.start(&json!({})).unwrap();
+    assert!(server.roll_back(first).unwrap_err().detail.contains("is running"));
+    server.succeed_all();
+    let second = server.start(&json!({"version": "3"})).unwrap();
+    server.succeed_all();
+    let failed = server.start(&json!({"version": "4"})).unwrap();
+    server.succeed("h1");
+    server.fail("h1");
+    server.succeed_all();
+    assert!(server.roll_back(failed).unwrap_err().detail.contains("rolled back already"));
+    server.roll_back(second).unwrap();
+    server.succeed_all();
+    assert_eq!(server.states(second), "ROLLED_BACK: restored");
+    assert!(server.roll_back(first).unwrap_err().detail.contains("one step only"));
+}
+
+#[test]
+fn without_a_rollback_a_failure_leaves_all_as_it_is() {
+    let mut server = Server::with_hosts(3);
+    let id = server.start(&json!({"no_rollback": true})).unwrap();
+    server.succeed("h1 h2 h3 h1");
+    server.fail("h2");
+    assert_eq!((server.states(id).as_str(), server.doing().as_str()), ("FAILED: updated touched untouched", ""));
+    assert!(server.roll_back(id).unwrap_err().detail.contains("no_rollback"));
+}
+
+#[test]
+fn bad_requests_name_the_field_or_the_hosts() {
+    let mut server = Server::with_hosts(3);
+    server.facts("h2", &json!({"options": 1}));
+    server.disconnect("h3");
+    let cases = [
+        (json!({"name": "../x"}), Problem::Invalid, "`name`"),
+        (json!({"name": "-x"}), Problem::Invalid, "`name`"),
+        (json!({"version": "1;reboot"}), Problem::Invalid, "`version`"),
+        (json!({"services": ["--now"]}), Problem::Invalid, "`services`"),
+        (json!({"kind": "archive"}), Problem::Invalid, "needs `artifact`"),
+        (json!({"image": "x"}), Problem::Invalid, "has no `image`"),
+        (json!({"check": " "}), Problem::Invalid, "`check` is empty"),
+        (json!({"every": "0s"}), Problem::Invalid, "`every`"),
+        (json!({}), Problem::Conflict, "not connected: h3"),
+        (json!({"on": "h3", "skip_absent": true}), Problem::Conflict, "not connected: h3"),
+        (json!({"skip_absent": true}), Problem::Conflict, "too old for updates on h2"),
+    ];
+    for (body, problem, text) in cases {
+        let refusal = server.start(&body).unwrap_err();
+        assert!(refusal.problem == problem && refusal.detail.contains(text), "{body}: {refusal:?}");
+    }
+    assert!(server.jobs.is_empty());
+    server.start(&json!({"on": "h1"})).unwrap();
+    assert!(server.start(&json!({"on": "h1", "name": "db"})).unwrap_err().detail.contains("update 1 is running on h1"));
+}
+
+#[test]
+fn only_a_change_of_health_is_an_event() {
+    let mut server = Server::with_hosts(1);
+    for state in ["healthy", "healthy", "unhealthy", "healthy"] {
+        server.facts("h1", &json!({"steps": 1, "components": [{"name": "web", "version": "2\0", "state": state}]}));
+    }
+    server.facts("h1", &json!({"options": 1}));
+    let kinds: Vec<&str> = server.events.iter().map(|event| event.split(' ').next().unwrap()).collect();
+    assert_eq!(kinds, ["component.healthy", "component.unhealthy", "component.healthy", "component.unknown"]);
+    assert_eq!(server.components["h1"].component.version, "2\u{fffd}");
+}

@@ -1,0 +1,189 @@
+//! The five properties of updates. They compare what the server reports with what the machines did.
+//!
+//! - `all_or_none`: hosts have the version that the server reports, durably and from then on.
+//! - `order`: nothing stops before all hosts have prepared, and only canaries install before all canaries succeeded.
+//! - `parallel`: at most `parallel` healthy hosts are changing.
+//! - `install`: no install runs twice, beside a restore, or after its own restore.
+//! - `debt`: each update ends, and no host that began to install is forgotten.
+
+use std::collections::BTreeMap;
+
+use control::fleet::Change;
+use control::model::job::JobId;
+use control::model::step::Ticket;
+use control::model::update::{HostState, State, Update};
+
+use super::software::{Deed, Files};
+use super::{Site, Tables};
+use crate::control::checkers::Verdict;
+use crate::control::host::Host;
+use crate::control::store::Store;
+
+/// The part of one host in one update.
+#[derive(Debug, Default)]
+struct Part {
+    old: Option<Files>,
+    has_begun: bool,
+    is_installed: bool,
+    is_restored: bool,
+    /// The mark of the step that last stopped the service.
+    mark: Option<String>,
+}
+
+/// What the machines did, and what the server said about them.
+#[derive(Debug, Default)]
+pub(in super::super) struct Checker {
+    parts: BTreeMap<(Ticket, String), Part>,
+    /// The files that each host must have, as far as the server has said so.
+    promised: BTreeMap<String, Files>,
+}
+
+/// A verdict with the name of its property.
+type Named = Result<(), (&'static str, String)>;
+
+fn require(property: &'static str, holds: bool, violation: impl FnOnce() -> String) -> Named {
+    if holds { Ok(()) } else { Err((property, violation())) }
+}
+
+fn site<T>(hosts: &[Host], name: &str, look: impl FnOnce(&Site) -> T) -> T {
+    look(&hosts.iter().find(|host| host.name == name).expect("a host of this world").machine.borrow().site)
+}
+
+impl Checker {
+    fn part(&mut self, ticket: &Ticket, host: &str) -> &mut Part {
+        self.parts.entry((ticket.clone(), host.to_owned())).or_default()
+    }
+
+    /// Checks what the machines did since the last call.
+    pub(in super::super) fn watch(&mut self, store: &Store, hosts: &[Host]) -> Named {
+        for host in hosts {
+            let deeds = std::mem::take(&mut host.machine.borrow().site.software_mut().deeds);
+            for (ticket, deed) in deeds {
+                self.on_deed(store, hosts, store.updates.with_ticket(&ticket), &host.name, deed)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn on_deed(&mut self, store: &Store, hosts: &[Host], update: &Update, host: &str, deed: Deed) -> Named {
+        let (id, part) = (update.id, self.part(&update.ticket, host));
+        match deed {
+            Deed::Prepared(files) => part.old = Some(files),
+            Deed::Installed => part.is_installed = true,
+            Deed::Restored => part.is_restored = true,
+            Deed::Wrote => require("install", !part.is_restored, || format!("{host} installs {id} after its restore"))?,
+            Deed::Installs(mark) => {
+                require("install", !part.has_begun, || format!("{host} installs update {id} again"))?;
+                (part.has_begun, part.mark) = (true, Some(mark));
+                self.promised.remove(host);
+                self.check_order(&store.updates, update, host)?;
+                self.check_parallel(store, hosts, update)?;
+            }
+            Deed::Restores(mark) => {
+                let other = part.mark.replace(mark.clone()).filter(|other| *other != mark);
+                let is_alone = site(hosts, host, |site| {
+                    site.software().scripts.iter().all(|script| script.ticket != update.ticket)
+                        && other.is_none_or(|other| !site.is_running(&other))
+                });
+                require("install", is_alone, || format!("{host} restores update {id} beside another of its steps"))?;
+                self.check_parallel(store, hosts, update)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_order(&mut self, tables: &Tables, update: &Update, host: &str) -> Named {
+        let is_canary = tables.hosts(update.id).any(|row| row.host == host && row.canary);
+        for row in tables.hosts(update.id).filter(|row| row.state != HostState::Skipped) {
+            let (part, other) = (self.part(&update.ticket, &row.host), &row.host);
+            require("order", part.old.is_some(), || format!("{host} installs before {other} has prepared"))?;
+            let may_follow = is_canary || !row.canary || part.is_installed;
+            require("order", may_follow, || format!("{host} installs, and the canary {other} has not succeeded"))?;
+        }
+        Ok(())
+    }
+
+    /// A host is not healthy if it failed, or if the server gave up the task that changes it.
+    fn check_parallel(&mut self, store: &Store, hosts: &[Host], update: &Update) -> Named {
+        let mut changing = Vec::new();
+        for row in store.updates.hosts(update.id).filter(|row| !row.failed) {
+            let Some(mark) = &self.part(&update.ticket, &row.host).mark else { continue };
+            let order = mark.rsplit_once('/').and_then(|(_, number)| number.parse().ok());
+            let is_open = order.and_then(|it| store.former(&row.host, it)).is_some_and(|it| it.task.state.is_open());
+            if is_open && site(hosts, &row.host, |site| site.is_running(mark)) {
+                changing.push(&row.host);
+            }
+        }
+        let Update { id, parallel, .. } = update;
+        require("parallel", changing.len() <= *parallel as usize, || {
+            format!("update {id} changes {changing:?} at once")
+        })
+    }
+
+    /// Checks a change that the server has saved.
+    pub(in super::super) fn hear(&mut self, tables: &Tables, hosts: &[Host], change: &Change) -> Named {
+        match change {
+            Change::UpdateHost(id, row) => match row.state {
+                HostState::Restored => {
+                    let old = self.part(&tables.updates[id].ticket, &row.host).old.clone();
+                    self.promise(hosts, *id, &row.host, old.unwrap_or_default())
+                }
+                HostState::Owed | HostState::Inconsistent | HostState::Removed => {
+                    self.promised.remove(&row.host);
+                    Ok(())
+                }
+                _ => Ok(()),
+            },
+            Change::Update(update) if !update.state.is_open() => self.check_end(tables, hosts, update),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_end(&mut self, tables: &Tables, hosts: &[Host], update: &Update) -> Named {
+        let Update { id, state, .. } = *update;
+        for row in tables.hosts(id) {
+            let (host, has_begun) = (&row.host, self.part(&update.ticket, &row.host).has_begun);
+            let allowed: &[HostState] = match state {
+                State::Successful => &[HostState::Updated],
+                _ if update.release.no_rollback => continue,
+                State::Failed => &[HostState::Untouched],
+                State::RolledBack => &[HostState::Untouched, HostState::Restored],
+                _ => &[HostState::Untouched, HostState::Restored, HostState::Inconsistent],
+            };
+            let fits = allowed.contains(&row.state) || matches!(row.state, HostState::Skipped | HostState::Removed);
+            require("all_or_none", fits, || format!("update {id} is {state:?}, and {host} is {:?}", row.state))?;
+            let is_forgotten = has_begun && matches!(row.state, HostState::Untouched | HostState::Skipped);
+            require("debt", !is_forgotten, || format!("{host} began to install update {id}, and owes nothing"))?;
+            if row.state == HostState::Updated {
+                self.promise(hosts, id, host, [(); 2].map(|()| Some(update.release.version.clone())))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn promise(&mut self, hosts: &[Host], id: JobId, host: &str, files: Files) -> Named {
+        let verdict = has_files(hosts, host, &files);
+        self.promised.insert(host.to_owned(), files);
+        verdict.map_err(|what| ("all_or_none", format!("update {id}: {what}")))
+    }
+
+    /// Checks the hosts after the last fault and the last update.
+    pub(in super::super) fn all_keep_their_version(&self, hosts: &[Host]) -> Verdict {
+        self.promised.iter().try_for_each(|(host, files)| has_files(hosts, host, files))
+    }
+
+    pub(in super::super) fn all_ended(store: &Store) -> Verdict {
+        match store.updates.updates.values().find(|update| update.state.is_open()) {
+            Some(update) => Err(format!("update {} does not end: {:?}", update.id, store.updates.update(update.id))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn has_files(hosts: &[Host], host: &str, wanted: &Files) -> Verdict {
+    let (files, synced) = site(hosts, host, |site| (site.software().files.clone(), site.software().synced.clone()));
+    if files == *wanted && synced == *wanted {
+        return Ok(());
+    }
+    Err(format!("{host} should have {wanted:?}, and has {files:?}, of which {synced:?} is durable"))
+}

@@ -1,0 +1,56 @@
+//! People who start, cancel and roll back updates.
+
+use std::time::Duration;
+
+use control::engine;
+use control::fleet::{Request, Start};
+use control::model::release::{Kind, Release};
+use control::model::spec::Parallel;
+use control::model::update::NewUpdate;
+
+use super::NAME;
+use crate::control::world::World;
+
+impl World {
+    pub(in super::super) fn live_with_updates(&mut self) {
+        let (who, tables) = ("olga".to_owned(), &self.server.store.updates);
+        let age = self.base.draw.below(3).saturating_sub(1) as usize;
+        let update = tables.updates.keys().nth_back(age).copied();
+        let last_job = self.server.store.jobs.keys().next_back().copied();
+        let request = match (self.base.draw.below(1000), update, last_job) {
+            (0..40, ..) => Request::Start(Box::new(self.new_update(who))),
+            (40..43, Some(update), _) => Request::Cancel { who, update },
+            (43..46, _, Some(job)) => return self.server.request(&self.base, engine::Request::Cancel { who, job }),
+            (46..80, Some(id), _) => {
+                // The driver saves before it reads the database.
+                self.server.flush(&mut self.base, &mut self.network);
+                let tables = &self.server.store.updates;
+                Request::RollBack { who, update: Box::new(tables.update(id)), later: tables.later(id) }
+            }
+            _ => return,
+        };
+        self.server.request_update(&self.base, request);
+    }
+
+    fn new_update(&mut self, who: String) -> Start {
+        let draw = &mut self.base.draw;
+        let (ticket, last) = (draw.below(u64::MAX), self.server.store.updates.updates.values().next_back());
+        let version = match last.filter(|_| draw.chance(15)) {
+            Some(last) => last.release.version.clone(),
+            None => self.base.now.steady.as_millis().to_string(),
+        };
+        if draw.chance(25) && last.is_none_or(|last| last.release.version != version) {
+            let host = &self.hosts[draw.below(self.hosts.len() as u64) as usize];
+            host.machine.borrow().site.software_mut().broken.insert(version.clone());
+        }
+        let mut release = Release::new(NAME, &version, Kind::Apt);
+        let seconds = Duration::from_secs;
+        (release.ready, release.soak, release.timeout) = (seconds(draw.below(5)), seconds(draw.below(4)), seconds(40));
+        (release.no_rollback, release.force) = (draw.chance(5), draw.chance(30));
+        let on = draw.pick(&["all", "all", "all", "h1,h2", "h2"]).to_owned().try_into().expect("a choice of hosts");
+        let mut update = NewUpdate::new(release, on);
+        (update.canary, update.skip_absent) = (draw.below(3) as u32, draw.chance(20));
+        update.parallel = Some(Parallel::Hosts(draw.below(4) as u32));
+        Start::new(who, update, ticket.into())
+    }
+}

@@ -1,0 +1,163 @@
+//! The steps that run on a simulated machine.
+
+use std::cell::{Ref, RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use control::installer::{self, Failure, RECOVERIES_MAX, current, unfinished};
+use control::model::component::{Component, Facts, Health};
+use control::model::step::{self, Step};
+
+use super::NAME;
+use super::software::{Deed, Process, Software};
+use crate::chaos::draw::Draw;
+use crate::control::base::Base;
+
+type End = Result<(), Failure>;
+
+/// A machine's software, and the steps that work on it. Each has a mark.
+pub(in super::super) struct Site {
+    software: Rc<RefCell<Software>>,
+    running: BTreeMap<String, Pin<Box<dyn Future<Output = End>>>>,
+    /// Those that their runner has not looked at.
+    ended: BTreeMap<String, End>,
+    /// Earliest time at which the agent restores by itself.
+    recover_at: Duration,
+}
+
+impl fmt::Debug for Site {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "files {:?}, steps {:?}", self.software().files, self.running.keys())
+    }
+}
+
+impl Default for Site {
+    fn default() -> Self {
+        let software = Rc::new(RefCell::new(Software::new()));
+        Self { software, running: BTreeMap::new(), ended: BTreeMap::new(), recover_at: Duration::ZERO }
+    }
+}
+
+impl Site {
+    pub(super) fn software(&self) -> Ref<'_, Software> {
+        self.software.borrow()
+    }
+
+    pub(super) fn software_mut(&self) -> RefMut<'_, Software> {
+        self.software.borrow_mut()
+    }
+
+    pub(super) fn is_running(&self, mark: &str) -> bool {
+        self.running.contains_key(mark)
+    }
+
+    pub(in super::super) fn is_idle(&self) -> bool {
+        self.running.is_empty() && self.software().scripts.is_empty()
+    }
+
+    pub(in super::super) fn start(&mut self, mark: &str, step: Step) {
+        let mut process = Process { software: Rc::clone(&self.software), mark: mark.to_owned() };
+        let work = async move {
+            let (target, deed) = match step {
+                Step::Prepare(ticket, release) => return installer::prepare(&mut process, &ticket, &release).await,
+                Step::Verify(target) => return installer::verify(&mut process, &target.ticket).await,
+                Step::Install(it) => {
+                    installer::install(&mut process, &it.ticket).await.map(|()| (it, Deed::Installed))?
+                }
+                Step::Restore(it) => {
+                    installer::restore(&mut process, &it.ticket).await.map(|()| (it, Deed::Restored))?
+                }
+                other => unreachable!("nobody submits {other}"),
+            };
+            process.software.borrow_mut().deeds.push((target.ticket, deed));
+            Ok(())
+        };
+        self.running.insert(mark.to_owned(), Box::pin(work));
+    }
+
+    /// Lets the steps work for a moment. A running agent restores what an interrupted step has left.
+    pub(in super::super) fn work(&mut self, base: &mut Base, has_agent: bool) {
+        if self.is_idle() && self.software().records.is_empty() {
+            return;
+        }
+        let now = base.now.steady;
+        let needs_recovery = {
+            let mut software = self.software_mut();
+            (software.now, software.draw) = (now, Draw::new(base.draw.below(u64::MAX), "software"));
+            software.trouble = u64::from(base.fault(300));
+            software.run_scripts();
+            software.lock.is_none() && unfinished(&software.records).is_some_and(|it| it.recoveries < RECOVERIES_MAX)
+        };
+        if needs_recovery && has_agent && now >= self.recover_at && base.draw.chance(20) {
+            base.count("agents restore by themselves", "");
+            self.recover_at = now + Duration::from_secs(60);
+            let mark = format!("recovery {}", now.as_millis());
+            let mut process = Process { software: Rc::clone(&self.software), mark: mark.clone() };
+            self.running.insert(mark, Box::pin(async move { installer::recover(&mut process).await }));
+        }
+        let mut context = Context::from_waker(Waker::noop());
+        self.running.retain(|mark, step| {
+            let polls = (0..base.draw.below(6)).map(|_| step.as_mut().poll(&mut context));
+            let Some(Poll::Ready(end)) = polls.into_iter().find(Poll::is_ready) else { return true };
+            base.say(|| format!("step {mark} ends: {end:?}"));
+            self.ended.insert(mark.clone(), end);
+            false
+        });
+    }
+
+    pub(in super::super) fn cancel(&self, mark: &str) {
+        self.software_mut().cancelled.insert(mark.to_owned());
+    }
+
+    pub(in super::super) fn take_end(&mut self, mark: &str) -> Option<End> {
+        self.ended.remove(mark)
+    }
+
+    /// Kills one of the steps, but not what it has started.
+    pub(in super::super) fn kill_step(&mut self, draw: &mut Draw) -> bool {
+        let index = draw.below(self.running.len().max(1) as u64) as usize;
+        let Some(mark) = self.running.keys().nth(index).cloned() else { return false };
+        self.running.remove(&mark);
+        self.ended.insert(mark, Err(Failure::Failed("killed".to_owned())));
+        true
+    }
+
+    /// Kills all processes with a mark. Returns whether there was any.
+    pub(in super::super) fn kill(&mut self, mark: &str) -> bool {
+        self.running.remove(mark).is_some() | self.software_mut().kill(mark)
+    }
+
+    /// Each file that was not synced may be lost. The service starts with the machine.
+    pub(in super::super) fn lose_power(&mut self, draw: &mut Draw) {
+        self.running.clear();
+        let software = &mut *self.software.borrow_mut();
+        software.scripts.clear();
+        for (file, synced) in software.files.iter_mut().zip(&mut software.synced) {
+            if file != synced && draw.chance(50) {
+                file.clone_from(synced);
+            }
+            synced.clone_from(file);
+        }
+        software.service = software.version().map(|_| "boot".to_owned());
+    }
+
+    /// The agent's folder is lost. The software stays.
+    pub(in super::super) fn lose_records(&self) {
+        self.software_mut().records.clear();
+    }
+
+    pub(in super::super) fn facts(&self) -> Facts {
+        let software = self.software();
+        let stuck = unfinished(&software.records).filter(|_| software.lock.is_none());
+        let state = if stuck.is_some() { Health::Inconsistent } else { Health::Healthy };
+        let record = stuck.or_else(|| current(&software.records));
+        let component = record.map(|it| Component::new(NAME.to_owned(), it.release.version.clone(), state, None));
+        let mut facts = Facts::default();
+        (facts.steps, facts.components) = (step::LEVEL, Some(component.into_iter().collect()));
+        facts
+    }
+}

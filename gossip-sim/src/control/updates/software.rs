@@ -1,0 +1,247 @@
+//! The software of a simulated machine, and [`Surroundings`] for the steps that change it.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use control::installer::{Findings, Record, Side, Surroundings};
+use control::model::release::Release;
+use control::model::step::Ticket;
+
+use crate::chaos::draw::Draw;
+
+/// The versions of the component's two files. They differ in half an installation.
+pub(super) type Files = [Option<String>; 2];
+
+/// Something that really happened on a machine.
+#[derive(Debug)]
+pub(super) enum Deed {
+    /// A step noted these files as the old version.
+    Prepared(Files),
+    /// A step with this mark stopped the service to install.
+    Installs(String),
+    /// A step with this mark stopped the service to restore.
+    Restores(String),
+    /// A file of the new version was written.
+    Wrote,
+    /// An install step ended with success.
+    Installed,
+    /// A restore step ended with success.
+    Restored,
+}
+
+/// A maintainer script, which writes the second file. It outlives a killed step.
+pub(super) struct Script {
+    pub(super) mark: String,
+    pub(super) ticket: Ticket,
+    version: String,
+    ends_at: Duration,
+}
+
+pub(super) struct Software {
+    pub(super) now: Duration,
+    pub(super) draw: Draw,
+    /// Chance in percent that an operation fails.
+    pub(super) trouble: u64,
+    /// They are durable.
+    pub(super) records: Vec<Record>,
+    pub(super) files: Files,
+    /// The files as they were last synced.
+    pub(super) synced: Files,
+    /// The mark of the running service, if it runs.
+    pub(super) service: Option<String>,
+    pub(super) scripts: Vec<Script>,
+    /// Versions that fail their health check here.
+    pub(super) broken: BTreeSet<String>,
+    /// Marks of the step that has the lock, and of those that are cancelled.
+    pub(super) lock: Option<String>,
+    pub(super) cancelled: BTreeSet<String>,
+    pub(super) deeds: Vec<(Ticket, Deed)>,
+}
+
+impl Software {
+    pub(super) fn new() -> Self {
+        Self {
+            now: Duration::ZERO,
+            draw: Draw::new(0, "software"),
+            trouble: 0,
+            records: Vec::new(),
+            files: Files::default(),
+            synced: Files::default(),
+            service: None,
+            scripts: Vec::new(),
+            broken: BTreeSet::new(),
+            lock: None,
+            cancelled: BTreeSet::new(),
+            deeds: Vec::new(),
+        }
+    }
+
+    /// Returns the version, if both files have it.
+    pub(super) fn version(&self) -> Option<&String> {
+        self.files[0].as_ref().filter(|_| self.files[0] == self.files[1])
+    }
+
+    pub(super) fn run_scripts(&mut self) {
+        let now = self.now;
+        for script in self.scripts.extract_if(.., |script| script.ends_at <= now) {
+            self.files[1] = Some(script.version);
+            self.deeds.push((script.ticket, Deed::Wrote));
+        }
+    }
+
+    /// Kills the script and the service with a mark. Returns whether there was any.
+    pub(super) fn kill(&mut self, mark: &str) -> bool {
+        let scripts = self.scripts.extract_if(.., |script| script.mark == mark).count();
+        self.service.take_if(|service| service == mark).is_some() || scripts > 0
+    }
+}
+
+/// The process of one step.
+pub(super) struct Process {
+    pub(super) software: Rc<RefCell<Software>>,
+    pub(super) mark: String,
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.software.borrow_mut().lock.take_if(|owner| *owner == self.mark);
+    }
+}
+
+impl Process {
+    /// Lets anything else happen, and then uses the software.
+    async fn with<T>(&self, using: impl FnOnce(&mut Software) -> T) -> T {
+        let mut has_paused = false;
+        poll_fn(|_| if std::mem::replace(&mut has_paused, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+        using(&mut self.software.borrow_mut())
+    }
+
+    /// Like [`with`](Self::with), but it may fail.
+    async fn attempt<T>(&self, what: &str, using: impl FnOnce(&mut Software) -> T) -> Result<T, String> {
+        let attempt = |it: &mut Software| (!it.draw.chance(it.trouble)).then(|| using(it));
+        self.with(attempt).await.ok_or_else(|| format!("cannot {what}"))
+    }
+
+    async fn start_service(&self) {
+        self.with(|it| it.service = it.version().map(|_| self.mark.clone())).await;
+    }
+}
+
+fn old_files(record: &Record) -> Files {
+    serde_json::from_value(record.findings.details.clone()).expect("prepare wrote them")
+}
+
+impl Surroundings for Process {
+    fn now(&self) -> Duration {
+        self.software.borrow().now
+    }
+
+    async fn sleep(&mut self, time: Duration) {
+        let end = self.now() + time;
+        while self.with(|it| it.now < end).await {}
+    }
+
+    fn say(&mut self, _: &str) {}
+
+    fn mark(&self) -> String {
+        self.mark.clone()
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.software.borrow().cancelled.contains(&self.mark)
+    }
+
+    async fn lock(&mut self) -> Result<bool, String> {
+        Ok(self.with(|it| *it.lock.get_or_insert_with(|| self.mark.clone()) == self.mark).await)
+    }
+
+    async fn records(&mut self) -> Result<Vec<Record>, String> {
+        Ok(self.with(|it| it.records.clone()).await)
+    }
+
+    async fn write(&mut self, record: &Record) -> Result<(), String> {
+        self.attempt("write the record", |it| {
+            it.records.retain(|other| other.ticket != record.ticket);
+            it.records.push(record.clone());
+        })
+        .await
+    }
+
+    async fn remove(&mut self, record: &Record) -> Result<(), String> {
+        self.attempt("remove the record", |it| it.records.retain(|other| other.ticket != record.ticket)).await
+    }
+
+    async fn kill(&mut self, mark: &str) -> Result<(), String> {
+        self.with(|it| it.kill(mark)).await;
+        Ok(())
+    }
+
+    async fn prepare(&mut self, ticket: &Ticket, new: &Release, _: Option<&Record>) -> Result<Findings, String> {
+        self.attempt("prepare", |it| {
+            let mut findings = Findings::default();
+            findings.previous.clone_from(&it.files[0]);
+            findings.is_identical = it.version() == Some(&new.version) && it.files == it.synced;
+            findings.details = serde_json::json!(it.files);
+            it.deeds.push((ticket.clone(), Deed::Prepared(it.files.clone())));
+            findings
+        })
+        .await
+    }
+
+    async fn prune(&mut self, _: &[&Record]) -> Result<(), String> {
+        Ok(())
+    }
+
+    async fn confirm(&mut self, record: &Record) -> Result<(), String> {
+        let is_same = self.with(|it| it.files == old_files(record)).await;
+        if is_same { Ok(()) } else { Err("the version has changed".to_owned()) }
+    }
+
+    async fn install(&mut self, record: &Record) -> Result<(), String> {
+        let (ticket, version, mark) = (&record.ticket, &record.release.version, &self.mark);
+        self.with(|it| {
+            it.service = None;
+            it.deeds.push((ticket.clone(), Deed::Installs(mark.clone())));
+        })
+        .await;
+        self.attempt("unpack", |it| {
+            it.files[0] = Some(version.clone());
+            it.deeds.push((ticket.clone(), Deed::Wrote));
+            let ends_at = it.now + it.draw.time(Duration::ZERO, Duration::from_secs(12));
+            it.scripts.push(Script { mark: mark.clone(), ticket: ticket.clone(), version: version.clone(), ends_at });
+        })
+        .await?;
+        while self.with(|it| it.scripts.iter().any(|script| script.mark == *mark)).await {}
+        self.start_service().await;
+        Ok(())
+    }
+
+    async fn commit(&mut self, _: &Record) -> Result<(), String> {
+        self.attempt("sync", |it| it.synced = it.files.clone()).await
+    }
+
+    async fn restore(&mut self, record: &Record) -> Result<(), String> {
+        self.with(|it| {
+            it.service = None;
+            it.deeds.push((record.ticket.clone(), Deed::Restores(self.mark.clone())));
+        })
+        .await;
+        for (i, version) in old_files(record).into_iter().enumerate() {
+            self.attempt("restore a file", |it| it.files[i] = version).await?;
+        }
+        self.start_service().await;
+        self.commit(record).await
+    }
+
+    async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
+        let wanted = if side == Side::New { Some(&record.release.version) } else { record.findings.previous.as_ref() };
+        let is_healthy = |it: &mut Software| {
+            it.service.is_some() && it.version() == wanted && wanted.is_some_and(|it_is| !it.broken.contains(it_is))
+        };
+        if self.with(is_healthy).await { Ok(()) } else { Err("no response".to_owned()) }
+    }
+}
