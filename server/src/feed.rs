@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use control::engine::Change;
+use control::fleet;
 use control::model::job::{Job, JobId, State, Task};
 use tokio::sync::{Notify, watch};
 
@@ -68,9 +69,13 @@ impl Feed {
                 Write::Change(Change::Task(task)) => self.tell(task.job, Some(&task.host), |it| {
                     it.tasks.insert((task.stage, task.host.clone()), task.clone());
                 }),
-                Write::Change(Change::Event(_)) => has_events = true,
+                Write::Change(Change::Event(_)) | Write::Fleet(fleet::Change::Event(_)) => has_events = true,
                 Write::Change(Change::RemoveHost(_)) | Write::Access(_) => access = true,
-                Write::Change(Change::Host(_)) | Write::Options(..) | Write::Artifact(_) | Write::UseToken(_) => {}
+                Write::Change(Change::Host(_))
+                | Write::Fleet(_)
+                | Write::Options(..)
+                | Write::Artifact(_)
+                | Write::UseToken(_) => {}
             }
         }
         if access {

@@ -9,7 +9,8 @@ use axum::response::{IntoResponse as _, Response};
 use control::model::account::{ALL, Role, Roles};
 use control::model::action::Action;
 use control::model::host::Host;
-use control::model::job::{JobId, NewJob};
+use control::model::job::JobId;
+use control::model::select::Select;
 use control::model::step::Step;
 use gossip_node::http::Problem;
 
@@ -111,7 +112,7 @@ impl Account {
 
 impl App {
     /// Returns the account of a token, from its hash.
-    async fn account(self: &Arc<Self>, hash: String) -> Result<Account, Problem> {
+    pub(super) async fn account(self: &Arc<Self>, hash: String) -> Result<Account, Problem> {
         let find = move |store: &Store| {
             let (name, is_login) = match store.token(&hash)?.filter(|token| token.expires_at > wall()) {
                 Some(Token { purpose: Purpose::Login { account }, .. }) => (account, true),
@@ -155,16 +156,16 @@ impl App {
         Ok(if operates { Sight::Operator } else { Sight::Viewer })
     }
 
-    /// Lets a new job choose only among the hosts that the account may operate.
-    pub(super) async fn narrow(self: &Arc<Self>, account: &Account, job: &mut NewJob) -> Result<(), Problem> {
+    /// Lets the choices of a new job or update have only hosts that the account may operate.
+    pub(super) async fn narrow(self: &Arc<Self>, account: &Account, choices: Vec<&mut Select>) -> Result<(), Problem> {
         let Some(clusters) = account.roles.clusters(Role::Operator) else { return Ok(()) };
         let hosts = self.read(Store::hosts).await?;
         let seen = hosts.iter().filter(|host| account.sees(host));
-        for stage in &mut job.stage {
-            let chosen = stage.on.choose(seen.clone());
-            stage.on.narrow(clusters.clone());
+        for on in choices {
+            let chosen = on.choose(seen.clone());
+            on.narrow(clusters.clone());
             if let Ok(chosen) = chosen
-                && stage.on.choose(seen.clone()).is_err()
+                && on.choose(seen.clone()).is_err()
             {
                 // At least one of them is in a cluster where the role is missing.
                 let chosen = hosts.iter().filter(|host| chosen.contains(&host.name));

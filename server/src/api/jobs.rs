@@ -89,7 +89,16 @@ pub(super) async fn show(
 #[serde(deny_unknown_fields)]
 pub(super) struct Options {
     #[serde(default)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
+}
+
+/// Returns the key that makes a request safe to repeat.
+pub(super) fn request_key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
+    let key = headers.get("idempotency-key").map(|key| key.to_str());
+    key.transpose().ok().filter(|key| *key != Some("")).ok_or_else(|| {
+        let detail = "the key is empty, or has characters other than printable ASCII";
+        Problem::new(400, "not valid", detail).at("Idempotency-Key")
+    })
 }
 
 /// `POST /api/jobs`
@@ -100,15 +109,10 @@ pub(super) async fn submit(
     headers: HeaderMap,
     Body(spec): Body<JobSpec>,
 ) -> Result<Response, Problem> {
-    let key = headers.get("idempotency-key").map(|key| key.to_str());
-    let key = key.transpose().ok().filter(|key| *key != Some("")).ok_or_else(|| {
-        let detail = "the key is empty, or has characters other than printable ASCII";
-        Problem::new(400, "not valid", detail).at("Idempotency-Key")
-    })?;
     let hash = || secret::hash(&serde_json::to_string(&spec).unwrap_or_default());
-    let key = key.map(|key| (key.to_owned(), hash()));
+    let key = request_key(&headers)?.map(|key| (key.to_owned(), hash()));
     let JobSpec { mut job, options, .. } = spec;
-    app.narrow(&account, &mut job).await?;
+    app.narrow(&account, job.stage.iter_mut().map(|stage| &mut stage.on).collect()).await?;
     let request = key.clone().map(|(key, _)| (account.name.clone(), key));
     let earlier = app.read(move |store| request.map_or(Ok(None), |(author, key)| store.request(&author, &key))).await?;
     if earlier.is_none() {

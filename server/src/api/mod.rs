@@ -3,6 +3,7 @@
 mod access;
 mod accounts;
 mod artifacts;
+mod components;
 mod events;
 mod fetched;
 mod hosts;
@@ -13,6 +14,7 @@ mod login;
 mod output;
 mod statistics;
 mod streams;
+pub(crate) mod updates;
 mod upload;
 
 use std::collections::HashMap;
@@ -23,7 +25,7 @@ use std::time::Instant;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::{MethodRouter, delete, get, patch, post};
 use axum::{Router, middleware};
-use control::engine::{Answer, Problem as Kind, Refusal};
+use control::engine::{Problem as Kind, Refusal};
 use gossip_node::http::Problem;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -60,13 +62,14 @@ pub(crate) struct App {
 type Shares = axum::extract::State<Arc<App>>;
 
 /// The routes that need a token.
-fn table() -> [(&'static str, MethodRouter<Arc<App>>); 20] {
+fn table() -> [(&'static str, MethodRouter<Arc<App>>); 25] {
     let document = async || ([(CONTENT_TYPE, "application/json")], include_str!("openapi.json"));
     [
         ("/api/accounts", get(accounts::list).post(accounts::add)),
         ("/api/accounts/{name}", patch(accounts::change).delete(accounts::remove)),
         ("/api/artifacts", get(artifacts::list)),
         ("/api/artifacts/{sha256}", get(artifacts::show).put(upload::put).delete(artifacts::remove)),
+        ("/api/components", get(components::list)),
         ("/api/events", get(events::list)),
         ("/api/hosts", get(hosts::list)),
         ("/api/hosts/{name}", get(hosts::show).patch(hosts::label).delete(hosts::remove)),
@@ -82,6 +85,10 @@ fn table() -> [(&'static str, MethodRouter<Arc<App>>); 20] {
         ("/api/statistics", get(statistics::statistics)),
         ("/api/tokens", get(accounts::tokens).post(accounts::add_token)),
         ("/api/tokens/{id}", delete(accounts::remove_token)),
+        ("/api/updates", get(updates::list).post(updates::start)),
+        ("/api/updates/{id}", get(updates::show)),
+        ("/api/updates/{id}/cancel", post(updates::cancel)),
+        ("/api/updates/{id}/rollback", post(updates::roll_back)),
         ("/metrics", get(statistics::metrics)),
     ]
 }
@@ -120,7 +127,7 @@ impl App {
     }
 
     /// Lets the driver do something.
-    pub(crate) async fn ask(&self, message: impl FnOnce(Reply<Answer>) -> Message) -> Result<Answer, Problem> {
+    pub(crate) async fn ask<T>(&self, message: impl FnOnce(Reply<T>) -> Message) -> Result<T, Problem> {
         let (reply, answer) = oneshot::channel();
         let _ = self.driver.send(message(reply)).await;
         let unsaved = |_| Problem::new(503, "not saved", "the server cannot save, or ends: see its log, and try again");

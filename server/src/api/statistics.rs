@@ -7,15 +7,17 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
+use control::fleet::HostComponent;
 use control::model::account::{ALL, Role};
+use control::model::component::Health;
 use control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
 use control::model::time::Time;
-use control::model::{duration, job};
+use control::model::{duration, job, update};
 use gossip_node::http::{Parameters, Problem, gauge};
 use serde::Deserialize;
 
-use super::Shares;
 use super::access::Account;
+use super::{App, Shares};
 use crate::driver::wall;
 use crate::store::Store;
 use crate::store::readers::Lane;
@@ -60,15 +62,35 @@ pub(super) async fn metrics(
         &mut text,
         "jobs",
         "Jobs of the last 90 days by state.",
-        by_state(&jobs, &[Pending, Running, Successful, Failed, Canceled]),
+        by_state(&jobs, &[Pending, Running, Successful, Failed, Canceled].map(job::State::name)),
     );
-    gauge(&mut text, "open_tasks", "Tasks of open jobs by state.", by_state(&tasks, &[Pending, Running]));
+    gauge(
+        &mut text,
+        "open_tasks",
+        "Tasks of open jobs by state.",
+        by_state(&tasks, &[Pending, Running].map(job::State::name)),
+    );
+    add_updates(&app, &mut text).await?;
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))
 }
 
+async fn add_updates(app: &App, text: &mut String) -> Result<(), Problem> {
+    use update::State::{Failed, Inconsistent, RolledBack, RollingBack, Running, Successful};
+    let read = |store: &Store| Ok((store.updates_by_state()?, store.components()?));
+    let (updates, mut components) = app.read_in(Lane::List, read).await?;
+    let states = [Running, Successful, Failed, RollingBack, RolledBack, Inconsistent].map(update::State::name);
+    gauge(text, "updates", "Updates of the last 90 days by state.", by_state(&updates, &states));
+    app.mark_absent(&mut components);
+    // Neither kind of name has a character that a label must escape.
+    let health = components.iter().map(|HostComponent { host, component, .. }| {
+        (format!("host=\"{host}\",component=\"{}\"", component.name), usize::from(component.state == Health::Healthy))
+    });
+    gauge(text, "component_healthy", "1 if the host is connected and reports the component healthy.", health);
+    Ok(())
+}
+
 /// Returns the labels and counts of some states, also of those that nothing has.
-fn by_state(rows: &[(String, u64)], states: &[job::State]) -> Vec<(String, usize)> {
-    let count =
-        |state: &job::State| rows.iter().find(|(name, _)| name == state.name()).map_or(0, |(_, count)| *count as usize);
-    states.iter().map(|state| (format!("state=\"{}\"", state.name()), count(state))).collect()
+fn by_state(rows: &[(String, u64)], states: &[&str]) -> Vec<(String, usize)> {
+    let count = |state: &str| rows.iter().find(|(name, _)| name == state).map_or(0, |(_, count)| *count as usize);
+    states.iter().map(|state| (format!("state=\"{state}\""), count(state))).collect()
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use control::engine::{Answer, Call, Problem, Refusal, Request};
+use control::fleet;
 use control::model::job::JobId;
+use control::model::update::{NewUpdate, Preview};
 use control::session::grpc::proto;
 use control::session::{FromHost, Hello};
 use tokio::sync::{mpsc, oneshot};
@@ -27,6 +29,12 @@ pub(crate) enum Message {
     Call(Call, Reply<Answer>),
     /// Retries a job for an account.
     Retry(String, JobId, Reply<Answer>),
+    /// A request about an update.
+    Update(fleet::Request, Reply<Answer>),
+    /// Rolls back an update for an account.
+    RollBack(String, JobId, Reply<Answer>),
+    /// Asks what an update would do.
+    Preview(Box<NewUpdate>, Reply<Preview>),
     /// Changes accounts or tokens, for an account.
     Access(String, Change, Reply<Answer>),
     /// Changes the rows of artifacts.

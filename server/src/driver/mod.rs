@@ -5,6 +5,7 @@ mod message;
 mod retention;
 mod sessions;
 mod task_logs;
+mod updates;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -13,7 +14,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use control::engine::{self, Answer, Call, Effect, Engine, Input, Problem, Refusal, Request};
+use control::engine::{self, Answer, Call, Effect, Input, Problem, Refusal, Request};
+use control::fleet::Fleet;
 use control::model::job::{Job, JobId, State};
 use control::model::time::{Now, Time};
 use control::session::ToHost;
@@ -28,6 +30,7 @@ use crate::store::{self, Loaded, Store, Write};
 pub(crate) use message::{Message, Opened, Opening, Outgoing, Reply, SessionId, no_job, status};
 use sessions::{Candidate, Session};
 pub(crate) use task_logs::save_logs;
+pub(crate) use updates::no_update;
 
 /// Most messages that wait for the driver, and most that share a transaction.
 pub(crate) const BATCH: usize = 64;
@@ -55,7 +58,7 @@ pub(crate) struct Shared {
 }
 
 pub(crate) struct Driver {
-    engine: Engine,
+    fleet: Fleet,
     store: Store,
     data: PathBuf,
     start: Instant,
@@ -89,12 +92,12 @@ impl Driver {
         finished: Sender<(SessionId, u64, Log)>,
         shared: Arc<Shared>,
     ) -> Self {
-        let engine = saved.into_engine(Now { wall: wall(), steady: Duration::ZERO });
+        let fleet = saved.into_fleet(Now { wall: wall(), steady: Duration::ZERO });
         let (sessions, waiting) = (HashMap::new(), HashMap::new());
         let start = Instant::now();
         let writes = Vec::new();
         Self {
-            engine,
+            fleet,
             store,
             data,
             start,
@@ -119,7 +122,7 @@ impl Driver {
         self.flush();
         while !self.is_ending {
             let mut batch = Vec::new();
-            let next = self.engine.poll_timeout().map(|at| tokio::time::Instant::from_std(self.start + at));
+            let next = self.fleet.poll_timeout().map(|at| tokio::time::Instant::from_std(self.start + at));
             runtime.block_on(async {
                 let received = self.inputs.recv_many(&mut batch, BATCH);
                 match next {
@@ -132,7 +135,7 @@ impl Driver {
                     self.recover(&error);
                 }
             }
-            self.engine.handle(self.now(), Input::Timeout);
+            self.fleet.handle(self.now(), Input::Timeout);
             self.flush();
         }
     }
@@ -149,6 +152,9 @@ impl Driver {
                 self.call(call, reply);
             }
             Message::Retry(who, id, reply) => self.retry(who, id, reply)?,
+            Message::Update(request, reply) => self.request_update(request, reply)?,
+            Message::RollBack(who, id, reply) => self.roll_back(who, id, reply)?,
+            Message::Preview(update, reply) => drop(reply.send(self.fleet.preview(&update))),
             Message::Access(who, change, reply) => {
                 // An earlier change may forbid this one.
                 self.flush();
@@ -157,7 +163,7 @@ impl Driver {
                     return Ok(());
                 }
                 if let Some((what, detail)) = change.event() {
-                    self.engine.handle(self.now(), Input::Note { who, what, detail });
+                    self.fleet.handle(self.now(), Input::Note { who, what, detail });
                 }
                 self.writes.push((Write::Access(change), reply));
             }
@@ -181,7 +187,7 @@ impl Driver {
             Message::Members(members) => {
                 self.store.check()?;
                 for (host, is_alive) in members {
-                    self.engine.handle(self.now(), Input::Membership { host, is_alive });
+                    self.fleet.handle(self.now(), Input::Membership { host, is_alive });
                 }
                 self.clean();
             }
@@ -189,7 +195,7 @@ impl Driver {
             Message::Closed(id) => {
                 if self.is_current(&id) {
                     self.forget_session(&id.host);
-                    self.engine.handle(self.now(), Input::Closed { host: id.host.to_string() });
+                    self.fleet.handle(self.now(), Input::Closed { host: id.host.to_string() });
                 }
             }
         }
@@ -199,13 +205,13 @@ impl Driver {
     fn ask(&mut self, request: Request, waiting: Waiting) {
         self.last += 1;
         self.waiting.insert(self.last, waiting);
-        self.engine.handle(self.now(), Input::Request { id: self.last, request });
+        self.fleet.handle(self.now(), Input::Request { id: self.last, request });
     }
 
     fn call(&mut self, call: Call, reply: Reply<Answer>) {
         self.last += 1;
         self.waiting.insert(self.last, Waiting::Reply(reply));
-        self.engine.call(self.now(), self.last, call);
+        self.fleet.call(self.now(), self.last, call);
     }
 
     fn change_artifact(&mut self, change: store::artifacts::Change, reply: Reply<Answer>) -> store::Result<()> {
@@ -241,7 +247,7 @@ impl Driver {
     /// Saves all that the engine decided, and then carries it out.
     fn flush(&mut self) {
         let (mut changes, mut others) = (Vec::new(), Vec::new());
-        while let Some(effect) = self.engine.poll_effect() {
+        while let Some(effect) = self.fleet.poll_effect() {
             match effect {
                 Effect::Save(change) => changes.push(Write::Change(change)),
                 other => {
@@ -254,7 +260,8 @@ impl Driver {
                 }
             }
         }
-        changes.extend(std::iter::from_fn(|| self.engine.poll_options()).map(|(job, it)| Write::Options(job, it)));
+        changes.extend(std::iter::from_fn(|| self.fleet.poll_options()).map(|(job, it)| Write::Options(job, it)));
+        changes.extend(std::iter::from_fn(|| self.fleet.poll_change()).map(Write::Fleet));
         let (writes, replies): (Vec<Write>, Vec<Reply<Answer>>) = self.writes.drain(..).unzip();
         changes.extend(writes);
         if let Err(error) = self.store.write(&changes) {
@@ -322,7 +329,7 @@ impl Driver {
                 self.is_ending |= matches!(message, Message::End);
             }
             match self.store.load() {
-                Ok(saved) => return self.engine = saved.into_engine(self.now()),
+                Ok(saved) => return self.fleet = saved.into_fleet(self.now()),
                 Err(_) if self.is_ending => return,
                 Err(error) if self.store.check().is_err() => return self.recover(&error),
                 Err(error) => error!(%error, "cannot read the database"),

@@ -62,19 +62,19 @@ pub(crate) struct TokenRow {
 }
 
 /// Returns a condition: the account sees all clusters.
-fn sees_all(account: &str) -> String {
+pub(super) fn sees_all(account: &str) -> String {
     format!("EXISTS (SELECT 1 FROM permission WHERE account = {account} AND cluster = '{ALL}')")
 }
 
 /// Returns the cluster of a host: the last one, if the host was removed.
-fn cluster(host: &str) -> String {
+pub(super) fn cluster(host: &str) -> String {
     format!(
         "coalesce((SELECT cluster FROM host AS home WHERE home.name = {host}),
            (SELECT cluster FROM token WHERE purpose = 'removed' AND token.host = {host} ORDER BY id DESC LIMIT 1), '{ALL}')"
     )
 }
 
-fn sees_host(account: &str, host: &str) -> String {
+pub(super) fn sees_host(account: &str, host: &str) -> String {
     let cluster = cluster(host);
     format!("EXISTS (SELECT 1 FROM permission WHERE account = {account} AND permission.cluster = {cluster})")
 }

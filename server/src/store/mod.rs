@@ -10,15 +10,17 @@ pub(crate) mod readers;
 mod rows;
 mod sqlite;
 pub(crate) mod statistics;
+pub(crate) mod updates;
 
 use std::collections::BTreeMap;
 
 use control::engine::{Change, Engine, Former, Saved, SavedJob};
-use control::model::event::Event;
+use control::fleet::{self, Event, Fleet, HostComponent};
 use control::model::host::Host;
 use control::model::job::{Job, JobId, State, Task};
 use control::model::options::JobOptions;
 use control::model::time::{Now, Time};
+use control::model::update::SavedUpdate;
 use serde::{Deserialize as _, Deserializer, de};
 
 use crate::Error;
@@ -27,8 +29,11 @@ pub(crate) use database::{Failure, Place, Result};
 use rows::{EVENT, HOST, JOB, STAGE, TASK, number, some_number, word};
 
 /// Changes of the tables since version 0, in order.
-const MIGRATIONS: [&str; 3] =
-    [include_str!("0001.sql"), include_str!("0002.sql"), concat!(include_str!("0003-artifacts.sql"))];
+const MIGRATIONS: [&str; 3] = [
+    include_str!("0001.sql"),
+    include_str!("0002.sql"),
+    concat!(include_str!("0003-artifacts.sql"), include_str!("0003-updates.sql")),
+];
 
 /// Finds the schema version. There is no such row before the first migration.
 const VERSION_QUERY: &str = "SELECT value FROM meta WHERE name = 'schema'";
@@ -43,6 +48,8 @@ pub(crate) struct Store(Database);
 pub(crate) enum Write {
     /// One that the engine decided.
     Change(Change),
+    /// One of updates or components.
+    Fleet(fleet::Change),
     /// The options of a new job.
     Options(JobId, JobOptions),
     /// One of accounts or tokens.
@@ -57,11 +64,13 @@ pub(crate) enum Write {
 pub(crate) struct Loaded {
     saved: Saved,
     options: BTreeMap<JobId, JobOptions>,
+    updates: Vec<SavedUpdate>,
+    components: Vec<HostComponent>,
 }
 
 impl Loaded {
-    pub(crate) fn into_engine(self, now: Now) -> Engine {
-        Engine::load_with(now, self.saved, self.options)
+    pub(crate) fn into_fleet(self, now: Now) -> Fleet {
+        Fleet::load(now, Engine::load_with(now, self.saved, self.options), self.updates, self.components)
     }
 }
 
@@ -113,6 +122,14 @@ pub(crate) struct EventFilter {
     /// True if a quiet stream has empty lines, which keep proxies from closing it.
     #[serde(default)]
     pub(crate) heartbeat: bool,
+    pub(crate) kinds: Option<Kinds>,
+}
+
+/// Without a choice there are only the kinds of events that release 5318529 can parse.
+#[derive(Debug, Clone, Copy, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Kinds {
+    All,
 }
 
 fn state_in_any_case<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<State>, D::Error> {
@@ -186,6 +203,7 @@ impl Store {
         self.0.transaction(|| {
             writes.iter().try_for_each(|write| match write {
                 Write::Change(change) => rows::write(&self.0, change),
+                Write::Fleet(change) => updates::write(&self.0, change),
                 Write::Options(job, options) => rows::write_options(&self.0, *job, options),
                 Write::Access(change) => accounts::write(&self.0, change),
                 Write::Artifact(change) => artifacts::write(&self.0, change),
@@ -196,8 +214,8 @@ impl Store {
         })
     }
 
-    /// Deletes events and some jobs that ended before `old`, and tokens that expired before `now`. Returns the numbers of the jobs. The newest
-    /// rows stay, since the engine counts on from them.
+    /// Deletes events, updates and some jobs that ended before `old`, and tokens that expired before `now`. Returns the
+    /// numbers of the jobs. The newest rows stay, since the engine counts on from them.
     pub(crate) fn clean(&mut self, old: Time, now: Time) -> Result<Vec<JobId>> {
         self.0.transaction(|| {
             let sql = "SELECT id FROM job WHERE ended_at < ?1 AND id < (SELECT max(id) FROM job) ORDER BY id LIMIT ?2";
@@ -205,6 +223,7 @@ impl Store {
             for &job in &jobs {
                 self.0.execute("DELETE FROM job WHERE id = ?1", params![word(job)])?;
             }
+            updates::clean(&self.0, old)?;
             let sql = "DELETE FROM event WHERE at < ?1 AND id < (SELECT max(id) FROM event)";
             self.0.execute(sql, params![word(old.0)])?;
             self.0.execute("DELETE FROM token WHERE expires_at < ?1", params![word(now.0)])?;
@@ -227,7 +246,8 @@ impl Store {
         let jobs = open.into_iter().filter_map(|id| self.job(id).transpose()).collect::<Result<_>>()?;
         let last = |sql| self.one(sql, &[], |row| some_number(row, 0)).map(|last| last.flatten().unwrap_or(0));
         let (last_job, last_event) = (last("SELECT max(id) FROM job")?, last("SELECT max(id) FROM event")?);
-        Ok(Loaded { saved: Saved { hosts: self.hosts()?, jobs, last_job, last_event }, options })
+        let saved = Saved { hosts: self.hosts()?, jobs, last_job, last_event };
+        Ok(Loaded { saved, options, updates: self.open_updates()?, components: self.components()? })
     }
 
     pub(crate) fn hosts(&self) -> Result<Vec<Host>> {
@@ -343,8 +363,9 @@ impl Store {
         // With `IS NULL OR` the database would not use its index.
         let of_job = if job.is_some() { "job_id = ?2" } else { "(?2 IS NULL OR job_id = ?2)" };
         let of_host = if host.is_some() { "host = ?3" } else { "(?3 IS NULL OR host = ?3)" };
+        let of_kind = filter.kinds.map_or("AND what NOT LIKE 'update.%' AND what NOT LIKE 'component.%'", |_| "");
         let sql = format!(
-            "SELECT {EVENT} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host}
+            "SELECT {EVENT} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host} {of_kind}
              AND (?4 IS NULL OR who = ?4) AND {} ORDER BY id {order} LIMIT ?5",
             accounts::sees_event("?6")
         );
@@ -394,7 +415,7 @@ mod tests {
     /// Writes an ended job without tasks, as the engine makes it for a host that is not there.
     fn add_job(store: &mut Store, at: u64) {
         let now = Now { wall: Time(at), steady: std::time::Duration::from_millis(at) };
-        let mut engine = store.load().unwrap().into_engine(now);
+        let mut engine = store.load().unwrap().into_fleet(now);
         let job = r#"{"stage":[{"on":"h1","wait":"0s","exec":{"command":["true"]}}]}"#;
         let job = serde_json::from_str(job).unwrap();
         let submission = Submission { author: "olga".to_owned(), job, key: None, former: None };

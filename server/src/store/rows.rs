@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use control::engine::Change;
+use control::fleet;
 use control::model::event::Event;
 use control::model::host::Host;
 use control::model::job::{Job, JobId, Stage, Task};
@@ -130,7 +131,7 @@ pub(super) fn write_token(database: &Database, token: &Token) -> Result<()> {
 }
 
 /// Writes a row, in place of the one with the same key. The key is in the first `keys` columns.
-fn put(database: &Database, table: &str, keys: usize, columns: &str, values: &[Value]) -> Result<()> {
+pub(super) fn put(database: &Database, table: &str, keys: usize, columns: &str, values: &[Value]) -> Result<()> {
     let names: Vec<&str> = columns.split(", ").collect();
     let marks: Vec<String> = (1..=names.len()).map(|i| format!("?{i}")).collect();
     let changes: Vec<String> = names[keys..].iter().map(|name| format!("{name} = excluded.{name}")).collect();
@@ -204,16 +205,11 @@ pub(super) fn task(row: &Row) -> Result<Task> {
     })
 }
 
-pub(super) fn event(row: &Row) -> Result<Event> {
-    Ok(Event {
-        id: number(row, 0)?,
-        at: Time(number(row, 1)?),
-        who: row.get(2)?,
-        what: from_name(row, 3)?,
-        job: some_number(row, 4)?,
-        host: row.get(5)?,
-        detail: row.get(6)?,
-    })
+pub(super) fn event(row: &Row) -> Result<fleet::Event> {
+    let mut event = fleet::Event::default();
+    (event.id, event.at, event.who, event.what) = (number(row, 0)?, Time(number(row, 1)?), row.get(2)?, row.get(3)?);
+    (event.job, event.host, event.detail) = (some_number(row, 4)?, row.get(5)?, row.get(6)?);
+    Ok(event)
 }
 
 /// Returns a number as the database stores it.
@@ -237,7 +233,7 @@ fn some_time(row: &Row, column: usize) -> Result<Option<Time>> {
     Ok(some_number(row, column)?.map(Time))
 }
 
-fn json(value: &impl Serialize) -> String {
+pub(super) fn json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("maps of texts are JSON")
 }
 

@@ -1,0 +1,51 @@
+//! The components of hosts, and their health.
+
+use std::collections::BTreeSet;
+use std::sync::PoisonError;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use control::fleet::HostComponent;
+use control::model::component::Health;
+use control::model::select::Select;
+use gossip_node::http::{Parameters, Problem};
+use serde::Deserialize;
+
+use super::access::Account;
+use super::{App, Shares};
+use crate::store::readers::Lane;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Filter {
+    on: Option<Select>,
+    name: Option<String>,
+}
+
+/// `GET /api/components`
+pub(super) async fn list(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Parameters(Filter { on, name }): Parameters<Filter>,
+) -> Result<Json<Vec<HostComponent>>, Problem> {
+    let (hosts, mut rows) = app.read_in(Lane::List, |store| Ok((store.hosts()?, store.components()?))).await?;
+    let seen = hosts.iter().filter(|host| account.sees(host));
+    let chosen = match on {
+        Some(on) => on.choose(seen).map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?,
+        None => seen.map(|host| host.name.clone()).collect(),
+    };
+    let chosen = BTreeSet::from_iter(chosen);
+    rows.retain(|row| chosen.contains(&row.host) && name.as_ref().is_none_or(|name| row.component.name == *name));
+    app.mark_absent(&mut rows);
+    Ok(Json(rows))
+}
+
+impl App {
+    /// Replaces the last health that a host without a session has reported. An inconsistent component stays so.
+    pub(super) fn mark_absent(&self, rows: &mut [HostComponent]) {
+        let connected = self.shared.connected.lock().unwrap_or_else(PoisonError::into_inner);
+        for row in rows.iter_mut().filter(|row| row.update.is_none() && !connected.contains(&row.host)) {
+            (row.component.state, row.component.reason) = (Health::Unknown, Some("not connected".to_owned()));
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Requests about updates, completed with what the database has.
+
+use control::engine::{Answer, Problem, Refusal};
+use control::fleet::Request;
+use control::model::job::JobId;
+
+use super::{Driver, Reply, Waiting};
+use crate::store;
+
+pub(crate) fn no_update(id: JobId) -> Refusal {
+    Refusal { problem: Problem::Missing, detail: format!("there is no update {id}: `hearsay update ls` lists them") }
+}
+
+impl Driver {
+    pub(super) fn request_update(&mut self, mut request: Request, reply: Reply<Answer>) -> store::Result<()> {
+        if let Request::Start(start) = &mut request
+            && let Some((key, _)) = &start.key
+        {
+            start.former = self.store.request(&start.author, key)?;
+        }
+        self.last += 1;
+        self.waiting.insert(self.last, Waiting::Reply(reply));
+        self.fleet.request(self.now(), self.last, request);
+        Ok(())
+    }
+
+    pub(super) fn roll_back(&mut self, who: String, id: JobId, reply: Reply<Answer>) -> store::Result<()> {
+        // The rows must be there in their last state.
+        self.flush();
+        let Some(update) = self.store.update(id)? else {
+            let _ = reply.send(Err(no_update(id)));
+            return Ok(());
+        };
+        let later = self.store.later_updates(&update.update)?;
+        self.request_update(Request::RollBack { who, update: Box::new(update), later }, reply)
+    }
+}

@@ -1,0 +1,104 @@
+//! Updates and components.
+
+use control::fleet::{Change, Event, HostComponent};
+use control::model::job::JobId;
+use control::model::time::Time;
+use control::model::update::{SavedUpdate, Update};
+
+use super::Store;
+use super::accounts::{cluster, sees_all, sees_host};
+use super::database::{Database, Failure, Result, params};
+use super::rows::{EVENT, from_json, json, number, put, word};
+
+/// Choice of updates.
+#[derive(Debug, Default, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UpdateFilter {
+    pub(crate) name: Option<String>,
+    /// Only those with a lower number.
+    pub(crate) after: Option<u64>,
+    pub(crate) limit: Option<u64>,
+}
+
+pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+    match change {
+        Change::Update(row) => {
+            let ended_at = row.ended_at.map(|time| word(time.0));
+            let values = params![word(row.id), row.release.name, row.state.name(), ended_at, json(row)];
+            put(database, "rollout", 1, "id, name, state, ended_at, content", values)
+        }
+        Change::UpdateHost(id, row) => {
+            put(database, "rollout_host", 2, "rollout_id, host, content", params![word(*id), row.host, json(row)])
+        }
+        Change::Component(row) => {
+            put(database, "component", 2, "host, name, content", params![row.host, row.component.name, json(row)])
+        }
+        Change::RemoveComponent { host, name } => {
+            database.execute("DELETE FROM component WHERE host = ?1 AND name = ?2", params![host, name])
+        }
+        Change::Event(Event { id, at, who, what, job, host, detail, .. }) => {
+            put(database, "event", 1, EVENT, params![word(*id), word(at.0), who, what, job.map(word), host, detail])
+        }
+        other => Err(Failure(format!("there is no table for {other:?}"))),
+    }
+}
+
+/// Deletes the updates that ended before a time. One that hosts still owe has not ended.
+pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
+    database.execute("DELETE FROM rollout WHERE ended_at < ?1", params![word(old.0)])
+}
+
+impl Store {
+    pub(crate) fn update(&self, id: JobId) -> Result<Option<SavedUpdate>> {
+        // One statement, so that the update and its hosts are from the same transaction.
+        let sql = "SELECT 0, '', content FROM rollout WHERE id = ?1
+                   UNION ALL SELECT 1, host, content FROM rollout_host WHERE rollout_id = ?1 ORDER BY 1";
+        let rows: Vec<String> = self.all(sql, params![word(id)], |row| row.get(2))?;
+        let Some((update, hosts)) = rows.split_first() else { return Ok(None) };
+        let damaged = |error| Failure(format!("update {id} has an unexpected value: {error}"));
+        let hosts = hosts.iter().map(|host| serde_json::from_str(host).map_err(damaged)).collect::<Result<_>>()?;
+        let mut saved = SavedUpdate::new(serde_json::from_str(update).map_err(damaged)?, hosts);
+        saved.hosts.sort_by(|a, b| a.host.cmp(&b.host));
+        Ok(Some(saved))
+    }
+
+    pub(super) fn open_updates(&self) -> Result<Vec<SavedUpdate>> {
+        let open = self.all("SELECT id FROM rollout WHERE ended_at IS NULL ORDER BY id", &[], |row| number(row, 0))?;
+        open.into_iter().filter_map(|id| self.update(id).transpose()).collect()
+    }
+
+    /// Returns the updates of which an account sees all hosts, the newest first.
+    pub(crate) fn updates(&self, filter: &UpdateFilter, limit: u64, account: &str) -> Result<Vec<SavedUpdate>> {
+        let (sees_all, sees_host) = (sees_all("?4"), sees_host("?4", "rollout_host.host"));
+        let sql = format!(
+            "SELECT id FROM rollout WHERE id < ?1 AND (?2 IS NULL OR name = ?2) AND ({sees_all}
+               OR NOT EXISTS (SELECT 1 FROM rollout_host WHERE rollout_id = rollout.id AND NOT {sees_host}))
+             ORDER BY id DESC LIMIT ?3"
+        );
+        let params = params![filter.after.map_or(i64::MAX, word), filter.name, word(limit), account];
+        self.all(&sql, params, |row| number(row, 0))?.into_iter().filter_map(|id| self.update(id).transpose()).collect()
+    }
+
+    /// Returns the later updates of the same component that share a host with this one, the newest first.
+    pub(crate) fn later_updates(&self, update: &Update) -> Result<Vec<Update>> {
+        let sql = "SELECT content FROM rollout WHERE name = ?2 AND id > ?1 AND EXISTS (
+                     SELECT 1 FROM rollout_host AS later JOIN rollout_host AS own ON own.host = later.host
+                     WHERE later.rollout_id = rollout.id AND own.rollout_id = ?1)
+                   ORDER BY id DESC";
+        self.all(sql, params![word(update.id), update.release.name], |row| from_json(row, 0))
+    }
+
+    /// Like [`clusters_of_job`](Self::clusters_of_job).
+    pub(crate) fn clusters_of_update(&self, id: JobId) -> Result<Vec<String>> {
+        let sql = format!("SELECT DISTINCT {} FROM rollout_host WHERE rollout_id = ?1", cluster("rollout_host.host"));
+        self.all(&sql, params![word(id)], |row| row.get(0))
+    }
+
+    pub(crate) fn updates_by_state(&self) -> Result<Vec<(String, u64)>> {
+        self.all("SELECT state, count(*) FROM rollout GROUP BY state", &[], |row| Ok((row.get(0)?, number(row, 1)?)))
+    }
+
+    pub(crate) fn components(&self) -> Result<Vec<HostComponent>> {
+        self.all("SELECT content FROM component ORDER BY host, name", &[], |row| from_json(row, 0))
+    }
+}
