@@ -1,12 +1,19 @@
 #!/usr/bin/env bash
-# Makes the Debian package for this machine's release and architecture: packaging/deb.sh [FOLDER]
+# Makes the Debian package for this machine's release and architecture: packaging/deb.sh [--program FILE] [FOLDER]
 # DEBFULLNAME and DEBEMAIL name its maintainer, as for Debian's own tools.
 set -euo pipefail
+program=''
+if [ "${1:-}" = --program ]; then
+    program=$(realpath -e "${2:?--program needs a file}")
+    shift 2
+fi
 out=$(realpath "${1:-.}")
 cd "$(dirname "${BASH_SOURCE[0]}")"
-target=${CARGO_TARGET_DIR:-../target}
-cargo build --release --locked -p hearsay-cli --target-dir "$target"
-program=$target/release/hearsay
+if [ -z "$program" ]; then
+    target=${CARGO_TARGET_DIR:-../target}
+    cargo build --release --locked -p hearsay-cli --target-dir "$target"
+    program=$target/release/hearsay
+fi
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 chmod 755 "$root"
