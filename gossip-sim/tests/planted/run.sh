@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Plants each bug of bugs.txt and control.txt in a copy of the tree, and runs seeds until a checker finds it. Prints the tables of
+# Plants each bug of the .txt files in a copy of the tree, and runs seeds until a checker finds it. Prints the tables of
 # docs/chaos.md and docs/control/faults.md. All bugs are in one build, and an environment variable selects one.
 #
 #   gossip-sim/tests/planted/run.sh [SEEDS] [NUMBER …]     # the defaults are 0..1000 and all bugs
 #   gossip-sim/tests/planted/run.sh --check                # only checks that all bugs can be planted
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
-# Those from number 100 on are in the control plane.
-bugs=("$PWD"/gossip-sim/tests/planted/{bugs,control}.txt)
+# Those from number 100 on are in the control plane, and from 200 on in updates.
+bugs=("$PWD"/gossip-sim/tests/planted/{bugs,control,updates}.txt)
 target=${CARGO_TARGET_DIR:-$PWD/target}/planted
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -41,6 +41,7 @@ while read -r number what; do
     [ "$wanted" = "  " ] || [[ $wanted == *" $number "* ]] || continue
     command=(seeds)
     [ "$number" -lt 100 ] || command=(control seeds)
+    [ "$number" -lt 200 ] || command=(updates seeds)
     out=$(PLANTED=$number timeout 600 "$target/release/gossip-sim" "${command[@]}" "$seeds" 2>/dev/null) || true
     line=$(grep -m1 FAILED <<<"$out" || true)
     if [ -z "$line" ]; then
