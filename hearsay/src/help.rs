@@ -12,7 +12,7 @@ pub(crate) const WIDTH_MAX: usize = 100;
 
 /// The topics and their commands. Descriptions come from the commands, and a build may lack some of them.
 const TOPICS: [(&str, &[&str]); 6] = [
-    ("Run jobs on hosts", &["exec", "put", "reboot", "job", "history", "stats"]),
+    ("Run jobs on hosts", &["exec", "put", "get", "reboot", "job", "artifact", "history", "stats"]),
     ("Set up a server and its hosts", &["demo", "server", "login", "host", "account", "token"]),
     ("Run an agent", &["agent", "keygen", "join", "leave", "reload", "tags"]),
     ("Inspect the cluster", &["members", "info", "counters", "watch", "page", "remove"]),

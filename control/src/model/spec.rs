@@ -198,7 +198,7 @@ impl FileFields {
         let file = File { to, content, from, mode, check, dry_run };
         match artifact {
             Some(artifact) => {
-                let put = Put { file, artifact, owner, folder };
+                let put = Put { file, artifact, owner, folder, preserve: false };
                 put.check()?;
                 Ok((Step::Put(Box::new(put)).to_action(), HostOptions::default()))
             }

@@ -74,7 +74,7 @@ impl Arguments {
             options.script = Some(input::script(if is_standard_input(path) { Path::new("/dev/stdin") } else { path })?);
         }
         if stdin {
-            let (name, remedy) = (Path::new("standard input"), "let the hosts fetch it");
+            let (name, remedy) = (Path::new("standard input"), "copy it to the hosts with `hearsay put - /PATH`");
             if options.stdin.insert(input::read(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?).is_empty() {
                 output::complain("warning: standard input is empty");
             }

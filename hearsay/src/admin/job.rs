@@ -61,12 +61,13 @@ impl Command {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Submit { file, param, keep_going, dry_run, submit } => {
-                let (mut spec, private) = job_file::read(&file, &param)?;
+                let (mut spec, mut contents) = job_file::read(&file, &param)?;
                 spec.options.keep_going |= keep_going;
                 if dry_run {
                     return submit::plan(client, &spec, json).await;
                 }
-                submit.run(client, &spec, &private, json).await
+                contents.upload(client, &mut spec).await?;
+                submit.run(client, &spec, &contents.private, json).await
             }
             Self::Ls(arguments) => arguments.run(client, json).await,
             Self::Show { id } if json => output::print_json(&client.get(&format!("/api/jobs/{id}")).await?),

@@ -1,6 +1,7 @@
 //! `hearsay job show`
 
 use control::model::action::Action;
+use control::model::step::Step;
 
 use super::view::{Job, Options, Stage, Task};
 use crate::error::Error;
@@ -10,7 +11,7 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
     let reason = job.reason.as_ref().map(|reason| format!(": {}", escape(reason))).unwrap_or_default();
     output::print(format_args!("job {} {:?} {} by {}{reason}", job.id, job.name, job.state.name(), job.author))?;
     let row = |(stage, task): (&Stage, &Task)| {
-        let name = format!("{} {}", stage.number, stage.action.name());
+        let name = format!("{} {}", stage.number, escape(stage.kind()));
         [name, task.host.clone(), format!("{} B", task.log_bytes), escape(&stage.describe(task))]
     };
     let head = ["STAGE", "HOST", "OUTPUT", "STATE"].map(str::to_owned);
@@ -27,22 +28,24 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
 
 fn print_stage(stage: &Stage) -> Result<(), Error> {
     let Options { user, cwd, owner, env_names, stdin_bytes, script_bytes, script } = &stage.options;
-    let (env_file, mode, check) = match &stage.action {
-        Action::Exec(exec) => (exec.env_file.clone(), None, None),
-        Action::File(file) => (None, file.mode.clone(), file.check.clone()),
-        Action::Reboot(_) => (None, None, None),
+    let put = if let Some(Step::Put(put)) = Step::from_action(&stage.action) { Some(put) } else { None };
+    let (env_file, mode, check) = match (&stage.action, put.as_ref().map(|put| &put.file)) {
+        (Action::File(file), _) | (_, Some(file)) => (None, file.mode.clone(), file.check.clone()),
+        (Action::Exec(exec), _) => (exec.env_file.clone(), None, None),
+        (Action::Reboot(_), _) => (None, None, None),
     };
     let count = |count: u32| (count > 0).then(|| count.to_string());
     let hidden = |bytes: &Option<u64>| bytes.map(|bytes| format!("{bytes} bytes, hidden"));
     let settings = [
         ("run", Some(stage.command())),
+        ("artifact", put.as_ref().map(|put| put.artifact.to_string())),
         ("user", user.clone()),
         ("cwd", cwd.clone()),
         ("env", Some(env_names.join(" ")).filter(|names| !names.is_empty())),
         ("env file", env_file),
         ("stdin", hidden(stdin_bytes)),
         ("mode", mode),
-        ("owner", owner.clone()),
+        ("owner", owner.clone().or_else(|| put?.owner)),
         ("check", check),
         ("parallel", count(stage.parallel)),
         ("tolerate", count(stage.tolerate)),

@@ -1,10 +1,13 @@
 //! Commands for administrators. They talk to the server of the control plane, with the login of a person or program.
 
 mod account;
+mod artifact;
+mod content;
 mod demo;
 mod exec;
 mod exposure;
 mod follow;
+mod get;
 mod history;
 mod host;
 mod input;
@@ -37,13 +40,18 @@ pub(crate) enum Command {
     Host(host::Command),
     /// Run a command on hosts, and print its output. Ctrl-C cancels it.
     Exec(exec::Arguments),
-    /// Write a text file on hosts.
+    /// Copy a file or folder to hosts.
     Put(put::Arguments),
+    /// Copy a file from hosts.
+    Get(get::Arguments),
     /// Restart machines, all at once without --parallel, and wait until they are back.
     Reboot(reboot::Arguments),
     /// Submit, list, follow, cancel and repeat jobs.
     #[command(subcommand)]
     Job(job::Command),
+    /// Upload, list and remove the files that jobs and updates use.
+    #[command(subcommand)]
+    Artifact(artifact::Command),
     /// List, add, change and remove accounts.
     #[command(subcommand)]
     Account(account::Command),
@@ -66,8 +74,10 @@ impl Command {
             Self::Host(command) => command.run(&login::client()?, json).await,
             Self::Exec(arguments) => arguments.run(&login::client()?, json).await,
             Self::Put(arguments) => arguments.run(&login::client()?, json).await,
+            Self::Get(arguments) => arguments.run(&login::client()?, json).await,
             Self::Reboot(arguments) => arguments.run(&login::client()?, json).await,
             Self::Job(command) => command.run(&login::client()?, json).await,
+            Self::Artifact(command) => command.run(&login::client()?, json).await,
             Self::Account(command) => command.run(&login::client()?, json).await,
             Self::Token(command) => command.run(&login::client()?, json).await,
             Self::Stats(arguments) => arguments.run(&login::client()?, json).await,

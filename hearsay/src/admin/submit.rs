@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use control::model::spec::JobSpec;
+use control::model::step::Step;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use serde::Deserialize;
@@ -46,7 +47,7 @@ impl Submit {
         let Self { key, detach, style } = self;
         let interrupts = (!detach).then(Interrupts::catch).transpose()?;
         let has_key = key.is_some();
-        let text = send(client, spec, key).await?;
+        let text = send_job(client, spec, key).await?;
         let job: Job = parse(&text)?;
         if has_key && job.replayed {
             output::complain(format_args!(
@@ -68,29 +69,41 @@ impl Submit {
 }
 
 /// Checks the key of a request.
-fn key(text: &str) -> Result<String, &'static str> {
+pub(super) fn key(text: &str) -> Result<String, &'static str> {
     let is_valid = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ');
     if is_valid { Ok(text.to_owned()) } else { Err("a key has printable ASCII characters, and at least one") }
 }
 
-/// Sends a job. Each request has a key, so that it can be repeated if a proxy or the network loses the response.
-async fn send(client: &Client, spec: &JobSpec, key: Option<String>) -> Result<String, Error> {
-    let body = serde_json::to_string(spec).map_err(Error::failed)?;
+pub(super) async fn send_job(client: &Client, spec: &JobSpec, key: Option<String>) -> Result<String, Error> {
+    send(client, "/api/jobs", &serde_json::to_string(spec).map_err(Error::failed)?, key).await
+}
+
+/// Starts something. Each request has a key, so that it can be repeated if a proxy or the network loses the response.
+pub(super) async fn send(client: &Client, path: &str, body: &str, key: Option<String>) -> Result<String, Error> {
     let draw = || SysRng.try_next_u64().map_err(Error::failed);
     let key = key.map_or_else(|| Ok::<_, Error>(format!("auto-{:016x}{:016x}", draw()?, draw()?)), Ok)?;
     let mut lost_at = None;
     loop {
-        let error = match client.send_with_key("/api/jobs", &body, Some(&key)).await {
+        let error = match client.send_with_key(path, body, Some(&key)).await {
             Err(error @ Error::Lost(_)) => error,
             Err(error @ Error::NoServer(..)) if lost_at.is_some() => error,
             result => return result,
         };
         if lost_at.get_or_insert_with(Instant::now).elapsed() > RETRY_TIME {
-            output::complain(format_args!("the job may have started. With --key '{key}' a repetition starts it once"));
+            output::complain(format_args!("it may have started. With --key '{key}' a repetition starts it once"));
             return Err(error);
         }
         sleep(RETRY_PAUSE).await;
     }
+}
+
+/// Fails if the server would refuse a job.
+pub(super) async fn check(client: &Client, spec: &JobSpec) -> Result<(), Error> {
+    ask_for_plan(client, spec).await.map(drop)
+}
+
+async fn ask_for_plan(client: &Client, spec: &JobSpec) -> Result<String, Error> {
+    client.send("POST", "/api/jobs?dry_run=true", &serde_json::to_string(spec).map_err(Error::failed)?).await
 }
 
 /// Prints the hosts of each stage, and what the job would wait for.
@@ -100,15 +113,15 @@ pub(super) async fn plan(client: &Client, spec: &JobSpec, json: bool) -> Result<
         hosts: Vec<Vec<String>>,
         waits_for: Vec<String>,
     }
-    let body = serde_json::to_string(spec).map_err(Error::failed)?;
-    let text = client.send("POST", "/api/jobs?dry_run=true", &body).await?;
+    let text = ask_for_plan(client, spec).await?;
     if json {
         return output::print_json(&text);
     }
     let Plan { hosts, waits_for } = parse(&text)?;
     for ((index, stage), hosts) in spec.job.stage.iter().enumerate().zip(hosts) {
         let name = spec.options.stage(index).name.as_ref().map(|name| format!(" ({})", output::escape(name)));
-        let (number, action) = (index + 1, stage.action.name());
+        let step = Step::from_action(&stage.action).map(|step| output::escape(&step.to_string()));
+        let (number, action) = (index + 1, step.as_deref().unwrap_or(stage.action.name()));
         output::print(format_args!("{number} {action}{}  {}", name.unwrap_or_default(), hosts.join(" ")))?;
     }
     waits_for.iter().try_for_each(|what| output::print(format_args!("would wait for {what}")))

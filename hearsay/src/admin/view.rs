@@ -2,6 +2,7 @@
 
 use control::model::action::Action;
 use control::model::job::{JobId, State};
+use control::model::step::Step;
 use control::model::time::Time;
 use serde::Deserialize;
 
@@ -37,6 +38,8 @@ pub(super) struct Stage {
     pub(super) name: Option<String>,
     pub(super) state: State,
     pub(super) action: Action,
+    /// The meaning of a step, also of one that this version does not know.
+    step: Option<String>,
     pub(super) parallel: u32,
     pub(super) tolerate: u32,
     #[serde(default)]
@@ -113,8 +116,21 @@ impl Stage {
         task.failure().unwrap_or_else(|| format!("{}{waits}", task.state.name()))
     }
 
+    /// Returns the kind of its action, in one word.
+    pub(super) fn kind(&self) -> &str {
+        match (Step::from_action(&self.action), &self.step) {
+            (Some(Step::Put(_)), _) => "file",
+            (Some(Step::Restore(_)), _) => "rollback",
+            (_, Some(step)) => step.split(' ').next().unwrap_or(step),
+            (_, None) => self.action.name(),
+        }
+    }
+
     /// Returns its whole action, with the words of a command quoted as for a shell.
     pub(super) fn command(&self) -> String {
+        if let Some(step) = &self.step {
+            return step.clone();
+        }
         match &self.action {
             Action::Exec(exec) => exec.command.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "),
             Action::File(file) => format!("put {}{}", quote(&file.to), if file.dry_run { " (dry run)" } else { "" }),

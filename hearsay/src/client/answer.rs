@@ -77,6 +77,11 @@ impl Answer {
         }
     }
 
+    /// Reads the next bytes of a body that is not made of lines. Returns `None` at its end.
+    pub(crate) async fn chunk(&mut self) -> io::Result<Option<Bytes>> {
+        Ok(timeout(PATIENCE, self.fill()).await??.then(|| std::mem::take(&mut self.chunk)))
+    }
+
     /// Reads the whole body.
     pub(super) async fn text(&mut self) -> io::Result<String> {
         String::from_utf8(self.up_to(usize::MAX).await?).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))

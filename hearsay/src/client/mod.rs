@@ -22,7 +22,7 @@ use std::time::Duration;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST, USER_AGENT};
-use hyper::{Request, Response};
+use hyper::{Method, Request, Response};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
@@ -39,6 +39,9 @@ pub(crate) use url::Url;
 /// Longest time that an agent may take until it begins to answer. To join or leave takes it 5 s at most.
 const PATIENCE: Duration = Duration::from_secs(15);
 
+/// The same for a part of a file, which has to travel first.
+const PATIENCE_PUT: Duration = Duration::from_secs(60);
+
 const JSON: Header<'_> = ("accept", "application/json");
 
 /// Name and value.
@@ -51,6 +54,19 @@ pub(crate) enum Client {
     Agent(PathBuf),
     /// A server.
     Server(Arc<Remote>),
+}
+
+/// An error, with the status of the response if there was one.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) status: Option<u16>,
+    pub(crate) error: Error,
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self { status: None, error }
+    }
 }
 
 impl Client {
@@ -101,6 +117,12 @@ impl Client {
         }
     }
 
+    /// Sends any bytes, for a caller that handles some statuses itself. Returns the body of the answer.
+    pub(crate) async fn call(&self, method: &str, path: &str, body: Vec<u8>) -> Result<String, Failure> {
+        let mut answer = self.open_bytes(method, path, body.into(), &[JSON]).await?;
+        Ok(answer.text().await.map_err(|error| self.lost(&error))?)
+    }
+
     /// Opens an answer that is read line by line.
     pub(crate) async fn lines(&self, path: &str) -> Result<Answer, Error> {
         self.open("GET", path, "", &[]).await
@@ -116,6 +138,16 @@ impl Client {
     }
 
     async fn open(&self, method: &str, path: &str, body: &str, headers: &[Header<'_>]) -> Result<Answer, Error> {
+        self.open_bytes(method, path, body.to_owned().into(), headers).await.map_err(|failure| failure.error)
+    }
+
+    async fn open_bytes(
+        &self,
+        method: &str,
+        path: &str,
+        body: Bytes,
+        headers: &[Header<'_>],
+    ) -> Result<Answer, Failure> {
         let request = self.request(method, path, body, headers)?;
         let (response, sender) = self.exchange(request).await?;
         let status = response.status();
@@ -127,14 +159,15 @@ impl Client {
         if status.is_success() && !answer.is_html() {
             return Ok(answer);
         }
-        Err(refusal::explain(self, &format!("{method} {path}"), status, answer).await)
+        let error = refusal::explain(self, &format!("{method} {path}"), status, answer).await;
+        Err(Failure { status: Some(status.as_u16()), error })
     }
 
     fn request(
         &self,
         method: &str,
         path: &str,
-        body: &str,
+        body: Bytes,
         headers: &[Header<'_>],
     ) -> Result<Request<Full<Bytes>>, Error> {
         let mut request = Request::builder().method(method);
@@ -148,11 +181,13 @@ impl Client {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
         if method != "GET" {
-            request = request.header(CONTENT_TYPE, "application/json").header(CONTENT_LENGTH, body.len());
+            let is_file = method == "PUT" && matches!(self, Self::Server(_));
+            let kind = if is_file { "application/octet-stream" } else { "application/json" };
+            request = request.header(CONTENT_TYPE, kind).header(CONTENT_LENGTH, body.len());
         }
         request = request.header(USER_AGENT, concat!("hearsay/", env!("CARGO_PKG_VERSION")));
         request = headers.iter().fold(request, |request, &(name, value)| request.header(name, value));
-        request.body(Full::from(body.to_owned())).map_err(|error| {
+        request.body(Full::from(body)).map_err(|error| {
             let path = path.escape_debug();
             Error::Usage(format!("cannot send {method} {path}: {error}. Check names and keys for odd characters"))
         })
@@ -161,16 +196,19 @@ impl Client {
     /// Sends a request, and waits for the head of its response.
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<(Response<Incoming>, Sender), Error> {
         let too_slow = |_| self.lost(&"it takes too long");
+        // The server takes a part of a file at one offset only, so it can be repeated.
+        let is_file = request.method() == Method::PUT && matches!(self, Self::Server(_));
+        let patience = if is_file { PATIENCE_PUT } else { PATIENCE };
         // The server may close a kept connection at any time, so only a request that can be repeated uses one.
         if let Self::Server(remote) = self
-            && request.method().is_safe()
+            && (request.method().is_safe() || is_file)
             && let Some(mut sender) = remote.take()
         {
             let attempt = async {
                 sender.ready().await?;
                 sender.send_request(request.clone()).await
             };
-            if let Ok(response) = timeout(PATIENCE, attempt).await.map_err(too_slow)? {
+            if let Ok(response) = timeout(patience, attempt).await.map_err(too_slow)? {
                 return Ok((response, sender));
             }
         }
@@ -178,7 +216,7 @@ impl Client {
             Self::Agent(socket) => connection::to_agent(socket).await?,
             Self::Server(remote) => remote.connect().await?,
         };
-        match timeout(PATIENCE, sender.send_request(request)).await.map_err(too_slow)? {
+        match timeout(patience, sender.send_request(request)).await.map_err(too_slow)? {
             Ok(response) => Ok((response, sender)),
             Err(error) if error.is_parse() => Err(Error::Failed(format!(
                 "no answer from {self}: this is no HTTP. Does the address begin with https://?"

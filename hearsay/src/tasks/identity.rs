@@ -3,6 +3,7 @@
 //! ```text
 //! lock       held by the agent, with its process number
 //! server     join token of the enrolment and key, as `server.new` until the server has granted them
+//! address    the server's present address, if it is not that of the enrolment
 //! keyring    key of the gossip network, as the server sent it
 //! machine    identity of the machine, if /etc/machine-id does not serve
 //! orders/    see `control/src/host/orders.rs`
@@ -128,7 +129,19 @@ impl Identity {
             write(&data.join("keyring"), gossip_key.as_bytes()).map_err(failed)?;
             fs::rename(new, file).map_err(failed)?;
         }
+        if let Err(error) = identity.note_address(&saved) {
+            warn!(%error, "cannot write the file `address` in {}: tasks cannot transfer files", data.display());
+        }
         Ok(identity)
+    }
+
+    /// Tells the processes of tasks where the server is now.
+    fn note_address(&self, saved: &Saved) -> io::Result<()> {
+        let file = self.data.join("address");
+        if saved.token.parse().is_ok_and(|enrolled: JoinToken| enrolled.server == self.token.server) {
+            return if stored::is_missing(&file) { Ok(()) } else { fs::remove_file(file) };
+        }
+        write(&file, self.token.server.as_bytes())
     }
 
     /// Asks the server until it answers.
@@ -175,6 +188,16 @@ impl Identity {
     pub(super) fn key(&self) -> &str {
         &self.key
     }
+}
+
+/// Returns the token and the key with which the agent of this folder reaches its server.
+pub(super) fn credentials(data: &Path) -> Result<(JoinToken, String), String> {
+    let unreadable = |error: io::Error| format!("cannot read the enrolment in {}: {error}", data.display());
+    let saved = Saved::read(&data.join("server")).map_err(unreadable)?;
+    let Saved { token, key } = saved.ok_or_else(|| format!("{} belongs to no host of a server", data.display()))?;
+    let token: JoinToken = token.parse()?;
+    let address = stored::read(&data.join("address")).map_err(unreadable)?;
+    Ok((JoinToken { server: address.unwrap_or(token.server), ..token }, key))
 }
 
 /// Takes the gossip network of the server at which this machine is enrolled, where the settings name no other. `token`

@@ -93,6 +93,11 @@ async fn open(
 
 /// Connects to the server of a token, and to no other.
 pub(super) async fn connect(token: &JoinToken) -> Result<ControlClient<Channel>, Status> {
+    channel(token).await.map(ControlClient::new)
+}
+
+/// Like [`connect`], for any of its services.
+pub(super) async fn channel(token: &JoinToken) -> Result<Channel, Status> {
     let tls =
         ClientTlsConfig::new().ca_certificate(Certificate::from_pem(token.certificate_pem())).domain_name(SERVER_NAME);
     let endpoint =
@@ -104,8 +109,7 @@ pub(super) async fn connect(token: &JoinToken) -> Result<ControlClient<Channel>,
         .keep_alive_timeout(PING)
         .keep_alive_while_idle(true);
     // `connect_timeout` covers TCP only.
-    let channel = answer(async { endpoint.connect().await.map_err(|error| Status::unavailable(explain(&error))) });
-    Ok(ControlClient::new(channel.await?))
+    answer(async { endpoint.connect().await.map_err(|error| Status::unavailable(explain(&error))) }).await
 }
 
 /// Waits for a step of the handshake with the server, but not for ever.

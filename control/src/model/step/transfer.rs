@@ -11,6 +11,9 @@ use crate::model::options::{HostOptions, StageOptions};
 /// Largest artifact, and largest file that a host sends, in bytes.
 pub const SIZE_MAX: u64 = 64 << 30;
 
+/// Most files, folders and links of a folder that is put.
+pub const ENTRIES_MAX: usize = 100_000;
+
 /// The action `file` with an artifact as its content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -26,6 +29,9 @@ pub struct Put {
     /// True if the artifact is a tar archive, whose entries go into the folder at the path.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub folder: bool,
+    /// True if the files of a folder get the modes of the archive also where they exist already.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub preserve: bool,
 }
 
 /// A file that each host sends to the server.
@@ -41,7 +47,7 @@ impl Put {
     /// Returns the step for a single file, without an owner.
     #[must_use]
     pub fn new(file: File, artifact: Digest) -> Self {
-        Self { file, artifact, owner: None, folder: false }
+        Self { file, artifact, owner: None, folder: false, preserve: false }
     }
 
     /// Checks a step that somebody sent.

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use control::model::action::Action;
 use control::model::job::{JobId, State};
+use control::model::step::Step;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
@@ -47,7 +48,7 @@ impl Interrupts {
         Ok(Self([catch(SignalKind::interrupt())?, catch(SignalKind::terminate())?]))
     }
 
-    async fn next(&mut self) {
+    pub(super) async fn next(&mut self) {
         let [interrupt, terminate] = &mut self.0;
         tokio::select! {
             _ = interrupt.recv() => {}
@@ -64,9 +65,23 @@ pub(super) async fn run(
     json: bool,
     interrupts: Option<Interrupts>,
 ) -> Result<(), Error> {
-    let id = job.id;
-    let mut work = pin!(report(client, job, style, json, interrupts.is_some()));
+    let work = report(client, job, style, json, interrupts.is_some());
     let Some(mut interrupts) = interrupts else { return work.await };
+    cancel_on_signal(client, job.id, &mut interrupts, work).await
+}
+
+/// Waits for the end of a job, whatever that is, and prints only what the job waits for.
+pub(super) async fn wait(client: &Client, job: &Job, interrupts: &mut Interrupts) -> Result<(), Error> {
+    cancel_on_signal(client, job.id, interrupts, async { watch(client, job, false, None).await.map(drop) }).await
+}
+
+async fn cancel_on_signal(
+    client: &Client,
+    id: JobId,
+    interrupts: &mut Interrupts,
+    work: impl Future<Output = Result<(), Error>>,
+) -> Result<(), Error> {
+    let mut work = pin!(work);
     tokio::select! {
         result = &mut work => return result,
         () = interrupts.next() => {}
@@ -155,7 +170,8 @@ async fn finish_unseen(client: &Client, job: &Job, is_own: bool) -> Result<Progr
     if let Ok(progress) = timeout(CLOSED_GRACE, &mut end).await {
         return progress;
     }
-    let is_command = matches!(&job.stages[..], [it] if it.parallel == 0 && matches!(it.action, Action::Exec(_)));
+    let is_plain = |action| matches!(action, &Action::Exec(_)) && Step::from_action(action).is_none();
+    let is_command = matches!(&job.stages[..], [it] if it.parallel == 0 && is_plain(&it.action));
     if is_own && is_command {
         output::complain(format_args!("standard output was closed: cancelling job {}", job.id));
         cancel(client, job.id).await?;

@@ -11,8 +11,8 @@ use serde::Deserialize as _;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer};
 
-use super::exposure::PrivateFile;
-use super::{input, put, target};
+use super::content::Contents;
+use super::{input, target};
 use crate::error::Error;
 
 /// A mistake, with the bytes of the file where it is.
@@ -41,21 +41,20 @@ impl Mistake {
 }
 
 /// Reads a job file, and the files that it names. `values` are `NAME=VALUE` for its parameters.
-pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Vec<PrivateFile>), Error> {
+pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Contents), Error> {
     let text = input::text(path, input::FILE_MAX)?;
     let folder = path.parent().unwrap_or(Path::new(""));
     let mut spec = parse(&text, folder, values).map_err(|mistake| mistake.explain(path, &text))?;
-    let mut private = Vec::new();
+    let mut contents = Contents::default();
     for (stage, number) in spec.job.stage.iter_mut().zip(1..) {
         let Action::File(file) = &mut stage.action else { continue };
         let Some(from) = file.from.take().map(|from| folder.join(from)) else { continue };
         if file.content.is_some() {
             return Err(Error::Usage(format!("{}: {} has `from` and `content`: remove one", path.display(), file.to)));
         }
-        file.content = Some(put::read(&from)?);
-        private.extend(PrivateFile::find(number, &from, file, |mode| format!("set mode = \"{mode:o}\"")));
+        contents.add(number, &from, file, false, |mode| format!("set mode = \"{mode:o}\""))?;
     }
-    Ok((spec, private))
+    Ok((spec, contents))
 }
 
 fn parse(text: &str, folder: &Path, values: &[String]) -> Result<JobSpec, Mistake> {

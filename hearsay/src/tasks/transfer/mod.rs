@@ -1,1 +1,133 @@
-//! Files on their way between this machine and its server.
+//! Files between this host and its server. They have a connection of their own, so the session is never held up.
+
+mod download;
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use control::model::digest::Digest;
+use control::session::grpc::KEY;
+use control::session::grpc::transfer::transfer_client::TransferClient;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+
+use super::{identity, machine, session};
+pub(super) use download::{check_room, download};
+
+/// Longest time without progress.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Time between two attempts.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// A client of the server's second service. Its calls have the host's key.
+pub(super) type Client = TransferClient<InterceptedService<Channel, Key>>;
+
+#[derive(Clone)]
+pub(super) struct Key(AsciiMetadataValue);
+
+impl Interceptor for Key {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        request.metadata_mut().insert(KEY, self.0.clone());
+        Ok(request)
+    }
+}
+
+/// Connects to the server of the agent whose folder is `data`.
+pub(super) async fn connect(data: &Path) -> Result<Client, Status> {
+    let (token, key) = identity::credentials(data).map_err(Status::failed_precondition)?;
+    let key = key.parse().map_err(|_| Status::failed_precondition("the agent's key is damaged"))?;
+    let unreachable = |status: Status| Status::new(status.code(), format!("{}: {}", token.server, status.message()));
+    Ok(TransferClient::with_interceptor(session::channel(&token).await.map_err(unreachable)?, Key(key)))
+}
+
+/// Fetches an artifact that a running task of this host uses. The file `to` appears once it is verified and safe. It
+/// blocks, and must not be called on a runtime.
+pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, say: &mut dyn FnMut(&str)) -> Result<(), String> {
+    let part = to.with_added_extension("part");
+    let cannot_write = |error: io::Error| format!("cannot write {}: {error}", to.display());
+    let mut fetch = || {
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&part);
+        let file = file.map_err(cannot_write)?;
+        let admit = |size| check_room(&file, size, to);
+        runtime()?.block_on(download(data, artifact, &file, admit, say))?;
+        let folder = to.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        file.sync_all().and_then(|()| fs::rename(&part, to)).and_then(|()| machine::sync(folder)).map_err(cannot_write)
+    };
+    fetch().inspect_err(|_| drop(fs::remove_file(&part)))
+}
+
+fn runtime() -> Result<tokio::runtime::Runtime, String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| format!("cannot start a runtime: {error}"))
+}
+
+/// The end of an attempt that failed.
+enum Trouble {
+    /// The server or the network may recover.
+    Passing(String),
+    Final(String),
+}
+
+impl From<Status> for Trouble {
+    fn from(status: Status) -> Self {
+        match status.code() {
+            Code::Unimplemented => Self::Final("the server is too old to transfer files: upgrade it".to_owned()),
+            Code::InvalidArgument
+            | Code::NotFound
+            | Code::PermissionDenied
+            | Code::Unauthenticated
+            | Code::FailedPrecondition
+            | Code::OutOfRange
+            | Code::DataLoss => Self::Final(status.message().to_owned()),
+            _ => Self::Passing(status.message().to_owned()),
+        }
+    }
+}
+
+/// Decides whether a transfer is tried again.
+struct Attempts {
+    progressed: Instant,
+    /// True once the present interruption is in the log.
+    is_told: bool,
+}
+
+impl Attempts {
+    fn new() -> Self {
+        Self { progressed: Instant::now(), is_told: false }
+    }
+
+    fn time_left(&self) -> Duration {
+        PATIENCE.saturating_sub(self.progressed.elapsed())
+    }
+
+    /// Waits for a step of a transfer, for the rest of the time without progress.
+    async fn wait<T>(&self, step: impl Future<Output = Result<T, Status>>) -> Result<T, Trouble> {
+        let silent = |_| Trouble::Passing("the server does not answer".to_owned());
+        Ok(tokio::time::timeout(self.time_left(), step).await.map_err(silent)??)
+    }
+
+    /// Waits for the next attempt, or returns the reason to give up.
+    async fn pause(&mut self, trouble: Trouble, say: &mut dyn FnMut(&str)) -> Result<(), String> {
+        let seconds = PATIENCE.as_secs();
+        match trouble {
+            Trouble::Final(reason) => return Err(reason),
+            Trouble::Passing(reason) if self.time_left() <= PAUSE * 2 => {
+                return Err(format!("no progress for {seconds} s: {reason}"));
+            }
+            Trouble::Passing(_) if self.is_told => {}
+            Trouble::Passing(reason) => {
+                say(&format!("the transfer is interrupted, and retried for {seconds} s: {reason}"))
+            }
+        }
+        self.is_told = true;
+        tokio::time::sleep(PAUSE).await;
+        Ok(())
+    }
+}

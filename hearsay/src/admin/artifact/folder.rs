@@ -1,0 +1,84 @@
+//! Packs a folder as a tar archive. Equal folders give equal archives, so that a second upload is skipped.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, BufWriter, Read as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use control::model::step::transfer::{ENTRIES_MAX, SIZE_MAX};
+use tar::{Builder, EntryType, Header};
+
+use super::source::{Source, Spool, changed, is_unchanged, too_large, unreadable};
+use crate::error::Error;
+
+pub(in crate::admin) fn pack(root: &Path) -> Result<Source, Error> {
+    let entries = list(root)?;
+    let mut archive = Builder::new(BufWriter::with_capacity(64 << 10, Spool::new(root.display().to_string())?));
+    for (path, metadata) in &entries {
+        append(&mut archive, &root.join(path), path, metadata)?;
+    }
+    let spool =
+        archive.into_inner().and_then(|buffer| Ok(buffer.into_inner().map_err(io::IntoInnerError::into_error)?));
+    spool.map_err(Error::failed)?.finish()
+}
+
+/// Returns the folder itself and all that is in it, each folder before its entries.
+fn list(root: &Path) -> Result<Vec<(PathBuf, Metadata)>, Error> {
+    let cannot_read = |path: &Path, error| unreadable(&path.display().to_string(), &error);
+    let mut entries = vec![(PathBuf::new(), fs::metadata(root).map_err(|error| cannot_read(root, error))?)];
+    let (mut folders, mut bytes) = (vec![PathBuf::new()], 0_u64);
+    while let Some(folder) = folders.pop() {
+        let place = root.join(&folder);
+        for entry in fs::read_dir(&place).map_err(|error| cannot_read(&place, error))? {
+            let entry = entry.map_err(|error| cannot_read(&place, error))?;
+            let metadata = entry.metadata().map_err(|error| cannot_read(&entry.path(), error))?;
+            let path = folder.join(entry.file_name());
+            if metadata.is_dir() {
+                folders.push(path.clone());
+            } else if metadata.is_file() {
+                bytes = bytes.saturating_add(metadata.len());
+            } else if !metadata.is_symlink() {
+                return Err(Error::Usage(format!(
+                    "{} is no file, folder or link: move it away",
+                    entry.path().display()
+                )));
+            }
+            entries.push((path, metadata));
+            if entries.len() > ENTRIES_MAX {
+                return Err(Error::Usage(format!("{} has more than {ENTRIES_MAX} entries: split it", root.display())));
+            }
+        }
+    }
+    if bytes > SIZE_MAX {
+        return Err(Error::Usage(too_large(&root.display().to_string())));
+    }
+    entries.sort_by(|(one, _), (other, _)| one.cmp(other));
+    Ok(entries)
+}
+
+fn append(archive: &mut Builder<BufWriter<Spool>>, from: &Path, path: &Path, metadata: &Metadata) -> Result<(), Error> {
+    let name = from.display().to_string();
+    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+    let mut header = Header::new_gnu();
+    // Without setuid and setgid, which would apply to another owner there.
+    header.set_mode(metadata.mode() & 0o777);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(0);
+    header.set_size(if metadata.is_file() { metadata.len() } else { 0 });
+    let cannot_pack = |error| Error::Failed(format!("cannot pack {name}: {error}"));
+    if metadata.is_dir() {
+        header.set_entry_type(EntryType::Directory);
+        return archive.append_data(&mut header, path, io::empty()).map_err(cannot_pack);
+    }
+    if metadata.is_symlink() {
+        header.set_entry_type(EntryType::Symlink);
+        let target = fs::read_link(from).map_err(|error| unreadable(&name, &error))?;
+        return archive.append_link(&mut header, path, target).map_err(cannot_pack);
+    }
+    header.set_entry_type(EntryType::Regular);
+    let mut content = File::open(from).map_err(|error| unreadable(&name, &error))?.take(metadata.len());
+    archive.append_data(&mut header, path, &mut content).map_err(cannot_pack)?;
+    let is_whole = content.limit() == 0 && content.get_ref().metadata().is_ok_and(|now| is_unchanged(metadata, &now));
+    if is_whole { Ok(()) } else { Err(changed(&name)) }
+}

@@ -1,0 +1,98 @@
+//! `hearsay artifact`, and the uploads of other commands.
+
+pub(super) mod bar;
+pub(super) mod folder;
+mod send;
+pub(super) mod source;
+
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use control::model::digest::Digest;
+use control::model::time::Time;
+use indicatif::HumanBytes;
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use crate::client::{Client, parse};
+use crate::error::Error;
+use crate::output;
+pub(super) use send::{Outage, send};
+use source::{Opened, Source};
+
+/// Most artifacts of one response.
+const PAGE: usize = 1000;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Upload a file, and print its SHA-256. An interrupted upload goes on where it stopped.
+    Add {
+        /// The file, or - for standard input.
+        file: PathBuf,
+    },
+    /// List the artifacts that you may use.
+    Ls,
+    /// Remove artifacts. The server does so by itself after 30 days without use.
+    Rm {
+        #[arg(required = true)]
+        sha256: Vec<Digest>,
+    },
+}
+
+#[derive(Deserialize)]
+struct Artifact {
+    sha256: Digest,
+    size: u64,
+    uploaded_at: Time,
+    used_at: Option<Time>,
+}
+
+impl Command {
+    pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        match self {
+            Self::Add { file } => {
+                let sha256 = upload(client, &file).await?;
+                if json { output::print(json!({ "sha256": sha256 })) } else { output::print(sha256) }
+            }
+            Self::Ls => list(client, json).await,
+            Self::Rm { sha256 } => {
+                for sha256 in sha256 {
+                    client.send("DELETE", &format!("/api/artifacts/{sha256}"), "").await?;
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Makes a file an artifact of this account, unless it is one. `-` is standard input.
+pub(super) async fn upload(client: &Client, file: &Path) -> Result<Digest, Error> {
+    let opened = Opened::new(file)?;
+    send(client, &Source::prepare(move || Source::of_file(opened)).await?).await
+}
+
+async fn list(client: &Client, json: bool) -> Result<(), Error> {
+    let (mut artifacts, mut after) = (Vec::new(), String::new());
+    loop {
+        let page: Vec<Box<RawValue>> = client.read(&format!("/api/artifacts?limit={PAGE}{after}")).await?;
+        for text in &page {
+            let artifact: Artifact = parse(text.get())?;
+            after = format!("&after={}", artifact.sha256);
+            artifacts.push((artifact, text.clone()));
+        }
+        if page.len() < PAGE {
+            break;
+        }
+    }
+    artifacts.sort_by_key(|(artifact, _)| std::cmp::Reverse(artifact.uploaded_at));
+    if json {
+        return artifacts.iter().try_for_each(|(_, text)| output::print(text));
+    }
+    let row = |(Artifact { sha256, size, uploaded_at, used_at }, _)| {
+        let used_at = used_at.map_or_else(|| "never".to_owned(), |time| time.to_string());
+        [sha256.to_string(), HumanBytes(size).to_string(), uploaded_at.to_string(), used_at]
+    };
+    let head = ["SHA-256", "SIZE", "UPLOADED", "USED"].map(str::to_owned);
+    output::print(output::table(&std::iter::once(head).chain(artifacts.into_iter().map(row)).collect::<Vec<_>>()))
+}

@@ -1,0 +1,187 @@
+//! Local content with its checksum. The checksum names the upload, so the content is read twice.
+
+use std::fs::{File, Metadata};
+use std::io::{self, IsTerminal as _, Read, Seek as _, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::{FileExt as _, FileTypeExt as _};
+use std::path::Path;
+
+use control::model::digest::Digest;
+use control::model::step::transfer::SIZE_MAX;
+use indicatif::ProgressBar;
+use sha2::{Digest as _, Sha256};
+
+use super::bar;
+use crate::error::Error;
+use crate::output;
+
+/// Bytes that are read at once.
+const CHUNK: usize = 256 << 10;
+
+/// A file, pipe or folder, and the bytes that have been read of it.
+pub(in crate::admin) struct Opened {
+    pub(in crate::admin) name: String,
+    pub(in crate::admin) metadata: Metadata,
+    file: File,
+    /// Position in a file before anything was read. Standard input may be in the middle of one.
+    start: u64,
+    head: Vec<u8>,
+}
+
+/// Content that can be read at any offset.
+pub(in crate::admin) struct Source {
+    pub(super) name: String,
+    pub(super) sha256: Digest,
+    pub(super) size: u64,
+    file: File,
+    /// The file before it was hashed.
+    metadata: Metadata,
+}
+
+/// A temporary file without a name, for content that can be read only once.
+pub(super) struct Spool {
+    name: String,
+    file: File,
+    hash: Sha256,
+    bar: ProgressBar,
+}
+
+impl Opened {
+    /// Opens a path, or standard input for `-`.
+    pub(in crate::admin) fn new(path: &Path) -> Result<Self, Error> {
+        let (name, file) = if path == Path::new("-") {
+            ("standard input".to_owned(), io::stdin().as_fd().try_clone_to_owned().map(File::from))
+        } else {
+            (path.display().to_string(), File::open(path))
+        };
+        let opened = file.and_then(|file| Ok((file.metadata()?, file)));
+        let (metadata, mut file) = opened.map_err(|error| unreadable(&name, &error))?;
+        Ok(Self { name, metadata, start: file.stream_position().unwrap_or(0), file, head: Vec::new() })
+    }
+
+    /// Returns the whole content, if it has at most `max` bytes.
+    pub(in crate::admin) fn peek(&mut self, max: usize) -> Result<Option<&[u8]>, Error> {
+        let read = (&self.file).take(max as u64 + 1).read_to_end(&mut self.head);
+        read.map_err(|error| unreadable(&self.name, &error))?;
+        Ok(Some(self.head.as_slice()).filter(|head| head.len() <= max))
+    }
+}
+
+impl Source {
+    /// Makes a source on another thread, so that signals are noticed meanwhile.
+    pub(in crate::admin) async fn prepare(
+        work: impl FnOnce() -> Result<Self, Error> + Send + 'static,
+    ) -> Result<Self, Error> {
+        tokio::task::spawn_blocking(work).await.map_err(Error::failed)?
+    }
+
+    pub(in crate::admin) fn of_file(opened: Opened) -> Result<Self, Error> {
+        let Opened { name, metadata, mut file, start, head } = opened;
+        if metadata.is_dir() {
+            return Err(Error::Usage(format!("{name} is a folder: pack it with tar, or copy it with `hearsay put`")));
+        }
+        if metadata.file_type().is_char_device() && !file.is_terminal() {
+            return Err(Error::Usage(format!("{name} is a device, which may never end: name a file or a pipe")));
+        }
+        // The files of /proc have content, but no length.
+        if !metadata.is_file() || metadata.len() == 0 || start > 0 {
+            let mut spool = Spool::new(name.clone())?;
+            for_each_chunk(head.chain(file), &name, |chunk| spool.write_all(chunk).map_err(Error::failed))?;
+            let source = spool.finish()?;
+            if source.size == 0 && !metadata.is_file() {
+                output::complain(format_args!("warning: {name} gave no content"));
+            }
+            return Ok(source);
+        }
+        if metadata.len() > SIZE_MAX {
+            return Err(Error::Usage(too_large(&name)));
+        }
+        let (mut hash, bar) = (Sha256::new(), bar::new("hashing", Some(metadata.len())));
+        file.rewind().map_err(|error| unreadable(&name, &error))?;
+        for_each_chunk((&file).take(metadata.len()), &name, |chunk| {
+            hash.update(chunk);
+            bar.inc(chunk.len() as u64);
+            Ok(())
+        })?;
+        let source = Self { name, sha256: digest(hash), size: bar.position(), file, metadata };
+        source.check_unchanged().map(|()| source)
+    }
+
+    pub(super) fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, Error> {
+        let mut bytes = vec![0; length];
+        let read = self.file.read_exact_at(&mut bytes, offset);
+        self.check_unchanged()?;
+        read.map(|()| bytes).map_err(|error| unreadable(&self.name, &error))
+    }
+
+    fn check_unchanged(&self) -> Result<(), Error> {
+        let now = self.file.metadata().map_err(|error| unreadable(&self.name, &error))?;
+        if is_unchanged(&self.metadata, &now) { Ok(()) } else { Err(changed(&self.name)) }
+    }
+}
+
+impl Spool {
+    pub(super) fn new(name: String) -> Result<Self, Error> {
+        let file = tempfile::tempfile().map_err(|error| Error::failed(no_room(&name, &error)))?;
+        Ok(Self { name, file, hash: Sha256::new(), bar: bar::new("reading", None) })
+    }
+
+    pub(super) fn finish(self) -> Result<Source, Error> {
+        let Self { name, file, hash, .. } = self;
+        let metadata = file.metadata().map_err(|error| Error::failed(no_room(&name, &error)))?;
+        Ok(Source { name, sha256: digest(hash), size: metadata.len(), file, metadata })
+    }
+}
+
+impl io::Write for Spool {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.bar.inc(bytes.len() as u64);
+        if self.bar.position() > SIZE_MAX {
+            return Err(io::Error::other(too_large(&self.name)));
+        }
+        self.file.write_all(bytes).map_err(|error| no_room(&self.name, &error))?;
+        self.hash.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn for_each_chunk(
+    mut from: impl Read,
+    name: &str,
+    mut take: impl FnMut(&[u8]) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut buffer = vec![0; CHUNK];
+    while let length @ 1.. = from.read(&mut buffer).map_err(|error| unreadable(name, &error))? {
+        take(&buffer[..length])?;
+    }
+    Ok(())
+}
+
+fn digest(hash: Sha256) -> Digest {
+    <[u8; 32]>::from(hash.finalize()).into()
+}
+
+pub(super) fn is_unchanged(before: &Metadata, now: &Metadata) -> bool {
+    (before.len(), before.modified().ok()) == (now.len(), now.modified().ok())
+}
+
+pub(super) fn changed(name: &str) -> Error {
+    Error::Failed(format!("{name} changed while it was read: wait until it is complete, and try again"))
+}
+
+pub(super) fn unreadable(name: &str, error: &io::Error) -> Error {
+    Error::Usage(format!("cannot read {name}: {error}"))
+}
+
+pub(super) fn too_large(name: &str) -> String {
+    format!("{name} has more than {} GiB: split it", SIZE_MAX >> 30)
+}
+
+fn no_room(name: &str, error: &io::Error) -> io::Error {
+    let folder = std::env::temp_dir();
+    io::Error::other(format!("cannot copy {name} to {}: {error}. Set TMPDIR to another folder", folder.display()))
+}

@@ -1,0 +1,89 @@
+//! The local files of `put` and `from`. A short text travels in the job, which every agent understands. Anything else
+//! becomes an artifact.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use control::model::action::{Action, File};
+use control::model::spec::JobSpec;
+use control::model::step::Step;
+use control::model::step::transfer::Put;
+
+use super::artifact::source::{Opened, Source};
+use super::artifact::{self, folder};
+use super::exposure::PrivateFile;
+use super::submit;
+use crate::client::Client;
+use crate::error::Error;
+use crate::output;
+
+/// The local files of a job.
+#[derive(Default)]
+pub(super) struct Contents {
+    /// Those that few may read.
+    pub(super) private: Vec<PrivateFile>,
+    uploads: Vec<Upload>,
+}
+
+/// Content that a stage still lacks. Until then it has an empty text.
+struct Upload {
+    stage: u32,
+    path: PathBuf,
+    opened: Opened,
+    preserve: bool,
+}
+
+impl Contents {
+    /// Gives the action of a stage the content of a path, exactly as it is. `remedy` is that for a private file.
+    pub(super) fn add(
+        &mut self,
+        stage: u32,
+        path: &Path,
+        file: &mut File,
+        preserve: bool,
+        remedy: impl FnOnce(u32) -> String,
+    ) -> Result<(), Error> {
+        let mut opened = Opened::new(path)?;
+        let text = if opened.metadata.is_dir() {
+            if file.to.len() > 1 {
+                file.to.truncate(file.to.trim_end_matches('/').len());
+            }
+            None
+        } else {
+            if preserve {
+                // Without setuid and setgid, which would apply to another owner there.
+                file.mode = Some(format!("{:o}", opened.metadata.mode() & 0o777));
+            }
+            let text = opened.peek(Action::BYTES_MAX)?.and_then(|bytes| str::from_utf8(bytes).ok());
+            text.filter(|text| !text.contains('\0')).map(str::to_owned)
+        };
+        if text.as_deref() == Some("") && !opened.metadata.is_file() {
+            output::complain(format_args!("warning: {} gave no content, so the file will be empty", opened.name));
+        }
+        self.private.extend(PrivateFile::find(stage, path, file, remedy));
+        if text.is_none() {
+            self.uploads.push(Upload { stage, path: path.to_owned(), opened, preserve });
+        }
+        file.content = Some(text.unwrap_or_default());
+        Ok(())
+    }
+
+    /// Uploads the artifacts, and puts them into their stages.
+    pub(super) async fn upload(&mut self, client: &Client, spec: &mut JobSpec) -> Result<(), Error> {
+        if !self.uploads.is_empty() {
+            // A mistake in the job should not cost the time of an upload.
+            submit::check(client, spec).await?;
+        }
+        for Upload { stage, path, opened, preserve } in self.uploads.drain(..) {
+            let (index, is_folder) = (stage as usize - 1, opened.metadata.is_dir());
+            let Action::File(file) = &spec.job.stage[index].action else { continue };
+            let source = Source::prepare(move || if is_folder { folder::pack(&path) } else { Source::of_file(opened) });
+            let artifact = artifact::send(client, &source.await?).await?;
+            let mut put = Put::new(File { content: None, ..file.clone() }, artifact);
+            put.owner = spec.options.stages.get_mut(index).and_then(|options| options.host.owner.take());
+            (put.folder, put.preserve) = (is_folder, is_folder && preserve);
+            spec.job.stage[index].action = Step::Put(Box::new(put)).to_action();
+        }
+        Ok(())
+    }
+}

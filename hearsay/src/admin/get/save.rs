@@ -1,0 +1,146 @@
+//! Saves the file of a host below `FOLDER/HOST/`. No link in the folder is followed, and no host chooses a name.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+use control::model::digest::Digest;
+use control::model::job::JobId;
+use control::model::text;
+use indicatif::ProgressBar;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
+use rustix::fs::{Access, AtFlags, Mode, OFlags, access, mkdirat, openat, renameat, unlinkat};
+use rustix::io::Errno;
+use sha2::{Digest as _, Sha256};
+
+use crate::admin::artifact::Outage;
+use crate::client::{Answer, Client, encode};
+use crate::error::Error;
+
+/// The local folder, and the name of the file in the folder of each host.
+pub(super) struct Destination {
+    path: PathBuf,
+    folder: File,
+    name: String,
+}
+
+pub(super) struct Saved {
+    pub(super) path: String,
+    pub(super) size: u64,
+    pub(super) sha256: Digest,
+}
+
+/// A file under a temporary name, which goes with this value.
+struct Partial {
+    folder: OwnedFd,
+    name: String,
+    file: File,
+    hash: Sha256,
+    received: u64,
+    /// The checksum and the size that the server has announced.
+    expected: (Digest, u64),
+}
+
+impl Destination {
+    pub(super) fn open(path: &Path, name: &str) -> Result<Self, Error> {
+        let open = || {
+            fs::create_dir_all(path)?;
+            access(path, Access::WRITE_OK)?;
+            File::open(path)
+        };
+        let folder =
+            open().map_err(|error| Error::Usage(format!("cannot use the folder {}: {error}", path.display())))?;
+        Ok(Self { path: path.to_owned(), folder, name: name.to_owned() })
+    }
+
+    /// Downloads and verifies the file of a host, and has the server delete its copy.
+    pub(super) async fn save(
+        &self,
+        client: &Client,
+        job: JobId,
+        host: &str,
+        bar: &ProgressBar,
+    ) -> Result<Saved, Error> {
+        text::check_name("the host", host).map_err(Error::Failed)?;
+        let route = format!("/api/jobs/{job}/file?host={}", encode(host));
+        let path = self.path.join(host).join(&self.name).display().to_string();
+        let cannot_write = |error: io::Error| Error::Failed(format!("cannot write {path}: {error}"));
+        let (mut partial, mut outage) = (None::<Partial>, Outage::default());
+        let partial = loop {
+            let attempt = async {
+                let offset = partial.as_ref().map_or(0, |partial| partial.received);
+                let mut answer = client.lines(&format!("{route}&offset={offset}")).await?;
+                let partial = match &mut partial {
+                    Some(partial) => partial,
+                    none => none.insert(self.create(host, &answer).map_err(cannot_write)?),
+                };
+                while let Some(chunk) = answer.chunk().await.map_err(|error| Error::Lost(error.to_string()))? {
+                    partial.append(&chunk).map_err(cannot_write)?;
+                    bar.inc(chunk.len() as u64);
+                    outage.end();
+                }
+                let is_whole = partial.received >= partial.expected.1;
+                if is_whole { Ok(()) } else { Err(Error::Lost("the answer was cut off".to_owned())) }
+            };
+            match attempt.await {
+                Ok(()) => break partial.expect("a successful attempt has made it"),
+                Err(error @ (Error::Lost(_) | Error::NoServer(..))) => {
+                    outage.wait(&format!("the download for {host}"), error, bar).await?;
+                }
+                Err(error) => return Err(error),
+            }
+        };
+        let (sha256, size) = partial.expected.clone();
+        if Digest::from(<[u8; 32]>::from(partial.hash.clone().finalize())) != sha256 {
+            return Err(Error::Failed("the file has arrived with another SHA-256: get it again".to_owned()));
+        }
+        partial.keep_as(&self.name).map_err(cannot_write)?;
+        // The server's clean-up does the same a day later.
+        let _ = client.send("DELETE", &route, "").await;
+        Ok(Saved { path, size, sha256 })
+    }
+
+    /// Begins a file. As with `scp`, it gets the mode that it has at the host, less the umask.
+    fn create(&self, host: &str, answer: &Answer) -> io::Result<Partial> {
+        let headers = || {
+            let mode = u32::from_str_radix(answer.header("file-mode")?, 8).ok()?;
+            Some((mode, (answer.header("file-sha256")?.parse().ok()?, answer.header("file-size")?.parse().ok()?)))
+        };
+        let (mode, expected) = headers().ok_or_else(|| io::Error::other("a proxy has removed the headers File-*"))?;
+        match mkdirat(&self.folder, host, Mode::from_raw_mode(0o777)) {
+            Ok(()) | Err(Errno::EXIST) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let folder = openat(&self.folder, host, flags, Mode::empty()).map_err(|error| match error {
+            Errno::LOOP | Errno::NOTDIR => io::Error::other(format!("{host} is a link or a file there: move it away")),
+            error => error.into(),
+        })?;
+        let name = format!(".hearsay-{:016x}", SysRng.try_next_u64().map_err(io::Error::other)?);
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let file = openat(&folder, &name, flags, Mode::from_raw_mode(mode & 0o755 | 0o400))?.into();
+        Ok(Partial { folder, name, file, hash: Sha256::new(), received: 0, expected })
+    }
+}
+
+impl Partial {
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.hash.update(bytes);
+        self.received += bytes.len() as u64;
+        self.file.write_all(bytes)
+    }
+
+    /// A link with this name is replaced, not followed.
+    fn keep_as(&self, name: &str) -> io::Result<()> {
+        self.file.sync_all()?;
+        Ok(renameat(&self.folder, &self.name, &self.folder, name)?)
+    }
+}
+
+impl Drop for Partial {
+    fn drop(&mut self) {
+        let _ = unlinkat(&self.folder, &self.name, AtFlags::empty());
+    }
+}
