@@ -11,8 +11,9 @@ use crate::Arguments;
 pub(crate) const WIDTH_MAX: usize = 100;
 
 /// The topics and their commands. Descriptions come from the commands, and a build may lack some of them.
-const TOPICS: [(&str, &[&str]); 6] = [
-    ("Run jobs on hosts", &["exec", "put", "get", "reboot", "job", "artifact", "history", "stats"]),
+const TOPICS: [(&str, &[&str]); 7] = [
+    ("Run jobs on hosts", &["exec", "put", "get", "reboot", "job", "history", "stats"]),
+    ("Update software on hosts", &["update", "health", "artifact"]),
     ("Set up a server and its hosts", &["demo", "server", "login", "host", "account", "token"]),
     ("Run an agent", &["agent", "keygen", "join", "leave", "reload", "tags"]),
     ("Inspect the cluster", &["members", "info", "counters", "watch", "page", "remove"]),

@@ -1,6 +1,6 @@
 use std::time::Instant;
 
-use control::model::event::Event;
+use control::fleet::Event;
 use tokio::time::{sleep, timeout};
 
 use super::follow::stream::{READ_TIMEOUT, RECONNECT_PAUSE, RECONNECT_TIMEOUT};
@@ -29,7 +29,7 @@ impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let host = self.host.map(|host| format!("host={}&", encode(&host))).unwrap_or_default();
         let job = self.job.map(|job| format!("job={job}&")).unwrap_or_default();
-        let path = format!("/api/events?{host}{job}");
+        let path = format!("/api/events?kinds=all&{host}{job}");
         let limit = self.limit.unwrap_or(if self.job.is_some() { 0 } else { pages::LIMIT });
         let (events, has_more) = pages::newest(client, &path, "before", limit).await?;
         let mut last = 0;
@@ -75,12 +75,11 @@ fn show(text: &str, json: bool) -> Result<u64, Error> {
 }
 
 fn print(event: &Event) -> Result<(), Error> {
-    let what = serde_json::to_value(event.what).unwrap_or_default();
     let job = event.job.map(|job| format!("job {job}"));
     let parts = [
         Some(event.at.to_string()),
         Some(event.who.clone()),
-        what.as_str().map(str::to_owned),
+        Some(output::escape(&event.what)),
         event.host.clone(),
         job,
     ];

@@ -8,6 +8,7 @@ mod exec;
 mod exposure;
 mod follow;
 mod get;
+mod health;
 mod history;
 mod host;
 mod input;
@@ -25,6 +26,7 @@ mod stats;
 mod submit;
 mod target;
 mod token;
+mod update;
 mod view;
 
 use clap::Subcommand;
@@ -46,6 +48,10 @@ pub(crate) enum Command {
     Get(get::Arguments),
     /// Restart machines, all at once without --parallel, and wait until they are back.
     Reboot(reboot::Arguments),
+    /// Install a version on hosts, and roll all of them back if one fails.
+    Update(Box<update::Arguments>),
+    /// List the components that updates have installed, with their health.
+    Health(health::Arguments),
     /// Submit, list, follow, cancel and repeat jobs.
     #[command(subcommand)]
     Job(job::Command),
@@ -76,6 +82,8 @@ impl Command {
             Self::Put(arguments) => arguments.run(&login::client()?, json).await,
             Self::Get(arguments) => arguments.run(&login::client()?, json).await,
             Self::Reboot(arguments) => arguments.run(&login::client()?, json).await,
+            Self::Update(arguments) => arguments.run(&login::client()?, json).await,
+            Self::Health(arguments) => arguments.run(&login::client()?, json).await,
             Self::Job(command) => command.run(&login::client()?, json).await,
             Self::Artifact(command) => command.run(&login::client()?, json).await,
             Self::Account(command) => command.run(&login::client()?, json).await,

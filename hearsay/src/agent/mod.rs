@@ -30,7 +30,7 @@ use crate::agent::settings::{Own, Settings};
 use crate::error::Error;
 use crate::socket;
 #[cfg(feature = "tasks")]
-use crate::tasks::Tasks;
+use crate::tasks::{self, Tasks};
 
 /// A running agent and the places from which it has its settings.
 #[derive(Debug, Clone)]
@@ -199,6 +199,9 @@ impl Program {
         let mut listen = Listen::new(socket);
         (listen.http, listen.token) = (own.http, own.token.clone());
         let routes = Router::new().route("/api/reload", post(reload)).with_state(self.clone());
+        #[cfg(feature = "tasks")]
+        let routes =
+            routes.merge(tasks::relay::routes(own.server.as_ref().and(self.settings.borrow().config.data.clone())));
         let api = http::serve(&self.agent, listen, routes).await.map_err(explain)?;
         let mut access = rpc::Access::default();
         (access.token, access.keys_without_token) = (own.rpc_auth.or(own.token), own.serf_keys);

@@ -27,6 +27,7 @@ mod machine;
 mod names;
 mod processes;
 mod reboot;
+pub(crate) mod relay;
 pub(crate) mod runner;
 mod script;
 mod session;

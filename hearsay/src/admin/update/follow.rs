@@ -1,0 +1,195 @@
+//! Follows an update to its end: prints what its hosts do, cancels it on a signal, and exits as it did.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Display;
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use control::model::job::{self, JobId};
+use control::model::update::{HostState, SavedUpdate, State, UpdateHost};
+use tokio::time::{sleep, timeout};
+
+use super::show::{count, summary};
+use crate::admin::follow::Interrupts;
+use crate::admin::follow::stream::{READ_TIMEOUT, RECONNECT_PAUSE, RECONNECT_TIMEOUT};
+use crate::admin::view::Job;
+use crate::client::{Client, encode, parse};
+use crate::error::Error;
+use crate::output::{self, escape};
+
+/// Limits of the time between two requests. In between it is a fiftieth of the time so far.
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// Most logs that are printed after a failure, and their last lines and bytes.
+const LOGS_MAX: usize = 3;
+const LOG_LINES: usize = 15;
+const LOG_BYTES: u64 = 8 << 10;
+
+/// The version that the hosts must have for the command to succeed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    New,
+    Old,
+}
+
+/// Follows the update whose JSON this is. Only with `interrupts` does this process ever cancel it.
+pub(super) async fn run(
+    client: &Client,
+    text: String,
+    goal: Goal,
+    json: bool,
+    interrupts: Option<Interrupts>,
+) -> Result<(), Error> {
+    let id = parse::<SavedUpdate>(&text)?.update.id;
+    let mut work = pin!(watch(client, text, json));
+    let interrupted = async {
+        let Some(mut interrupts) = interrupts else { return std::future::pending().await };
+        interrupts.next().await;
+        output::complain(format_args!("cancelling update {id}. Ctrl-C again stops waiting for its rollback"));
+        let cancelled = async {
+            if let Err(error) = persist(client, "POST", &format!("/api/updates/{id}/cancel")).await {
+                output::complain(error);
+            }
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = cancelled => {}
+            () = interrupts.next() => {}
+        }
+    };
+    let watched = tokio::select! {
+        watched = &mut work => watched,
+        () = interrupted => Err(Error::Reported),
+    };
+    let (saved, text) = watched.inspect_err(|_| {
+        output::complain(format_args!("update {id} continues on the server: hearsay update show {id} --follow"));
+    })?;
+    conclude(client, &saved, json.then_some(text), goal).await
+}
+
+/// Sends a request, and waits for a server that restarts.
+async fn persist(client: &Client, method: &str, path: &str) -> Result<String, Error> {
+    let until = Instant::now() + RECONNECT_TIMEOUT;
+    loop {
+        match client.send(method, path, "").await {
+            Err(Error::Lost(_) | Error::NoServer(..)) if Instant::now() < until => sleep(RECONNECT_PAUSE).await,
+            result => return result,
+        }
+    }
+}
+
+/// A closed standard output must not end the command: its exit code tells how the update ended.
+fn say(line: impl Display) {
+    let _ = output::print(line);
+}
+
+/// Waits until the update is settled. Returns it with its JSON.
+async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(SavedUpdate, String), Error> {
+    let (begin, mut saved) = (Instant::now(), parse::<SavedUpdate>(&text)?);
+    let (id, release) = (saved.update.id, &saved.update.release);
+    if !is_quiet && saved.update.state == State::Running {
+        let (name, version, hosts) = (&release.name, &release.version, count(&saved.hosts));
+        say(format_args!("update {id}: {name} {version} on {hosts}. Logs: hearsay job follow {id}"));
+        let job = Job::read(client, id).await.ok().filter(|job| job.state == job::State::Pending);
+        job.and_then(|job| job.reason).into_iter().for_each(|reason| say(escape(&reason)));
+    }
+    let (mut told, mut has_failed) = (BTreeMap::new(), false);
+    loop {
+        if !is_quiet {
+            if let Some(reason) = saved.update.reason.as_ref().filter(|_| !has_failed) {
+                let doing = if saved.update.state == State::RollingBack { "rolling back" } else { "stopping" };
+                saved.update.state.is_open().then(|| say(format_args!("{doing}: {}", escape(reason))));
+                has_failed = true;
+            }
+            tell_changes(&saved, &mut told);
+        }
+        if saved.is_settled() {
+            return Ok((saved, text));
+        }
+        sleep((begin.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+        text = persist(client, "GET", &format!("/api/updates/{id}")).await?;
+        saved = parse(&text)?;
+    }
+}
+
+/// Prints a line for each host whose description differs from the last one.
+fn tell_changes(saved: &SavedUpdate, told: &mut BTreeMap<String, String>) {
+    let width = saved.hosts.iter().map(|row| row.host.len()).max().unwrap_or(0);
+    for row in &saved.hosts {
+        if let Some(line) = describe(row, &saved.update.release.version).filter(|it| told.get(&row.host) != Some(it)) {
+            say(format_args!("{:width$}  {}", row.host, escape(&line)));
+            told.insert(row.host.clone(), line);
+        }
+    }
+}
+
+fn describe(row: &UpdateHost, version: &str) -> Option<String> {
+    let canary = if row.canary { " (canary)" } else { "" };
+    Some(match (row.state, &row.previous, &row.reason) {
+        (HostState::Owed, _, Some(reason)) if row.deferred => format!("owes a restore: {reason}"),
+        (HostState::Owed, _, Some(reason)) if row.failed_restores > 0 => format!("will try again: {reason}"),
+        (HostState::Skipped | HostState::Inconsistent, _, Some(reason)) => format!("{}: {reason}", row.state.name()),
+        (HostState::Restored, Some(previous), _) => format!("restored {previous}"),
+        (HostState::Restored, None, _) => "restored: not installed".to_owned(),
+        (HostState::Removed, ..) => "removed".to_owned(),
+        (_, _, Some(reason)) if row.failed => format!("failed: {reason}"),
+        (HostState::Touched, ..) => format!("installing {version}{canary}"),
+        (HostState::Updated, Some(previous), _) if previous != version => format!("updated {previous} -> {version}"),
+        (HostState::Updated, ..) => format!("has {version}"),
+        _ => return None,
+    })
+}
+
+/// Prints the result, and returns the exit status.
+async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, goal: Goal) -> Result<(), Error> {
+    let (id, state) = (saved.update.id, saved.update.state);
+    let is_unchanged = saved.hosts.iter().all(|row| matches!(row.state, HostState::Untouched | HostState::Skipped));
+    let is_reached = match goal {
+        Goal::New => state == State::Successful,
+        Goal::Old => state == State::RolledBack || state == State::Failed && is_unchanged,
+    };
+    if json.is_none() && !is_reached {
+        print_logs(client, saved).await;
+    }
+    match state {
+        State::RollingBack => output::complain(format_args!(
+            "the server restores the remaining hosts as soon as it can: hearsay update show {id}"
+        )),
+        State::Inconsistent => output::complain(format_args!(
+            "repair the inconsistent hosts, then run `hearsay update rollback {id}`, or a new update with --force"
+        )),
+        _ => {}
+    }
+    let printed = output::print(json.unwrap_or_else(|| summary(saved)));
+    if is_reached { printed } else { Err(Error::Reported) }
+}
+
+/// Prints the end of the logs that explain a failure.
+async fn print_logs(client: &Client, saved: &SavedUpdate) {
+    let inconsistent = saved.hosts.iter().filter(|row| row.state == HostState::Inconsistent);
+    let restores = inconsistent.filter_map(|row| row.jobs.last().copied());
+    let mut left = LOGS_MAX;
+    for id in std::iter::once(saved.update.id).chain(restores).take(LOGS_MAX) {
+        let Ok(job) = Job::read(client, id).await else { continue };
+        let failed = job.tasks().filter(|(_, task)| task.state == job::State::Failed && task.log_bytes > 0);
+        // One log of the update's own job leaves room for those of failed restores.
+        for (stage, task) in failed.take(left.min(LOGS_MAX - 1)) {
+            left -= 1;
+            let read = log_end(client, id, &task.host, stage.number, task.log_bytes.saturating_sub(LOG_BYTES));
+            say(format_args!("--- hearsay job log {id} --host {} --stage {}", task.host, stage.number));
+            timeout(READ_TIMEOUT, read).await.unwrap_or_default().iter().for_each(|line| say(escape(line)));
+        }
+    }
+}
+
+async fn log_end(client: &Client, id: JobId, host: &str, stage: u32, offset: u64) -> VecDeque<String> {
+    let path = format!("/api/jobs/{id}/log?host={}&stage={stage}&offset={offset}", encode(host));
+    let mut lines = VecDeque::new();
+    let Ok(mut log) = client.lines(&path).await else { return lines };
+    while let Some(line) = log.bytes().await.ok().filter(|line| !line.is_empty()) {
+        lines.drain(..lines.len().saturating_sub(LOG_LINES - 1));
+        lines.push_back(String::from_utf8_lossy(&line).trim_end().replace('\t', "  "));
+    }
+    lines
+}

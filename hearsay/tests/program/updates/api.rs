@@ -1,0 +1,121 @@
+//! Updates through the APIs of server and agent.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::os::unix::net::UnixStream;
+
+use serde_json::{Value, json};
+
+use super::Fleet;
+use crate::following::stop;
+use crate::support::until;
+
+/// Returns the status and the body.
+fn exchange(mut stream: impl Read + Write, request: &str, headers: &str, body: &Value) -> (u16, String) {
+    let body = body.to_string();
+    write!(stream, "{request} HTTP/1.0\r\nHost: localhost\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len())
+        .unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    (response[9..12].parse().unwrap(), response.split_once("\r\n\r\n").unwrap().1.to_owned())
+}
+
+impl Fleet {
+    fn login(&self, key: &str) -> String {
+        let login: toml::Table = std::fs::read_to_string(self.demo.0.path("login.toml")).unwrap().parse().unwrap();
+        login[key].as_str().unwrap().to_owned()
+    }
+
+    fn send(&self, token: &str, request: &str, body: &Value) -> (u16, String) {
+        let headers = format!("Authorization: Bearer {token}\r\n");
+        exchange(TcpStream::connect(self.login("server")).unwrap(), request, &headers, body)
+    }
+
+    /// Returns the token of a new account with these roles.
+    fn account(&self, name: &str, roles: &Value) -> String {
+        let account = json!({"name": name, "password": "a long password", "roles": roles});
+        assert_eq!(self.send(&self.login("token"), "POST /api/accounts", &account).0, 201);
+        let (_, login) = self.send("", "POST /api/login", &json!({"name": name, "password": "a long password"}));
+        serde_json::from_str::<Value>(&login).unwrap()["token"].as_str().unwrap().to_owned()
+    }
+
+    fn body(&self, more: &Value) -> Value {
+        let artifact = &self.show("1")["artifact"];
+        let mut body = json!({"name": "web", "version": "2", "kind": "archive", "artifact": artifact, "soak": "0s"});
+        body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        body
+    }
+}
+
+#[test]
+fn bad_requests_and_other_accounts_start_nothing() {
+    let fleet = Fleet::up(1);
+    let (admin, all) = (fleet.login("token"), json!({"on": "all"}));
+    for (field, value) in
+        [("colour", "red"), ("kind", "snap"), ("name", "a/b"), ("artifact", "9f"), ("artifact", &"9f".repeat(32))]
+    {
+        let (status, problem) =
+            fleet.send(&admin, "POST /api/updates", &fleet.body(&json!({"on": "all", field: value})));
+        assert!(status == 400 && problem.contains(&format!(r#""field":"{field}""#)), "{field}: {status} {problem}");
+    }
+    let viewer = fleet.account("vera", &json!({"demo": "viewer"}));
+    let operator = fleet.account("olga", &json!({"demo": "operator"}));
+    let stranger = fleet.account("sam", &json!({"other": "admin"}));
+    for (token, request, status) in [
+        (&viewer, "GET /api/updates/1", 200),
+        (&viewer, "POST /api/updates", 403),
+        (&viewer, "POST /api/updates/1/rollback", 403),
+        (&viewer, "POST /api/updates/1/cancel", 403),
+        // The artifact is not hers.
+        (&operator, "POST /api/updates", 400),
+        (&operator, "POST /api/updates/1/cancel", 409),
+        (&stranger, "GET /api/updates/1", 404),
+        (&stranger, "POST /api/updates/1/rollback", 404),
+    ] {
+        assert_eq!(fleet.send(token, request, &fleet.body(&all)).0, status, "{request}");
+    }
+    for list in ["GET /api/updates", "GET /api/components"] {
+        assert_eq!(fleet.send(&stranger, list, &all).1, "[]");
+        assert!(fleet.send(&viewer, list, &all).1.contains(r#""name":"web""#));
+    }
+    assert_eq!(fleet.demo.print(&["--json", "job", "ls"]).lines().count(), 1);
+}
+
+#[test]
+fn a_service_that_dies_later_becomes_an_event_and_a_metric() {
+    let fleet = Fleet::up(1);
+    let get = |path: &str| fleet.send(&fleet.login("token"), &format!("GET {path}"), &Value::Null).1;
+    let metric = r#"hearsay_component_healthy{host="h1",component="web"}"#;
+    assert!(get("/metrics").contains(&format!("{metric} 1\n")));
+    fleet.demo.0.write("h1.fails-1", "");
+    until("the tracker", || fleet.demo.run(&["health"]).code == Some(1));
+    assert!(get("/metrics").contains(&format!("{metric} 0\n")));
+    assert!(get("/api/events?kinds=all").contains("component.unhealthy"));
+    let released: Vec<control::model::event::Event> = serde_json::from_str(&get("/api/events")).unwrap();
+    assert!(!released.is_empty());
+    assert_eq!(fleet.versions(), "1", "the tracker never rolls back");
+    fleet.remove("h1.fails-1");
+    until("the recovery", || fleet.demo.run(&["health"]).code == Some(0));
+}
+
+#[test]
+fn an_agent_relays_an_update_of_its_own_host() {
+    let fleet = Fleet::up(2);
+    let relay = |headers: &str, body: &Value| {
+        let socket = UnixStream::connect(fleet.demo.0.path("demo/h2/agent.sock")).unwrap();
+        exchange(socket, "POST /agent/update", headers, body)
+    };
+    let (body, token) = (fleet.body(&json!({})), format!("Hearsay-Token: {}\r\n", fleet.login("token")));
+    assert_eq!(relay("", &body).0, 401);
+    assert_eq!(relay("Hearsay-Token: wrong\r\n", &body).0, 401);
+    assert_eq!(relay(&format!("Hearsay-Token: {}\r\n", fleet.account("vera", &json!({"*": "viewer"}))), &body).0, 403);
+    assert_eq!(relay(&token, &fleet.body(&json!({"on": "all"}))).0, 400);
+    for _ in 0..2 {
+        let (status, update) = relay(&format!("{token}Idempotency-Key: once\r\n"), &body);
+        assert!(status == 202 && update.starts_with(r#"{"id":2,"#), "{status} {update}");
+    }
+    assert_eq!(fleet.demo.run(&["update", "show", "2", "--follow"]).code, Some(0));
+    assert_eq!(fleet.versions(), "1 2");
+    stop(&fleet.demo, "server");
+    assert_eq!(relay(&token, &body).0, 503);
+}
