@@ -1,17 +1,20 @@
 //! The interface of the ways to install a component.
 
+use std::fs::File;
 use std::path::PathBuf;
 
 use control::installer::{Findings, Record, Side};
 use control::model::digest::Digest;
 use control::model::release::{self, Release};
 use control::model::step::Ticket;
+use rustix::process::geteuid;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::component::{Component, create_folder, delete, list};
-use super::shell::Shell;
-use super::{archive, cannot};
+use super::component::{Component, create_folder, delete};
+use super::shell::{Shell, has};
+use super::{archive, container, driver, packages};
+use crate::tasks::transfer;
 
 /// A way to install. Stopping and starting the services, the release's `check` and syncing are not its concern.
 ///
@@ -26,6 +29,11 @@ pub(super) trait Kind {
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String>;
+
+    /// Waits until it may install or restore, before any service stops.
+    fn acquire(&self, _at: &mut Bench) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Fails if the component has changed since the record was prepared.
     fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String>;
@@ -53,6 +61,10 @@ pub(super) trait Kind {
 pub(super) fn of(release: &Release) -> Result<&'static dyn Kind, String> {
     match release.kind {
         release::Kind::Archive => Ok(&archive::Archive),
+        release::Kind::Apt => Ok(&packages::APT),
+        release::Kind::Dnf => Ok(&packages::DNF),
+        release::Kind::Container => Ok(&container::Containers),
+        release::Kind::Driver => Ok(&driver::Driver),
         other => Err(format!("this agent cannot install the kind {}: upgrade it", other.name())),
     }
 }
@@ -61,20 +73,30 @@ pub(super) fn of(release: &Release) -> Result<&'static dyn Kind, String> {
 pub(super) struct Bench {
     pub(super) component: Component,
     pub(super) shell: Shell,
+    /// A lock of the package manager, which is held while packages change.
+    pub(super) guard: Option<File>,
 }
 
 impl Bench {
-    /// Fetches and verifies an artifact. The file is deleted at the end of the step, unless it was moved away.
+    /// Fetches and verifies an artifact. The file is deleted by the next download and after preparing, unless it was moved away.
     pub(super) fn download(&mut self, artifact: &Digest) -> Result<PathBuf, String> {
         let folder = self.component.state("downloads");
+        delete(&folder)?;
         create_folder(&folder, 0o700)?;
-        // An interrupted download of the same artifact is resumed.
-        let names = list(&folder).map_err(cannot("read", &folder))?;
-        let mut others = names.iter().filter(|name| !name.contains(artifact.as_str()));
-        others.try_for_each(|name| delete(&folder.join(name)))?;
         let file = folder.join(artifact.as_str());
         self.shell.say(&format!("downloading {}", &artifact.as_str()[..12]));
-        Err(format!("this agent cannot fetch {}", file.display()))
+        transfer::fetch(self.component.data(), artifact, &file, &mut |line| self.shell.say(line))?;
+        Ok(file)
+    }
+}
+
+/// Fails unless the agent is root and has these programs.
+pub(super) fn require(release: &Release, programs: &[&str]) -> Result<(), String> {
+    let kind = release.kind.name();
+    match programs.iter().find(|program| !has(program)) {
+        Some(program) => Err(format!("this host has no {program}, which the kind {kind} needs: install it")),
+        None if !geteuid().is_root() => Err(format!("the kind {kind} needs an agent that runs as root")),
+        None => Ok(()),
     }
 }
 

@@ -1,16 +1,22 @@
 //! The steps of updates on this machine. `control::installer` decides their order.
 //!
 //! - `site` is the machine as the installer sees it. It hands the work to a `kind`, and to `services`.
+//! - The kinds are `archive` with its `hooks`, `packages`, `container` with `docker`, and `driver` with `module`.
 //! - `component` is the folder with the records, which are `reserved` files, and its `lock`s.
 //! - `shell` runs commands, and `output` takes what they and their daemons write.
 //! - In the agent, `report` reads the facts, and `tracker` starts health checks and recoveries.
 
 mod archive;
 mod component;
+mod container;
+mod docker;
+mod driver;
 mod hooks;
 mod kind;
 mod lock;
+mod module;
 mod output;
+mod packages;
 pub(super) mod report;
 mod reserved;
 mod services;

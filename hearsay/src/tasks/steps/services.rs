@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::PathBuf;
 
+use super::component::Component;
 use super::shell::{Shell, has, tool};
 
 /// The state of a unit.
@@ -64,27 +65,42 @@ fn change(shell: &mut Shell, verb: &str, doing: &str, names: &[String]) -> Resul
     shell.run(&name, tool("systemctl", &["--no-ask-password", verb, "--"]).args(names)).map(drop)
 }
 
-/// Requires the units to be active, without a restart since the check that wrote the file `counters`.
-pub(super) fn check(shell: &mut Shell, names: &[String], counters: &Path) -> Result<(), String> {
+/// Requires the units to be active, without a restart since the last check.
+pub(super) fn check(shell: &mut Shell, names: &[String], restarts: &Restarts) -> Result<(), String> {
     let units = show(shell, names)?;
-    let read = || serde_json::from_slice(&fs::read(counters).ok()?).ok();
-    let before: BTreeMap<String, u64> = read().unwrap_or_default();
-    let mut now = before.clone();
-    now.extend(units.iter().map(|unit| (unit.name.clone(), unit.restarts)));
-    if now != before {
-        // A full disk costs the comparison, not the check.
-        let _ = fs::write(counters, serde_json::to_vec(&now).unwrap_or_default());
-    }
-    units.iter().try_for_each(|unit| judge(unit, before.get(&unit.name).copied()))
+    let verdicts: Vec<_> = units.iter().map(|unit| judge(unit, restarts.note(&unit.name, unit.restarts))).collect();
+    verdicts.into_iter().collect()
 }
 
-fn judge(unit: &Unit, restarts_before: Option<u64>) -> Result<(), String> {
-    let Unit { name, state, restarts, .. } = unit;
+/// The file with the restart counters at a component's last check.
+pub(super) struct Restarts(PathBuf);
+
+impl Restarts {
+    pub(super) fn of(component: &Component) -> Self {
+        Self(component.state("restarts"))
+    }
+
+    /// Saves a counter. Returns whether it shows a new restart.
+    pub(super) fn note(&self, name: &str, count: u64) -> bool {
+        let read = || serde_json::from_slice(&fs::read(&self.0).ok()?).ok();
+        let mut counters: BTreeMap<String, u64> = read().unwrap_or_default();
+        let before = counters.insert(name.to_owned(), count);
+        if before == Some(count) {
+            return false;
+        }
+        // A full disk costs the next comparison, not the check.
+        let _ = fs::write(&self.0, serde_json::to_vec(&counters).unwrap_or_default());
+        // A start by hand resets the counter.
+        before.is_some() && count > 0
+    }
+}
+
+fn judge(unit: &Unit, has_restarted: bool) -> Result<(), String> {
+    let Unit { name, state, .. } = unit;
     if !unit.is_active() {
         return Err(if unit.exists { format!("{name} is {state}") } else { format!("there is no unit {name}") });
     }
-    // A start by hand resets the counter.
-    if *restarts > 0 && restarts_before.is_some_and(|before| before != *restarts) {
+    if has_restarted {
         return Err(format!("{name} ended, and systemd restarted it"));
     }
     Ok(())
@@ -126,10 +142,13 @@ mod tests {
                     NRestarts=0\nLoadState=loaded\nActiveState=failed\n";
         let names = ["a", "b", "c", "d"].map(str::to_owned);
         let units = parse(&names[..3], text).unwrap();
-        assert_eq!([None, Some(2)].map(|before| judge(&units[0], before)), [Ok(()), Ok(())]);
-        assert_eq!(judge(&units[0], Some(1)).unwrap_err(), "a ended, and systemd restarted it");
-        assert_eq!(judge(&units[1], None).unwrap_err(), "there is no unit b");
-        assert_eq!(judge(&units[2], None).unwrap_err(), "c is failed");
+        assert_eq!((units[0].restarts, judge(&units[0], false)), (2, Ok(())));
+        let folder = tempfile::tempdir().unwrap();
+        let restarts = Restarts(folder.path().join("restarts"));
+        assert_eq!([2, 2, 3, 3, 0, 1].map(|count| restarts.note("a", count)), [false, false, true, false, false, true]);
+        assert_eq!(judge(&units[0], true).unwrap_err(), "a ended, and systemd restarted it");
+        assert_eq!(judge(&units[1], false).unwrap_err(), "there is no unit b");
+        assert_eq!(judge(&units[2], false).unwrap_err(), "c is failed");
         assert!(parse(&names, text).unwrap_err().contains("nothing about d"));
     }
 }

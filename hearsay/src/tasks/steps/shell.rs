@@ -85,6 +85,28 @@ impl Shell {
         (self.limit, self.deadline) = (limit, Instant::now() + limit);
     }
 
+    /// Tries to get the lock of another program, for at most half of the remaining time.
+    pub(super) fn await_lock<T>(
+        &mut self,
+        program: &str,
+        take: impl Fn() -> Result<Option<T>, String>,
+    ) -> Result<T, String> {
+        let end = Instant::now() + self.deadline.saturating_duration_since(Instant::now()) / 2;
+        let mut is_first = true;
+        loop {
+            if let Some(taken) = take()? {
+                return Ok(taken);
+            }
+            if Instant::now() >= end {
+                return Err(format!("another program keeps the lock of {program}: wait for it, or raise --timeout"));
+            }
+            if std::mem::take(&mut is_first) {
+                self.say(&format!("waiting for the lock of {program}"));
+            }
+            std::thread::sleep(LOOK * 10);
+        }
+    }
+
     /// Runs a command that must succeed, and shows its output.
     pub(super) fn run(&mut self, name: &str, command: &mut Command) -> Result<String, String> {
         self.execute(name, command, Mode::Shown)?.success(name)

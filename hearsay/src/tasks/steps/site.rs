@@ -18,6 +18,7 @@ use serde::Deserialize;
 use super::component::{Component, delete, list};
 use super::kind::{self, Bench, details, short};
 use super::output::Output;
+use super::services::Restarts;
 use super::shell::{self, Shell};
 use super::{cannot, lock, report, services};
 use crate::tasks::machine::{Folder, Machine};
@@ -51,7 +52,7 @@ impl Site {
     pub(super) fn new(component: Component, order: Option<&Path>) -> Result<Self, String> {
         let shell = Shell::new(component.path(), Output::new(component.state("output.log"), order.is_some()))?;
         let order = order.map(Path::to_owned);
-        Ok(Self { at: Bench { component, shell }, order, begin: Instant::now(), locks: Vec::new() })
+        Ok(Self { at: Bench { component, shell, guard: None }, order, begin: Instant::now(), locks: Vec::new() })
     }
 
     /// Releases the locks before the process ends.
@@ -151,12 +152,12 @@ impl Surroundings for Site {
             new.services.iter().chain(old.filter(|name| !new.services.contains(name))).cloned().collect();
         let running = services::running(&mut self.at.shell, &names)?;
         let findings = kind.prepare(&mut self.at, ticket, new, current);
+        let _ = delete(&self.at.component.state("downloads"));
         if findings.is_err() {
             let _ = delete(&self.at.component.releases().join(ticket.as_str()));
         }
         let mut findings = findings?;
         findings.details["running"] = running.into();
-        delete(&self.at.component.state("downloads"))?;
         let releases = self.at.component.releases();
         File::open(&releases).and_then(|folder| Ok(syncfs(folder)?)).map_err(cannot("write", &releases))?;
         Ok(findings)
@@ -180,13 +181,18 @@ impl Surroundings for Site {
 
     async fn confirm(&mut self, record: &Record) -> Result<(), String> {
         self.at.shell.allow(record.release.timeout);
-        kind::of(&record.release)?.confirm(&mut self.at, record)
+        let kind = kind::of(&record.release)?;
+        if !record.findings.is_identical {
+            kind.acquire(&mut self.at)?;
+        }
+        kind.confirm(&mut self.at, record)
     }
 
     async fn install(&mut self, record: &Record) -> Result<(), String> {
-        self.at.shell.allow(record.release.timeout);
+        // The time of `confirm` goes on, so that waiting for a lock does not exceed the order's limit.
         let changed = self.change(record);
         if changed.is_ok() {
+            self.at.guard = None;
             self.say("checking health");
         } else if let Err(error) = shell::kill(Vec::new(), || processes::below(getpid())) {
             self.say(&format!("warning: {error}"));
@@ -203,10 +209,12 @@ impl Surroundings for Site {
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
         self.at.shell.allow(record.release.timeout);
         let (Common { running }, names) = (details(record)?, &record.release.services);
+        kind::of(&record.release)?.acquire(&mut self.at)?;
         if let Err(error) = services::stop(&mut self.at.shell, names) {
             self.say(&format!("warning: {error}"));
         }
         kind::of(&record.release)?.restore(&mut self.at, record)?;
+        self.at.guard = None;
         // The scripts of a package start its services.
         let stopped: Vec<String> = names.iter().filter(|name| !running.contains(name)).cloned().collect();
         services::stop(&mut self.at.shell, &stopped)?;
@@ -223,7 +231,7 @@ impl Surroundings for Site {
         let is_foreign = side == Side::Old && record.old_release.is_none();
         let names = if is_foreign { details::<Common>(record)?.running } else { release.services.clone() };
         self.at.shell.allow(CHECK_TIME);
-        services::check(&mut self.at.shell, &names, &self.at.component.state("restarts"))?;
+        services::check(&mut self.at.shell, &names, &Restarts::of(&self.at.component))?;
         self.at.shell.allow(CHECK_TIME);
         kind::of(release)?.check(&mut self.at, record, side)?;
         let Some(check) = &release.check else { return Ok(()) };
