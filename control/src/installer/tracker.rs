@@ -159,3 +159,79 @@ impl Tracker {
         ready.min_by_key(|(_, plan)| plan.due)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::installer::{FORMAT, Findings};
+    use crate::model::release::{Kind, Release};
+
+    fn record(number: u64, phase: Phase) -> Record {
+        Record {
+            format: FORMAT,
+            ticket: number.into(),
+            number,
+            phase,
+            release: Release::new("web", &number.to_string(), Kind::Archive),
+            old_release: None,
+            findings: Findings::default(),
+            was_healthy: true,
+            mark: None,
+            recoveries: 0,
+        }
+    }
+
+    fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn only_consecutive_failures_count_and_a_change_starts_afresh() {
+        let mut records = vec![record(1, Phase::Installed)];
+        let mut verdict = Verdict::default();
+        let states = [false, true, false, false].map(|passes| {
+            verdict = verdict.after(&records, if passes { Ok(()) } else { Err("down".to_owned()) });
+            describe(&records, &verdict, false).unwrap().state
+        });
+        assert_eq!(states, [Health::Healthy, Health::Healthy, Health::Healthy, Health::Unhealthy]);
+
+        records.push(record(2, Phase::Installing));
+        let mut state = |phase, was_healthy, is_changing| {
+            (records[1].phase, records[1].was_healthy) = (phase, was_healthy);
+            describe(&records, &verdict, is_changing).map(|component| (component.version, component.state)).unwrap()
+        };
+        assert_eq!(state(Phase::Installing, true, true), ("1".to_owned(), Health::Unhealthy));
+        assert_eq!(state(Phase::Installing, true, false), ("2".to_owned(), Health::Inconsistent));
+        assert_eq!(state(Phase::Installed, true, false), ("2".to_owned(), Health::Healthy));
+        assert_eq!(state(Phase::Restored, true, false), ("1".to_owned(), Health::Healthy));
+        assert_eq!(state(Phase::Restored, false, false), ("1".to_owned(), Health::Unhealthy));
+    }
+
+    #[test]
+    fn checks_begin_soon_and_only_some_run_at_once() {
+        let mut tracker = Tracker::default();
+        assert_eq!(tracker.due(), None);
+        let observe = |tracker: &mut Tracker, name, now| tracker.observe(name, &[record(1, Phase::Installed)], now);
+        ["a", "b", "c", "d", "e"].into_iter().for_each(|name| observe(&mut tracker, name, at(0)));
+        assert_eq!((tracker.next(at(1)), tracker.due()), (None, Some(FIRST_CHECK)));
+        assert_eq!(std::iter::from_fn(|| tracker.next(at(2))).count(), CHECKS_MAX);
+        ["a", "b"].into_iter().for_each(|name| tracker.end(name, at(3)));
+        observe(&mut tracker, "a", at(3));
+        assert_eq!((tracker.next(at(3)), tracker.due()), (Some(("e".to_owned(), Duty::Check)), Some(at(63))));
+    }
+
+    #[test]
+    fn recoveries_are_a_minute_apart_and_end_after_three() {
+        let (mut tracker, mut records) = (Tracker::default(), [record(1, Phase::Installing)]);
+        tracker.observe("web", &records, at(0));
+        let mut times = Vec::new();
+        while let Some(now) = tracker.due() {
+            assert_eq!(tracker.next(now), Some(("web".to_owned(), Duty::Recover)));
+            times.push(now);
+            (records[0].phase, records[0].recoveries) = (Phase::Restoring, records[0].recoveries + 1);
+            tracker.end("web", now);
+            tracker.observe("web", &records, now);
+        }
+        assert_eq!(times, [0, 60, 120].map(at));
+    }
+}

@@ -270,7 +270,7 @@ fn a_full_disk_refuses_orders_and_loses_no_result() {
 }
 
 /// A disk that is removed at the end of its test.
-struct Mounted(String);
+pub(crate) struct Mounted(pub(crate) String);
 
 impl Drop for Mounted {
     fn drop(&mut self) {

@@ -1,0 +1,103 @@
+//! Steps that are cancelled, killed, or short of disk space.
+
+use std::fs;
+use std::process::Command;
+
+use rustix::process::{Pid, kill_process};
+
+use super::{Host, is_alive, reason};
+use crate::following::{finish, stop};
+use crate::support::{Signal, until};
+
+/// A hook that notes its step and itself, and waits for the file `go`.
+const GATE: &str = "echo $PPID >step; echo $$ >hook; until [ -e go ]; do sleep 0.1; done; echo finished >>trace";
+
+fn kill(pid: &str) {
+    kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+}
+
+#[test]
+fn an_installation_defers_restores_and_finishes_its_hook_when_cancelled() {
+    let host = Host::up();
+    let mut update = host.update(1, [GATE, "", "echo undone >>trace"]);
+    update.release.soak = std::time::Duration::from_secs(600);
+    host.run(&update.prepare());
+    let install = host.start(&update.install());
+    host.await_file("root/hook");
+    let later = finish(host.start(&update.restore()));
+    assert!(reason(&later).contains("75"), "{later:?}");
+    assert_eq!(host.state(), "");
+
+    host.0.run(&["job", "cancel", "2"]);
+    until("the cancellation", || host.0.0.path("demo/h1/orders/2/cancel").exists());
+    fs::write(host.path("root/go"), "").unwrap();
+    let ended = finish(install);
+    assert!(ended.out.contains("h1  CANCELED"), "{ended:?}");
+    assert_eq!(host.read("root/trace"), "finished\nundone\n");
+}
+
+#[test]
+fn the_agent_undoes_a_killed_step() {
+    let host = Host::up();
+    host.install(&host.update(1, [""; 3]));
+    let update = host.update(2, [GATE, "", "echo undoing >>trace; until [ -e on ]; do sleep 0.1; done"]);
+    host.run(&update.prepare());
+    let install = host.start(&update.install());
+    let hook = host.await_file("root/hook");
+    kill(&host.await_file("root/step"));
+    assert_eq!(reason(&finish(install)), "interrupted by signal 9");
+    host.await_file("root/trace");
+    assert_eq!(host.state(), "2 inconsistent its installation did not finish");
+    assert!(!is_alive(&hook));
+
+    // The server's restore waits for the agent's, and has nothing left to do.
+    let restore = host.start(&update.restore());
+    until("its start", || host.0.0.path("demo/h1/orders/5/command").exists());
+    fs::write(host.path("root/on"), "").unwrap();
+    assert_eq!(finish(restore).code, Some(0));
+    assert_eq!(
+        [host.state(), host.read("root/trace"), host.read("root/current/version")],
+        ["1 healthy", "undoing\n", "1"]
+    );
+}
+
+#[test]
+fn a_starting_agent_undoes_an_unfinished_record() {
+    let host = Host::up();
+    let update = host.update(1, [GATE, "", "echo undone $HEARSAY_HOST >>trace"]);
+    host.run(&update.prepare());
+    let install = host.start(&update.install());
+    let hook = host.await_file("root/hook");
+    stop(&host.0, "h1");
+    kill(&host.await_file("root/step"));
+    host.0.print(&["demo", "up", "1"]);
+    finish(install);
+    assert_eq!(host.await_file("root/trace"), "undone h1");
+    host.await_state("");
+    assert!(!is_alive(&hook));
+}
+
+#[test]
+fn a_restore_works_on_a_full_disk() {
+    let host = Host::up();
+    let disk = host.path("");
+    fs::create_dir_all(&disk).unwrap();
+    if !Command::new("mount")
+        .args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"])
+        .arg(&disk)
+        .output()
+        .unwrap()
+        .status
+        .success()
+    {
+        // Only root can make a small disk.
+        return;
+    }
+    let _disk = crate::tasks::Mounted(disk.to_str().unwrap().to_owned());
+    host.install(&host.update(1, [""; 3]));
+    let update = host.update(2, ["cat /dev/zero >filler", "", ""]);
+    host.run(&update.prepare());
+    assert!(host.fail(&update.install()).contains("No space left"));
+    assert_eq!([host.state(), host.read("root/current/version")], ["1 healthy", "1"]);
+    assert!(host.read("state/0000000000000002.json").contains(r#""phase":"restored""#));
+}

@@ -1,0 +1,53 @@
+//! Health between updates.
+
+use std::fs;
+
+use super::Host;
+use crate::following::stop;
+
+#[test]
+fn two_failures_in_a_row_reach_the_server_and_survive_the_agent() {
+    let host = Host::up();
+    let check = "[ -e ill ] || exit 0; echo $HEARSAY_HOST >>failures; echo no answer; exit 1";
+    host.install(&host.update(1, ["", check, "echo >undone"]));
+    fs::write(host.path("root/ill"), "").unwrap();
+    let unhealthy = "1 unhealthy health_check.sh exited with code 1: no answer";
+    host.await_state(unhealthy);
+    assert!(host.read("root/failures").starts_with("h1\nh1\n"));
+
+    stop(&host.0, "h1");
+    host.0.print(&["demo", "up", "1"]);
+    assert_eq!(host.state(), unhealthy);
+    fs::remove_file(host.path("root/ill")).unwrap();
+    host.await_state("1 healthy");
+    assert!(!host.path("root/undone").exists());
+}
+
+#[test]
+fn a_failure_without_rollback_is_unhealthy_at_once() {
+    let host = Host::up();
+    let mut update = host.update(1, ["exit 1", "exit 1", ""]);
+    update.release.no_rollback = true;
+    host.run(&update.prepare());
+    assert_eq!(host.fail(&update.install()), "installation failed: install_update.sh exited with code 1");
+    assert!(host.state().starts_with("1 unhealthy"));
+}
+
+#[test]
+fn a_stored_record_is_read_and_a_damaged_one_is_reported() {
+    let host = Host::up();
+    let restart = |record: &str| {
+        stop(&host.0, "h1");
+        fs::create_dir_all(host.path("state")).unwrap();
+        fs::write(host.path("state/0000000000000002.json"), record).unwrap();
+        host.0.print(&["demo", "up", "1"]);
+    };
+    restart(include_str!("../../samples/record-1.json"));
+    crate::support::until("its version", || host.state().starts_with("2 "));
+    assert_eq!(host.facts()["previous"]["0000000000000002"], "1");
+
+    restart("{");
+    crate::support::until("the damage", || host.state().starts_with("unknown inconsistent cannot read"));
+    assert!(host.fail(&host.update(3, [""; 3]).prepare()).ends_with("Repair it, or move it away"));
+    assert_eq!(host.read("state/0000000000000002.json"), "{");
+}
