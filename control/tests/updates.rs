@@ -280,6 +280,16 @@ fn an_absent_host_owes_across_restarts_and_restores_on_its_return() {
 }
 
 #[test]
+fn a_host_that_returns_and_waits_for_its_turn_is_not_deferred() {
+    let mut server = rolling_back();
+    server.disconnect("h2");
+    server.sleep(15);
+    assert!(server.update(1).hosts[1].deferred);
+    server.connect("h2", 0);
+    assert_eq!((server.doing().as_str(), server.update(1).hosts[1].deferred), ("h1 roll, h3 roll", false));
+}
+
+#[test]
 fn a_restore_that_asks_for_later_is_repeated_ever_more_slowly() {
     let mut server = rolling_back();
     server.succeed("h1 h2");

@@ -168,7 +168,7 @@ impl Fleet {
             row.state = if self.engine.host_row(&row.host).is_some() { HostState::Owed } else { HostState::Removed };
             (row.failed_restores, row.reason) = (0, None);
         }
-        let reason = format!("rolled back by {who}");
+        let reason = format!("requested by {who}");
         self.record(now, who, "update.rolling_back", Some(id), None, reason.clone());
         saved.update.reason.get_or_insert(reason);
         (saved.update.state, saved.update.ended_at) = (State::RollingBack, None);

@@ -105,12 +105,14 @@ impl Fleet {
     /// A session of a host has begun or ended. A host that returns need not wait for its postponed restore.
     pub(super) fn on_session(&mut self, _: Now, host: &str) {
         let is_connected = self.engine.absent_since(host).is_none();
-        for (&id, rollout) in &mut self.rollouts {
-            let Some(member) = rollout.members.get_mut(host).filter(|it| it.row.state == HostState::Owed) else {
-                continue;
-            };
+        for id in self.updates_of(host) {
+            let member = self.rollouts.get_mut(&id).and_then(|rollout| rollout.members.get_mut(host));
+            let Some(member) = member.filter(|member| member.row.state == HostState::Owed) else { continue };
             if is_connected && member.postponed > 0 {
                 member.retry_at = Duration::ZERO;
+            }
+            if is_connected && member.row.deferred {
+                self.change_host(id, host, |row| (row.deferred, row.reason) = (false, None));
             }
             self.touched.insert(id);
         }

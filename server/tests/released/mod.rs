@@ -104,6 +104,29 @@ async fn the_options_in_schema_2_open_whole() {
     server.end().await;
 }
 
+#[tokio::test]
+async fn the_debt_in_schema_3_opens_whole() {
+    let data = tempfile::tempdir().unwrap();
+    let database = rusqlite::Connection::open(data.path().join("hearsay.db")).unwrap();
+    database.execute_batch(include_str!("schema-3.sql")).unwrap();
+    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let client = Client::login(&server, data.path()).await;
+    let updates = client.get("/api/updates").await;
+    assert_eq!(
+        select(&updates, &["name", "version", "kind", "check", "soak", "state", "reason", "jobs"]),
+        json!([["web", "1.0", "archive", "true", "0s", "ROLLING_BACK", "requested by admin", [1, 2]]])
+    );
+    assert_eq!(
+        select(&updates[0]["hosts"], &["host", "state", "canary", "deferred"]),
+        json!([["h1", "owed", true, true], ["h2", "restored", false, false]])
+    );
+    let components = client.get("/api/components").await;
+    assert_eq!(select(&components, &["host", "name", "version", "state"]), json!([["h1", "web", "1.0", "unknown"]]));
+    let (status, refusal) = client.send("POST", "/api/updates/1/cancel", &[], &Value::Null).await;
+    assert!(status == 409 && refusal["detail"].as_str().unwrap().contains("is rolling back"), "{refusal}");
+    server.end().await;
+}
+
 async fn check_jobs(client: &Client) {
     assert_eq!(
         select(&client.get("/api/jobs").await, &["id", "name", "state", "reason", "author", "exclusive"]),

@@ -103,7 +103,7 @@ fn one_failure_brings_back_the_old_version_everywhere() {
 
     // The failed update does not count as a step.
     let undone = fleet.demo.run(&["update", "rollback", "1"]);
-    assert_eq!(last_line(&undone), (Some(0), "update 1 ROLLED_BACK: 3 restored; rolled back by admin"));
+    assert_eq!(last_line(&undone), (Some(0), "update 1 ROLLED_BACK: 3 restored; requested by admin"));
     assert_eq!(fleet.versions(), "  ");
     assert!(fleet.demo.run(&["health", "web"]).error.contains("no host has the component"));
 }
