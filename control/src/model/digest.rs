@@ -18,6 +18,12 @@ impl Digest {
     pub fn as_str(&self) -> &str {
         &self.0
     }
+
+    /// Returns the hash.
+    #[must_use]
+    pub fn to_bytes(&self) -> [u8; 32] {
+        std::array::from_fn(|i| u8::from_str_radix(&self.0[2 * i..2 * i + 2], 16).expect("the digits are checked"))
+    }
 }
 
 impl From<[u8; 32]> for Digest {

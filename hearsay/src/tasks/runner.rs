@@ -12,7 +12,7 @@ use rustix::process::setsid;
 
 use super::machine::{Folder, Machine};
 use super::task::{Stop, Task};
-use super::{exec, file, reboot, script};
+use super::{exec, file, reboot, script, transfer};
 use crate::error::Error;
 
 #[derive(Debug, clap::Args)]
@@ -52,11 +52,19 @@ fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
     let Work { action, options, .. } =
         Work::from_json(&task.order.action).map_err(|error| format!("this version cannot read the action: {error}"))?;
     if let (Some(step), Action::Exec(exec)) = (Step::from_action(&action), &action) {
-        return exec::run_step(step, exec, &options, task);
+        return match step {
+            // The runner does these itself, as it does `file`, so it could not honour an option such as `user`.
+            Step::Put(_) | Step::Get(_) if !options.names().is_empty() => {
+                Err(format!("`{step}` takes no options of `exec`: remove them").into())
+            }
+            Step::Put(put) => file::put(&put, task).map(|()| 0),
+            Step::Get(get) => transfer::get(&get, task).map(|()| 0),
+            step => exec::run_step(step, exec, &options, task),
+        };
     }
     match action {
         Action::Exec(exec) => exec::run(&exec, &options, task),
-        Action::File(file) => file::run(&file, options.owner.as_deref(), task).map(|()| 0),
+        Action::File(file) => file::run(&file, None, options.owner.as_deref(), task).map(|()| 0),
         Action::Reboot(_) => reboot::run(task),
     }
 }
@@ -64,7 +72,11 @@ fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
 /// Undoes what the dead runner of an order left half done.
 pub(super) fn recover(folder: &Folder<'_>) -> Result<(), String> {
     let order = folder.read_order().map_err(|error| format!("cannot read the order to undo it: {error}"))?;
-    match Work::from_json(&order.action) {
+    let work = Work::from_json(&order.action);
+    if let Some(Step::Put(put)) = work.as_ref().ok().and_then(|work| Step::from_action(&work.action)) {
+        return file::recover_put(&put, folder.path());
+    }
+    match work {
         Ok(Work { action: Action::File(file), .. }) if !file.dry_run => file::recover(&file, folder.path()),
         Ok(Work { options, .. }) if options.script.is_some() => script::remove_left(folder.path()),
         _ => Ok(()),

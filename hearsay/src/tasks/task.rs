@@ -94,6 +94,15 @@ impl<'a> Task<'a> {
         Ok(())
     }
 
+    /// Fails if the order is cancelled or its time is over. For long work of the runner itself.
+    pub(super) fn check_stop(&self) -> Result<(), Stop> {
+        self.check_cancel("cancelled")?;
+        if self.time_left().is_zero() {
+            return Err(format!("the task took longer than {} s", self.order.timeout_seconds).into());
+        }
+        Ok(())
+    }
+
     /// Waits for a cancellation or until a source is readable, at most for `time`. It may return earlier. Returns which
     /// sources are readable.
     pub(super) fn wait<const N: usize>(&mut self, time: Duration, sources: [Option<BorrowedFd<'_>>; N]) -> [bool; N] {

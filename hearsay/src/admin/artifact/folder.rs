@@ -3,13 +3,16 @@
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufWriter, Read as _};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
-use control::model::step::transfer::{ENTRIES_MAX, SIZE_MAX};
+use control::model::step::transfer::ENTRIES_MAX;
 use tar::{Builder, EntryType, Header};
 
-use super::source::{Source, Spool, changed, is_unchanged, too_large, unreadable};
+use super::source::{Source, Spool, changed, is_unchanged, unreadable};
 use crate::error::Error;
+
+/// Most bytes of all files. Hosts unpack no more.
+const BYTES_MAX: u64 = 32 << 30;
 
 pub(in crate::admin) fn pack(root: &Path) -> Result<Source, Error> {
     let entries = list(root)?;
@@ -17,8 +20,7 @@ pub(in crate::admin) fn pack(root: &Path) -> Result<Source, Error> {
     for (path, metadata) in &entries {
         append(&mut archive, &root.join(path), path, metadata)?;
     }
-    let spool =
-        archive.into_inner().and_then(|buffer| Ok(buffer.into_inner().map_err(io::IntoInnerError::into_error)?));
+    let spool = archive.into_inner().and_then(|buffer| buffer.into_inner().map_err(io::IntoInnerError::into_error));
     spool.map_err(Error::failed)?.finish()
 }
 
@@ -37,7 +39,10 @@ fn list(root: &Path) -> Result<Vec<(PathBuf, Metadata)>, Error> {
                 folders.push(path.clone());
             } else if metadata.is_file() {
                 bytes = bytes.saturating_add(metadata.len());
-            } else if !metadata.is_symlink() {
+            } else if metadata.is_symlink() {
+                let target = fs::read_link(entry.path()).map_err(|error| cannot_read(&entry.path(), error))?;
+                check_link(&entry.path(), &target, folder.components().count())?;
+            } else {
                 return Err(Error::Usage(format!(
                     "{} is no file, folder or link: move it away",
                     entry.path().display()
@@ -49,11 +54,25 @@ fn list(root: &Path) -> Result<Vec<(PathBuf, Metadata)>, Error> {
             }
         }
     }
-    if bytes > SIZE_MAX {
-        return Err(Error::Usage(too_large(&root.display().to_string())));
+    if bytes > BYTES_MAX {
+        return Err(Error::Usage(format!("{} has more than {} GiB: split it", root.display(), BYTES_MAX >> 30)));
     }
     entries.sort_by(|(one, _), (other, _)| one.cmp(other));
     Ok(entries)
+}
+
+/// Refuses a link that no host would unpack. `depth` is the number of folders between it and the top.
+fn check_link(link: &Path, target: &Path, depth: usize) -> Result<(), Error> {
+    let parts = || target.components().filter(|&part| part != Component::CurDir);
+    let up = parts().take_while(|&part| part == Component::ParentDir).count();
+    if up <= depth && parts().skip(up).all(|part| matches!(part, Component::Normal(_))) {
+        return Ok(());
+    }
+    Err(Error::Usage(format!(
+        "{} is a link to {}, which may lead out of the folder: make it relative, or replace it by a copy",
+        link.display(),
+        target.display()
+    )))
 }
 
 fn append(archive: &mut Builder<BufWriter<Spool>>, from: &Path, path: &Path, metadata: &Metadata) -> Result<(), Error> {

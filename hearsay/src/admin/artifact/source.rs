@@ -177,7 +177,7 @@ pub(super) fn unreadable(name: &str, error: &io::Error) -> Error {
     Error::Usage(format!("cannot read {name}: {error}"))
 }
 
-pub(super) fn too_large(name: &str) -> String {
+fn too_large(name: &str) -> String {
     format!("{name} has more than {} GiB: split it", SIZE_MAX >> 30)
 }
 

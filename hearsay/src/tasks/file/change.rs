@@ -7,7 +7,7 @@
 //! ```
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
@@ -34,17 +34,17 @@ pub(super) struct Change<'a> {
 
 /// The data needed to undo a change.
 #[derive(Debug, Serialize, Deserialize)]
-struct Journal {
+pub(super) struct Journal {
     /// The random part of the temporary names.
-    id: String,
-    way_back: WayBack,
+    pub(super) id: String,
+    pub(super) way_back: WayBack,
     /// SHA-256 of the new content.
-    content: [u8; 32],
+    pub(super) content: [u8; 32],
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum WayBack {
+pub(super) enum WayBack {
     /// There is no check, so the new file is final.
     None,
     /// The old file is kept.
@@ -58,31 +58,32 @@ impl<'a> Change<'a> {
         Self { target, lock, journal: None, is_installed: false }
     }
 
-    /// Puts the new file in its place, and returns its mode. Only with `has_check` can that be undone.
-    pub(super) fn install(&mut self, old: Option<&Old>, wanted: &Wanted<'_>, has_check: bool) -> io::Result<u32> {
+    /// Puts the new file in its place, and returns its mode. `fill` writes its content. Only with `has_check` can
+    /// that be undone.
+    pub(super) fn install(
+        &mut self,
+        old: Option<&Old>,
+        wanted: &Wanted<'_>,
+        has_check: bool,
+        fill: impl FnOnce(&mut File) -> io::Result<()>,
+    ) -> io::Result<u32> {
         let way_back = match (has_check, old) {
             (false, _) => WayBack::None,
             (true, Some(_)) => WayBack::Restore,
             (true, None) => WayBack::Remove,
         };
-        let journal = Journal { id: names::random()?, way_back, content: Sha256::digest(wanted.content).into() };
+        let journal = Journal { id: names::random()?, way_back, content: wanted.content.digest() };
         self.lock.write(&serde_json::to_vec(&journal)?)?;
-        let (path, [new, kept]) = (&self.target.path, self.journal.insert(journal).paths(self.target));
-        if let (WayBack::Restore, Some(old)) = (way_back, old)
-            && fs::hard_link(path, &kept).is_err()
-        {
-            // Some file systems have no hard links.
-            create(&new, &old.file, Some(old), &Wanted { mode: None, owner: Default::default(), ..*wanted })?;
-            fs::rename(&new, &kept)?;
+        let journal = self.journal.insert(journal);
+        if let (WayBack::Restore, Some(old)) = (way_back, old) {
+            journal.keep(self.target, old, wanted)?;
         }
-        let mode = create(&new, wanted.content.as_bytes(), old, wanted)?;
+        let [new, _] = journal.paths(self.target);
+        let mode = create(&new, fill, old, wanted)?;
         if has_check {
             self.target.sync()?;
         }
-        fs::rename(&new, path).map_err(|error| match error.kind() {
-            ErrorKind::ResourceBusy => io::Error::other("it is a mount point (write the file that is mounted there)"),
-            _ => error,
-        })?;
+        put_in_place(&new, &self.target.path)?;
         self.is_installed = true;
         Ok(mode)
     }
@@ -119,26 +120,43 @@ pub(super) fn undo_abandoned(target: &Target, journal: &[u8]) -> io::Result<Opti
     }
     let journal = serde_json::from_slice(journal).ok().filter(|journal: &Journal| names::is_part(&journal.id));
     let journal = journal.ok_or_else(|| io::Error::other("it has an unknown content"))?;
-    let ([new, kept], now) = (journal.paths(target), digest(&target.path)?);
-    let is_open = match journal.way_back {
-        WayBack::None => false,
-        WayBack::Restore => !stored::is_missing(&kept),
-        WayBack::Remove => now.is_some(),
-    };
-    let mut warning = None;
-    if is_open && now.is_none_or(|now| now == journal.content) {
-        journal.restore(target)?;
-    } else if is_open && now != digest(&kept)? {
-        let old = if kept.exists() { format!(": the former file is {}", kept.display()) } else { String::new() };
-        warning = Some(format!("{} was written after an unchecked change, and stays{old}", target.path.display()));
-    }
-    if warning.is_some() { remove(&new) } else { journal.discard(target) }?;
-    Ok(warning)
+    journal.undo_unless_written(target)
 }
 
 impl Journal {
+    /// Undoes a change that may have got to any step. A file that somebody has written since stays, with a warning.
+    pub(super) fn undo_unless_written(&self, target: &Target) -> io::Result<Option<String>> {
+        let ([new, kept], now) = (self.paths(target), digest(&target.path)?);
+        let is_open = match self.way_back {
+            WayBack::None => false,
+            WayBack::Restore => !stored::is_missing(&kept),
+            WayBack::Remove => now.is_some(),
+        };
+        let mut warning = None;
+        if is_open && now.is_none_or(|now| now == self.content) {
+            self.restore(target)?;
+        } else if is_open && now != digest(&kept)? {
+            let old = if kept.exists() { format!(": the former file is {}", kept.display()) } else { String::new() };
+            warning = Some(format!("{} was written after an unchecked change, and stays{old}", target.path.display()));
+        }
+        if warning.is_some() { remove(&new) } else { self.discard(target) }?;
+        Ok(warning)
+    }
+
+    /// Gives the old file its temporary name, beside its own.
+    pub(super) fn keep(&self, target: &Target, old: &Old, wanted: &Wanted<'_>) -> io::Result<()> {
+        let [new, kept] = self.paths(target);
+        if fs::hard_link(&target.path, &kept).is_ok() {
+            return Ok(());
+        }
+        // Some file systems have no hard links.
+        let copy = |file: &mut File| io::copy(&mut &old.file, file).map(drop);
+        create(&new, copy, Some(old), &Wanted { mode: None, owner: Default::default(), ..*wanted })?;
+        fs::rename(&new, &kept)
+    }
+
     /// Returns the temporary paths of the new and the old file.
-    fn paths(&self, target: &Target) -> [PathBuf; 2] {
+    pub(super) fn paths(&self, target: &Target) -> [PathBuf; 2] {
         ["new", "old"].map(|end| target.beside(&format!("{}.{end}", self.id)))
     }
 
@@ -154,15 +172,20 @@ impl Journal {
     }
 
     /// Removes the temporary files.
-    fn discard(&self, target: &Target) -> io::Result<()> {
+    pub(super) fn discard(&self, target: &Target) -> io::Result<()> {
         self.paths(target).iter().try_for_each(|path| remove(path))
     }
 }
 
 /// Creates a complete and safe file, and returns its mode. At no time can more users open it than in the end.
-fn create(path: &Path, mut content: impl Read, old: Option<&Old>, wanted: &Wanted<'_>) -> io::Result<u32> {
+pub(super) fn create(
+    path: &Path,
+    fill: impl FnOnce(&mut File) -> io::Result<()>,
+    old: Option<&Old>,
+    wanted: &Wanted<'_>,
+) -> io::Result<u32> {
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-    io::copy(&mut content, &mut file)?;
+    fill(&mut file)?;
     let created = file.metadata()?;
     let given = (wanted.owner.uid.unwrap_or(created.uid()), wanted.owner.gid.unwrap_or(created.gid()));
     let (uid, gid) = old.map_or(given, |old| wanted.owner_after(old));
@@ -188,17 +211,21 @@ fn create(path: &Path, mut content: impl Read, old: Option<&Old>, wanted: &Wante
     Ok(result.mode() & 0o7777)
 }
 
-/// Returns the SHA-256 of a file, or nothing if it is missing.
-fn digest(path: &Path) -> io::Result<Option<[u8; 32]>> {
+pub(super) fn put_in_place(new: &Path, path: &Path) -> io::Result<()> {
+    fs::rename(new, path).map_err(|error| match error.kind() {
+        ErrorKind::ResourceBusy => io::Error::other("it is a mount point (write the file that is mounted there)"),
+        _ => error,
+    })
+}
+
+/// Returns the SHA-256 of a file, or nothing if it is missing. A link has one that tells it from other links.
+pub(super) fn digest(path: &Path) -> io::Result<Option<[u8; 32]>> {
     if stored::is_missing(path) {
         return Ok(None);
     }
-    let irregular = || io::Error::other(format!("{} is no regular file", path.display()));
-    let (mut file, mut hash, mut buffer) = (Old::open(path)?.ok_or_else(irregular)?.file, Sha256::new(), [0; 8192]);
-    loop {
-        match file.read(&mut buffer)? {
-            0 => return Ok(Some(hash.finalize().into())),
-            length => hash.update(&buffer[..length]),
-        }
+    if let Ok(target) = fs::read_link(path) {
+        return Ok(Some(Sha256::digest([b"\0link\0", target.as_os_str().as_encoded_bytes()].concat()).into()));
     }
+    let irregular = || io::Error::other(format!("{} is no regular file", path.display()));
+    Old::open(path)?.ok_or_else(irregular)?.digest().map(Some)
 }

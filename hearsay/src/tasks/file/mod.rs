@@ -4,58 +4,89 @@
 //! - `lock`: one change of a file at a time, also among hosts that share its folder.
 //! - `change`: the steps of a replacement, and the way back from each of them.
 //! - `compare`: the text of a dry run.
+//! - `folder`: the same for many files at once.
 
 mod attributes;
 mod change;
 mod compare;
 mod compat;
+mod folder;
 mod lock;
 mod target;
 
-use std::io;
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
 use control::model::action::File;
+use control::model::digest::Digest;
+use control::model::step::transfer::Put;
 
 use super::account::Owner;
 use super::command::Launch;
 use super::task::{Stop, Task};
+use super::transfer;
 use change::Change;
 use lock::Lock;
-use target::{Old, Target, Wanted};
+use target::{Content, Old, Target, Wanted};
 
 /// The first and the longest time between two attempts to take a lock. It doubles each time.
 const RETRY_FIRST: Duration = Duration::from_millis(2);
 const RETRY_LONGEST: Duration = Duration::from_millis(50);
 
-pub(super) fn run(file: &File, owner: Option<&str>, task: &mut Task<'_>) -> Result<(), Stop> {
+/// Writes an artifact as a file or folder.
+pub(super) fn put(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
+    if put.folder { folder::run(put, task) } else { run(&put.file, Some(&put.artifact), put.owner.as_deref(), task) }
+}
+
+/// Like [`recover`], for an artifact.
+pub(super) fn recover_put(put: &Put, order: &Path) -> Result<(), String> {
+    match (put.folder, put.file.dry_run) {
+        (true, _) => folder::recover(put, order),
+        (false, false) => recover(&put.file, order),
+        (false, true) => Ok(()),
+    }
+}
+
+/// Writes a file: the artifact if there is one, or else the text of the action.
+pub(super) fn run(
+    file: &File,
+    artifact: Option<&Digest>,
+    owner: Option<&str>,
+    task: &mut Task<'_>,
+) -> Result<(), Stop> {
     compat::mark(task.folder.path());
     let target = Target::find(&file.to)?;
+    let text = file.content.as_deref().unwrap_or_default();
     let wanted = Wanted {
-        content: file.content.as_deref().unwrap_or_default(),
+        content: artifact.map_or(Content::Text(text), |artifact| Content::Hashed(artifact.to_bytes())),
         mode: file.mode_bits()?,
         allowed: attributes::allowed_in(target.folder()),
         owner: owner.map_or(Ok(Owner::default()), Owner::find)?,
     };
     let old = target.open()?;
     if file.dry_run {
-        task.write(compare::describe(&file.to, old.as_ref(), &wanted)?.as_bytes());
+        let difference = match artifact {
+            None => compare::with_text(&file.to, old.as_ref(), text)?,
+            Some(_) if old.as_ref().is_some_and(|old| old.has(wanted.content)) => String::new(),
+            Some(artifact) => compare::with_artifact(&file.to, old.as_ref(), artifact, task)?,
+        };
+        task.write(compare::describe(difference, old.as_ref(), &wanted).as_bytes());
         return Ok(());
     }
     // Without a check, an equal file needs no write at all, not even that of a lock.
     let settled = || old.as_ref().filter(|old| old.is(&wanted) && Lock::is_absent(&target) && target.still_is(old));
-    if let (None, Some(old)) = (&file.check, settled()) {
+    if let Some(old) = file.check.is_none().then(settled).flatten() {
         return keep(file, old, task);
     }
-    let lock = match wait_for_lock(&target, task)? {
+    let lock = match wait_for_lock(&target, task, |journal| change::undo_abandoned(&target, journal))? {
         Ok(lock) => lock,
         // The folder may be read-only.
         Err(error) => return keep(file, settled().ok_or_else(|| format!("cannot write {}: {error}", file.to))?, task),
     };
     match target.open()? {
         Some(old) if old.is(&wanted) => keep(file, &old, task),
-        old => replace(file, Change::new(&target, lock), old.as_ref(), &wanted, task),
+        old => replace(file, artifact, Change::new(&target, lock), old.as_ref(), &wanted, task),
     }
 }
 
@@ -74,13 +105,17 @@ pub(super) fn recover(file: &File, order: &Path) -> Result<(), String> {
 }
 
 /// Takes the lock of a file. The change of a holder that has died is undone first.
-fn wait_for_lock(target: &Target, task: &mut Task<'_>) -> Result<io::Result<Lock>, Stop> {
+fn wait_for_lock(
+    target: &Target,
+    task: &mut Task<'_>,
+    mut undo: impl FnMut(&[u8]) -> io::Result<Option<String>>,
+) -> Result<io::Result<Lock>, Stop> {
     let mut pause = RETRY_FIRST;
     loop {
         if let Some(lock) = Lock::try_take(target).transpose() {
             return Ok(lock);
         }
-        match Lock::clear_abandoned(target, |journal| change::undo_abandoned(target, journal)) {
+        match Lock::clear_abandoned(target, &mut undo) {
             Ok(Some(warning)) => warning.iter().for_each(|warning| task.warn(warning)),
             Ok(None) => {
                 task.wait(pause.min(task.time_left()), []);
@@ -106,13 +141,24 @@ fn keep(file: &File, old: &Old, task: &mut Task<'_>) -> Result<(), Stop> {
 
 fn replace(
     file: &File,
+    artifact: Option<&Digest>,
     mut change: Change<'_>,
     old: Option<&Old>,
     wanted: &Wanted<'_>,
     task: &mut Task<'_>,
 ) -> Result<(), Stop> {
-    let cannot_write = |error| Stop::from(format!("cannot write {}: {error}", file.to));
-    let installed = change.install(old, wanted, file.check.is_some()).map_err(cannot_write);
+    let mut stopped = None;
+    // An artifact goes straight into the new file, so the disk needs room for one copy only.
+    let fill = |new: &mut std::fs::File| match artifact {
+        None => new.write_all(file.content.as_deref().unwrap_or_default().as_bytes()),
+        Some(artifact) => transfer::fetch_into(task, artifact, new, Path::new(&file.to)).map_err(|stop| {
+            stopped = Some(stop);
+            io::ErrorKind::Other.into()
+        }),
+    };
+    let installed = change.install(old, wanted, file.check.is_some(), fill);
+    let installed =
+        installed.map_err(|error| stopped.unwrap_or_else(|| format!("cannot write {}: {error}", file.to).into()));
     let mode = match installed.and_then(|mode| check(file, task).map(|()| mode)) {
         Ok(mode) => mode,
         Err(stop) => {

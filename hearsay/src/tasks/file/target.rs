@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags};
+use sha2::{Digest as _, Sha256};
 
 use crate::tasks::account::Owner;
 use crate::tasks::{machine, names};
@@ -32,11 +33,28 @@ pub(super) struct Old {
 /// The file that an order asks for.
 #[derive(Debug)]
 pub(super) struct Wanted<'a> {
-    pub(super) content: &'a str,
+    pub(super) content: Content<'a>,
     pub(super) mode: Option<u32>,
     /// The permission bits that a new file may have without `mode`.
     pub(super) allowed: u32,
     pub(super) owner: Owner,
+}
+
+/// The content of a file.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Content<'a> {
+    Text(&'a str),
+    /// The SHA-256 of content that is elsewhere.
+    Hashed([u8; 32]),
+}
+
+impl Content<'_> {
+    pub(super) fn digest(self) -> [u8; 32] {
+        match self {
+            Self::Text(text) => Sha256::digest(text).into(),
+            Self::Hashed(digest) => digest,
+        }
+    }
 }
 
 impl Target {
@@ -123,8 +141,26 @@ impl Old {
     /// Returns whether it has the wanted content, mode and owner.
     pub(super) fn is(&self, wanted: &Wanted<'_>) -> bool {
         (self.mode(), self.owner()) == (wanted.mode_after(Some(self)), wanted.owner_after(self))
-            && self.metadata.len() == wanted.content.len() as u64
-            && self.read().is_ok_and(|content| content == wanted.content.as_bytes())
+            && self.has(wanted.content)
+    }
+
+    pub(super) fn has(&self, content: Content<'_>) -> bool {
+        match content {
+            Content::Text(text) => {
+                self.metadata.len() == text.len() as u64 && self.read().is_ok_and(|own| own == text.as_bytes())
+            }
+            Content::Hashed(digest) => self.digest().is_ok_and(|own| own == digest),
+        }
+    }
+
+    /// Returns the SHA-256 of its content.
+    pub(super) fn digest(&self) -> io::Result<[u8; 32]> {
+        let (mut hash, mut buffer, mut offset) = (Sha256::new(), vec![0; 64 << 10], 0);
+        while let length @ 1.. = self.file.read_at(&mut buffer, offset)? {
+            hash.update(&buffer[..length]);
+            offset += length as u64;
+        }
+        Ok(hash.finalize().into())
     }
 }
 

@@ -24,7 +24,7 @@ struct Download<'a, W, A> {
 }
 
 /// Writes an artifact, and verifies it. `admit` gets its size before the first byte is written, and may refuse it.
-pub(in crate::tasks) async fn download(
+pub(super) async fn download(
     data: &Path,
     artifact: &Digest,
     into: impl Write,
@@ -45,7 +45,7 @@ pub(in crate::tasks) async fn download(
 }
 
 /// Fails unless the disk of a file has room for so many bytes. `path` is for the message.
-pub(in crate::tasks) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), String> {
+pub(super) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), String> {
     // Some file systems report no sizes. Writing then finds a full disk.
     let Some(disk) = rustix::fs::fstatvfs(file).ok().filter(|disk| disk.f_blocks > 0) else { return Ok(()) };
     let blocks = if rustix::process::geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };

@@ -1,11 +1,13 @@
 //! Files between this host and its server. They have a connection of their own, so the session is never held up.
 
 mod download;
+mod upload;
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use control::model::digest::Digest;
@@ -17,14 +19,19 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
+use super::task::{Stop, Task};
 use super::{identity, machine, session};
-pub(super) use download::{check_room, download};
+use download::{check_room, download};
+pub(super) use upload::get;
 
 /// Longest time without progress.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Time between two attempts.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// Time between two looks for the cancellation of a task.
+const LOOK: Duration = Duration::from_millis(200);
 
 /// A client of the server's second service. Its calls have the host's key.
 pub(super) type Client = TransferClient<InterceptedService<Channel, Key>>;
@@ -61,6 +68,47 @@ pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, say: &mut dyn FnM
         file.sync_all().and_then(|()| fs::rename(&part, to)).and_then(|()| machine::sync(folder)).map_err(cannot_write)
     };
     fetch().inspect_err(|_| drop(fs::remove_file(&part)))
+}
+
+/// Writes an artifact into an open file, within a runner. `path` is for messages. After an error the content is invalid.
+pub(super) fn fetch_into(task: &mut Task<'_>, artifact: &Digest, file: &File, path: &Path) -> Result<(), Stop> {
+    supervise(task, async |data, say| download(data, artifact, file, |size| check_room(file, size, path), say).await)
+}
+
+/// Returns the size of an artifact, and its content if it has at most `max` bytes.
+pub(super) fn peek(task: &mut Task<'_>, artifact: &Digest, max: u64) -> Result<(u64, Option<Vec<u8>>), Stop> {
+    supervise(task, async |data, say| {
+        let (mut content, mut size) = (Vec::new(), 0);
+        let admit = |found| {
+            size = found;
+            if found > max { Err(String::new()) } else { Ok(()) }
+        };
+        let end = download(data, artifact, &mut content, admit, say).await;
+        if size > max { Ok((size, None)) } else { end.map(|()| (size, Some(content))) }
+    })
+}
+
+/// Runs a transfer until it ends, the task is cancelled, or its time is over. It gets the agent's folder and the log.
+fn supervise<T>(
+    task: &mut Task<'_>,
+    work: impl AsyncFnOnce(&Path, &mut dyn FnMut(&str)) -> Result<T, String>,
+) -> Result<T, Stop> {
+    let data = task.folder.path().ancestors().nth(2).ok_or_else(|| "the order is in no agent's folder".to_owned())?;
+    let (sender, lines) = std::sync::mpsc::channel();
+    let mut say = |line: &str| drop(sender.send(line.to_owned()));
+    runtime()?.block_on(async {
+        let mut work = pin!(work(data, &mut say));
+        loop {
+            let end = tokio::time::timeout(LOOK, &mut work).await;
+            lines.try_iter().for_each(|line| task.say(&line));
+            match end {
+                Ok(end) => return Ok(end?),
+                Err(_) => task.check_stop()?,
+            }
+            // This tells the agent about new lines.
+            task.wait(Duration::ZERO, []);
+        }
+    })
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, String> {

@@ -1,1 +1,139 @@
-//! Artifacts, and files that travel between the command line and hosts.
+//! Artifacts, `put` of any file or folder, and `get`, on the hosts of `hearsay demo`.
+
+mod folders;
+mod interruptions;
+
+use std::fs::{self, Permissions};
+use std::io::Write as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use std::path::Path;
+
+use crate::following::{finish, start};
+use crate::jobs::Demo;
+
+/// Returns bytes that are no text, and that do not repeat at the length of a chunk.
+fn binary(length: usize) -> Vec<u8> {
+    let block: Vec<u8> = (0..=250).collect();
+    let mut bytes = block.repeat(length / block.len() + 1);
+    bytes.truncate(length);
+    bytes
+}
+
+fn path(demo: &Demo, name: &str) -> String {
+    demo.0.path(name).display().to_string()
+}
+
+fn write(demo: &Demo, name: &str, content: &[u8], mode: u32) -> String {
+    let path = path(demo, name);
+    fs::create_dir_all(Path::new(&path).parent().unwrap()).unwrap();
+    fs::write(&path, content).unwrap();
+    fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+    path
+}
+
+fn mode(path: impl AsRef<Path>) -> u32 {
+    fs::metadata(path).unwrap().mode() & 0o7777
+}
+
+fn names(folder: impl AsRef<Path>) -> Vec<String> {
+    let names = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut names: Vec<String> = names.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn artifacts_are_added_listed_and_removed() {
+    const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+    let demo = Demo::up("1");
+    let mut add = start(&demo, &["artifact", "add", "-"]);
+    add.stdin.take().unwrap().write_all(b"abc").unwrap();
+    assert_eq!(finish(add).out, format!("{ABC}\n"));
+    assert_eq!(demo.print(&["artifact", "add", &demo.0.write("abc", "abc")]), format!("{ABC}\n"));
+    assert!(demo.print(&["artifact", "ls"]).contains(&format!("\n{ABC}  3 B")));
+    demo.print(&["artifact", "rm", &ABC.to_uppercase()]);
+    assert_eq!(demo.print(&["--json", "artifact", "ls"]), "");
+    assert!(demo.run(&["artifact", "rm", ABC]).error.contains("admin has no artifact"));
+    for (file, expected) in [("/dev/zero", "is a device"), ("/", "is a folder"), ("/none", "cannot read /none")] {
+        let ended = demo.run(&["artifact", "add", file]);
+        assert!(ended.code == Some(2) && ended.error.contains(expected), "{ended:?}");
+    }
+}
+
+#[test]
+fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
+    let demo = Demo::up("2");
+    let content = binary(3_000_000);
+    let (local, remote) = (write(&demo, "new", &content, 0o755), write(&demo, "there/app", b"old", 0o640));
+    let put = |more: &[&str]| demo.run(&[&["put", &local, &remote], more].concat());
+    assert_eq!(put(&["--on", "h9"]).code, Some(1));
+    assert_eq!(demo.print(&["--json", "artifact", "ls"]), "", "a wrong job costs no upload");
+    let dry = put(&["--on", "h1", "--dry-run"]);
+    assert!(dry.out.contains("the content differs: 3 bytes become 3000000 bytes\n"), "{dry:?}");
+    let failed = put(&["--on", "h1", "--check", &format!("cmp {local} {remote} && exit 4")]);
+    assert!(failed.out.contains(&format!("exit code 4: {remote} is as before")), "{failed:?}");
+    assert_eq!(fs::read(&remote).unwrap(), b"old");
+
+    // The hosts share the folder, so one of them finds the file in place.
+    let ended = put(&["--on", "all"]);
+    assert!(
+        ended.out.contains("  changed (mode 640)\n") && ended.out.contains("  unchanged (mode 640)\n"),
+        "{ended:?}"
+    );
+    assert!(fs::read(&remote).unwrap() == content);
+    assert_eq!((put(&["--on", "h1", "--preserve"]).code, mode(&remote)), (Some(0), 0o755));
+    assert_eq!(names(path(&demo, "there")), ["app"]);
+    let shown = demo.print(&["job", "show", "4"]);
+    assert!(
+        shown.contains(&format!("put {remote}\n")) && shown.contains("1 file") && !shown.contains("/proc"),
+        "{shown}"
+    );
+
+    let artifact = demo.0.path("demo/server/artifacts").join(demo.print(&["artifact", "add", &local]).trim());
+    fs::write(artifact, vec![0; content.len()]).unwrap();
+    fs::write(&remote, "old").unwrap();
+    assert!(put(&["--on", "h1"]).out.contains("the server's copy is damaged"));
+    assert_eq!(fs::read(&remote).unwrap(), b"old");
+}
+
+#[test]
+fn a_job_file_copies_a_long_text_and_a_dry_run_compares_it() {
+    let demo = Demo::up("1");
+    let text: String = (0..40_000).map(|number| format!("{number}\n")).collect();
+    let remote = demo.0.write("old", &text.replace("\n777\n", "\nseven\n"));
+    let local = write(&demo, "new", text.as_bytes(), 0o644);
+    assert!(demo.print(&["put", &local, &remote, "--on", "h1", "--dry-run"]).contains("\nh1  -seven\nh1  +777\n"));
+    let owner = fs::metadata(&remote).unwrap().uid();
+    let stage = format!("[[stage]]\non = 'h1'\nfile = {{ from = 'new', to = '{remote}', owner = '{owner}' }}\n");
+    let out = demo.print(&["job", "submit", &demo.0.write("job.toml", &stage.repeat(2))]);
+    assert!(out.contains(&format!("stage 2 of 2: put {remote}\nh1  unchanged")), "{out}");
+    assert_eq!(fs::read_to_string(remote).unwrap(), text);
+}
+
+#[test]
+fn get_saves_each_hosts_file_below_its_own_folder() {
+    let demo = Demo::up("3");
+    let content = binary(1_000_000);
+    let (remote, folder) = (write(&demo, "there/key", &content, 0o4600), path(&demo, "got"));
+    let outside = write(&demo, "outside/key", b"mine", 0o644);
+    fs::create_dir_all(format!("{folder}/h2")).unwrap();
+    symlink(&outside, format!("{folder}/h2/key")).unwrap();
+    symlink(path(&demo, "outside"), format!("{folder}/h3")).unwrap();
+    let ended = demo.run(&["get", &remote, &folder, "--on", "all"]);
+    assert_eq!((ended.code, &*ended.error), (Some(1), "hearsay: job 1: saved the file of 2 of 3 hosts\n"), "{ended:?}");
+    assert!(ended.out.contains("h3  FAILED  cannot write") && ended.out.contains("h3 is a link"), "{ended:?}");
+    for host in ["h1", "h2"] {
+        assert!(fs::read(format!("{folder}/{host}/key")).unwrap() == content);
+        assert_eq!((mode(format!("{folder}/{host}/key")), names(format!("{folder}/{host}")).len()), (0o600, 1));
+    }
+    assert_eq!((fs::read(&outside).unwrap(), names(path(&demo, "outside")).len()), (b"mine".to_vec(), 1));
+    assert_eq!(names(path(&demo, "demo/server/fetched/1")), ["1-h3"]);
+
+    demo.print(&["get", "/proc/version", &folder, "--on", "h1"]);
+    assert_eq!(fs::read(format!("{folder}/h1/version")).unwrap(), fs::read("/proc/version").unwrap());
+    for (remote, expected) in [("/none", "cannot read /none"), ("/etc", "is a folder"), ("/dev/zero", "no regular")] {
+        let ended = demo.run(&["get", remote, &folder, "--on", "h1,h2", "--parallel", "1"]);
+        assert_eq!((ended.code, ended.out.matches(expected).count()), (Some(1), 2), "{ended:?}");
+    }
+    assert_eq!(demo.run(&["get", "/etc/..", &folder, "--on", "h1"]).code, Some(2));
+}

@@ -1,0 +1,167 @@
+//! Transfers whose server dies, moves, or is behind a proxy.
+
+use std::fs;
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::process::Child;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{binary, names, path, write};
+use crate::following::{finish, start, stop};
+use crate::jobs::Demo;
+use crate::support::{Process, hearsay, until};
+
+/// Far more than the buffers of a connection hold.
+const LARGE: usize = 100 << 20;
+
+fn pid(demo: &Demo, name: &str) -> Pid {
+    Pid::from_raw(fs::read_to_string(path(demo, &format!("demo/{name}/lock"))).unwrap().trim().parse().unwrap())
+        .unwrap()
+}
+
+fn largest_file(folder: &str) -> u64 {
+    let sizes = names(folder).into_iter().filter_map(|name| fs::metadata(format!("{folder}/{name}")).ok());
+    sizes.map(|file| file.len()).max().unwrap_or(0)
+}
+
+/// Stops the server as soon as a file in a folder has a mebibyte, and returns that file's size.
+fn freeze_server(demo: &Demo, folder: &str) -> u64 {
+    let (server, begin) = (pid(demo, "server"), Instant::now());
+    while largest_file(folder) < 1 << 20 {
+        assert!(begin.elapsed() < Duration::from_secs(60), "nothing arrives in {folder}");
+        thread::sleep(Duration::from_millis(1));
+    }
+    kill_process(server, Signal::STOP).unwrap();
+    largest_file(folder)
+}
+
+fn restart_server(demo: &Demo) {
+    let server = pid(demo, "server");
+    kill_process(server, Signal::KILL).unwrap();
+    let lock = fs::File::open(path(demo, "demo/server/lock")).unwrap();
+    until("its exit", || lock.try_lock().is_ok());
+    drop(lock);
+    demo.print(&["demo", "up", "1"]);
+}
+
+fn succeed(child: Child) -> (String, String) {
+    let ended = finish(child);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    (ended.out, ended.error)
+}
+
+#[test]
+fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
+    let demo = Demo::up("1");
+    let content = binary(LARGE);
+    let (local, remote) = (write(&demo, "large", &content, 0o644), write(&demo, "there/large", b"old", 0o644));
+    let put = start(&demo, &["put", &local, &remote, "--on", "h1"]);
+    assert!(freeze_server(&demo, &path(&demo, "demo/server/artifacts/parts")) < LARGE as u64);
+    restart_server(&demo);
+    let fetched = freeze_server(&demo, &path(&demo, "there"));
+    assert_eq!(fs::read(&remote).unwrap(), b"old");
+    restart_server(&demo);
+    let (out, error) = succeed(put);
+    assert!(error.contains("the upload of") && error.contains("is interrupted"), "{error}");
+    let offset = out.split_once("resuming at byte ").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
+    assert!(offset >= Some(fetched), "{out}");
+    assert!(fs::read(&remote).unwrap() == content);
+
+    let get = start(&demo, &["get", &remote, &path(&demo, "got"), "--on", "h1"]);
+    freeze_server(&demo, &path(&demo, "demo/server/fetched/2/1-h1"));
+    restart_server(&demo);
+    freeze_server(&demo, &path(&demo, "got/h1"));
+    restart_server(&demo);
+    assert!(succeed(get).1.contains("the download for h1 is interrupted"));
+    assert!(fs::read(path(&demo, "got/h1/large")).unwrap() == content);
+}
+
+#[test]
+fn a_changing_file_is_noticed_and_a_cancelled_fetch_leaves_nothing() {
+    let demo = Demo::up("1");
+    let (local, remote) = (write(&demo, "large", &binary(LARGE), 0o644), write(&demo, "there/large", b"old", 0o644));
+    let add = start(&demo, &["artifact", "add", &local]);
+    freeze_server(&demo, &path(&demo, "demo/server/artifacts/parts"));
+    fs::File::options().append(true).open(&local).unwrap().write_all(b"more").unwrap();
+    kill_process(pid(&demo, "server"), Signal::CONT).unwrap();
+    let ended = finish(add);
+    assert!(ended.code == Some(1) && ended.error.contains("changed while it was read"), "{ended:?}");
+
+    let put = start(&demo, &["put", &local, &remote, "--on", "h1"]);
+    freeze_server(&demo, &path(&demo, "there"));
+    fs::write(path(&demo, "demo/h1/orders/1/cancel"), "").unwrap();
+    until("the end of the fetch", || names(path(&demo, "there")) == ["large"]);
+    kill_process(pid(&demo, "server"), Signal::CONT).unwrap();
+    assert!(finish(put).out.contains(&format!("cancelled: {remote} is as before")));
+}
+
+/// Passes requests on, but refuses a body above `max` bytes as nginx does.
+fn proxy(client: TcpStream, server: &str, max: u64) -> io::Result<()> {
+    let (mut server, mut requests) = (TcpStream::connect(server)?, BufReader::new(client.try_clone()?));
+    let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
+    thread::spawn(move || io::copy(&mut from, &mut to));
+    loop {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            if requests.read_line(&mut head)? == 0 {
+                return Ok(());
+            }
+        }
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
+        if length > max {
+            io::copy(&mut requests.by_ref().take(length), &mut io::sink())?;
+            (&client).write_all(b"HTTP/1.1 413 Too Large\r\ncontent-type: text/html\r\ncontent-length: 0\r\n\r\n")?;
+        } else {
+            server.write_all(head.as_bytes())?;
+            io::copy(&mut requests.by_ref().take(length), &mut server)?;
+        }
+    }
+}
+
+#[test]
+fn parts_shrink_to_the_limit_of_a_proxy() {
+    let demo = Demo::up("1");
+    let login = fs::read_to_string(path(&demo, "login.toml")).unwrap();
+    let ports = fs::read_to_string(path(&demo, "demo/ports")).unwrap();
+    let server = format!("127.0.0.1:{}", ports.split(' ').next().unwrap());
+    let local = write(&demo, "large", &binary(3_000_000), 0o644);
+    for (max, code) in [(1000, 1), (1_000_000, 0)] {
+        let (listener, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), server.clone());
+        let login = demo.0.write("proxy.toml", &login.replace(&server, &listener.local_addr().unwrap().to_string()));
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let target = target.clone();
+                thread::spawn(move || proxy(client, &target, max));
+            }
+        });
+        let ended = hearsay(&["artifact", "add", &local]).env("HEARSAY_LOGIN", login).output().unwrap();
+        let error = String::from_utf8_lossy(&ended.stderr);
+        assert_eq!(
+            (ended.status.code(), error.contains("raise the proxy's limit")),
+            (Some(code), code == 1),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn a_host_fetches_from_the_present_address_of_its_server() {
+    let demo = Demo::up("1");
+    stop(&demo, "h1");
+    let file = path(&demo, "demo/h1/server");
+    let mut saved: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    let present = saved["token"].as_str().unwrap().to_owned();
+    let mut former: control::session::token::JoinToken = present.parse().unwrap();
+    former.server = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    saved["token"] = former.to_string().into();
+    fs::write(&file, saved.to_string()).unwrap();
+    let (data, api) = (path(&demo, "demo/h1"), path(&demo, "h1.sock"));
+    let mut agent = hearsay(&["agent", "--data", &data, "--name", "h1", "--bind", "127.0.0.1:0", "--api", &api]);
+    let _agent = Process(agent.env("HEARSAY_SERVER", present).stderr(std::process::Stdio::null()).spawn().unwrap());
+    let (local, remote) = (write(&demo, "new", &binary(10), 0o644), path(&demo, "there"));
+    let ended = demo.run(&["put", &local, &remote, "--on", "h1", "--wait", "30s", "--timeout", "20s"]);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+}
