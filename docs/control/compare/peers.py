@@ -32,7 +32,7 @@ def start_ssh(stack: ExitStack, folder: Path, hosts: list[str]) -> Path:
     settings = [f"HostKey={key}", f"AuthorizedKeysFile={key}.pub", "PidFile=none", "StrictModes=no"]
     settings += ["AuthenticationMethods=publickey", "PermitRootLogin=prohibit-password"]
     # Bash would read the user's ~/.bashrc for each command.
-    settings += [f"SetEnv=HOME={folder}"]
+    settings += [f"SetEnv=HOME={folder}", "Subsystem=sftp internal-sftp"]
     for host, port in ports.items():
         options = [f"-o{setting}" for setting in [*settings, f"ListenAddress=127.0.0.1:{port}"]]
         stack.enter_context(background([str(shutil.which("sshd")), "-De", "-f", "/dev/null", *options], log))
@@ -46,14 +46,19 @@ def knock(port: int) -> None:
     socket.create_connection(("127.0.0.1", port)).close()
 
 
-def ansible(folder: Path, hosts: list[str], ssh: Path) -> Tool:
+def configure_ansible(folder: Path, hosts: list[str], ssh: Path) -> dict[str, str]:
+    """Writes an inventory and settings. Returns the variables that select them."""
     folder.mkdir()
     (folder / "inventory").write_text("\n".join(hosts))
     (folder / "ansible.cfg").write_text(
         f"[defaults]\ninventory = {folder}/inventory\nremote_tmp = {folder}/remote\nforks = {len(hosts)}\n"
         f"interpreter_python = /usr/bin/python3\n[ssh_connection]\npipelining = true\nssh_args = -F {ssh}\n"
     )
-    variables = {"ANSIBLE_CONFIG": f"{folder}/ansible.cfg", "ANSIBLE_HOME": str(folder), "LC_ALL": "C.UTF-8"}
+    return {"ANSIBLE_CONFIG": f"{folder}/ansible.cfg", "ANSIBLE_HOME": str(folder), "LC_ALL": "C.UTF-8"}
+
+
+def ansible(folder: Path, hosts: list[str], ssh: Path) -> Tool:
+    variables = configure_ansible(folder, hosts, ssh)
 
     def true() -> float:
         milliseconds, output = run(["ansible", "all", "-m", "command", "-a", "true"], variables)

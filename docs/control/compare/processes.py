@@ -99,6 +99,12 @@ def megabytes(pid: int) -> float:
     return own + sum(megabytes(child) for child, stat in proc_files("stat") if parent(stat) == pid)
 
 
+def peak_megabytes(pid: int) -> float:
+    """Returns the highest resident memory that a process has had."""
+    rows = (line.split() for line in Path(f"/proc/{pid}/status").read_text().splitlines())
+    return next(int(row[1]) for row in rows if row[0] == "VmHWM:") * 1024 / 1e6
+
+
 def parent(stat: bytes) -> int:
     return int(stat.rpartition(b")")[2].split()[1])
 
