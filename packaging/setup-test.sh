@@ -74,7 +74,8 @@ test_hosts() {
     refuses 'no join token' setup h2 host </dev/null
     token | cut -c 1-130 | refuses 'incomplete or wrong' setup h2 host
     token | sed 's/:7481:/:7499:/' | refuses 'refused' setup h2 host --wait 5
-    ssh h2 '[ ! -e /etc/hearsay/host.env ] && ! systemctl --quiet is-enabled hearsay-host' || fail 'a failure left a host'
+    ssh h2 '[ ! -e /etc/hearsay/host.env ] && ! systemctl --quiet is-enabled hearsay-host' ||
+        fail 'a failure left a host'
 
     step 'host: first run, with CRLF'
     token h2 >used
@@ -160,6 +161,11 @@ test_compose() {
     equal 'the published ports' "7480/tcp -> 127.0.0.1:$port" "$(docker port "$project-server")"
     docker exec "$project-server" cat /var/lib/hearsay/server/first-password | "$program" login "http://127.0.0.1:$port"
     says h3 "$program" exec --on all -- uname -n
+
+    step 'compose: the example'
+    mkdir bin
+    ln -s "$program" bin/hearsay
+    PATH=$work/bin:$PATH says 'All 3 hosts run 1.0 again' "$packaging/../docs/control/example/run.sh" h2
 
     step 'compose: repeat, with another password'
     before=$(enrolments) started=$(containers)

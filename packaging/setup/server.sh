@@ -21,7 +21,8 @@ set_up_server() {
 log_in_as_root() {
     local password=/var/lib/hearsay/server/first-password url fingerprint
     local login=${HEARSAY_LOGIN:-${XDG_CONFIG_HOME:-${HOME:-/root}/.config}/hearsay/login.toml}
-    url=$(sed -n 's/.* serving api=\([^ ]*\).*/\1/p' "$work/log" | sed 's|//0\.0\.0\.0:|//127.0.0.1:|; s|//\[::]|//[::1]|')
+    url=$(sed -n 's/.* serving api=\([^ ]*\).*/\1/p' "$work/log" |
+        sed 's|//0\.0\.0\.0:|//127.0.0.1:|; s|//\[::]|//[::1]|')
     fingerprint=$(sed -n 's/.* fingerprint="\([^"]*\)".*/\1/p' "$work/log" | tail -n 1)
     if [ ! -e "$login" ] && [ -e "$password" ] && [ -n "$url" ]; then
         HEARSAY_LOGIN=$login "$installed" login "$url" ${fingerprint:+--fingerprint "$fingerprint"} <"$password" ||

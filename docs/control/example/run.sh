@@ -58,7 +58,8 @@ expect '200 web 1.0 edited'
 { show hearsay update web=2.0 --archive "$work/web-2.0.tar.gz" --on all --canary 1 --parallel 2 --ready 2s --soak 1s ||
     echo $? >"$work/code"; } 2>&1 | tee "$work/output"
 [ "$(cat "$work/code" 2>/dev/null)" = 1 ] || fail 'the update to 2.0 should exit with 1'
-tail -n 1 "$work/output" | grep -q "^update [0-9]* ROLLED_BACK.*$bad" || fail "2.0 should be rolled back because of $bad"
+tail -n 1 "$work/output" | grep -q "^update [0-9]* ROLLED_BACK.*$bad" ||
+    fail "2.0 should be rolled back because of $bad"
 expect '200 web 1.0 edited'
 show hearsay health || fail 'all hosts should be healthy'
 
