@@ -5,9 +5,10 @@ use gossip_node::http::{PageFile, page_routes};
 
 const SCRIPT: &str = "text/javascript";
 
-const FILES: [PageFile; 18] = [
+const FILES: [PageFile; 30] = [
     ("/", "text/html", include_str!("page/index.html")),
     ("/server.css", "text/css", include_str!("page/server.css")),
+    ("/updates.css", "text/css", include_str!("page/updates.css")),
     ("/app.js", SCRIPT, include_str!("page/app.js")),
     ("/api.js", SCRIPT, include_str!("page/api.js")),
     ("/texts.js", SCRIPT, include_str!("page/texts.js")),
@@ -24,6 +25,17 @@ const FILES: [PageFile; 18] = [
     ("/log.js", SCRIPT, include_str!("page/log.js")),
     ("/accounts.js", SCRIPT, include_str!("page/accounts.js")),
     ("/history.js", SCRIPT, include_str!("page/history.js")),
+    ("/roles.js", SCRIPT, include_str!("page/roles.js")),
+    ("/health.js", SCRIPT, include_str!("page/health.js")),
+    ("/updates.js", SCRIPT, include_str!("page/updates.js")),
+    ("/update.js", SCRIPT, include_str!("page/update.js")),
+    ("/update-hosts.js", SCRIPT, include_str!("page/update-hosts.js")),
+    ("/rollout.js", SCRIPT, include_str!("page/rollout.js")),
+    ("/new-update.js", SCRIPT, include_str!("page/new-update.js")),
+    ("/release.js", SCRIPT, include_str!("page/release.js")),
+    ("/preview.js", SCRIPT, include_str!("page/preview.js")),
+    ("/upload.js", SCRIPT, include_str!("page/upload.js")),
+    ("/sha256.js", SCRIPT, include_str!("page/sha256.js")),
 ];
 
 pub(crate) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {

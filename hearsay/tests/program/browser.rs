@@ -1,6 +1,9 @@
 //! Headless Chromium, which a test uses as a person does.
 
-use std::io::{BufRead as _, BufReader, ErrorKind, Write as _};
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
+use std::net::TcpStream;
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -8,7 +11,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Process, until};
+use crate::support::{Process, hearsay, until};
 
 /// Longest time until a page shows something. A host is dead after 15 s.
 const PATIENCE: Duration = Duration::from_secs(40);
@@ -67,7 +70,8 @@ impl Browser {
 
     /// Runs a script on the page, and returns its value.
     fn run(&mut self, script: &str) -> Value {
-        let mut answer = self.order("Runtime.evaluate", &json!({ "expression": script, "returnByValue": true }));
+        let parameters = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
+        let mut answer = self.order("Runtime.evaluate", &parameters);
         answer["result"]["value"].take()
     }
 
@@ -107,5 +111,87 @@ impl Browser {
             json!(text)
         );
         until(&format!("the field {name}"), || self.run(&script) == true);
+    }
+}
+
+/// A demo of one host, which ends with its test.
+struct Site(TempDir);
+
+impl Site {
+    fn start() -> Self {
+        let site = Self(TempDir::new().unwrap());
+        site.demo(&["up", "1"]);
+        site
+    }
+
+    fn demo(&self, arguments: &[&str]) {
+        let login = self.0.path().join("login.toml");
+        let output = hearsay(&["demo"]).args(arguments).env("HEARSAY_LOGIN", login).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+
+    fn address(&self) -> String {
+        let ports = fs::read_to_string(self.0.path().join("demo/ports")).unwrap();
+        format!("127.0.0.1:{}", ports.split(' ').next().unwrap())
+    }
+
+    /// Returns the response for a file, with its head.
+    fn get(&self, file: &str) -> String {
+        let mut stream = TcpStream::connect(self.address()).unwrap();
+        let request = format!("GET /{file} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        self.demo(&["down"]);
+    }
+}
+
+#[test]
+fn every_file_that_the_page_names_is_served() {
+    let site = Site::start();
+    let (mut waiting, mut served) = (vec![String::new()], BTreeSet::new());
+    while let Some(file) = waiting.pop() {
+        if !served.insert(file.clone()) {
+            continue;
+        }
+        let response = site.get(&file);
+        assert!(response.starts_with("HTTP/1.1 200 "), "/{file} is missing in server/src/page.rs:\n{response}");
+        for (before, after) in [(" from './", '\''), ("\"stylesheet\" href=\"", '"'), ("\"module\" src=\"", '"')] {
+            waiting.extend(response.split(before).skip(1).map(|rest| rest.split(after).next().unwrap().to_owned()));
+        }
+    }
+    for file in ["updates.css", "sha256.js", "vendor/vue.js"] {
+        assert!(served.contains(file), "nothing names {file}: {served:?}");
+    }
+}
+
+#[test]
+fn the_page_computes_sha256_in_pieces_of_any_size() {
+    let site = Site::start();
+    let Some(mut page) = Browser::open(&format!("http://{}/", site.address())) else { return };
+    page.see("Log in");
+    // The examples of NIST. The padding of the third needs a block of its own.
+    let two_blocks = "abcdbcdecdefdefgefghfghighijhijkijkljklmklmnlmnomnopnopq";
+    for (text, times, digest) in [
+        ("", 1, "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"),
+        ("abc", 1, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"),
+        (two_blocks, 1, "248d6a61d20638b8e5c026930c3e6039a33ce45964ff2167f6ecedd419db06c1"),
+        ("a", 1_000_000, "cdc76e5c9914fb9281a1c7e284d73e67f1809a48a497200e046d39ccc7112cd0"),
+    ] {
+        for piece in [1, 63, 64, 65, 1000] {
+            let script = format!(
+                "import('./sha256.js').then(({{ Sha256 }}) => {{
+                    const [sum, bytes] = [new Sha256(), new TextEncoder().encode('{text}'.repeat({times}))]
+                    for (let at = 0; at < bytes.length; at += {piece}) sum.add(bytes.subarray(at, at + {piece}))
+                    return sum.finish() }})"
+            );
+            assert_eq!(page.run(&script), digest, "{times} times {text:?} in pieces of {piece}");
+        }
     }
 }

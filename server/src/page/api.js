@@ -14,7 +14,7 @@ let ahead = 0
 setInterval(() => { now.value = Date.now() + ahead }, 1000)
 
 // Returns whether a proxy responded in place of the server. The server's own 503 has an explanation.
-const isFromProxy = ({ status, message }) =>
+export const isFromProxy = ({ status, message }) =>
   status === 502 || status === 504 || status === 503 && /^(Service .*Unavailable)?$/i.test(message)
 
 export async function ask(method, path, body, more = {}) {
@@ -35,6 +35,9 @@ export async function ask(method, path, body, more = {}) {
 export const get = async path => (await ask('GET', path)).json()
 export const send = async (method, path, body, more) => (await ask(method, path, body, more)).json()
 
+// Browsers have `crypto.randomUUID` only with HTTPS or on localhost.
+export const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join('-')
+
 export async function enter(name, password) {
   const { token } = await send('POST', 'api/login', { name, password })
   sessionStorage.setItem(LOGIN, JSON.stringify({ name, token }))
@@ -48,7 +51,7 @@ export function leave(problem = '') {
   access.token = undefined
 }
 
-const sleep = time => new Promise(resolve => setTimeout(resolve, time))
+export const sleep = time => new Promise(resolve => setTimeout(resolve, time))
 
 // Browsers have six connections for a server, which all tabs share. So a hidden tab keeps no stream.
 let visit = new AbortController()
@@ -120,7 +123,7 @@ export async function followEvents(signal) {
       tell(event)
     }
     // Something may have been missed before the stream opens.
-    await readLines(`api/events?follow=true&heartbeat=true&${from}`, signal, take, tell)
+    await readLines(`api/events?kinds=all&follow=true&heartbeat=true&${from}`, signal, take, tell)
   })
 }
 

@@ -3,10 +3,14 @@ import { createApp, nextTick, reactive, shallowRef, watch } from './vendor/vue.j
 import { attempt, enter, followEvents, leave, needsEvents, session } from './api.js'
 import { Account, Accounts } from './accounts.js'
 import { AddHost, Host, Hosts } from './hosts.js'
+import { Health } from './health.js'
 import { History } from './history.js'
 import { Job } from './job.js'
 import { Jobs } from './jobs.js'
+import { NewUpdate } from './new-update.js'
 import { Run } from './run.js'
+import { Update } from './update.js'
+import { Updates } from './updates.js'
 
 const Login = {
   setup() {
@@ -25,7 +29,7 @@ const Login = {
     </form>`,
 }
 
-const menu = { hosts: 'Hosts', run: 'Run', jobs: 'Jobs', history: 'History', accounts: 'Accounts' }
+const menu = { hosts: 'Hosts', run: 'Run', jobs: 'Jobs', updates: 'Updates', history: 'History', accounts: 'Accounts' }
 
 function read() {
   const [path, query] = location.hash.slice(1).split('?')
@@ -40,10 +44,14 @@ function read() {
     add: [AddHost],
     run: [Run, { query: parameters }],
     jobs: first ? [Job, { id: first, stage: second, host: third }] : [Jobs],
+    updates: first === 'new' ? [NewUpdate] : first ? [Update, { id: first, host: second }] : [Updates, { query: parameters }],
+    health: [Health, { query: parameters }],
     history: [History, { query: parameters }],
     accounts: first ? [Account, { name: first }] : [Accounts],
   }[view] ?? [Hosts]
-  return { view: view === 'add' ? 'hosts' : view, key: `${view}/${first}?${query}`, title: [first, menu[view]].filter(Boolean).join(' – '), component, props }
+  const entry = { add: 'hosts', health: 'updates' }[view] ?? view
+  const title = [first, menu[entry]].filter(Boolean).join(' – ')
+  return { view: entry, key: `${view}/${first}?${query}`, title, component, props }
 }
 
 const place = shallowRef(read())

@@ -5,6 +5,9 @@ import { clock, moment } from './texts.js'
 
 const EVENTS = 200
 
+const BAD = /dead|FAILED|disconnected|late|unknown|\.unhealthy|\.inconsistent|INCONSISTENT|\.rolling_back|ROLLED_BACK/
+const GOOD = /alive|\.connected|\.healthy|SUCCESSFUL/
+
 export const History = {
   props: { query: Object },
   setup({ query }) {
@@ -12,13 +15,13 @@ export const History = {
     const events = ref()
     const { problem, refresh } = live(async () => {
       const wanted = Object.entries(filter).filter(([, value]) => value)
-      events.value = (await get(`api/events?${new URLSearchParams([['limit', EVENTS], ...wanted])}`)).reverse()
+      events.value = (await get(`api/events?${new URLSearchParams([['limit', EVENTS], ['kinds', 'all'], ...wanted])}`)).reverse()
     })
     watch(filter, () => refresh())
     const isFull = computed(() => events.value?.length === EVENTS)
-    const tone = ({ what, detail }) => /dead|FAILED|disconnected|late|unknown/.test(what + detail) ? 'bad'
-      : /alive|\.connected|SUCCESSFUL/.test(what + detail) ? 'good' : ''
-    return { filter, events, problem, isFull, tone, clock, moment }
+    const tone = ({ what, detail }) => BAD.test(what + detail) ? 'bad' : GOOD.test(what + detail) ? 'good' : ''
+    const page = ({ what, job }) => `#/${/^(update|component)\./.test(what) ? 'updates' : 'jobs'}/${job}`
+    return { filter, page, events, problem, isFull, tone, clock, moment }
   },
   template: `
     <div class="title"><h1>History</h1></div>
@@ -35,7 +38,7 @@ export const History = {
           <td><time :title="moment(event.at)">{{ clock(event.at) }}</time></td>
           <td>{{ event.who }}</td>
           <td :class="tone(event)">{{ event.what }}</td>
-          <td class="number"><a v-if="event.job" :href="'#/jobs/' + event.job">{{ event.job }}</a></td>
+          <td class="number"><a v-if="event.job" :href="page(event)">{{ event.job }}</a></td>
           <td><a v-if="event.host" :href="'#/hosts/' + event.host">{{ event.host }}</a></td>
           <td class="detail">{{ event.detail }}</td>
         </tr>

@@ -3,6 +3,7 @@ import { computed, reactive, ref } from './vendor/vue.js'
 import { DataTable } from './parts.js'
 import { ask, attempt, get, live, now, send } from './api.js'
 import { byName, moment, presence, size, span } from './texts.js'
+import { HostHealth } from './health.js'
 import { JobTable } from './jobs.js'
 import { RunForm } from './run.js'
 
@@ -42,7 +43,7 @@ export const Hosts = {
 }
 
 export const Host = {
-  components: { JobTable, RunForm },
+  components: { HostHealth, JobTable, RunForm },
   props: { name: String },
   setup({ name }) {
     const [host, jobs, text] = [ref(), ref([]), ref()]
@@ -88,6 +89,7 @@ export const Host = {
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
     <div v-if="host" class="columns">
       <div>
+        <host-health :host="name"></host-health>
         <section>
           <h2>Run a command here</h2>
           <p v-if="!host.connected" class="warning">The host is not connected. The command fails unless the connection returns in time.</p>

@@ -44,8 +44,8 @@ class Text {
 }
 
 export const TaskLog = {
-  // `back` is the address that closes the view.
-  props: { task: Object, back: String },
+  // `back` is the address that closes the view. `title` stands in place of the host's name.
+  props: { task: Object, back: String, title: String },
   setup(props) {
     const { job, stage, host } = props.task
     const path = `api/jobs/${job}/log?stage=${stage}&host=${encodeURIComponent(host)}`
@@ -134,7 +134,7 @@ export const TaskLog = {
   template: `
     <div ref="frame" class="log" tabindex="-1">
       <p class="line">
-        <b>{{ task.host }}</b> <span :class="['state', task.state]">{{ word(task) }}</span> <span>{{ took(task) }}</span>
+        <b>{{ title ?? task.host }}</b> <span :class="['state', task.state]">{{ word(task) }}</span> <span>{{ took(task) }}</span>
         <span v-if="task.exit_code !== null">exit code {{ task.exit_code }}</span>
         <span v-else-if="task.reason" class="cause">{{ clean(task.reason) }}</span>
         <span v-if="task.log_bytes" class="quiet">{{ size(task.log_bytes) }}</span>

@@ -1,10 +1,7 @@
 // A command for some hosts.
 import { computed, reactive, ref, watch } from './vendor/vue.js'
-import { attempt, get, live, send } from './api.js'
+import { attempt, get, live, newKey, send } from './api.js'
 import { byName, presence } from './texts.js'
-
-// Browsers have `crypto.randomUUID` only with HTTPS or on localhost.
-const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join('-')
 
 // A form for one host, or with a choice of hosts and a plan.
 export const RunForm = {

@@ -60,15 +60,18 @@ export const JobStage = {
       if (row.output_hidden) return undefined
       return props.isSingle ? view.value.tasks.values().next().value : view.value.tasks.get(props.host)
     })
+    // The command of a step is internal.
+    const action = row.step ?? deed(row.action)
     const more = state => { added[state] = (added[state] ?? 0) + MORE }
-    return { row, counts, sections, opened, more, action: deed(row.action), clean, counted, plan, settings, size }
+    return { row, counts, sections, opened, more, action, clean, counted, plan, settings, size }
   },
   template: `
     <section :id="'stage-' + row.number" class="stage" tabindex="-1">
       <h2 v-if="isNumbered || row.name || action !== jobName">
         <span v-if="isNumbered" class="quiet">{{ row.number }}</span>
         <span v-if="row.name">{{ clean(row.name) }}</span>
-        <code>{{ clean(action) }}</code>
+        <span v-if="row.step">{{ clean(action) }}</span>
+        <code v-else>{{ clean(action) }}</code>
       </h2>
       <p class="quiet">{{ counts }}; {{ plan(row) }}</p>
       <p v-if="settings(row).length" class="line settings">

@@ -1,0 +1,61 @@
+// What an update would do.
+import { computed, ref } from './vendor/vue.js'
+import { Settings } from './release.js'
+import { clean } from './terminal.js'
+import { counted, inOrder } from './texts.js'
+
+// Most hosts of a folded list.
+const FOLDED = 12
+
+const Names = {
+  props: { hosts: Array },
+  setup(props) {
+    const isFolded = ref(true)
+    const names = computed(() => props.hosts.map(({ host }) => host).sort(inOrder))
+    return { isFolded, names }
+  },
+  template: `
+    {{ (isFolded ? names.slice(0, ${FOLDED}) : names).join(', ') }}
+    <button v-if="names.length > ${FOLDED}" type="button" class="link" :aria-expanded="!isFolded"
+      @click="isFolded = !isFolded">{{ isFolded ? 'and ' + (names.length - ${FOLDED}) + ' more' : 'fewer' }}</button>`,
+}
+
+export const Preview = {
+  components: { Names, Settings },
+  props: { preview: Object },
+  setup({ preview }) {
+    const skipped = preview.hosts.filter(host => host.state === 'skipped')
+    const chosen = preview.hosts.filter(host => host.state !== 'skipped')
+    const [canaries, rest] = [true, false].map(isCanary => chosen.filter(host => host.canary === isCanary))
+    const versions = [...new Set(chosen.map(host => host.previous))]
+      .map(version => [version, chosen.filter(host => host.previous === version)])
+    return { skipped, chosen, canaries, rest, versions, clean, counted }
+  },
+  template: `
+    <h2>{{ preview.name }} {{ preview.version }} on {{ counted(chosen.length, 'host') }}</h2>
+    <dl>
+      <dt>Canaries</dt>
+      <dd><names v-if="canaries.length" :hosts="canaries"></names><span v-else class="warning">none</span></dd>
+      <template v-if="rest.length"><dt>Then</dt><dd><names :hosts="rest"></names></dd></template>
+      <template v-if="skipped.length">
+        <dt>Skipped</dt><dd class="warning">not connected: <names :hosts="skipped"></names></dd>
+      </template>
+      <dt>Installed now</dt>
+      <dd>
+        <div v-for="[version, hosts] in versions">
+          <b v-if="version">{{ clean(version) }}</b><template v-else>nothing from an update</template>
+          on <template v-if="versions.length === 1">{{ hosts.length > 1 ? 'all of them' : hosts[0].host }}</template>
+          <names v-else :hosts="hosts"></names>
+        </div>
+      </dd>
+      <dt>Waits for</dt>
+      <dd>
+        <div v-for="job in preview.waits_for" class="warning">{{ clean(job) }}</div>
+        <template v-if="!preview.waits_for.length">nothing</template>
+      </dd>
+      <dt>If a host fails</dt>
+      <dd v-if="preview.no_rollback" class="warning">the update stops, and no host is rolled back</dd>
+      <dd v-else>all hosts are rolled back</dd>
+    </dl>
+    <settings :update="preview"></settings>`,
+}

@@ -1,0 +1,72 @@
+// The states of an update and of its hosts, in the words of the page.
+import { inOrder } from './texts.js'
+
+// Each state's word, and the class that gives it a colour and a sign.
+const STATES = {
+  RUNNING: ['running', 'RUNNING'],
+  SUCCESSFUL: ['successful', 'SUCCESSFUL'],
+  FAILED: ['failed', 'FAILED'],
+  ROLLING_BACK: ['rolling back', 'UNDONE'],
+  ROLLED_BACK: ['rolled back', 'UNDONE'],
+  INCONSISTENT: ['inconsistent', 'DOUBTFUL'],
+}
+
+export const UpdateState = {
+  props: { state: String },
+  setup: () => ({ STATES }),
+  template: `<span :class="['state', STATES[state]?.[1]]">{{ STATES[state]?.[0] ?? state }}</span>`,
+}
+
+export const isActive = ({ state }) => state === 'RUNNING' || state === 'ROLLING_BACK'
+
+// The words for hosts with their classes, in the order of their display.
+const TONES = {
+  inconsistent: 'DOUBTFUL',
+  failed: 'FAILED',
+  'restore delayed': 'DOUBTFUL',
+  'to restore': 'RUNNING',
+  installing: 'RUNNING',
+  removed: 'CANCELED',
+  skipped: 'SKIPPED',
+  restored: 'UNDONE',
+  updated: 'SUCCESSFUL',
+  waiting: 'PENDING',
+  untouched: 'CANCELED',
+}
+const rank = word => Object.keys(TONES).indexOf(word)
+
+function hostWord({ state, failed, deferred }, update) {
+  if (state === 'owed') return deferred ? 'restore delayed' : 'to restore'
+  if (failed && ['untouched', 'touched', 'updated'].includes(state)) return 'failed'
+  if (state === 'touched') return isActive(update) ? 'installing' : 'failed'
+  return state === 'untouched' && update.state === 'RUNNING' && !update.reason ? 'waiting' : state
+}
+
+// Returns the hosts with `word` and `tone`, problems first. The host that caused a rollback stays among them.
+export function hostRows(update) {
+  const place = row => Math.min(rank(row.word), row.failed ? rank('failed') : Infinity)
+  return update.hosts
+    .map(host => ({ ...host, word: hostWord(host, update), tone: TONES[hostWord(host, update)] }))
+    .sort((one, other) => place(one) - place(other) || inOrder(one.host, other.host))
+}
+
+// Returns `word`, `tone` and `count` for each word that hosts have.
+export function hostCounts(update) {
+  const counts = new Map()
+  for (const word of update.hosts.map(host => hostWord(host, update))) counts.set(word, (counts.get(word) ?? 0) + 1)
+  return [...counts].map(([word, count]) => ({ word, count, tone: TONES[word] }))
+    .sort((one, other) => rank(one.word) - rank(other.word))
+}
+
+// Returns whether a later update rules out the rollback of an earlier one. This is the server's rule.
+export function replaces(later, earlier) {
+  const hasStayed = { FAILED: later.no_rollback, ROLLED_BACK: !!later.succeeded_at }[later.state] ?? true
+  const hosts = new Set(earlier.hosts.map(({ host }) => host))
+  return later.id > earlier.id && hasStayed && later.hosts.some(({ host }) => hosts.has(host))
+}
+
+// Returns the number of the update to which a job belongs, if there is one. Only its name tells that of a restore.
+export function updateOf({ id, name }, step = '') {
+  if (step.startsWith('prepare ') && name.startsWith('update ')) return id
+  if (step.startsWith('roll back ')) return /\(update (\d+)\)$/.exec(name)?.[1]
+}

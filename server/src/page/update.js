@@ -1,0 +1,124 @@
+// One update, as it goes on.
+import { computed, shallowRef } from './vendor/vue.js'
+import { ask, attempt, get, live, sleep } from './api.js'
+import { Settings } from './release.js'
+import { operator } from './roles.js'
+import { UpdateState, isActive, replaces } from './rollout.js'
+import { clean } from './terminal.js'
+import { ago, counted, isOpen, moment, took } from './texts.js'
+import { UpdateHosts, getJob } from './update-hosts.js'
+
+// Milliseconds for each host between two readings, which grow with the hosts.
+const PAUSE = 3
+
+const canBeUndone = ({ state, no_rollback }) => ['SUCCESSFUL', 'INCONSISTENT'].includes(state) && !no_rollback
+
+// Returns the newest update that rules out the rollback of this one.
+async function successor(update) {
+  const newest = limit => get(`api/updates?${new URLSearchParams({ name: update.name, limit })}`)
+  if (!canBeUndone(update) || (await newest(1))[0]?.id === update.id) return undefined
+  return (await newest(20)).find(later => replaces(later, update))
+}
+
+// Says what a state means for the hosts.
+function meaning({ state, reason, hosts, no_rollback }) {
+  const count = (...states) => hosts.filter(host => states.includes(host.state)).length
+  const some = (...states) => counted(count(...states), 'host')
+  const isWaiting = hosts.some(host => host.state === 'owed' && host.deferred)
+  return {
+    RUNNING: reason && 'It is stopping. Installations that have begun run to their end.',
+    SUCCESSFUL: `The new version is on ${some('updated')}${count('skipped') ? `; ${count('skipped')} skipped` : ''}.`,
+    FAILED: no_rollback && count('touched', 'updated')
+      ? `It changed ${some('touched', 'updated')}, and was started without rollback.` : 'No host was changed.',
+    ROLLING_BACK: `${some('owed')} must still be restored.${isWaiting ? ' The server keeps trying by itself.' : ''}`,
+    ROLLED_BACK: `All changed hosts are restored${count('removed') ? `, except for ${some('removed')} that left` : ''}.`,
+    INCONSISTENT: `The version on ${some('inconsistent')} is uncertain. Remove the cause that the logs show and roll `
+      + 'back again, or start a new update that installs over it.',
+  }[state]
+}
+
+// Returns the stages of an update's job: each with `name`, `tone`, and how many of its hosts are `done`.
+const phases = ({ stages }) => stages.map(({ step, tasks }, index) => {
+  const verb = stage => stage?.step.split(' ')[0]
+  const has = state => tasks.some(task => task.state === state)
+  return {
+    name: verb(stages[index + 1]) === 'install' && step.startsWith('install') ? 'canaries' : verb({ step }),
+    tone: ['FAILED', 'RUNNING', 'PENDING', 'CANCELED', 'SUCCESSFUL'].find(has),
+    done: `${tasks.filter(task => task.state === 'SUCCESSFUL').length}/${tasks.length}`,
+  }
+})
+
+export const Update = {
+  components: { Settings, UpdateHosts, UpdateState },
+  props: { id: String, host: String },
+  setup(props) {
+    const path = `api/updates/${encodeURIComponent(props.id)}`
+    const [update, job, later] = [shallowRef(), shallowRef(), shallowRef()]
+    const { problem, refresh } = live(async () => {
+      const found = await get(path)
+      // Read after the update, the job is at least as far as that.
+      const own = job.value && !isOpen(job.value) ? job.value : await getJob(found.id)
+      ;[update.value, job.value, later.value] = [found, own, await successor(found)]
+      await sleep(PAUSE * found.hosts.length)
+    }, event => event.what.startsWith('update.') || !update.value || isActive(update.value))
+
+    const operates = operator()
+    const mayAct = computed(() => operates(update.value.hosts.map(({ host }) => host)))
+    const mayCancel = computed(() => mayAct.value && update.value.state === 'RUNNING' && !update.value.reason)
+    const mayRollBack = computed(() => mayAct.value && canBeUndone(update.value) && !later.value)
+    const { failure, isBusy, act } = attempt()
+    const order = (what, question) => act(async () => {
+      if (!confirm(question)) return
+      await ask('POST', `${path}/${what}`)
+      refresh()
+    })
+    function cancel() {
+      const { name, version, no_rollback } = update.value
+      const then = no_rollback ? 'Hosts that have it keep it.' : 'Hosts that have it are rolled back.'
+      order('cancel', `Cancel the update to ${name} ${version}? Installations that have begun run to their end. ${then}`)
+    }
+    function rollBack() {
+      const { name, version, hosts } = update.value
+      const changed = hosts.filter(({ state }) => state === 'updated' || state === 'inconsistent')
+      const fresh = changed.filter(host => !host.previous).length
+      const removal = fresh ? ` It is removed from ${counted(fresh, 'host')} without an earlier version.` : ''
+      const question = `Roll back ${name} ${version} on ${counted(changed.length, 'host')}?`
+      order('rollback', `${question}${removal} This restores software, not data.`)
+    }
+    return { update, job, later, problem, mayCancel, mayRollBack, failure, isBusy, cancel, rollBack,
+      ago, clean, meaning, moment, phases, took }
+  },
+  template: `
+    <div class="title">
+      <h1>{{ update ? update.name + ' ' + update.version : 'Update ' + id }}</h1>
+      <template v-if="update">
+        <button v-if="mayCancel" class="danger" :disabled="isBusy" @click="cancel">Cancel</button>
+        <button v-if="mayRollBack" class="danger" :disabled="isBusy" @click="rollBack">
+          {{ update.state === 'INCONSISTENT' ? 'Roll back again' : 'Roll back' }}</button>
+      </template>
+    </div>
+    <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
+    <template v-if="update">
+      <p class="line">
+        <b role="status"><update-state :state="update.state"></update-state></b>
+        <span v-if="!update.succeeded_at || update.state === 'SUCCESSFUL'">
+          {{ took({ started_at: update.created_at, ended_at: update.ended_at }) }}</span>
+        <span v-if="update.no_rollback" class="label">no rollback</span>
+        <span class="quiet">update {{ update.id }} by {{ update.author }},
+          <span :title="moment(update.created_at) + ' UTC'">{{ ago(update.created_at) }}</span></span>
+      </p>
+      <p v-if="update.reason" class="cause">{{ clean(update.reason) }}</p>
+      <p v-if="meaning(update)" class="reason">{{ meaning(update) }}</p>
+      <p v-if="job?.state === 'PENDING'" class="warning">{{ clean(job.reason ?? 'It waits for other jobs.') }}</p>
+      <p v-if="later" class="reason">
+        <a :href="'#/updates/' + later.id">Update {{ later.id }}</a> followed, so this one cannot be rolled back.
+      </p>
+      <p v-if="failure" class="problem" role="alert">{{ failure }}</p>
+      <ol v-if="job" class="index" aria-label="Stages">
+        <li v-for="{ name, tone, done } in phases(job)">
+          <a :class="['cell', tone]" :href="'#/jobs/' + job.id">{{ name }} {{ done }}</a></li>
+      </ol>
+      <update-hosts :update="update" :job="job" :host="host"></update-hosts>
+      <section><h2>Settings</h2><settings :update="update"></settings></section>
+    </template>`,
+}
