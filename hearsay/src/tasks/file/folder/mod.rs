@@ -1,4 +1,4 @@
-//! Copies a folder: all its differences are applied, or none. Nothing is deleted, and below the top no link is followed.
+//! Copies a folder: all its differences are applied, or none. No other file is deleted, and no link in it is followed.
 //!
 //! - `survey`: the differences between the unpacked archive and the folder that is there.
 //! - `plan`: the steps of a change, and the way back from each of them.

@@ -88,7 +88,7 @@ impl Survey<'_> {
         Ok((!is_equal).then(|| Difference { path: path.to_owned(), kind, mode, exists: old.is_some() }))
     }
 
-    /// Returns what a file becomes. As with `scp`, a new one gets the mode of the original, and an old one keeps its own.
+    /// Returns what a file becomes. As with `scp`, a new one gets the original's mode, and an old one keeps its own.
     pub(super) fn wanted(&self, path: &Path, content: [u8; 32], mode: u32, has_old: bool) -> Wanted<'static> {
         let initial = || mode & path.parent().map_or(0o777, attributes::allowed_in);
         let mode = self.mode.or(self.preserve.then_some(mode)).or_else(|| (!has_old).then(initial));
