@@ -51,9 +51,9 @@ pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
 impl Store {
     pub(crate) fn update(&self, id: JobId) -> Result<Option<SavedUpdate>> {
         // One statement, so that the update and its hosts are from the same transaction.
-        let sql = "SELECT 0, '', content FROM rollout WHERE id = ?1
-                   UNION ALL SELECT 1, host, content FROM rollout_host WHERE rollout_id = ?1 ORDER BY 1";
-        let rows: Vec<String> = self.all(sql, params![word(id)], |row| row.get(2))?;
+        let sql = "SELECT content, '' AS host FROM rollout WHERE id = ?1
+                   UNION ALL SELECT content, host FROM rollout_host WHERE rollout_id = ?1 ORDER BY host";
+        let rows: Vec<String> = self.all(sql, params![word(id)], |row| row.get(0))?;
         let Some((update, hosts)) = rows.split_first() else { return Ok(None) };
         let damaged = |error| Failure(format!("update {id} has an unexpected value: {error}"));
         let hosts = hosts.iter().map(|host| serde_json::from_str(host).map_err(damaged)).collect::<Result<_>>()?;

@@ -47,9 +47,13 @@ pub(super) struct Spool {
 }
 
 impl Opened {
-    /// Opens a path, or standard input for `-`.
+    /// Opens a path, or standard input for `-`. A file of that name comes first, as in release 5318529.
     pub(in crate::admin) fn new(path: &Path) -> Result<Self, Error> {
-        let (name, file) = if path == Path::new("-") {
+        let is_dash = path == Path::new("-");
+        if is_dash && path.exists() {
+            crate::output::complain("warning: reading the file named `-`. For standard input, write /dev/stdin");
+        }
+        let (name, file) = if is_dash && !path.exists() {
             ("standard input".to_owned(), io::stdin().as_fd().try_clone_to_owned().map(File::from))
         } else {
             (path.display().to_string(), File::open(path))
