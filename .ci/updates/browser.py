@@ -317,7 +317,7 @@ def roll_back_by_hand(page: Page, demo: Demo, version: str, old: str) -> None:
         page.order(f"/alert/{answer}", {})
     page.see("6 restored")
     page.click("History")
-    page.see("rolled back by admin")
+    page.see("requested by admin")
     until("the old version", lambda: [row["version"] for row in demo.api("GET", "components")] == [old] * 6)
 
 

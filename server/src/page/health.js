@@ -33,7 +33,8 @@ const HealthCounts = {
   setup: () => ({ TONES, tally }),
   template: `
     <span class="line counts">
-      <span v-for="[state, count] in tally(rows, 'state')" :class="['state', TONES[state]]">{{ count }} {{ state }}</span>
+      <span v-for="[state, count] in tally(rows, 'state')" :class="['state', TONES[state]]"
+        >{{ count + ' ' + state }}</span>
     </span>`,
 }
 
@@ -78,7 +79,7 @@ const HealthTable = {
           <td>{{ clean(row.version) }}</td>
           <td><span :class="['state', TONES[row.state]]">{{ row.state }}</span></td>
           <td class="detail"><template v-if="row.reason">{{ clean(row.reason) + ' ' }}</template><a v-if="row.update"
-            :href="'#/updates/' + row.update + '/' + row.host">update&nbsp;{{ row.update }}</a></td>
+            :href="'#/updates/' + row.update + '/' + row.host">(update&nbsp;{{ row.update }})</a></td>
         </tr>
       </tbody>
     </table>`,

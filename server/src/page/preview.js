@@ -43,7 +43,7 @@ export const Preview = {
       <dt>Installed now</dt>
       <dd>
         <div v-for="[version, hosts] in versions">
-          <b v-if="version">{{ clean(version) }}</b><template v-else>nothing from an update</template>
+          <b v-if="version">{{ clean(version) }}</b><template v-else>no known version</template>
           on <template v-if="versions.length === 1">{{ hosts.length > 1 ? 'all of them' : hosts[0].host }}</template>
           <names v-else :hosts="hosts"></names>
         </div>

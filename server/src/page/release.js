@@ -1,4 +1,5 @@
 // The fields of an update: which kind has which, and how their texts become a request.
+import { deed } from './texts.js'
 
 const artifact = (label, hint, isRequired) => ({ name: 'artifact', isFile: true, label, hint, isRequired })
 const module = hint => ({ name: 'module', label: 'Kernel module', hint })
@@ -114,7 +115,7 @@ export const Settings = {
       'SHA-256': update.artifact,
       'Installed file': update.previous,
       Image: update.image,
-      Options: update.arguments && JSON.stringify(update.arguments),
+      Options: update.arguments && deed({ exec: { command: update.arguments } }),
       Module: update.module,
       Services: update.services.join(', '),
       Check: update.check,
@@ -124,5 +125,6 @@ export const Settings = {
       Force: update.force && 'installs over an inconsistent component',
     }).filter(([, value]) => value),
   }),
-  template: `<dl><template v-for="[key, value] in pairs(update)"><dt>{{ key }}</dt><dd>{{ value }}</dd></template></dl>`,
+  template: `
+    <dl><template v-for="[key, value] in pairs(update)"><dt>{{ key }}</dt><dd>{{ value }}</dd></template></dl>`,
 }

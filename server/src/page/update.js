@@ -31,7 +31,7 @@ function meaning({ state, reason, hosts, no_rollback }) {
     FAILED: no_rollback && count('touched', 'updated')
       ? `It changed ${some('touched', 'updated')}, and was started without rollback.` : 'No host was changed.',
     ROLLING_BACK: `${some('owed')} must still be restored.${isWaiting ? ' The server keeps trying by itself.' : ''}`,
-    ROLLED_BACK: `All changed hosts are restored${count('removed') ? `, except for ${some('removed')} that left` : ''}.`,
+    ROLLED_BACK: `All changed hosts are restored${count('removed') ? `, except ${count('removed')} removed` : ''}.`,
     INCONSISTENT: `The version on ${some('inconsistent')} is uncertain. Remove the cause that the logs show and roll `
       + 'back again, or start a new update that installs over it.',
   }[state]
@@ -75,7 +75,7 @@ export const Update = {
     function cancel() {
       const { name, version, no_rollback } = update.value
       const then = no_rollback ? 'Hosts that have it keep it.' : 'Hosts that have it are rolled back.'
-      order('cancel', `Cancel the update to ${name} ${version}? Installations that have begun run to their end. ${then}`)
+      order('cancel', `Cancel the update to ${name} ${version}? Running installations end first. ${then}`)
     }
     function rollBack() {
       const { name, version, hosts } = update.value
