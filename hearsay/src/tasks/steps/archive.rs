@@ -57,6 +57,20 @@ impl Kind for Archive {
         run(at, hooks::INSTALL, record)
     }
 
+    fn confirm_way_back(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        for release in record.old_release.iter().chain([&record.release]) {
+            let stored = folder(at, release)?;
+            if !stored.exists() {
+                return Err(format!(
+                    "version {} is gone from {}: update to it again",
+                    release.version,
+                    stored.display()
+                ));
+            }
+        }
+        Ok(())
+    }
+
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         switch(at, record.old_release.as_ref())?;
         run(at, hooks::ROLLBACK, record)

@@ -47,7 +47,7 @@ impl Kind for Containers {
             let name = &new.name;
             return Err(format!("{name} runs with --rm, so stopping would delete it: start it again without --rm"));
         }
-        let image = obtain(at, new)?;
+        let image = obtain(at, new, old.as_ref())?;
         rehearse(at, ticket, new, &image)?;
         let has_image = |image: &str| old.as_ref().is_some_and(|old| old.image == image);
         let ours = current.filter(|record| details::<Details>(record).is_ok_and(|it| has_image(&it.image)));
@@ -83,21 +83,20 @@ impl Kind for Containers {
         ask(&mut at.shell, &mut docker(&["start", &id])).map(drop)
     }
 
+    fn confirm_way_back(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        details::<Details>(record)?.old.iter().try_for_each(|old| find_old(at, &old.id).map(drop))
+    }
+
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let (name, Details { old, .. }) = (&record.release.name, details(record)?);
-        let find = |at: &mut Bench, old: &Old| {
-            let found = Container::find(&mut at.shell, &old.id)?;
-            found.ok_or_else(|| format!("somebody has removed the old container of {name}: update to its version"))
-        };
-        // The new container stays if nothing can take its place.
-        let old = old.map(|old| find(at, &old).map(|found| (old, found))).transpose()?;
         for id in labelled(at, &record.ticket)? {
             at.shell.say("removing the new container, whose last output was:");
             let _ = at.shell.run("docker logs", &mut docker(&["logs", "--tail=20", &id]));
             let _ = ask(&mut at.shell, &mut docker(&["stop", &id]));
             ask(&mut at.shell, &mut docker(&["rm", "--force", &id]))?;
         }
-        let Some((Old { id, policy, was_started }, found)) = old else { return Ok(()) };
+        let Some(Old { id, policy, was_started }) = old else { return Ok(()) };
+        let found = find_old(at, &id)?;
         if found.name() != name {
             ask(&mut at.shell, &mut docker(&["rename", &id, name]))?;
         } else if found.policy() != policy {
@@ -137,6 +136,11 @@ impl Kind for Containers {
     }
 }
 
+fn find_old(at: &mut Bench, id: &str) -> Result<Container, String> {
+    let found = Container::find(&mut at.shell, id)?;
+    found.ok_or_else(|| "somebody has removed the old container: update to its version".to_owned())
+}
+
 fn image_name(release: &Release) -> &str {
     release.image.as_deref().unwrap_or_default()
 }
@@ -152,7 +156,7 @@ fn labelled(at: &mut Bench, ticket: &Ticket) -> Result<Vec<String>, String> {
 }
 
 /// Loads or pulls the image. Returns its id.
-fn obtain(at: &mut Bench, new: &Release) -> Result<String, String> {
+fn obtain(at: &mut Bench, new: &Release, old: Option<&Container>) -> Result<String, String> {
     let name = image_name(new);
     if let Some(artifact) = &new.artifact {
         let file = at.download(artifact)?;
@@ -168,7 +172,13 @@ fn obtain(at: &mut Bench, new: &Release) -> Result<String, String> {
     } else {
         at.shell.say(&format!("pulling {name}"));
         if let Err(error) = ask(&mut at.shell, &mut docker(&["pull", "--quiet", name])) {
-            inspect_image(at, name, "{{.Id}}").map_err(|_| format!("cannot pull {name}: {error}"))?;
+            let failure = format!("cannot pull {name}: {error}");
+            let id = inspect_image(at, name, "{{.Id}}").map_err(|_| &failure)?;
+            // With a tag such as `latest` the update would succeed and change nothing.
+            let is_running = old.is_some_and(|old| old.image == id);
+            if is_running && !new.force && inspect_image(at, name, "{{len .RepoDigests}}")? != "0" {
+                return Err(format!("{failure}. Use --force to keep the image that runs now"));
+            }
             at.shell.say(&format!("warning: using this host's {name}, since {error}"));
         }
     }

@@ -45,6 +45,11 @@ pub(super) trait Kind {
         Ok(())
     }
 
+    /// Fails if something that a restore needs is gone. The new version then keeps running.
+    fn confirm_way_back(&self, _at: &mut Bench, _record: &Record) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Brings back the old version or its absence, from any part of an installation or of an earlier restore.
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String>;
 

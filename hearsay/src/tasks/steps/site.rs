@@ -209,11 +209,13 @@ impl Surroundings for Site {
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
         self.at.shell.allow(record.release.timeout);
         let (Common { running }, names) = (details(record)?, &record.release.services);
-        kind::of(&record.release)?.acquire(&mut self.at)?;
+        let kind = kind::of(&record.release)?;
+        kind.confirm_way_back(&mut self.at, record)?;
+        kind.acquire(&mut self.at)?;
         if let Err(error) = services::stop(&mut self.at.shell, names) {
             self.say(&format!("warning: {error}"));
         }
-        kind::of(&record.release)?.restore(&mut self.at, record)?;
+        kind.restore(&mut self.at, record)?;
         self.at.guard = None;
         // The scripts of a package start its services.
         let stopped: Vec<String> = names.iter().filter(|name| !running.contains(name)).cloned().collect();

@@ -144,14 +144,14 @@ impl Packages {
         if added.is_empty() { Ok(()) } else { self.0.remove(at, &added, force) }
     }
 
-    fn restore_packages(&self, at: &mut Bench, record: &Record, changes: &[Change]) -> Result<(), String> {
+    fn old_files(&self, at: &Bench, record: &Record, changes: &[Change]) -> Vec<PathBuf> {
         let store = Store::new(self.0, at, &record.ticket);
+        changes.iter().filter_map(|change| Some(store.file(Side::Old, change.old.as_ref()?))).collect()
+    }
+
+    fn restore_packages(&self, at: &mut Bench, record: &Record, changes: &[Change]) -> Result<(), String> {
         // The database of a killed rpm does not show which files it has replaced, so all are installed again.
-        let old = changes.iter().filter_map(|change| Some(store.file(Side::Old, change.old.as_ref()?)));
-        let old: Vec<PathBuf> = old.collect();
-        if old.iter().any(|file| !file.exists()) {
-            return Err("the old packages were not stored: install them with another update".to_owned());
-        }
+        let old = self.old_files(at, record, changes);
         let installed = self.installed(at, changes)?;
         let mut added = changes.iter().filter(|change| change.old.is_none()).flat_map(|it| it.found(&installed));
         // The scripts of the new version may need the added packages, so those go last unless they are in the way.
@@ -186,6 +186,7 @@ impl Kind for Packages {
             return Ok(findings(previous, true, &Details { changes: Vec::new(), module }));
         }
         refuse_held(&installed)?;
+        new.module.iter().try_for_each(|name| module::refuse_used(name, &new.services))?;
         let store = Store::new(self.0, at, ticket);
         let wanted = store.fill_new(at, new)?;
         let mut changes: Vec<Change> =
@@ -222,6 +223,14 @@ impl Kind for Packages {
         let added = changes.iter().filter(|change| change.old.is_none() && change.new.name != record.release.name);
         self.0.mark_dependencies(at, &added.map(|change| &change.new).collect::<Vec<_>>());
         record.release.module.as_ref().map_or(Ok(()), |name| module::reload(&mut at.shell, name))
+    }
+
+    fn confirm_way_back(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        let Details { changes, .. } = details(record)?;
+        if self.old_files(at, record, &changes).iter().all(|file| file.exists()) {
+            return Ok(());
+        }
+        Err("the old packages are not stored: install them with another update".to_owned())
     }
 
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
