@@ -267,6 +267,53 @@ check_away() {
     all_run 1
 }
 
+check_lists() {
+    service 1
+    publish_all
+    install_first
+    # The hosts' lists do not have version 2.
+    service 2
+    cp "$(file_of "$app" 2)" public
+    index
+    request 2
+    succeeds "${request[@]}"
+    all_run 2
+    local before
+    before=$(pids)
+    succeeds "${request[@]}"
+    is "$before" pids
+    succeeds "${request[@]}" --force
+    [ "$before" != "$(pids)" ] || fail '--force did not install the package again'
+    request 1
+    succeeds "${request[@]}"
+    all_run 1
+    request 4
+    refused 4.0-1 "${request[@]}"
+    request 2 --file "$(file_of "$app" 1)"
+    refused "has the package $app 1.0-1" "${request[@]}"
+}
+
+check_offline() {
+    offer 3 "$(gate h1)"
+    begin "${request[@]}"
+    at_gate h1
+    find public -mindepth 1 -delete
+    run h1 "touch /run/$app.go"
+    ends 1 ROLLED_BACK
+    everywhere 3 on "grep -m 1 3 /var/log/$app.starts"
+    all_run 1
+}
+
+check_agent() {
+    offer 3 'systemctl restart hearsay-host'
+    begin "${request[@]}" --service hearsay-host
+    ends 1 'ROLLED_BACK|ROLLING_BACK'
+    await ROLLED_BACK shown .state
+    is true shown '.reason | contains("h3: health check failed")'
+    all_run 1
+    all_connected
+}
+
 # Adds the hosts and runs these checks and further ones: package_checks [NAME TEXT]...
 package_checks() {
     each enrol
@@ -281,5 +328,8 @@ package_checks() {
         killed_step 'all hosts are old after kill -9 of the step' \
         lock "the update waits for the package manager's lock" \
         away 'a host that is stopped while it owes restores on its return' \
+        lists 'stale lists are refreshed; the same version is only checked, or forced; an older one is installed' \
+        offline 'installing and restoring need no repository' \
+        agent 'steps go on while the update stops and restarts the agent' \
         "$@"
 }
