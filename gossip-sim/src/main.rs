@@ -68,9 +68,9 @@ fn main() -> ExitCode {
         Task::Replay(args) => commands::replay::run(&args),
         Task::Shrink(args) => commands::shrink::run(&args),
         #[cfg(feature = "control")]
-        Task::Control(task) => commands::control::run(&task, "control", gossip_sim::control::run),
+        Task::Control(task) => commands::control::run(&task, "control replay", gossip_sim::control::run),
         #[cfg(feature = "control")]
-        Task::Updates(task) => commands::control::run(&task, "updates", gossip_sim::control::run_updates),
+        Task::Updates(task) => commands::control::run(&task, "updates replay", gossip_sim::control::run_updates),
     };
     result.unwrap_or_else(|message| {
         // `eprintln` would panic if the terminal has gone.

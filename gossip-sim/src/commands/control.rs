@@ -42,10 +42,10 @@ impl Counts for Tally {
 /// Runs the world of a seed.
 type World = fn(u64, Option<Trace>) -> Outcome;
 
-/// `command` is the one that has this task.
-pub(crate) fn run(task: &Task, command: &str, run_seed: World) -> Result<ExitCode, String> {
+/// `again` is the command that replays a seed.
+pub(crate) fn run(task: &Task, again: &'static str, run_seed: World) -> Result<ExitCode, String> {
     match *task {
-        Task::Seeds(ref args) => seeds::search(args, &format!("{command} replay"), |seed| {
+        Task::Seeds(ref args) => seeds::search(args, again, |seed| {
             let Outcome { violation, tally } = run_seed(seed, None);
             (violation, tally)
         }),
