@@ -23,10 +23,14 @@ impl Fleet {
     }
 
     pub(super) fn on_facts(&mut self, now: Now, host: &str) {
-        let Some(Facts { components, previous, .. }) = self.engine.host_row(host).and_then(facts) else { return };
+        let Some(Facts { components, previous, unchanged, .. }) = self.engine.host_row(host).and_then(facts) else {
+            return;
+        };
         for id in self.updates_of(host) {
-            if let Some(version) = previous.get(&self.rollouts[&id].row.ticket) {
-                self.change_host(id, host, |row| row.previous = Some(text::clean(version, TEXT_MAX)));
+            let ticket = &self.rollouts[&id].row.ticket;
+            if let Some(version) = previous.get(ticket) {
+                let noted = (Some(text::clean(version, TEXT_MAX)), unchanged.contains(ticket));
+                self.change_host(id, host, |row| (row.previous, row.unchanged) = noted);
             }
         }
         let known = self.components.get(host).cloned().unwrap_or_default();

@@ -51,6 +51,7 @@ impl Fleet {
             previous: self.component(host, &update.release.name).map(|component| component.version.clone()),
             reason: is_absent(host).then(|| "not connected".to_owned()),
             canary: canaries.contains(host),
+            unchanged: false,
             failed: false,
             deferred: false,
             failed_restores: 0,
@@ -112,9 +113,19 @@ impl Fleet {
         let stages = stages.into_iter().filter(|(_, hosts)| !hosts.is_empty()).collect();
         let id = self.engine.submit_steps(now, &author, format!("update {target}"), key, true, stages);
         self.record(now, &author, "update.started", Some(id), None, target.to_string());
-        let (state, created_at) = (State::Running, now.wall);
-        let (reason, succeeded_at, ended_at) = (None, None, None);
-        let row = Update { id, release, state, reason, ticket, author, parallel, created_at, succeeded_at, ended_at };
+        let row = Update {
+            id,
+            release,
+            state: State::Running,
+            reason: None,
+            ticket,
+            author,
+            parallel,
+            unchanged: false,
+            created_at: now.wall,
+            succeeded_at: None,
+            ended_at: None,
+        };
         self.save_and_add(SavedUpdate::new(row, hosts));
         Ok(id)
     }
@@ -123,7 +134,7 @@ impl Fleet {
         let detail = match self.rollouts.get(&id).map(|rollout| rollout.row.state) {
             Some(State::Running) => return self.engine.cancel(now, who, id).map(|_| id),
             Some(_) => format!("update {id} is rolling back, which cannot be cancelled"),
-            None => format!("update {id} has ended: `hearsay update rollback {id}` undoes a successful one"),
+            None => format!("update {id} has ended: see `hearsay update show {id}`"),
         };
         Err(refuse(Problem::Conflict, detail))
     }
@@ -141,7 +152,7 @@ impl Fleet {
         let has_replaced = |update: &&Update| match update.state {
             State::Failed => update.release.no_rollback,
             State::RolledBack => update.succeeded_at.is_some(),
-            _ => true,
+            _ => !update.unchanged,
         };
         let obstacle = match (state, later.iter().find(has_replaced)) {
             // The response to the first request may have been lost.
@@ -150,6 +161,9 @@ impl Fleet {
             (State::RolledBack, _) => Some("is rolled back already".to_owned()),
             _ if saved.update.release.no_rollback => {
                 Some("was started with `no_rollback`: install the old version with a new update".to_owned())
+            }
+            _ if saved.update.unchanged => {
+                Some("found its version on all hosts: roll back the update that installed it".to_owned())
             }
             (State::Failed, _) => Some("changed no host, so there is nothing to roll back".to_owned()),
             (_, Some(Update { id: newer, release, .. })) => Some(format!(

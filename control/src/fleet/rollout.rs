@@ -193,7 +193,10 @@ impl Fleet {
     }
 
     fn end(&mut self, now: Now, id: JobId, state: State) {
+        let mut hosts = self.rollouts[&id].members.values().map(|member| &member.row);
+        let unchanged = hosts.all(|row| row.unchanged || row.state == HostState::Skipped);
         self.change_update(id, |row| {
+            row.unchanged = unchanged && state == State::Successful;
             (row.state, row.ended_at) = (state, Some(now.wall));
             row.succeeded_at = row.succeeded_at.or((state == State::Successful).then_some(now.wall));
         });

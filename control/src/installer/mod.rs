@@ -90,16 +90,18 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
     Ok(())
 }
 
-/// Deletes what is not needed to undo either the new update or the current one. `others` has the newest first.
+/// Deletes what is not needed to undo either the new update or the last change. `others` has the newest first.
 async fn clean(host: &mut impl Surroundings, new: &Record, others: &[Record]) -> Result<(), String> {
-    // Undoing the current update makes the one before it current.
-    let standing: Vec<&Record> = others.iter().filter(|record| record.stands()).take(2).collect();
+    // Undoing the last change makes the record before it current.
+    let change = others.iter().find(|record| record.stands() && !record.findings.is_identical);
+    let before = change.and_then(|change| others.iter().find(|it| it.stands() && it.number < change.number));
+    let standing: Vec<&Record> = [current(others), change, before].into_iter().flatten().collect();
     for record in others.iter().skip(RECORDS_KEPT) {
         if !record.is_unfinished() && !standing.contains(&record) {
             host.remove(record).await?;
         }
     }
-    let kept: Vec<&Record> = [Some(new), current(others), unfinished(others)].into_iter().flatten().collect();
+    let kept: Vec<&Record> = [Some(new), current(others), change, unfinished(others)].into_iter().flatten().collect();
     host.prune(&kept).await
 }
 
@@ -125,7 +127,8 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     let Release { name, version, .. } = record.release.clone();
     if record.findings.is_identical {
         host.say(&format!("{name} {version} is installed already"));
-        health::settle(host, &record).await?;
+        let remedy = |reason| format!("{reason}. This version was installed already, and --force installs it again");
+        health::settle(host, &record).await.map_err(remedy)?;
         return Ok(enter(host, &mut record, Phase::Installed).await?);
     }
     enter(host, &mut record, Phase::Installing).await?;
@@ -186,8 +189,10 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     }
     let records = host.records().await?;
     let mut record = find(&records, ticket)?;
-    let replaces = |other: &&Record| other.number > record.number && (other.stands() || other.is_unfinished());
-    if let Some(newer) = records.iter().find(replaces) {
+    let later = records.iter().filter(|it| it.number > record.number && (it.stands() || it.is_unfinished()));
+    let (repetitions, replacements): (Vec<&Record>, Vec<&Record>) = later.partition(|it| it.findings.is_identical);
+    // After a restore, an update that changed nothing has found the old version, and stands for that.
+    if let Some(newer) = replacements.first().or(repetitions.first().filter(|_| record.phase == Phase::Restored)) {
         return Err(format!("the update to {} has replaced this one here", newer.release.version).into());
     }
     match record.phase {
@@ -204,6 +209,9 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
             return Ok(());
         }
         _ => {}
+    }
+    for repetition in repetitions {
+        enter(host, &mut repetition.clone(), Phase::Dropped).await?;
     }
     kill_leftovers(host, &record).await?;
     Ok(undo(host, record).await?)

@@ -41,7 +41,8 @@ pub trait Surroundings {
     /// Kills the processes with a mark, and returns when they are gone.
     async fn kill(&mut self, mark: &str) -> Result<(), String>;
 
-    /// Checks that the release can be installed and undone, and stores both versions durably. It stops nothing.
+    /// Checks that the release can be installed and undone, stores both versions, and makes them and the installed
+    /// one durable. It stops nothing.
     async fn prepare(&mut self, ticket: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String>;
 
     /// Deletes the stored versions that none of these records has as its old or new one.

@@ -121,7 +121,10 @@ impl Tracker {
             (None, Some(record)) => {
                 plan(Duty::Check, record, record.release.every, FIRST_CHECK.min(record.release.every))
             }
-            _ => return drop(self.plans.remove(name)),
+            _ => {
+                self.plans.remove(name);
+                return;
+            }
         };
         if self.plans.get(name).is_none_or(|old| (old.duty, old.record) != (new.duty, new.record)) {
             self.plans.insert(name.to_owned(), new);

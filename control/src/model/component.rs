@@ -1,6 +1,6 @@
 //! Components: what updates have installed on hosts, and its health.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -72,4 +72,6 @@ pub struct Facts {
     pub components: Option<Vec<Component>>,
     /// For the newest update of each component: the version that the host had before it, if it had one.
     pub previous: BTreeMap<Ticket, String>,
+    /// Those of these updates that found exactly their release installed.
+    pub unchanged: BTreeSet<Ticket>,
 }

@@ -199,6 +199,9 @@ pub struct Update {
     pub author: String,
     /// Most hosts that are changed at once.
     pub parallel: u32,
+    /// True if it succeeded, and all its hosts had its release already. Then it is no step for a rollback.
+    #[serde(default)]
+    pub unchanged: bool,
     /// Time at which it was accepted.
     pub created_at: Time,
     /// Time at which it succeeded. It stays after a rollback.
@@ -221,6 +224,9 @@ pub struct UpdateHost {
     pub reason: Option<String>,
     /// True if it installs before the others.
     pub canary: bool,
+    /// True if it had exactly this release already, so that it is only checked.
+    #[serde(default)]
+    pub unchanged: bool,
     /// True if one of its tasks in the update's job failed.
     pub failed: bool,
     /// True if it owes a restore that cannot be expected soon: it is absent, or keeps asking for a later time.

@@ -76,11 +76,13 @@ impl Room {
 struct Metered<'a> {
     reader: Box<dyn Read + 'a>,
     allowance: &'a Cell<u64>,
+    has_ended: bool,
 }
 
 impl Read for Metered<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.reader.read(buffer)?;
+        self.has_ended |= length == 0 && !buffer.is_empty();
         let rest = self.allowance.get().checked_sub(length as u64);
         self.allowance.set(rest.ok_or_else(|| io::Error::other("the header of an entry has more than 1 MiB"))?);
         Ok(length)
@@ -89,7 +91,7 @@ impl Read for Metered<'_> {
 
 fn extract(source: impl Read, folder: &Path, mut room: Room) -> Result<(), String> {
     let allowance = Cell::new(HEADERS_MAX);
-    let mut archive = Archive::new(Metered { reader: decompress(source)?, allowance: &allowance });
+    let mut archive = Archive::new(Metered { reader: decompress(source)?, allowance: &allowance, has_ended: false });
     let mut is_first = true;
     for entry in archive.entries().map_err(|error| damaged(&error))? {
         let no_tar = || format!("the file is not a tar archive: {REMEDY}");
@@ -101,9 +103,15 @@ fn extract(source: impl Read, folder: &Path, mut room: Room) -> Result<(), Strin
         create(&mut entry, folder).map_err(|error| format!("cannot unpack {name:?}: {error}"))?;
         allowance.set(HEADERS_MAX);
     }
+    let mut rest = archive.into_inner();
+    if rest.has_ended {
+        return Err(damaged(&io::Error::other("it lacks the blocks that end a tar file")));
+    }
     // The checksum of gzip follows the last entry. Some programs add padding after it, which is no damage.
-    match io::copy(&mut archive.into_inner(), &mut io::sink()) {
-        Err(error) if error.to_string().contains("checksum") => Err(damaged(&error)),
+    match io::copy(&mut rest, &mut io::sink()) {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof || error.to_string().contains("checksum") => {
+            Err(damaged(&error))
+        }
         _ => Ok(()),
     }
 }

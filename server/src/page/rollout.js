@@ -60,7 +60,7 @@ export function hostCounts(update) {
 
 // Returns whether a later update rules out the rollback of an earlier one. This is the server's rule.
 export function replaces(later, earlier) {
-  const hasStayed = { FAILED: later.no_rollback, ROLLED_BACK: !!later.succeeded_at }[later.state] ?? true
+  const hasStayed = { FAILED: later.no_rollback, ROLLED_BACK: !!later.succeeded_at }[later.state] ?? !later.unchanged
   const hosts = new Set(earlier.hosts.map(({ host }) => host))
   return later.id > earlier.id && hasStayed && later.hosts.some(({ host }) => hosts.has(host))
 }

@@ -11,7 +11,8 @@ import { UpdateHosts, getJob } from './update-hosts.js'
 // Milliseconds for each host between two readings, which grow with the hosts.
 const PAUSE = 3
 
-const canBeUndone = ({ state, no_rollback }) => ['SUCCESSFUL', 'INCONSISTENT'].includes(state) && !no_rollback
+const canBeUndone = ({ state, no_rollback, unchanged }) =>
+  ['SUCCESSFUL', 'INCONSISTENT'].includes(state) && !no_rollback && !unchanged
 
 // Returns the newest update that rules out the rollback of this one.
 async function successor(update) {

@@ -19,8 +19,8 @@ impl World {
         let last_job = self.server.store.jobs.keys().next_back().copied();
         let request = match (self.base.draw.below(1000), update, last_job) {
             (0..40, ..) => Request::Start(Box::new(self.new_update(who))),
-            (40..43, Some(update), _) => Request::Cancel { who, update },
-            (43..46, _, Some(job)) => return self.server.request(&self.base, engine::Request::Cancel { who, job }),
+            (40..44, Some(update), _) => Request::Cancel { who, update },
+            (44..46, _, Some(job)) => return self.server.request(&self.base, engine::Request::Cancel { who, job }),
             (46..80, Some(id), _) => {
                 // The driver saves before it reads the database.
                 self.server.flush(&mut self.base, &mut self.network);

@@ -157,6 +157,10 @@ impl Site {
         let record = stuck.or_else(|| current(&software.records));
         let component = record.map(|it| Component::new(NAME.to_owned(), it.release.version.clone(), state, None));
         let mut facts = Facts::default();
+        if let Some(newest) = software.records.iter().max_by_key(|record| record.number) {
+            facts.previous.extend(newest.findings.previous.clone().map(|version| (newest.ticket.clone(), version)));
+            facts.unchanged.extend(newest.findings.is_identical.then(|| newest.ticket.clone()));
+        }
         (facts.steps, facts.components) = (step::LEVEL, Some(component.into_iter().collect()));
         facts
     }

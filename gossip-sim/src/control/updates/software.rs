@@ -184,7 +184,8 @@ impl Surroundings for Process {
         self.attempt("prepare", |it| {
             let mut findings = Findings::default();
             findings.previous.clone_from(&it.files[0]);
-            findings.is_identical = it.version() == Some(&new.version) && it.files == it.synced;
+            findings.is_identical = it.version() == Some(&new.version);
+            it.synced = it.files.clone();
             findings.details = serde_json::json!(it.files);
             it.deeds.push((ticket.clone(), Deed::Prepared(it.files.clone())));
             findings

@@ -130,13 +130,15 @@ fn describe(row: &UpdateHost, version: &str) -> Option<String> {
         (HostState::Owed, _, Some(reason)) if row.deferred => format!("owes a restore: {reason}"),
         (HostState::Owed, _, Some(reason)) if row.failed_restores > 0 => format!("will try again: {reason}"),
         (HostState::Skipped | HostState::Inconsistent, _, Some(reason)) => format!("{}: {reason}", row.state.name()),
+        (HostState::Updated | HostState::Restored, ..) if row.unchanged => format!("unchanged: had {version} already"),
         (HostState::Restored, Some(previous), _) => format!("restored {previous}"),
         (HostState::Restored, None, _) => "restored: not installed".to_owned(),
         (HostState::Removed, ..) => "removed".to_owned(),
         (_, _, Some(reason)) if row.failed => format!("failed: {reason}"),
+        (HostState::Touched, ..) if row.unchanged => format!("checking {version}{canary}"),
         (HostState::Touched, ..) => format!("installing {version}{canary}"),
-        (HostState::Updated, Some(previous), _) if previous != version => format!("updated {previous} -> {version}"),
-        (HostState::Updated, ..) => format!("has {version}"),
+        (HostState::Updated, Some(previous), _) => format!("updated {previous} -> {version}"),
+        (HostState::Updated, ..) => format!("installed {version}"),
         _ => return None,
     })
 }

@@ -128,6 +128,10 @@ pub(super) fn summary(saved: &SavedUpdate) -> String {
     };
     let (update, parts) = (&saved.update, states.iter().map(part).collect::<Vec<_>>().join(", "));
     let reason = update.reason.as_deref().map(|reason| format!("; {}", escape(reason))).unwrap_or_default();
-    let note = if update.state == State::Failed && update.release.no_rollback { ", no rollback" } else { "" };
+    let note = match update.state {
+        State::Failed if update.release.no_rollback => ", no rollback",
+        _ if update.unchanged => ", none changed",
+        _ => "",
+    };
     format!("update {} {}: {parts}{note}{reason}", update.id, update.state.name())
 }

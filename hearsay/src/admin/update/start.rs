@@ -115,19 +115,19 @@ struct Rollout {
     /// Leave out hosts that are not connected. Otherwise they prevent the update.
     #[arg(long)]
     skip_absent: bool,
-    /// After a failure leave every host as it is.
+    /// After a failure leave every host as it is. No later rollback is possible either.
     #[arg(long)]
     no_rollback: bool,
-    /// Install although the component is inconsistent on some hosts.
+    /// Install although the component is inconsistent, or has this version already.
     #[arg(long)]
     force: bool,
     /// Key of the request. The same key means the same update, so a repeated command starts nothing twice.
     #[arg(long, value_parser = submit::key)]
     key: Option<String>,
-    /// Upload the files and print the plan, but change no host.
+    /// Upload the files and print the plan, but ask no host, so their content is not checked.
     #[arg(long)]
     dry_run: bool,
-    /// Print the update's number, and do not wait. `hearsay update show --follow` waits for it later.
+    /// Print `update NUMBER`, and do not wait. `hearsay update show --follow` waits for it later.
     #[arg(long)]
     detach: bool,
 }

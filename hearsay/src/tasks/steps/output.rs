@@ -14,6 +14,10 @@ use super::DRAIN;
 /// Length at which `output.log` replaces `output.log.1`.
 const LOG_MAX: u64 = 1 << 20;
 
+/// Most output of daemons that is repeated after a failure.
+const REPEATED_LINES: usize = 5;
+const REPEATED_BYTES: usize = 2048;
+
 /// The log of a step.
 pub(super) struct Output {
     /// The component's log.
@@ -21,11 +25,27 @@ pub(super) struct Output {
     /// True if standard output is the log of a task.
     has_task: bool,
     is_at_line_start: bool,
+    /// Length of the component's log when the step began.
+    known: u64,
 }
 
 impl Output {
     pub(super) fn new(file: PathBuf, has_task: bool) -> Self {
-        Self { file, has_task, is_at_line_start: true }
+        let known = fs::metadata(&file).map_or(0, |log| log.len());
+        Self { file, has_task, is_at_line_start: true, known }
+    }
+
+    /// Copies the last lines that daemons wrote during this step to the task's log. They often say why one has ended.
+    pub(super) fn repeat_daemons(&mut self) {
+        let Some(log) = self.has_task.then(|| fs::read(&self.file).ok()).flatten() else { return };
+        // A shorter log was rotated.
+        let new = usize::try_from(self.known).ok().and_then(|known| log.get(known..)).unwrap_or(&log);
+        let text = String::from_utf8_lossy(&new[new.len().saturating_sub(REPEATED_BYTES)..]);
+        let lines: Vec<&str> = text.lines().collect();
+        if !lines.is_empty() {
+            self.say(&format!("last output of daemons, from {}:", self.file.display()));
+            lines[lines.len().saturating_sub(REPEATED_LINES)..].iter().for_each(|line| self.say(&format!("  {line}")));
+        }
     }
 
     /// Appends output. A step goes on if nobody takes it.

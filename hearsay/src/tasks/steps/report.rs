@@ -22,6 +22,8 @@ pub(in crate::tasks) fn read(data: &Path) -> Facts {
         let (records, described) = look(&component);
         components.extend(described);
         let newest = records.into_iter().max_by_key(|record| record.number);
+        let identical = newest.as_ref().filter(|record| record.findings.is_identical);
+        facts.unchanged.extend(identical.filter(|_| previous.len() < COMPONENTS_MAX).map(|it| it.ticket.clone()));
         previous.extend(newest.and_then(|record| Some((record.ticket, record.findings.previous?))));
     }
     components.truncate(COMPONENTS_MAX);

@@ -158,8 +158,7 @@ impl Surroundings for Site {
         }
         let mut findings = findings?;
         findings.details["running"] = running.into();
-        let releases = self.at.component.releases();
-        File::open(&releases).and_then(|folder| Ok(syncfs(folder)?)).map_err(cannot("write", &releases))?;
+        self.sync()?;
         Ok(findings)
     }
 
@@ -207,6 +206,7 @@ impl Surroundings for Site {
     }
 
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
+        self.at.shell.output.repeat_daemons();
         self.at.shell.allow(record.release.timeout);
         let (Common { running }, names) = (details(record)?, &record.release.services);
         let kind = kind::of(&record.release)?;

@@ -127,3 +127,12 @@ fn limits_are_checked_before_an_entry_is_written() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn an_archive_that_is_cut_between_entries_or_in_its_checksum_is_refused() {
+    let plain = pack(&[(EntryType::Regular, "a", "1"), (EntryType::Regular, "b", "2")]);
+    let packed = gzip(&plain);
+    for cut in [&plain[..1024], &packed[..packed.len() - 6]] {
+        assert!(refusal(cut, ROOM).contains("damaged or incomplete"));
+    }
+}

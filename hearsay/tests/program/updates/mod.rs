@@ -17,9 +17,10 @@ use crate::support::{Ended, Signal, clean, until};
 const HOOKS: [(&str, &str); 3] = [
     (
         "install_update.sh",
-        r#"echo "$HEARSAY_VERSION" >"$at.version"; while [ -e "$at.waits-$HEARSAY_VERSION" ]; do sleep 0.05; done"#,
+        r#"echo "$HEARSAY_VERSION" >"$at.version"; while [ -e "$at.waits-$HEARSAY_VERSION" ]; do sleep 0.05; done
+           [ ! -e "$at.talks" ] || (until [ -e "$at.checked" ]; do sleep 0.05; done; echo last words) &"#,
     ),
-    ("health_check.sh", r#"[ ! -e "$at.fails-$HEARSAY_VERSION" ] || { echo "sick <b>"; exit 1; }"#),
+    ("health_check.sh", r#"[ ! -e "$at.fails-$HEARSAY_VERSION" ] || { touch "$at.checked"; echo sick; exit 1; }"#),
     ("rollback.sh", r#"[ ! -e "$at.stuck" ] && echo "$HEARSAY_PREVIOUS_VERSION" >"$at.version""#),
 ];
 
@@ -106,6 +107,31 @@ fn one_failure_brings_back_the_old_version_everywhere() {
     assert_eq!(last_line(&undone), (Some(0), "update 1 ROLLED_BACK: 3 restored; requested by admin"));
     assert_eq!(fleet.versions(), "  ");
     assert!(fleet.demo.run(&["health", "web"]).error.contains("no host has the component"));
+}
+
+#[test]
+fn a_failure_shows_the_last_output_of_a_daemon() {
+    let fleet = Fleet::up(1);
+    fleet.demo.0.write("h1.talks", "");
+    fleet.demo.0.write("h1.fails-2", "");
+    let failed = fleet.demo.run(&["update", "web=2", "--archive", &fleet.archive, "--on", "all", "--ready", "3s"]);
+    assert!(failed.code == Some(1) && failed.out.contains("output.log:\n  last words\n"), "{failed:?}");
+}
+
+#[test]
+fn a_repeated_update_changes_nothing_and_keeps_the_way_back() {
+    let fleet = Fleet::up(1);
+    // Another version needs another archive, or the host would have nothing to delete.
+    let other = fleet.demo.0.write("other.tar", "");
+    fs::write(&other, [fs::read(&fleet.archive).unwrap(), vec![0; 512]].concat()).unwrap();
+    let update = ["update", "web=2", "--archive", &other, "--on", "all", "--soak", "0s"];
+    assert!(fleet.demo.print(&update).contains("h1  updated 1 -> 2\n"));
+    for id in 3..9 {
+        assert!(fleet.demo.print(&update).ends_with(&format!("update {id} SUCCESSFUL: 1 updated, none changed\n")));
+    }
+    assert!(fleet.demo.run(&["update", "rollback", "8"]).error.contains("roll back the update that installed it"));
+    assert_eq!(fleet.demo.run(&["update", "rollback", "2"]).code, Some(0));
+    assert!(fleet.versions() == "1" && fleet.demo.print(&["health"]).contains("h1    web   1  "));
 }
 
 #[test]
