@@ -46,6 +46,7 @@ clean() {
 }
 # The `&&` passes the status on without ending the shell.
 trap 'clean && :; finish' EXIT
+trap 'exit 130' HUP INT TERM
 
 # ---- set-up ----
 

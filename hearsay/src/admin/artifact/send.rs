@@ -144,7 +144,7 @@ impl Outage {
             };
             let seconds = PATIENCE.as_secs();
             bar.suspend(|| {
-                output::complain(format_args!("{what} is interrupted, and retried for {seconds} s: {cause}"))
+                output::complain(format_args!("{what} is interrupted, and retried for {seconds} s: {cause}"));
             });
             Instant::now()
         });

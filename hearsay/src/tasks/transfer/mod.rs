@@ -171,7 +171,7 @@ impl Attempts {
             }
             Trouble::Passing(_) if self.is_told => {}
             Trouble::Passing(reason) => {
-                say(&format!("the transfer is interrupted, and retried for {seconds} s: {reason}"))
+                say(&format!("the transfer is interrupted, and retried for {seconds} s: {reason}"));
             }
         }
         self.is_told = true;

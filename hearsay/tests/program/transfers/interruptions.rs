@@ -99,7 +99,7 @@ fn a_changing_file_is_noticed_and_a_cancelled_fetch_leaves_nothing() {
 }
 
 /// Passes requests on, but refuses a body above `max` bytes as nginx does.
-fn proxy(client: TcpStream, server: &str, max: u64) -> io::Result<()> {
+fn proxy(mut client: &TcpStream, server: &str, max: u64) -> io::Result<()> {
     let (mut server, mut requests) = (TcpStream::connect(server)?, BufReader::new(client.try_clone()?));
     let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
     thread::spawn(move || io::copy(&mut from, &mut to));
@@ -113,7 +113,7 @@ fn proxy(client: TcpStream, server: &str, max: u64) -> io::Result<()> {
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
         if length > max {
             io::copy(&mut requests.by_ref().take(length), &mut io::sink())?;
-            (&client).write_all(b"HTTP/1.1 413 Too Large\r\ncontent-type: text/html\r\ncontent-length: 0\r\n\r\n")?;
+            client.write_all(b"HTTP/1.1 413 Too Large\r\ncontent-type: text/html\r\ncontent-length: 0\r\n\r\n")?;
         } else {
             server.write_all(head.as_bytes())?;
             io::copy(&mut requests.by_ref().take(length), &mut server)?;
@@ -134,7 +134,7 @@ fn parts_shrink_to_the_limit_of_a_proxy() {
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let target = target.clone();
-                thread::spawn(move || proxy(client, &target, max));
+                thread::spawn(move || proxy(&client, &target, max));
             }
         });
         let ended = hearsay(&["artifact", "add", &local]).env("HEARSAY_LOGIN", login).output().unwrap();
