@@ -1,4 +1,4 @@
-//! What the [fleet](crate::fleet) needs of the engine beyond its public functions.
+//! The functions of the engine that only the [fleet](crate::fleet) uses.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a host remembers about an update.
+//! The record of an update on a host.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

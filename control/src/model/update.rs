@@ -18,7 +18,7 @@ use super::time::Time;
 #[serde(from = "Fields")]
 #[non_exhaustive]
 pub struct NewUpdate {
-    /// What is installed.
+    /// The release.
     #[serde(flatten)]
     pub release: Release,
     /// The hosts.
@@ -186,7 +186,7 @@ impl HostState {
 pub struct Update {
     /// Number of the update and of its job.
     pub id: JobId,
-    /// What it installs.
+    /// The release that it installs.
     #[serde(flatten)]
     pub release: Release,
     /// State.
@@ -263,11 +263,11 @@ impl SavedUpdate {
     }
 }
 
-/// What an update would do, if it were started now.
+/// The plan of an update, if it were started now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Preview {
-    /// What it installs.
+    /// The release that it installs.
     #[serde(flatten)]
     pub release: Release,
     /// Most hosts that are changed at once.

@@ -30,7 +30,7 @@ struct Part {
     mark: Option<String>,
 }
 
-/// What the machines did, and what the server said about them.
+/// The deeds of the machines, and the reports of the server about them.
 #[derive(Debug, Default)]
 pub(in super::super) struct Checker {
     parts: BTreeMap<(Ticket, String), Part>,

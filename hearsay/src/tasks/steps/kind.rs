@@ -83,7 +83,7 @@ pub(super) struct Bench {
 }
 
 impl Bench {
-    /// Fetches and verifies an artifact. The file is deleted by the next download and after preparing, unless it was moved away.
+    /// Fetches and verifies an artifact. Unless it is moved away, the next download or the end of preparing deletes it.
     pub(super) fn download(&mut self, artifact: &Digest) -> Result<PathBuf, String> {
         let folder = self.component.state("downloads");
         delete(&folder)?;

@@ -70,7 +70,7 @@ pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, say: &mut dyn FnM
     fetch().inspect_err(|_| drop(fs::remove_file(&part)))
 }
 
-/// Writes an artifact into an open file, within a runner. `path` is for messages. After an error the content is invalid.
+/// Writes an artifact into an open file, within a runner. `path` is for messages. An error leaves invalid content.
 pub(super) fn fetch_into(task: &mut Task<'_>, artifact: &Digest, file: &File, path: &Path) -> Result<(), Stop> {
     supervise(task, async |data, say| download(data, artifact, file, |size| check_room(file, size, path), say).await)
 }
