@@ -1,4 +1,4 @@
-//! The fleet: the [engine](crate::engine), and the updates that run on it.
+//! The fleet: the [engine], and the updates that run on it.
 //!
 //! An update is one exclusive job: prepare everywhere, install on the canaries, install on the rest, verify everywhere.
 //! The fleet reads what the engine saves. If the job fails, each host that was told to install *owes* a restore, and
