@@ -134,7 +134,10 @@ impl Checker {
                 }
                 _ => Ok(()),
             },
-            Change::Update(update) if !update.state.is_open() => self.check_end(tables, hosts, update),
+            // A rollback may have reopened it since, and the tables then have the hosts of that.
+            Change::Update(update) if !update.state.is_open() && tables.updates[&update.id] == **update => {
+                self.check_end(tables, hosts, update)
+            }
             _ => Ok(()),
         }
     }
