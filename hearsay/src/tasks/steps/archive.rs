@@ -135,7 +135,7 @@ fn run(at: &mut Bench, name: &str, record: &Record) -> Result<(), String> {
 }
 
 fn hook(at: &Bench, name: &str, release: &Release, previous: Option<&Release>) -> Result<Command, String> {
-    let mut command = hooks::command(&folder(at, release)?, name);
+    let mut command = hooks::command(&folder(at, release)?, name)?;
     command
         .env("HEARSAY_VERSION", &release.version)
         .env("HEARSAY_ROOT", at.component.root())

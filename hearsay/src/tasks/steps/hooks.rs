@@ -1,5 +1,6 @@
 //! The three programs at the top of an archive.
 
+use std::borrow::Cow;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
@@ -31,18 +32,24 @@ pub(super) fn check(folder: &Path) -> Result<(), String> {
             return Err(format!("{name} may not run: the agent's folder needs a file system without `noexec`"));
         }
         let start = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
-        check_start(name, &start)?;
+        check_encoding(name, &start)?;
+        // The installation may bring the interpreter of the health check.
+        if name != CHECK {
+            check_interpreter(name, &start)?;
+        }
     }
     Ok(())
 }
 
 /// Returns the command that runs a hook in its folder. A script without `#!` is one for `sh`.
-pub(super) fn command(folder: &Path, name: &str) -> Command {
+pub(super) fn command(folder: &Path, name: &str) -> Result<Command, String> {
     let path = folder.join(name);
-    let is_bare = start(&path).is_ok_and(|start| !start.starts_with(b"#!") && !start.starts_with(ELF));
+    let start = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    check_interpreter(name, &start)?;
+    let is_bare = !start.starts_with(b"#!") && !start.starts_with(ELF);
     let mut command = Command::new(if is_bare { Path::new("/bin/sh") } else { &path });
     command.args(is_bare.then_some(&path)).current_dir(folder);
-    command
+    Ok(command)
 }
 
 fn start(path: &Path) -> io::Result<Vec<u8>> {
@@ -51,19 +58,26 @@ fn start(path: &Path) -> io::Result<Vec<u8>> {
     Ok(start)
 }
 
-fn check_start(name: &str, start: &[u8]) -> Result<(), String> {
+fn first_line(start: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(start.split(|&byte| byte == b'\n').next().unwrap_or_default())
+}
+
+fn check_encoding(name: &str, start: &[u8]) -> Result<(), String> {
     if start.starts_with(ELF) {
         return Ok(());
     }
     if [&b"\xef\xbb\xbf"[..], b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| start.starts_with(mark)) {
         return Err(format!("{name} begins with a byte order mark: save it as UTF-8 without one"));
     }
-    let line = String::from_utf8_lossy(start.split(|&byte| byte == b'\n').next().unwrap_or_default());
-    if line.ends_with('\r') {
+    if first_line(start).ends_with('\r') {
         return Err(format!("{name} has Windows line endings (CRLF): convert it with `dos2unix`"));
     }
-    // The installation may bring the interpreter of the health check.
-    let mut words = line.strip_prefix("#!").filter(|_| name != CHECK).unwrap_or_default().split_whitespace();
+    Ok(())
+}
+
+fn check_interpreter(name: &str, start: &[u8]) -> Result<(), String> {
+    let line = first_line(start);
+    let mut words = line.strip_prefix("#!").unwrap_or_default().split_whitespace();
     let absent = match (words.next(), words.next()) {
         (Some(program), _) if program.starts_with('/') && !Path::new(program).exists() => program,
         (Some("/usr/bin/env"), Some(program)) if !program.contains(['-', '=', '/']) && !has(program) => program,

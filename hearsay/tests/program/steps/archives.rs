@@ -75,6 +75,11 @@ fn prepare_explains_hooks_that_could_not_run() {
     let update = host.pack(1, &["-C", "web-1", "."]);
     host.install(&update);
     assert!(host.run(&update.restore()).contains("without a first line"));
+
+    fs::write(hook.with_file_name("health_check.sh"), "#!/no/such/shell\n").unwrap();
+    let update = host.pack(2, &["-C", "web-1", "."]);
+    host.run(&update.prepare());
+    assert!(host.fail(&update.install()).contains("health_check.sh needs /no/such/shell"));
 }
 
 #[test]
