@@ -45,6 +45,7 @@ enum Kind {
     ClockJumps,
     OldState,
     StepDies,
+    StepStalls,
 }
 
 /// The faults of a seed.
@@ -61,11 +62,12 @@ impl Faults {
         Self { kinds, is_database_old: draw.chance(50) }
     }
 
-    /// Lets steps die too, and makes faults rare enough in some seeds that updates succeed. No old state comes back:
-    /// it would not know of the updates since.
+    /// Lets steps die and stall too, and makes faults rare enough in some seeds that updates succeed. No old state
+    /// comes back: it would not know of the updates since.
     pub(super) fn adapt_to_updates(&mut self, draw: &mut Draw) {
         self.kinds.retain(|&(kind, ..)| kind != Kind::OldState);
         self.kinds.push((Kind::StepDies, 40, "a step dies"));
+        self.kinds.extend(draw.chance(60).then_some((Kind::StepStalls, 60, "a step stalls")));
         let divisor = draw.pick(&[1, 1, 2, 4]);
         for (_, rate, _) in self.kinds.iter_mut().filter(|(kind, ..)| *kind != Kind::DiskHasRoom) {
             *rate /= divisor;
@@ -99,6 +101,15 @@ impl World {
             Kind::AgentDies => host.kill_agent(base, network),
             Kind::RunnerDies => return host.kill_runner(base),
             Kind::StepDies => return host.machine.borrow_mut().site.kill_step(&mut base.draw),
+            Kind::StepStalls => {
+                let has_step = host.machine.borrow_mut().site.stall_step(&mut base.draw, until);
+                // An overloaded machine also misses its heartbeats, and may recover before the step does.
+                if has_step && base.draw.chance(50) {
+                    network.cut(&host.name, now, &mut base.draw);
+                    (host.cut_until, alive[index]) = (now + base.draw.time(Duration::ZERO, until - now), false);
+                }
+                return has_step;
+            }
             Kind::MachineLosesPower => host.lose_power(base, network),
             Kind::LinkBreaks => network.cut(&host.name, now, &mut base.draw),
             Kind::HostIsCutOff => {

@@ -26,6 +26,8 @@ struct Part {
     has_begun: bool,
     is_installed: bool,
     is_restored: bool,
+    /// Its state as the server last saved it.
+    saved: Option<HostState>,
     /// The mark of the step that last stopped the service.
     mark: Option<String>,
 }
@@ -123,17 +125,21 @@ impl Checker {
     /// Checks a change that the server has saved.
     pub(in super::super) fn hear(&mut self, tables: &Tables, hosts: &[Host], change: &Change) -> Named {
         match change {
-            Change::UpdateHost(id, row) => match row.state {
-                HostState::Restored => {
-                    let old = self.part(&tables.updates[id].ticket, &row.host).old.clone();
-                    self.promise(hosts, *id, &row.host, old.unwrap_or_default())
+            Change::UpdateHost(id, row) => {
+                let part = self.part(&tables.updates[id].ticket, &row.host);
+                let (before, old) = (part.saved.replace(row.state), part.old.clone());
+                match row.state {
+                    // A reopened update saves its earlier restores again, although the hosts may have moved on.
+                    HostState::Restored if before != Some(HostState::Restored) => {
+                        self.promise(hosts, *id, &row.host, old.unwrap_or_default())
+                    }
+                    HostState::Owed | HostState::Inconsistent | HostState::Removed => {
+                        self.promised.remove(&row.host);
+                        Ok(())
+                    }
+                    _ => Ok(()),
                 }
-                HostState::Owed | HostState::Inconsistent | HostState::Removed => {
-                    self.promised.remove(&row.host);
-                    Ok(())
-                }
-                _ => Ok(()),
-            },
+            }
             // A rollback may have reopened it since, and the tables then have the hosts of that.
             Change::Update(update) if !update.state.is_open() && tables.updates[&update.id] == **update => {
                 self.check_end(tables, hosts, update)

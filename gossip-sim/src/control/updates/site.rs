@@ -25,6 +25,8 @@ pub(in super::super) struct Site {
     running: BTreeMap<String, Pin<Box<dyn Future<Output = End>>>>,
     /// Those that their runner has not looked at.
     ended: BTreeMap<String, End>,
+    /// Those that make no progress until a time, as on a slow disk.
+    stalled: BTreeMap<String, Duration>,
     /// Earliest time at which the agent restores by itself.
     recover_at: Duration,
 }
@@ -38,7 +40,8 @@ impl fmt::Debug for Site {
 impl Default for Site {
     fn default() -> Self {
         let software = Rc::new(RefCell::new(Software::new()));
-        Self { software, running: BTreeMap::new(), ended: BTreeMap::new(), recover_at: Duration::ZERO }
+        let (running, ended, stalled) = Default::default();
+        Self { software, running, ended, stalled, recover_at: Duration::ZERO }
     }
 }
 
@@ -100,7 +103,11 @@ impl Site {
             self.running.insert(mark, Box::pin(async move { installer::recover(&mut process).await }));
         }
         let mut context = Context::from_waker(Waker::noop());
+        self.stalled.retain(|_, until| *until > now);
         self.running.retain(|mark, step| {
+            if self.stalled.contains_key(mark) {
+                return true;
+            }
             let polls = (0..base.draw.below(6)).map(|_| step.as_mut().poll(&mut context));
             let Some(Poll::Ready(end)) = polls.into_iter().find(Poll::is_ready) else { return true };
             base.say(|| format!("step {mark} ends: {end:?}"));
@@ -117,10 +124,18 @@ impl Site {
         self.ended.remove(mark)
     }
 
+    fn pick_step(&self, draw: &mut Draw) -> Option<String> {
+        self.running.keys().nth(draw.below(self.running.len().max(1) as u64) as usize).cloned()
+    }
+
+    /// Suspends one of the steps until a time. Returns whether there was any.
+    pub(in super::super) fn stall_step(&mut self, draw: &mut Draw, until: Duration) -> bool {
+        self.pick_step(draw).map(|mark| self.stalled.insert(mark, until)).is_some()
+    }
+
     /// Kills one of the steps, but not what it has started.
     pub(in super::super) fn kill_step(&mut self, draw: &mut Draw) -> bool {
-        let index = draw.below(self.running.len().max(1) as u64) as usize;
-        let Some(mark) = self.running.keys().nth(index).cloned() else { return false };
+        let Some(mark) = self.pick_step(draw) else { return false };
         self.running.remove(&mark);
         self.ended.insert(mark, Err(Failure::Failed("killed".to_owned())));
         true
