@@ -25,6 +25,7 @@ pub struct UploadRequest {
     /// in the first message
     #[prost(uint32, tag = "3")]
     pub mode: u32,
+    /// may be empty in any message
     #[prost(bytes = "vec", tag = "4")]
     pub data: ::prost::alloc::vec::Vec<u8>,
     /// in the last message

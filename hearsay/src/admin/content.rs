@@ -58,6 +58,13 @@ impl Contents {
             text.filter(|text| !text.contains('\0')).map(str::to_owned)
         };
         if text.as_deref() == Some("") && !opened.metadata.is_file() {
+            // Release 5318529 accepted other empty pipes.
+            if path == Path::new("-") {
+                return Err(Error::Failed(format!(
+                    "{} gave no content: check the command before the pipe. To empty {}, put an empty file",
+                    opened.name, file.to
+                )));
+            }
             output::complain(format_args!("warning: {} gave no content, so the file will be empty", opened.name));
         }
         self.private.extend(PrivateFile::find(stage, path, file, remedy));

@@ -24,7 +24,7 @@ pub(crate) struct Arguments {
     /// Mode, such as 755. Default: that of the old file, or 644. A new file of a folder gets its local mode.
     #[arg(long)]
     mode: Option<String>,
-    /// Use the mode of the local file.
+    /// Use the mode of the local file, less set-ID and sticky bits.
     #[arg(long, conflicts_with = "mode")]
     preserve: bool,
     /// USER, USER:GROUP or :GROUP. Default: those of the old file, or of the agent.

@@ -69,7 +69,8 @@ fn check_link(link: &Path, target: &Path, depth: usize) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::Usage(format!(
-        "{} is a link to {}, which may lead out of the folder: make it relative, or replace it by a copy",
+        "{} is a link to {}, which may lead out of the folder: make it relative, with `..` only at its start, \
+         or replace it by a copy",
         link.display(),
         target.display()
     )))

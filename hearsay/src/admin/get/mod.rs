@@ -62,6 +62,11 @@ impl Arguments {
         };
         let hosts = job.tasks().count();
         let summary = format!("job {}: saved the file of {} of {hosts} hosts", job.id, hosts - failed);
+        if (1..=tolerated).contains(&failed) {
+            output::complain(format_args!(
+                "warning: no file was saved for {failed} of {hosts} hosts. Older copies stay"
+            ));
+        }
         match failed > tolerated {
             true => Err(Error::Failed(summary)),
             false if json => Ok(()),

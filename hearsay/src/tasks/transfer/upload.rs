@@ -1,7 +1,7 @@
 //! The step `get`: a file of this host on its way to the server.
 
-use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
@@ -71,11 +71,11 @@ impl Upload<'_> {
             let length = source.by_ref().take(CHUNK).read_to_end(&mut message.data).map_err(unreadable)?;
             hash.update(&message.data);
             if length == 0 {
-                let now = file.metadata().map_err(unreadable)?;
-                if size > 0 && now.len() <= size && now.modified().ok() != before.modified().ok() {
+                let digest = hash.clone().finalize().into();
+                if size > 0 && is_rewritten(file, &before, digest, &sender).await.map_err(unreadable)? {
                     return Err(Trouble::Final(format!("{path} changed while it was read: get a copy of it")));
                 }
-                message.sha256 = Digest::from(<[u8; 32]>::from(hash.clone().finalize())).to_string();
+                message.sha256 = Digest::from(digest).to_string();
             }
             let is_taken = self.attempts.wait(async { Ok(sender.send(message).await.is_ok()) }).await?;
             sent += length as u64;
@@ -87,6 +87,29 @@ impl Upload<'_> {
             }
         }
     }
+}
+
+/// Returns whether a file has changed other than by growing. `digest` is that of its first `before.len()` bytes.
+async fn is_rewritten(
+    mut file: &File,
+    before: &Metadata,
+    digest: [u8; 32],
+    sender: &Sender<UploadRequest>,
+) -> io::Result<bool> {
+    let now = file.metadata()?;
+    if now.len() <= before.len() {
+        return Ok(now.len() < before.len() || now.modified().ok() != before.modified().ok());
+    }
+    file.rewind()?;
+    let (mut source, mut hash, mut chunk) = (file.take(before.len()), Sha256::new(), Vec::new());
+    while source.by_ref().take(CHUNK).read_to_end(&mut chunk)? > 0 {
+        hash.update(&chunk);
+        chunk.clear();
+        // Empty messages keep the server waiting. The connection and the check for a cancellation share this thread.
+        let _ = sender.try_send(UploadRequest::default());
+        tokio::task::yield_now().await;
+    }
+    Ok(<[u8; 32]>::from(hash.finalize()) != digest)
 }
 
 fn ended_early() -> Trouble {

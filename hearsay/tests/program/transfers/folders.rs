@@ -30,6 +30,10 @@ fn a_folder_is_merged_as_a_whole_or_not_at_all() {
     assert_eq!(names(&remote), ["app.conf", "data", "secret"]);
     assert_eq!((fs::read(&conf).unwrap(), fs::read(format!("{remote}/secret")).unwrap()), (b"1".into(), b"o".into()));
 
+    let failed = put(&remote, &["--check", &format!("touch {remote}/bin/mine; exit 4")]);
+    assert!(failed.out.contains(&format!("{remote}/bin has other files now, and stays")), "{failed:?}");
+    fs::remove_dir_all(format!("{remote}/bin")).unwrap();
+
     assert!(put(&format!("{remote}/"), &[]).out.starts_with("h1  changed (4 new, 2 replaced)\n"));
     assert_eq!(names(&remote), ["app.conf", "bin", "data", "empty", "secret", "start"]);
     assert_eq!(["app.conf", "start", "secret"].map(|name| mode(format!("{remote}/{name}"))), [0o640, 0o755, 0o600]);

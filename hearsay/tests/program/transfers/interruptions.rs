@@ -98,6 +98,26 @@ fn a_changing_file_is_noticed_and_a_cancelled_fetch_leaves_nothing() {
     assert!(finish(put).out.contains(&format!("cancelled: {remote} is as before")));
 }
 
+#[test]
+fn get_accepts_a_file_that_grows_but_not_one_that_is_rewritten() {
+    let demo = Demo::up("1");
+    let content = binary(LARGE);
+    let remote = write(&demo, "there/large", &content, 0o644);
+    for (job, is_rewritten) in [(1, false), (2, true)] {
+        let get = start(&demo, &["get", &remote, &path(&demo, "got"), "--on", "h1"]);
+        freeze_server(&demo, &path(&demo, &format!("demo/server/fetched/{job}/1-h1")));
+        if is_rewritten {
+            fs::File::options().write(true).open(&remote).unwrap().write_all(b"another start").unwrap();
+        }
+        fs::File::options().append(true).open(&remote).unwrap().write_all(b"more").unwrap();
+        kill_process(pid(&demo, "server"), Signal::CONT).unwrap();
+        let ended = finish(get);
+        let outcome = (ended.code, ended.out.contains("changed while it was read"));
+        assert_eq!(outcome, (Some(is_rewritten.into()), is_rewritten), "{ended:?}");
+        assert!(fs::read(path(&demo, "got/h1/large")).unwrap() == content);
+    }
+}
+
 /// Passes requests on, but refuses a body above `max` bytes as nginx does.
 fn proxy(mut client: &TcpStream, server: &str, max: u64) -> io::Result<()> {
     let (mut server, mut requests) = (TcpStream::connect(server)?, BufReader::new(client.try_clone()?));

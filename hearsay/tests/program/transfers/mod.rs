@@ -72,6 +72,8 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
     assert!(dry.out.contains("the content differs: 3 bytes become 3000000 bytes\n"), "{dry:?}");
     let failed = put(&["--on", "h1", "--check", &format!("cmp {local} {remote} && exit 4")]);
     assert!(failed.out.contains(&format!("exit code 4: {remote} is as before")), "{failed:?}");
+    let empty = demo.run(&["put", "-", &remote, "--on", "h1"]);
+    assert!(empty.code == Some(1) && empty.error.contains("standard input gave no content"), "{empty:?}");
     assert_eq!(fs::read(&remote).unwrap(), b"old");
 
     // The hosts share the folder, so one of them finds the file in place.
@@ -135,5 +137,7 @@ fn get_saves_each_hosts_file_below_its_own_folder() {
         let ended = demo.run(&["get", remote, &folder, "--on", "h1,h2", "--parallel", "1"]);
         assert_eq!((ended.code, ended.out.matches(expected).count()), (Some(1), 2), "{ended:?}");
     }
+    let tolerated = demo.run(&["get", "/none", &folder, "--on", "h1", "--tolerate", "1"]);
+    assert!(tolerated.code == Some(0) && tolerated.error.contains("no file was saved for 1 of 1"), "{tolerated:?}");
     assert_eq!(demo.run(&["get", "/etc/..", &folder, "--on", "h1"]).code, Some(2));
 }

@@ -111,12 +111,16 @@ impl Plan {
             warnings.extend(journal.undo_unless_written(&target)?);
         }
         self.sync(anchor.folder())?;
-        // A folder stays if somebody has put something into it.
-        self.folders.iter().rev().for_each(|folder| drop(fs::remove_dir(anchor.folder().join(folder))));
+        let mut kept = None;
+        for folder in self.folders.iter().rev().map(|folder| anchor.folder().join(folder)) {
+            if fs::remove_dir(&folder).is_err_and(|error| error.kind() == ErrorKind::DirectoryNotEmpty) {
+                kept.get_or_insert_with(|| format!("{} has other files now, and stays", folder.display()));
+            }
+        }
         remove(&paths(anchor, &self.id)[0])?;
         let more =
             if warnings.len() > 1 { format!(", as do {} other files", warnings.len() - 1) } else { String::new() };
-        Ok(warnings.into_iter().next().map(|first| first + &more))
+        Ok(warnings.into_iter().next().map(|first| first + &more).or(kept))
     }
 
     fn targets(&self, root: &Path) -> impl Iterator<Item = (Target, &Journal)> {

@@ -223,7 +223,7 @@ mod tests {
     #[test]
     fn a_simulation_becomes_rounds_of_files() {
         let simulation = "Reading package lists...\n\
-            Inst libc6:i386 [2.36-9] (2.36-9+deb12u4 Debian:12.5/stable, Debian-Security:12/stable-security [i386]) []\n\
+            Inst libc6:i386 [2.36-9] (2.36-9+deb12u4 Debian:12.5/stable, Debian-Security:12/stable [i386]) []\n\
             Conf libc6:i386 (2.36-9+deb12u4 Debian:12.5/stable [i386])\n\
             Inst web-data (1:2.0~rc1 local-deb [all]) [web:amd64 ]\n\
             Inst web [1.0] (2.0 example (old) [amd64])\n\
