@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 use clap::builder::StyledStr;
-use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser as _};
+use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser as _, Subcommand};
 
-use crate::Arguments;
+use crate::{Arguments, CommandLine, agent, commands};
 
 /// Most columns of a help text.
 pub(crate) const WIDTH_MAX: usize = 100;
@@ -21,8 +21,19 @@ const TOPICS: [(&str, &[&str]); 7] = [
     ("Other commands", &["completions", "help"]),
 ];
 
+/// An agent is parsed without the other commands, whose definitions would stay in its memory.
+#[derive(Debug, Subcommand)]
+enum OnlyAgent {
+    Agent(agent::Sources),
+}
+
 /// Parses the command line. Prints help or an error and exits, if that is the result.
 pub(crate) fn parse() -> Arguments {
+    if std::env::args_os().any(|word| word == "agent")
+        && let Ok(CommandLine { api, json, command: OnlyAgent::Agent(sources) }) = CommandLine::try_parse()
+    {
+        return Arguments { api, json, command: commands::Command::Agent(sources) };
+    }
     // Only a command line that ends in a text pays for the layout.
     Arguments::try_parse().unwrap_or_else(|_| {
         Arguments::from_arg_matches(&with_topics(Arguments::command()).get_matches())

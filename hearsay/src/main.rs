@@ -20,7 +20,7 @@ mod tls;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{Parser, Subcommand};
 
 use crate::commands::Command;
 use crate::error::Error;
@@ -28,7 +28,7 @@ use crate::error::Error;
 /// A member of a gossip cluster, and the commands that talk to it.
 #[derive(Debug, Parser)]
 #[command(name = "hearsay", version, max_term_width = help::WIDTH_MAX)]
-struct Arguments {
+struct CommandLine<C: Subcommand> {
     /// Unix socket of the agent. Default: the first of /run/hearsay/agent.sock, $XDG_RUNTIME_DIR/hearsay/agent.sock and
     /// /tmp/hearsay-UID/agent.sock.
     #[arg(long, global = true, env = "HEARSAY_API", value_name = "PATH", hide_env_values = true)]
@@ -37,15 +37,13 @@ struct Arguments {
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
-    command: Command,
+    command: C,
 }
 
+type Arguments = CommandLine<Command>;
+
 fn main() -> ExitCode {
-    #[cfg(feature = "tasks")]
-    let step = tasks::steps::from_agent();
-    #[cfg(not(feature = "tasks"))]
-    let step = None;
-    match step.unwrap_or_else(|| run().map(|()| ExitCode::SUCCESS)) {
+    match run() {
         Ok(code) => code,
         Err(error) => {
             if !matches!(error, Error::Closed | Error::Reported) {
@@ -56,15 +54,17 @@ fn main() -> ExitCode {
     }
 }
 
-fn run() -> Result<(), Error> {
+fn run() -> Result<ExitCode, Error> {
     #[cfg(feature = "tasks")]
-    if let Some(runner) = tasks::runner::Arguments::from_agent() {
-        return runner.run();
+    if let Some(end) = tasks::steps::from_agent() {
+        return end;
+    } else if let Some(runner) = tasks::runner::Arguments::from_agent() {
+        return runner.run().map(|()| ExitCode::SUCCESS);
     }
     let Arguments { api, json, command } = help::parse();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Error::failed)?;
     let result = runtime.block_on(command.run(api.map(PathBuf::from), json));
     // A blocked read of standard input or of a name server must not delay the end.
     runtime.shutdown_background();
-    result
+    result.map(|()| ExitCode::SUCCESS)
 }
