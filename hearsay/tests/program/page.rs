@@ -108,7 +108,9 @@ fn output_is_shown_at_once_and_grouped_only_if_it_is_equal() {
     page.see("The beginning of 589 kB, too long to compare.");
     page.wait("same output", false);
     page.click("Show the full log");
-    page.see("100000\nlast 0");
+    // A long log is drawn in blocks, and `innerText` has an empty line between them.
+    page.see("\n100000\n");
+    page.see("last 0");
 }
 
 #[test]
