@@ -130,7 +130,13 @@ impl<A: Address> Node<A> {
                 self.counters.suspicions += 1;
                 self.accuse(now, slot, Claim { state: MemberState::Suspect, ..claim });
             }
-            MemberState::Suspect => _ = self.confirm_suspicion(slot, self.local(), None),
+            MemberState::Suspect => {
+                self.confirm_suspicion(slot, self.local(), None);
+                // Anti-entropy does not cover suspicions, so nothing else repairs one that reached no live member.
+                if self.has_extensions() {
+                    self.updates.insert(slot);
+                }
+            }
             MemberState::Dead | MemberState::Left => {}
         }
     }

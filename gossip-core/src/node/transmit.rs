@@ -218,7 +218,7 @@ impl<A: Address> Node<A> {
             encoder.push_extension(&self.progress());
         }
         let is_call = matches!(message, Message::Gossip { .. });
-        self.push_news(now, &mut encoder, !is_call || self.config.strategy.rules().calls_carry_events);
+        self.push_news(now, &mut encoder, to, !is_call || self.config.strategy.rules().calls_carry_events);
         if matches!(message, Message::Answer) {
             // The caller lacks something, likely one of the newest events. Anti-entropy finds the others.
             let mut skips = 0;
@@ -245,9 +245,10 @@ impl<A: Address> Node<A> {
     /// Events go first, so that they spread quickly. While updates wait, events get at most half of the room, so that a flood of events
     /// does not stop failure detection. If more updates wait than a datagram holds, those about new members are sent only λ times, because
     /// most others know them by then, and the digests show who does not.
-    fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, with_events: bool) {
+    fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, to: A, with_events: bool) {
         let limit = self.retransmit_limit();
         let crowded = self.overflows_datagram();
+        let has_extensions = self.has_extensions();
         let Self { config, updates, rumors, members, detector, .. } = self;
         if with_events {
             let reserved = if updates.is_empty() { 0 } else { encoder.room() / 2 };
@@ -263,7 +264,12 @@ impl<A: Address> Node<A> {
             if encoder.room() < ITEM_MIN {
                 return Offer::Full;
             }
-            let &Row { addr, incarnation, .. } = members.row(slot);
+            let &Row { addr, incarnation, state, .. } = members.row(slot);
+            // The datagram begins with this update already. A suspect is likely dead, and must not use up the
+            // transmissions that the members who can confirm the suspicion need.
+            if state == MemberState::Suspect && addr == to && has_extensions {
+                return Offer::Skip;
+            }
             let item = if members.is_removed(slot) {
                 Item::Removal { addr, incarnation }
             } else {

@@ -50,6 +50,29 @@ fn helpers_without_an_answer_confirm_the_suspicion() {
     }
 }
 
+/// Returns the longest time, over 500 seeds, until all survivors know of the crashes.
+fn slowest_detection(size: NodeId, crashed: &[NodeId]) -> Duration {
+    let detect = |seed| {
+        let mut cluster = converged(seed, &Config::lan(), size);
+        crashed.iter().for_each(|&id| cluster.crash(id));
+        cluster.run_until(S(60), Cluster::is_complete).expect("all nodes learn of the deaths")
+    };
+    (0..500).map(detect).max().unwrap()
+}
+
+/// In a small cluster many datagrams go to the suspect. If they use up the transmissions of a suspicion, the survivors
+/// miss each other's confirmations and wait for up to 18 s.
+#[test]
+fn in_a_small_cluster_the_confirmations_reach_the_survivors() {
+    assert_eq!([3, 4].map(|size| slowest_detection(size, &[size]).as_millis()), [5_914, 6_753]);
+}
+
+/// The other crashed member can use up the transmissions. With two of three confirmations a suspicion lasts 6 s.
+#[test]
+fn a_suspicion_that_reached_no_survivor_is_sent_again() {
+    assert_eq!(slowest_detection(5, &[4, 5]).as_millis(), 12_043);
+}
+
 #[test]
 fn a_node_that_receives_nothing_causes_no_false_deaths() {
     let mut cluster = converged(18, &Config::lan(), 24);
