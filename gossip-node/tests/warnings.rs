@@ -1,5 +1,7 @@
 //! An agent names its troubles in its log.
 
+mod loopback;
+
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -42,6 +44,10 @@ impl Log {
     }
 }
 
+fn unused() -> String {
+    loopback::unused().to_string()
+}
+
 fn named(name: &str, bind: &str, seeds: &[&Agent]) -> Config {
     let mut config = seeds.iter().fold(Config::new(bind), |config, seed| config.join(seed.address().to_string()));
     config.name = Some(name.to_owned());
@@ -70,9 +76,9 @@ impl Hook for Blocked {
 #[tokio::test]
 async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
     let (log, _guard) = Log::start();
-    let (n1, _) = Agent::start(named("n1", "127.0.0.1:0", &[])).await.unwrap();
-    let (n2, _) = Agent::start(named("n2", "127.0.0.1:0", &[&n1])).await.unwrap();
-    let (_n3, _) = Agent::start_with(named("n3", "127.0.0.1:0", &[&n2]), Blocked(n1.address())).await.unwrap();
+    let (n1, _) = Agent::start(named("n1", &unused(), &[])).await.unwrap();
+    let (n2, _) = Agent::start(named("n2", &unused(), &[&n1])).await.unwrap();
+    let (_n3, _) = Agent::start_with(named("n3", &unused(), &[&n2]), Blocked(n1.address())).await.unwrap();
     wait_for_member(&n1, "n3").await;
     for _ in 0..500 {
         n1.event("e", "").await.unwrap();
@@ -85,8 +91,8 @@ async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
 #[tokio::test]
 async fn another_name_at_the_address_of_a_former_member_gets_a_warning() {
     let (log, _guard) = Log::start();
-    let (a1, _) = Agent::start(named("a1", "127.0.0.1:0", &[])).await.unwrap();
-    let (a2, _) = Agent::start(named("a2", "127.0.26.2:0", &[&a1])).await.unwrap();
+    let (a1, _) = Agent::start(named("a1", &unused(), &[])).await.unwrap();
+    let (a2, _) = Agent::start(named("a2", &unused(), &[&a1])).await.unwrap();
     wait_for_member(&a1, "a2").await;
     let address = a2.address().to_string();
     a2.leave().await.unwrap();
@@ -103,7 +109,7 @@ async fn an_agent_that_is_alone_says_why() {
     std::fs::set_permissions(&keys, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
 
     let start = async |key, text: &str, seeds: &[&str]| {
-        let mut config = seeds.iter().fold(Config::new("127.0.0.1:0"), |config, seed| config.join(*seed));
+        let mut config = seeds.iter().fold(Config::new(unused()), |config, seed| config.join(*seed));
         config.set(key, text).unwrap();
         Agent::start(config).await.unwrap().0
     };

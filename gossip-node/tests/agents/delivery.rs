@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use gossip_node::{Agent, Error, EventKind, Events, Hook, Way};
 use tokio::task::JoinSet;
 
-use crate::{cluster, config, next, until};
+use crate::{cluster, cluster_around, config, next, until};
 
 /// Drops all datagrams of an agent while it is set.
 #[derive(Clone, Default)]
@@ -73,7 +73,9 @@ async fn an_agent_that_was_away_tells_its_readers_how_many_events_it_missed_and_
 #[tokio::test]
 async fn leave_hands_events_over_even_right_after_the_start() {
     for count in [1, 200, 3_000] {
-        let agents = cluster(2).await;
+        let mut seed = config("n1", &[]);
+        seed.bind = Some("127.0.0.1:0".to_owned());
+        let agents = cluster_around(seed, 2).await;
         let (agent, _) =
             Agent::start(config("n3", &[]).join(format!("localhost:{}", agents[0].0.address().port()))).await.unwrap();
         burst(agent.clone(), count).await;

@@ -3,6 +3,8 @@
 mod addresses;
 mod delivery;
 mod ending;
+#[path = "../loopback/mod.rs"]
+mod loopback;
 mod news;
 mod queries;
 mod tags;
@@ -16,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Returns the configuration of an agent on this machine that joins through others.
 fn config(name: &str, seeds: &[&Agent]) -> Config {
-    let mut config = Config::new("127.0.0.1:0");
+    let mut config = Config::new(loopback::unused().to_string());
     config.name = Some(name.to_owned());
     config.join = seeds.iter().map(|seed| seed.address().to_string()).collect();
     config.set("protocol", "local").unwrap();
@@ -25,10 +27,14 @@ fn config(name: &str, seeds: &[&Agent]) -> Config {
 
 /// Starts agents that know each other, named n1, n2 and so on.
 async fn cluster(size: usize) -> Vec<(Agent, Events)> {
-    let mut agents: Vec<(Agent, Events)> = Vec::new();
-    for number in 1..=size {
-        let seeds: Vec<&Agent> = agents.iter().take(1).map(|(agent, _)| agent).collect();
-        let config = config(&format!("n{number}"), &seeds);
+    cluster_around(config("n1", &[]), size).await
+}
+
+/// Like `cluster`, with this configuration of the first agent.
+async fn cluster_around(first: Config, size: usize) -> Vec<(Agent, Events)> {
+    let mut agents = vec![Agent::start(first).await.unwrap()];
+    for number in 2..=size {
+        let config = config(&format!("n{number}"), &[&agents[0].0]);
         agents.push(Agent::start(config).await.unwrap());
     }
     for (agent, _) in &agents {

@@ -7,7 +7,7 @@ use gossip_core::{Command, Input, Instant, Node, Setup};
 use gossip_node::{Agent, Change, EventKind, Events, Tags};
 use tokio::net::UdpSocket;
 
-use crate::{cluster, config, next, until};
+use crate::{cluster, config, loopback, next, until};
 
 /// Returns exactly 512 bytes of tags.
 fn long(letter: &str) -> Tags {
@@ -27,7 +27,7 @@ async fn shown(events: &mut Events, expected: &Tags) -> Change {
 
 /// Runs a member named `old` that speaks wire version 1.
 async fn old_member(seed: SocketAddr) {
-    let (socket, began) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), std::time::Instant::now());
+    let (socket, began) = (UdpSocket::bind(loopback::unused()).await.unwrap(), std::time::Instant::now());
     let now = || Instant::ZERO + began.elapsed();
     let setup = Setup { metadata: b"\x03old", ..Setup::new(socket.local_addr().unwrap()) };
     let mut node = Node::new(now(), gossip_core::Config::local(), &setup).unwrap();

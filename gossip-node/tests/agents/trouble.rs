@@ -18,8 +18,8 @@ async fn a_wrong_configuration_is_refused_in_words() {
         config.set(key, text).unwrap();
         config
     };
-    let taken = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let _taken = UdpSocket::bind(taken).unwrap();
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let taken = socket.local_addr().unwrap();
     for (config, parts) in [
         (with("bind", "no such interface"), ["bind", "This machine has 127.0.0.1 (lo)"]),
         (with("bind", "203.0.113.0/24"), ["bind", "no subnet with an address of this machine"]),

@@ -1,6 +1,8 @@
 //! The API over real sockets, as programs in other languages use it.
 
 mod limits;
+#[path = "../loopback/mod.rs"]
+mod loopback;
 mod page;
 mod routes;
 mod sockets;
@@ -43,7 +45,7 @@ impl Answer {
 
 impl Node {
     async fn start(name: &str, seeds: &[&Node]) -> Self {
-        let mut config = Config::new("127.0.0.1:0");
+        let mut config = Config::new(loopback::unused().to_string());
         config.name = Some(name.to_owned());
         config.join = seeds.iter().map(|seed| seed.agent.address().to_string()).collect();
         config.set("protocol", "local").unwrap();

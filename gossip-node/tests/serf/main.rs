@@ -2,6 +2,8 @@
 //! `serfclient`, as far as they are installed.
 
 mod keys;
+#[path = "../loopback/mod.rs"]
+mod loopback;
 mod streams;
 
 use std::io::{ErrorKind, Read as _, Write as _};
@@ -34,7 +36,7 @@ impl Cluster {
         let runtime = Runtime::new().unwrap();
         let mut agents: Vec<(Agent, Server)> = Vec::new();
         for number in 1..=size {
-            let mut config = Config::new("127.0.0.1:0");
+            let mut config = Config::new(loopback::unused().to_string());
             config.name = Some(format!("n{number}"));
             config.join = agents.iter().take(1).map(|(agent, _)| agent.address().to_string()).collect();
             config.set("protocol", "local").unwrap();
@@ -162,7 +164,8 @@ fn members_have_their_addresses_as_binary_and_can_be_filtered() {
     let members = client.read();
     assert_eq!(names(&members), ["n1", "n2"]);
     let first = &members["Members"][0];
-    assert_eq!(first["Addr"], Value::Binary(vec![127, 0, 0, 1]));
+    let IpAddr::V4(ip) = cluster.agents[0].0.address().ip() else { panic!("the agents use IPv4") };
+    assert_eq!(first["Addr"], Value::Binary(ip.octets().into()));
     assert_eq!((&first["Status"], &first["Tags"]["rack"]), (&"alive".into(), &"7".into()));
     for (filter, expected) in [
         (map([("Name", "n[2-9]".into())]), &["n2"][..]),
