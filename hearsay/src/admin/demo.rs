@@ -4,13 +4,16 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::ops::Range;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command as Process, Stdio};
 use std::time::Duration;
 
 use clap::Subcommand;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use serde_json::json;
@@ -26,6 +29,10 @@ use crate::{output, stored};
 const PATIENCE: Duration = Duration::from_secs(30);
 
 const LOOK: Duration = Duration::from_millis(50);
+
+/// Ports for the server. They are below Linux's ephemeral range, so no other socket gets one by chance before the
+/// server starts or while it is down.
+const PORTS: Range<u16> = 20_000..32_768;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -223,8 +230,8 @@ impl Demo {
         if let Some(ports) = self.saved_ports()? {
             return Ok(ports);
         }
-        let sockets = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
-        let [http, listen] = [sockets[0].local_addr()?.port(), sockets[1].local_addr()?.port()];
+        let first = SysRng.try_next_u32().map_err(io::Error::other)? as usize % PORTS.len();
+        let [http, listen] = free_ports(PORTS.cycle().skip(first).take(PORTS.len()))?;
         fs::write(self.folder.join("ports"), format!("{http} {listen}"))?;
         Ok([http, listen])
     }
@@ -286,5 +293,30 @@ impl Demo {
 
     fn cannot_write(&self, error: &io::Error) -> Error {
         Error::Failed(format!("cannot use {}: {error}", self.folder.display()))
+    }
+}
+
+/// Returns the first two candidates that are free on loopback for both TCP and UDP.
+fn free_ports(candidates: impl Iterator<Item = u16>) -> io::Result<[u16; 2]> {
+    let mut free = candidates.filter(|&port| {
+        let address = (Ipv4Addr::LOCALHOST, port);
+        TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
+    });
+    let Range { start, end } = PORTS;
+    let none = || io::Error::other(format!("cannot listen at 127.0.0.1 on ports {start} to {end}: is loopback up?"));
+    Ok([free.next().ok_or_else(none)?, free.next().ok_or_else(none)?])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_that_is_taken_for_tcp_or_udp_is_not_drawn() {
+        let (tcp, udp) = (TcpListener::bind("127.0.0.1:0").unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
+        let taken = [tcp.local_addr().unwrap().port(), udp.local_addr().unwrap().port()];
+        let ports = free_ports(taken.into_iter().chain(PORTS)).unwrap();
+        assert!(ports[0] != ports[1] && ports.iter().all(|port| PORTS.contains(port)), "{ports:?}");
+        assert!(free_ports(taken.into_iter()).unwrap_err().to_string().contains("cannot listen at 127.0.0.1"));
     }
 }
