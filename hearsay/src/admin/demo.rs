@@ -302,8 +302,8 @@ fn free_ports(candidates: impl Iterator<Item = u16>) -> io::Result<[u16; 2]> {
         let address = (Ipv4Addr::LOCALHOST, port);
         TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
     });
-    let Range { start, end } = PORTS;
-    let none = || io::Error::other(format!("cannot listen at 127.0.0.1 on ports {start} to {end}: is loopback up?"));
+    let (first, last) = (PORTS.start, PORTS.end - 1);
+    let none = || io::Error::other(format!("cannot listen at 127.0.0.1 on ports {first} to {last}: is loopback up?"));
     Ok([free.next().ok_or_else(none)?, free.next().ok_or_else(none)?])
 }
 
