@@ -10,6 +10,8 @@ use std::time::Duration;
 use gossip_node::{Agent, Config, Hook, Way};
 use tracing::subscriber::DefaultGuard;
 
+use crate::loopback::unused;
+
 /// A log in memory.
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<u8>>>);
@@ -42,10 +44,6 @@ impl Log {
         }
         panic!("no {part:?} in: {}", text());
     }
-}
-
-fn unused() -> String {
-    loopback::unused().to_string()
 }
 
 fn named(name: &str, bind: &str, seeds: &[&Agent]) -> Config {

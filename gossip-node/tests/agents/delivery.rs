@@ -73,6 +73,7 @@ async fn an_agent_that_was_away_tells_its_readers_how_many_events_it_missed_and_
 #[tokio::test]
 async fn leave_hands_events_over_even_right_after_the_start() {
     for count in [1, 200, 3_000] {
+        // The newcomer joins by the name `localhost`.
         let mut seed = config("n1", &[]);
         seed.bind = Some("127.0.0.1:0".to_owned());
         let agents = cluster_around(seed, 2).await;

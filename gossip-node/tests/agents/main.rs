@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Returns the configuration of an agent on this machine that joins through others.
 fn config(name: &str, seeds: &[&Agent]) -> Config {
-    let mut config = Config::new(loopback::unused().to_string());
+    let mut config = Config::new(loopback::unused());
     config.name = Some(name.to_owned());
     config.join = seeds.iter().map(|seed| seed.address().to_string()).collect();
     config.set("protocol", "local").unwrap();

@@ -45,7 +45,7 @@ impl Answer {
 
 impl Node {
     async fn start(name: &str, seeds: &[&Node]) -> Self {
-        let mut config = Config::new(loopback::unused().to_string());
+        let mut config = Config::new(loopback::unused());
         config.name = Some(name.to_owned());
         config.join = seeds.iter().map(|seed| seed.agent.address().to_string()).collect();
         config.set("protocol", "local").unwrap();

@@ -36,7 +36,7 @@ impl Cluster {
         let runtime = Runtime::new().unwrap();
         let mut agents: Vec<(Agent, Server)> = Vec::new();
         for number in 1..=size {
-            let mut config = Config::new(loopback::unused().to_string());
+            let mut config = Config::new(loopback::unused());
             config.name = Some(format!("n{number}"));
             config.join = agents.iter().take(1).map(|(agent, _)| agent.address().to_string()).collect();
             config.set("protocol", "local").unwrap();
