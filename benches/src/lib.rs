@@ -12,7 +12,7 @@ use gossip_core::wire::{
 use gossip_core::{Claim, ClusterTag, Config, Input, Instant, Key, MemberState, Node, Setup};
 
 /// Numbers of members at which the cost must be equal.
-pub const SIZES: [u32; 3] = [128, 1_000, 10_000];
+pub const SIZES: [u32; 4] = [16, 128, 1_000, 10_000];
 
 /// Returns the address of a member. 0 is the measured node.
 #[must_use]

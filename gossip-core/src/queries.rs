@@ -135,7 +135,13 @@ impl<A: Address> Queries<A> {
     }
 
     /// Drops the queries of others that end first beyond `max`, and returns their number.
+    #[inline]
     pub(crate) fn shrink(&mut self, max: usize) -> u64 {
+        if self.received.len() <= max { 0 } else { self.drop_beyond(max) }
+    }
+
+    #[cold]
+    fn drop_beyond(&mut self, max: usize) -> u64 {
         let mut dropped = 0;
         while self.received.len() > max.max(self.kept.into()) {
             let first = self.received.iter().min_by_key(|(id, query)| (query.deadline, **id)).map(|(&id, _)| id);

@@ -149,6 +149,11 @@ impl<A: Address> Rumors<A> {
         self.classes.iter().any(|class| !class.backlog.is_empty())
     }
 
+    /// Returns true if an [`offer`](Self::offer) would do nothing.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.classes.iter().all(|class| class.backlog.is_settled())
+    }
+
     /// Returns true if an event with this identity would be a duplicate.
     pub(crate) fn remembers(&self, id: &EventId<A>) -> bool {
         self.index.contains_key(id)

@@ -14,13 +14,17 @@ use std::time::Duration;
 use benches::{SIZES, address, datagram, settled_node, update};
 use bytes::BufMut;
 use codec::Binary;
-use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group};
+use criterion::{BenchmarkId, Criterion, Throughput, criterion_group};
 use foca::{
     Codec, Foca, Header, Member, Message as FocaMessage, NoCustomBroadcast, Notification, Runtime, State, Timer,
 };
-use gossip_core::Input;
 use gossip_core::wire::{Message, Sender};
+use gossip_core::{Input, Instant, Node};
 use rand_xoshiro::Xoshiro256PlusPlus;
+use timers::timed;
+
+/// Datagrams that are prepared at a time.
+const BATCH: u16 = 256;
 
 type Peer = Foca<SocketAddrV4, Binary, Xoshiro256PlusPlus, NoCustomBroadcast>;
 
@@ -28,6 +32,7 @@ fn peers(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("peers");
     for size in SIZES {
         let mut ours = settled_node(size);
+        assert_eq!(ours.live_members(), size);
         let mut theirs = settled_foca(size, Sink);
         let now = ours.poll_timeout().expect("a living node has timers");
         let digest = ours.digest();
@@ -58,36 +63,55 @@ fn peers(criterion: &mut Criterion) {
             bencher.iter(|| theirs.handle_data(black_box(&known), Sink).is_ok());
         });
 
-        let mut incarnation = 0;
         group.bench_function(BenchmarkId::new("fresh updates: gossip-core", size), |bencher| {
-            let mut fresh = || {
-                incarnation += 1;
-                let updates = chosen.iter().map(|&index| update(index, incarnation));
-                datagram(sender, &Message::Gossip { answer: false }, updates).0
-            };
-            bencher.iter_batched(
-                &mut fresh,
-                |bytes| {
-                    let _ = ours.handle(now, Input::Datagram { from: address(1), bytes: black_box(&bytes) });
-                    while ours.poll_event().is_some() {}
-                },
-                BatchSize::SmallInput,
-            );
+            bencher.iter_custom(|rounds| our_fresh_updates(&mut ours, now, &chosen, rounds));
         });
-        let mut incarnation = 0;
         group.bench_function(BenchmarkId::new("fresh updates: foca", size), |bencher| {
-            let mut fresh = || {
-                incarnation += 1;
-                foca_datagram(FocaMessage::Gossip, &alive(chosen.iter().copied(), incarnation))
-            };
-            bencher.iter_batched(
-                &mut fresh,
-                |bytes| theirs.handle_data(black_box(&bytes), Sink).is_ok(),
-                BatchSize::SmallInput,
-            );
+            bencher.iter_custom(|rounds| their_fresh_updates(size, &chosen, rounds));
         });
     }
     group.finish();
+}
+
+/// Returns the time for so many datagrams, each with a higher incarnation of the chosen members.
+fn our_fresh_updates(node: &mut Node<SocketAddr>, now: Instant, chosen: &[u32], rounds: u64) -> Duration {
+    let sender = Sender { incarnation: 0, digest: node.digest() };
+    let incarnation = |node: &Node<SocketAddr>| node.member(&address(chosen[0])).expect("a member").incarnation;
+    let mut took = Duration::ZERO;
+    for first in (0..rounds).step_by(BATCH.into()) {
+        let (known, count) = (incarnation(node), (rounds - first).min(BATCH.into()) as u32);
+        let fresh = |step| {
+            let updates = chosen.iter().map(|&index| update(index, known + step));
+            datagram(sender, &Message::Gossip { answer: false }, updates).0
+        };
+        let datagrams: Vec<_> = (1..=count).map(fresh).collect();
+        took += timed(|| {
+            for bytes in &datagrams {
+                let _ = node.handle(now, Input::Datagram { from: address(1), bytes });
+                while node.poll_event().is_some() {}
+            }
+        });
+        assert_eq!(incarnation(node), known + count, "the updates were fresh");
+    }
+    took
+}
+
+/// The same for foca. Its incarnations have 16 bits, so it is replaced before they run out.
+fn their_fresh_updates(size: u32, chosen: &[u32], rounds: u64) -> Duration {
+    let incarnation =
+        |foca: &Peer| foca.iter_members().find(|it| *it.id() == v4(chosen[0])).expect("a member").incarnation();
+    let (mut foca, mut took) = (settled_foca(size, Sink), Duration::ZERO);
+    for first in (0..rounds).step_by(BATCH.into()) {
+        if incarnation(&foca) > u16::MAX - BATCH {
+            foca = settled_foca(size, Sink);
+        }
+        let (known, count) = (incarnation(&foca), (rounds - first).min(BATCH.into()) as u16);
+        let fresh = |step| foca_datagram(FocaMessage::Gossip, &alive(chosen.iter().copied(), known + step));
+        let datagrams: Vec<_> = (1..=count).map(fresh).collect();
+        took += timed(|| datagrams.iter().for_each(|bytes| _ = black_box(foca.handle_data(bytes, Sink))));
+        assert_eq!(incarnation(&foca), known + count, "the updates were fresh");
+    }
+    took
 }
 
 /// Returns members from the whole table, so that a search through it takes the average time.

@@ -25,7 +25,8 @@ pub(crate) fn table() {
     println!("|---:|---|---:|---:|---:|---:|");
     let clock = median((0..ROUNDS).map(|_| timed(|| ())).collect());
     println!("| | clock | {clock} | {clock} | {clock} | |");
-    for size in SIZES {
+    // Fewer members cannot fill a datagram with updates.
+    for size in SIZES.into_iter().filter(|&size| size >= 128) {
         let (mut ours, mut theirs) = (Ours::new(size), Theirs::new(size));
         let rows = [
             ("probe tick", Ours::answered_probe as fn(&mut Ours) -> _, Theirs::answered_probe as fn(&mut Theirs) -> _),
@@ -47,7 +48,7 @@ pub(crate) fn table() {
     println!("| 10,000 | so many fresh members applied | {ours} | | {foca} | {:.1} |\n", foca as f64 / ours as f64);
 }
 
-fn timed(work: impl FnOnce()) -> Duration {
+pub(crate) fn timed(work: impl FnOnce()) -> Duration {
     let start = Clock::now();
     work();
     start.elapsed()

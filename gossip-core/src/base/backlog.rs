@@ -38,6 +38,8 @@ pub(crate) struct Backlog {
     entries: usize,
     /// Items that left the backlog with the last offer.
     finished: Vec<u32>,
+    /// True if an offer would change nothing.
+    is_settled: bool,
 }
 
 impl Default for Backlog {
@@ -48,6 +50,7 @@ impl Default for Backlog {
             next_ticket: 0,
             entries: 0,
             finished: Vec::new(),
+            is_settled: true,
         }
     }
 }
@@ -72,6 +75,11 @@ impl Backlog {
         self.tickets.len()
     }
 
+    /// Returns true if nothing was queued at the last offer or since.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_settled
+    }
+
     /// Returns true if the item is queued, or was until the last offer.
     pub(crate) fn had(&self, slot: u32) -> bool {
         self.tickets.contains_key(&slot) || self.finished.contains(&slot)
@@ -89,6 +97,7 @@ impl Backlog {
             self.queues.iter_mut().for_each(|queue| queue.retain(|(slot, ticket)| tickets.get(slot) == Some(ticket)));
             self.entries = self.len();
         }
+        self.is_settled = false;
         self.next_ticket += 1;
         self.tickets.insert(slot, self.next_ticket);
         let queue = usize::from(transmissions.min(TRANSMISSIONS_MAX));
@@ -106,12 +115,21 @@ impl Backlog {
 
     /// Offers each item once, those sent least often first. `send` gets the slot and the number of transmissions, this one included.
     /// The offer ends after [`SKIPS_MAX`] items that do not fit.
-    pub(crate) fn offer(&mut self, mut send: impl FnMut(u32, u8) -> Offer) {
+    #[inline]
+    pub(crate) fn offer(&mut self, send: impl FnMut(u32, u8) -> Offer) {
+        if !self.is_settled {
+            self.offer_entries(send);
+        }
+    }
+
+    #[inline(never)]
+    fn offer_entries(&mut self, mut send: impl FnMut(u32, u8) -> Offer) {
         if self.is_empty() && self.tickets.capacity() > LARGE {
             *self = Self { next_ticket: self.next_ticket, ..Self::default() };
         }
         self.finished.clear();
-        if self.entries == 0 {
+        self.is_settled = self.entries == 0;
+        if self.is_settled {
             return;
         }
         let mut skipped = [(0, 0); SKIPS_MAX];

@@ -7,11 +7,13 @@ pub(crate) struct Fnv(u64);
 impl Fnv {
     pub(crate) const NEW: Self = Self(0xcbf2_9ce4_8422_2325);
 
+    #[inline]
     pub(crate) fn bytes(self, bytes: &[u8]) -> Self {
         Self(bytes.iter().fold(self.0, |hash, &byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)))
     }
 
     /// Returns the upper half of the hash.
+    #[inline]
     pub(crate) fn finish(self) -> u32 {
         (mix(self.0) >> 32) as u32
     }

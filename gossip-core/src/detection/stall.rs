@@ -26,9 +26,10 @@ impl Stall {
     }
 
     /// A datagram was accepted. Returns the length of the silence that it ended, if a member owed an answer meanwhile.
+    #[inline]
     pub(crate) fn on_datagram(&mut self, now: Instant) -> Option<Duration> {
-        let silence = now.since(core::mem::replace(&mut self.heard, now));
-        core::mem::take(&mut self.unanswered).then_some(silence)
+        let before = core::mem::replace(&mut self.heard, now);
+        core::mem::take(&mut self.unanswered).then(|| now.since(before))
     }
 
     /// Returns the time since the last accepted datagram.

@@ -74,6 +74,8 @@ pub(crate) struct Members<A: Address> {
     table: Arc<Table<A>>,
     /// Slot of this node.
     me: Slot,
+    /// Slot of the last sender, which is likely the next receiver. Another member may have taken it since.
+    sender: Slot,
     cycle: Cycle,
     changes: ChangeLog<A>,
     names: Option<NameIndex>,
@@ -97,6 +99,7 @@ impl<A: Address> Members<A> {
         let mut members = Self {
             table,
             me: found.unwrap_or(0),
+            sender: 0,
             cycle,
             changes: ChangeLog::new(0),
             names: None,
@@ -158,11 +161,25 @@ impl<A: Address> Members<A> {
         self.table.find(addr)
     }
 
+    /// Like [`find`](Self::find), for the sender of a datagram.
+    #[inline(always)]
+    pub(crate) fn find_sender(&mut self, addr: &A) -> Option<Slot> {
+        self.sender = self.table.find(addr)?;
+        Some(self.sender)
+    }
+
+    /// Like [`find`](Self::find), but quicker for a response to the last sender.
+    #[inline(always)]
+    pub(crate) fn find_receiver(&self, addr: &A) -> Option<Slot> {
+        if self.get(self.sender).is_some_and(|row| row.addr == *addr) { Some(self.sender) } else { self.find(addr) }
+    }
+
     pub(crate) fn get(&self, slot: Slot) -> Option<&Row<A>> {
         self.table.get(slot)
     }
 
     /// Returns the row of a slot that has a member.
+    #[inline]
     pub(crate) fn row(&self, slot: Slot) -> &Row<A> {
         self.table.get(slot).expect("a slot with a member")
     }
@@ -203,7 +220,9 @@ impl<A: Address> Members<A> {
             names.replace(slot, table.metadata(slot).bytes, metadata.bytes);
         }
         table.set(slot, claim, metadata);
-        self.removed.remove(&slot);
+        if !self.removed.is_empty() {
+            self.removed.remove(&slot);
+        }
         self.changes.record(self.row(slot).addr);
     }
 

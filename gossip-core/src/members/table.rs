@@ -6,12 +6,12 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use core::hash::BuildHasher;
+use core::hash::{BuildHasher, Hasher};
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashTable};
 
-use crate::model::address::Address;
+use crate::model::address::{Address, hash_of};
 use crate::model::member::{Claim, MemberState, Metadata};
 use crate::reconcile::digest::{Digests, member_item};
 use crate::reconcile::sketch::Item;
@@ -93,11 +93,13 @@ impl<A: Address> Table<A> {
         self.rows.get_mut(slot as usize)?.as_mut()
     }
 
+    #[inline(always)]
     pub(crate) fn find(&self, addr: &A) -> Option<Slot> {
         let is_it = |&slot: &Slot| self.get(slot).is_some_and(|row| row.addr == *addr);
-        self.index.find(self.hasher.hash_one(addr), is_it).copied()
+        self.index.find(hash(&self.hasher, addr), is_it).copied()
     }
 
+    #[inline]
     pub(crate) fn metadata(&self, slot: Slot) -> Metadata<'_> {
         let own = self.metadata.get(&slot);
         own.map_or(Metadata::default(), |(version, bytes)| Metadata { version: *version, bytes })
@@ -113,7 +115,7 @@ impl<A: Address> Table<A> {
     /// Returns the item that stands for a member in digests and sketches, if the member is live.
     pub(crate) fn item(&self, slot: Slot) -> Option<Item> {
         let row = self.get(slot).filter(|row| row.state.is_live())?;
-        Some(member_item(&row.addr, row.incarnation, self.metadata(slot)))
+        Some(member_item(hash_of(&row.addr), row.incarnation, self.metadata(slot)))
     }
 
     /// Adds a member that is not in the table.
@@ -126,47 +128,43 @@ impl<A: Address> Table<A> {
         self.rows[slot as usize] =
             Some(Row { addr, incarnation: claim.incarnation, state: MemberState::Left, answers: 0 });
         let Self { index, hasher, rows, .. } = self;
-        let hash_of =
-            |&slot: &Slot| hasher.hash_one(rows[slot as usize].as_ref().map(|row| row.addr).expect("a member"));
-        index.insert_unique(hash_of(&slot), slot, hash_of);
+        let rehash = |&slot: &Slot| hash(hasher, &rows[slot as usize].as_ref().expect("a member").addr);
+        index.insert_unique(rehash(&slot), slot, rehash);
         self.set(slot, claim, metadata);
         slot
     }
 
     /// Replaces the claim about a member. `None` keeps its metadata.
     pub(crate) fn set(&mut self, slot: Slot, claim: Claim, metadata: Option<Metadata<'_>>) {
-        self.toggle(slot);
-        if let Some(row) = &mut self.rows[slot as usize] {
-            self.live -= u32::from(row.state.is_live());
-            (row.incarnation, row.state) = (claim.incarnation, claim.state);
-            self.live += u32::from(row.state.is_live());
-        }
+        let Some(row) = self.get_mut(slot) else { return };
+        let (identity, old) = (hash_of(&row.addr), row.claim());
+        (row.incarnation, row.state) = (claim.incarnation, claim.state);
+        let known = self.metadata(slot);
+        let item =
+            |claim: Claim, metadata| claim.state.is_live().then(|| member_item(identity, claim.incarnation, metadata));
+        let (before, after) = (item(old, known), item(claim, metadata.unwrap_or(known)));
+        before.into_iter().chain(after).for_each(|item| self.digests.toggle(item));
+        self.live = self.live + u32::from(after.is_some()) - u32::from(before.is_some());
         if let Some(Metadata { version, bytes }) = metadata {
             self.metadata.insert(slot, (version, bytes.into()));
         }
-        self.toggle(slot);
     }
 
     /// Forgets a member.
     pub(crate) fn remove(&mut self, slot: Slot) {
-        self.toggle(slot);
+        if let Some(item) = self.item(slot) {
+            self.digests.toggle(item);
+        }
         let Some(row) = self.rows[slot as usize].take() else { return };
         self.live -= u32::from(row.state.is_live());
         self.metadata.remove(&slot);
-        if let Ok(found) = self.index.find_entry(self.hasher.hash_one(row.addr), |&other| other == slot) {
+        if let Ok(found) = self.index.find_entry(hash(&self.hasher, &row.addr), |&other| other == slot) {
             found.remove();
         }
         self.free.insert(slot);
         while self.rows.last().is_some_and(Option::is_none) {
             self.rows.pop();
             self.free.pop_last();
-        }
-    }
-
-    /// Adds a live member to the digests, or removes it.
-    fn toggle(&mut self, slot: Slot) {
-        if let Some(item) = self.item(slot) {
-            self.digests.toggle(item);
         }
     }
 
@@ -190,6 +188,13 @@ impl<A: Address> Table<A> {
         assert!(self.metadata.iter().all(|(&slot, (version, _))| *version > 0 && self.get(slot).is_some()));
         assert_eq!(self.digests, digests, "the digests are those of the live members");
     }
+}
+
+#[inline]
+fn hash<A: Address>(state: &FixedState, addr: &A) -> u64 {
+    let mut hasher = state.build_hasher();
+    addr.hash_for_table(&mut hasher);
+    hasher.finish()
 }
 
 /// Makes room for one more item, and for a sixteenth of those that are there. Doubling would waste half of a large table.

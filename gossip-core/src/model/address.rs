@@ -1,7 +1,7 @@
 //! Addresses of members.
 
 use core::fmt::Debug;
-use core::hash::Hash;
+use core::hash::{Hash, Hasher};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::base::hash::Fnv;
@@ -27,6 +27,13 @@ pub trait Address: Copy + Eq + Ord + Hash + Debug + 'static {
     fn canonical(self) -> Self {
         self
     }
+
+    /// Feeds the address to the hasher of the member table, in as few words as possible.
+    #[doc(hidden)]
+    #[inline]
+    fn hash_for_table<H: Hasher>(&self, hasher: &mut H) {
+        self.hash(hasher);
+    }
 }
 
 /// One byte for the family (4 or 6), the IP address, and the port in network order: 7 or 19 bytes.
@@ -39,6 +46,7 @@ pub trait Address: Copy + Eq + Ord + Hash + Debug + 'static {
 impl Address for SocketAddr {
     const ENCODED_MAX: usize = 19;
 
+    #[inline]
     fn encode(&self, out: &mut [u8]) -> Option<usize> {
         let len = match self.ip().to_canonical() {
             IpAddr::V4(ip) => {
@@ -56,6 +64,7 @@ impl Address for SocketAddr {
         Some(len + 2)
     }
 
+    #[inline]
     fn decode(bytes: &[u8]) -> Option<(Self, usize)> {
         let (&family, rest) = bytes.split_first()?;
         let (ip, rest): (IpAddr, &[u8]) = match family {
@@ -75,8 +84,17 @@ impl Address for SocketAddr {
         Some((Self::new(ip, u16::from_be_bytes(*port)), bytes.len() - rest.len()))
     }
 
+    #[inline]
     fn canonical(self) -> Self {
-        Self::new(self.ip().to_canonical(), self.port())
+        if self.is_ipv4() { self } else { Self::new(self.ip().to_canonical(), self.port()) }
+    }
+
+    #[inline]
+    fn hash_for_table<H: Hasher>(&self, hasher: &mut H) {
+        match self {
+            Self::V4(addr) => hasher.write_u64(u64::from(addr.ip().to_bits()) << 16 | u64::from(addr.port())),
+            Self::V6(addr) => addr.hash(hasher),
+        }
     }
 }
 
@@ -84,11 +102,13 @@ impl Address for SocketAddr {
 impl Address for u16 {
     const ENCODED_MAX: usize = 2;
 
+    #[inline]
     fn encode(&self, out: &mut [u8]) -> Option<usize> {
         out.get_mut(..2)?.copy_from_slice(&self.to_be_bytes());
         Some(2)
     }
 
+    #[inline]
     fn decode(bytes: &[u8]) -> Option<(Self, usize)> {
         Some((Self::from_be_bytes(*bytes.first_chunk()?), 2))
     }

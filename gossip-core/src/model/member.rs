@@ -72,6 +72,7 @@ impl Claim {
     /// In the paper a Confirm is final. Here a higher incarnation revives a dead member, so that a member which was declared dead by
     /// mistake, or was restarted, returns by itself.
     #[must_use]
+    #[inline]
     pub fn supersedes(self, known: Self) -> bool {
         (self.incarnation, self.state) > (known.incarnation, known.state)
     }

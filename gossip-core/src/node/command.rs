@@ -34,6 +34,7 @@ impl<A: Address> Node<A> {
         Ok(())
     }
 
+    #[inline(never)]
     pub(super) fn on_command(&mut self, now: Instant, command: Command<A>) -> Result<Outcome<A>, CommandError> {
         let leaving = matches!(self.phase, Phase::Leaving(_) | Phase::Left);
         match command {

@@ -7,7 +7,7 @@ use crate::api::Event;
 use crate::base::time::Instant;
 use crate::model::address::Address;
 use crate::wire::extension::{Extension, KIND_OWED, KIND_RECEIPT, Owed, Receipt, VERSION_MIN};
-use crate::wire::{Items, Message};
+use crate::wire::{Header, Items, Message};
 
 /// Extension items of one datagram.
 #[derive(Debug, Default)]
@@ -44,8 +44,9 @@ impl<A: Address> Node<A> {
 
     /// Makes a new node behave like one of wire version 1, to replay its recordings and to simulate mixed clusters.
     #[doc(hidden)]
-    pub const fn emulate_version_1(&mut self) {
+    pub fn emulate_version_1(&mut self) {
         self.version = 1;
+        self.header = Header::new(1, self.config.cluster);
     }
 
     pub(super) const fn has_extensions(&self) -> bool {

@@ -83,6 +83,10 @@ impl<A: Address> Node<A> {
         let &Row { addr, incarnation, state, answers } = self.members.row(slot);
         let claim = Claim { incarnation, state };
         self.counters.updates_applied += 1;
+        // A member that stays alive has no suspicion and no tombstone.
+        if state == MemberState::Alive && old.is_some_and(|old| old.state == state) {
+            return;
+        }
         let ended = self.detector.suspicions.remove(&slot);
         if ended.is_some() {
             self.timers.clear(Timer::Suspicion(slot));

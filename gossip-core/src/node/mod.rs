@@ -56,7 +56,7 @@ use crate::members::{Members, Slot};
 use crate::model::address::Address;
 use crate::queries::Queries;
 use crate::rumors::Rumors;
-use crate::wire::Message;
+use crate::wire::{Header, Message};
 use anti_entropy::AntiEntropy;
 use former::Former;
 use gossip::GossipRound;
@@ -117,6 +117,7 @@ pub struct Node<A: Address> {
     rumors: Rumors<A>,
     /// Wire version that this node speaks.
     version: u8,
+    header: Header,
     log: Log,
     polls: Polls,
     ledgers: Ledgers<A>,
@@ -200,6 +201,7 @@ impl<A: Address> Node<A> {
         [transmit, self.timers.first(), self.rumors.next_expiry(), self.queries.next_wake()].into_iter().flatten().min()
     }
 
+    #[inline(never)]
     fn on_timeout(&mut self, now: Instant) {
         if self.phase == Phase::Left {
             return;
@@ -222,6 +224,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Queues a message that borrows nothing.
+    #[inline(always)]
     fn send(&mut self, to: A, message: Message<'static, A>) {
         self.enqueue(to, Content::Plain(message));
     }
@@ -233,6 +236,7 @@ impl<A: Address> Node<A> {
         self.is_short = before;
     }
 
+    #[inline(always)]
     fn enqueue(&mut self, to: A, content: Content<A>) {
         if self.outbox.len() >= self.config.outbox_max {
             self.counters.transmits_refused += 1;

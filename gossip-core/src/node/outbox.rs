@@ -41,6 +41,7 @@ impl<A> Outbox<A> {
     }
 
     /// Adds a message. Returns false if the oldest message of failure detection gives way.
+    #[inline(always)]
     pub(super) fn push_back(&mut self, outgoing: Outgoing<A>, rate: Rate) -> bool {
         let urgent = rate > 0 && outgoing.detects_failure();
         if urgent { &mut self.urgent } else { &mut self.others }.push_back(outgoing);
@@ -53,14 +54,16 @@ impl<A> Outbox<A> {
     }
 
     /// Returns the next message, unless the limit delays it.
+    #[inline]
     pub(super) fn pop(&mut self, now: Instant, rate: Rate) -> Option<Outgoing<A>> {
         if self.due(rate).is_some_and(|due| due > now) {
             return None;
         }
-        self.urgent.pop_back().or_else(|| self.others.pop_front())
+        if self.urgent.is_empty() { self.others.pop_front() } else { self.urgent.pop_back() }
     }
 
     /// Counts a sent datagram.
+    #[inline]
     pub(super) fn pay(&mut self, now: Instant, rate: Rate) {
         if rate > 0 {
             self.paid = self.paid.max(now) + interval(rate);
@@ -68,6 +71,7 @@ impl<A> Outbox<A> {
     }
 
     /// Returns the time at which the limit allows the next message. Without a limit or a message there is none.
+    #[inline]
     pub(super) fn due(&self, rate: Rate) -> Option<Instant> {
         if rate == 0 {
             return None;

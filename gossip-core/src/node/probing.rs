@@ -199,9 +199,10 @@ impl<A: Address> Node<A> {
 
     /// A datagram was accepted. After a long silence this node itself may have been cut off. Then nobody received its accusations, and the
     /// suspects could not refute. So that time does not count, and the suspicions are sent again.
+    #[inline]
     pub(super) fn on_silence_ended(&mut self, now: Instant) {
-        let silence = self.detector.stall.on_datagram(now);
-        if let Some(silence) = silence.filter(|silence| *silence > self.config.probe_interval.saturating_mul(2)) {
+        let Some(silence) = self.detector.stall.on_datagram(now) else { return };
+        if silence > self.config.probe_interval.saturating_mul(2) {
             self.extend_suspicions(now, silence);
             self.detector.suspicions.keys().for_each(|&slot| self.updates.insert(slot));
         }
@@ -218,14 +219,10 @@ impl<A: Address> Node<A> {
     /// Checks whether the driver serves a timer far too late: it was starved, suspended or swapped out. Answers may have arrived in time
     /// and wait unread, so nobody is accused for that time.
     pub(super) fn check_for_stall(&mut self, now: Instant, is_timeout: bool) {
-        if self.phase == Phase::Left || self.timers.first().is_none_or(|deadline| deadline > now) {
+        let Some(deadline) = self.timers.first_periodic().filter(|&due| due <= now && self.phase != Phase::Left) else {
             return;
-        }
-        let periodic = [Timer::ProbeRetry, Timer::ProbeTimeout, Timer::Probe, Timer::Gossip];
-        let first = periodic.into_iter().filter_map(|timer| self.timers.get(timer)).min();
-        let Some(deadline) = first.filter(|deadline| *deadline <= now) else { return };
-        let late = now.since(deadline);
-        if late <= self.config.probe_timeout {
+        };
+        if now <= deadline + self.config.probe_timeout {
             if is_timeout {
                 self.detector.stall.on_punctual_timer(now);
             }
@@ -238,7 +235,7 @@ impl<A: Address> Node<A> {
             self.detector.probe = None;
             self.clear_probe_timers();
             self.drop_indirect_probes();
-            self.extend_suspicions(now, late);
+            self.extend_suspicions(now, now.since(deadline));
         }
     }
 

@@ -18,6 +18,7 @@ use crate::wire::extension::KIND_REPAIR;
 use crate::wire::{self, Datagram, DecodeError, Item, Items, Message, Sender, Update};
 
 impl<A: Address> Node<A> {
+    #[inline]
     pub(super) fn on_datagram(&mut self, now: Instant, from: A, bytes: &[u8]) -> Result<(), InputError> {
         let from = from.canonical();
         #[cfg(feature = "keyring")]
@@ -27,9 +28,14 @@ impl<A: Address> Node<A> {
         self.on_plain_datagram(now, from, bytes)
     }
 
+    #[inline]
     pub(super) fn on_plain_datagram(&mut self, now: Instant, from: A, bytes: &[u8]) -> Result<(), InputError> {
-        match wire::decode::<A>(bytes, self.config.cluster) {
-            Ok(datagram) => {
+        let (version, body) = match self.header.check(bytes) {
+            Ok(parts) => parts,
+            Err(error) => return self.refuse(error),
+        };
+        match wire::decode_body::<A>(version, body) {
+            Ok(ref mut datagram) => {
                 self.on_decoded(now, from, datagram, false);
                 Ok(())
             }
@@ -58,32 +64,75 @@ impl<A: Address> Node<A> {
 
     /// Reads a datagram. `is_other_life` says that its seal is of another life of the sender than the known one. Returns true if it shows
     /// that the sender receives datagrams at its address.
-    pub(super) fn on_decoded(&mut self, now: Instant, from: A, datagram: Datagram<'_, A>, is_other_life: bool) -> bool {
-        if from == self.local() || self.phase == Phase::Left {
+    #[inline]
+    pub(super) fn on_decoded(
+        &mut self,
+        now: Instant,
+        from: A,
+        datagram: &mut Datagram<'_, A>,
+        is_other_life: bool,
+    ) -> bool {
+        let slot = self.members.find_sender(&from);
+        if slot == Some(self.members.me()) || self.phase == Phase::Left {
             self.counters.datagrams_ignored += 1;
             return false;
         }
-        let Datagram { version, sender, wants_short, message, mut items } = datagram;
-        self.is_short = wants_short;
+        self.is_short = datagram.wants_short;
         self.counters.datagrams_accepted += 1;
-        self.counters.datagrams_newer_version += u64::from(version > wire::VERSION);
-        let proof = self.proof(now, &from, &message);
-        if let Message::Prove { to, .. } = message
+        self.counters.datagrams_newer_version += u64::from(datagram.version > wire::VERSION);
+        if let Message::Ping { seq } = datagram.message
+            && !is_other_life
+            && slot.is_some_and(|slot| self.is_routine(slot, datagram))
+        {
+            self.on_silence_ended(now);
+            self.on_equal_digest(now);
+            self.send(from, Message::Ack { seq });
+            return false;
+        }
+        self.on_contents(now, (from, slot), datagram, is_other_life)
+    }
+
+    /// Returns true if neither the sender of a datagram nor this node has anything to tell, as in a quiet cluster.
+    #[inline]
+    fn is_routine(&self, sender: Slot, datagram: &Datagram<'_, A>) -> bool {
+        let Sender { incarnation, digest } = datagram.sender;
+        datagram.items.is_empty()
+            && self.members.row(sender).claim() == Claim { incarnation, state: MemberState::Alive }
+            && digest == self.digest()
+            && self.updates.is_empty()
+            && datagram.version == wire::VERSION
+            && self.old_members.is_empty()
+            && self.phase == Phase::Member
+            && !self.is_newborn
+    }
+
+    #[inline(never)]
+    fn on_contents(
+        &mut self,
+        now: Instant,
+        (from, slot): (A, Option<Slot>),
+        datagram: &mut Datagram<'_, A>,
+        is_other_life: bool,
+    ) -> bool {
+        let Datagram { version, sender, wants_short, ref message, ref mut items } = *datagram;
+        let proof = self.proof(now, &from, message);
+        if let Message::Prove { to, .. } = *message
             && to != self.local()
         {
             self.on_other_address(from, to, proof.is_some());
             return false;
         }
-        let is_heard = proof.is_some() || (!is_other_life && self.is_heard(&from));
+        let is_live = slot.is_some_and(|slot| self.members.row(slot).state.is_live());
+        let is_heard = proof.is_some() || (!is_other_life && is_live);
         if !is_heard || matches!(message, Message::Join { .. }) {
             self.counters.datagrams_of_strangers += 1;
-            self.answer_stranger(now, from, &message, items.next().is_some());
+            self.answer_stranger(now, from, message, items.next().is_some());
             return false;
         }
         self.on_silence_ended(now);
         let leaves = matches!(message, Message::Leave);
-        let sender_is_live = leaves
-            || self.on_sender(now, from, sender.incarnation, proof.is_some() || self.answers_probe(from, &message));
+        let is_proven = proof.is_some() || self.answers_probe(from, message);
+        let sender_is_live = leaves || self.on_sender(now, (from, slot), sender.incarnation, is_proven);
         if sender_is_live && !leaves && self.phase == Phase::Alone {
             self.phase = Phase::Member;
             self.events.push_back(Event::Joined { through: from });
@@ -94,27 +143,32 @@ impl<A: Address> Node<A> {
         let begins = meets_first && matches!(message, Message::Prove { .. });
         let learnt = self.learnt();
         self.note_version(from, version);
-        let (corrections, extras) = self.on_items(now, from, &message, items, sender_is_live, begins);
-        if wants_short && via(&message) == Via::Sync && self.learnt() > learnt {
+        let (corrections, extras) = if items.is_empty() {
+            (Vec::new(), Extras::default())
+        } else {
+            self.on_items(now, from, message, items, sender_is_live, begins)
+        };
+        if wants_short && via(message) == Via::Sync && self.learnt() > learnt {
             self.on_short_news();
         }
         if let Some(number) = proof {
-            self.on_proof(now, from, number, &message);
+            self.on_proof(now, from, number, message);
         }
-        if !(sender_is_live && self.has_extensions() && self.on_extensions(now, from, &message, &extras)) {
-            self.on_message(now, from, &message, &sender, sender_is_live, corrections);
+        if !(sender_is_live && self.has_extensions() && self.on_extensions(now, from, message, &extras)) {
+            self.on_message(now, from, message, &sender, sender_is_live, corrections);
         }
         proof.is_some()
     }
 
     /// Reads the items of a datagram. `begins` says that a claim about this node is about a former life. Returns the members about which the
     /// sender is to be corrected, and the extensions.
+    #[inline(never)]
     fn on_items<'a>(
         &mut self,
         now: Instant,
         from: A,
         message: &Message<'_, A>,
-        mut items: Items<'a, A>,
+        items: &mut Items<'a, A>,
         sender_is_live: bool,
         begins: bool,
     ) -> (Vec<Slot>, Extras<'a>) {
@@ -125,13 +179,13 @@ impl<A: Address> Node<A> {
         let corrects = matches!(message, Message::SyncWant { .. });
         let mut corrections = Vec::new();
         let mut has_new_events = false;
-        while let (stamp, Some(item)) = (extras.collect(&mut items), items.next()) {
+        while let (stamp, Some(item)) = (extras.collect(items), items.next()) {
             match item {
                 Item::Update(update) if begins && update.addr == self.local() => {
                     self.begin_life(update.claim.incarnation);
                 }
-                Item::Update(update) => {
-                    self.on_update(now, from, &update, matches!(message, Message::Members));
+                Item::Update(ref update) => {
+                    self.on_update(now, from, update, matches!(message, Message::Members));
                     if corrects && update.claim.state.is_live() {
                         let is_gone = |slot: &Slot| !self.members.row(*slot).state.is_live();
                         corrections.extend(self.members.find(&update.addr).filter(is_gone));
@@ -154,10 +208,17 @@ impl<A: Address> Node<A> {
 
     /// A datagram shows that its sender is alive. Returns false if the sender does not count as a member: it was declared dead or left in
     /// this incarnation and does not know it yet, or the table is full.
-    pub(super) fn on_sender(&mut self, now: Instant, from: A, incarnation: u32, is_proven: bool) -> bool {
+    #[inline]
+    pub(super) fn on_sender(
+        &mut self,
+        now: Instant,
+        (from, slot): (A, Option<Slot>),
+        incarnation: u32,
+        is_proven: bool,
+    ) -> bool {
         let claim = Claim { incarnation, state: MemberState::Alive };
         let source = Source { reported_by: None, accuser: from, is_listed: false };
-        let Some(slot) = self.members.find(&from) else { return self.admit(now, from, claim, None, source) };
+        let Some(slot) = slot else { return self.admit(now, from, claim, None, source) };
         let known = self.members.row(slot).claim();
         let cannot_refute = is_proven && incarnation == INCARNATION_MAX && known.state != MemberState::Alive;
         if claim.supersedes(known) || cannot_refute {
@@ -166,10 +227,22 @@ impl<A: Address> Node<A> {
         self.members.row(slot).state.is_live()
     }
 
+    #[inline]
     pub(super) fn on_update(&mut self, now: Instant, from: A, update: &Update<'_, A>, is_listed: bool) {
+        let slot = self.members.find(&update.addr);
+        // Most updates repeat that another member is alive.
+        let is_repeated = |slot| slot != self.members.me() && self.members.row(slot).claim() == update.claim;
+        if update.claim.state == MemberState::Alive && update.metadata.is_none() && slot.is_some_and(is_repeated) {
+            self.counters.updates_stale += 1;
+        } else {
+            self.weigh_update(now, from, (update, slot), is_listed);
+        }
+    }
+
+    /// Compares an update with what is known of its member.
+    fn weigh_update(&mut self, now: Instant, from: A, (update, slot): (&Update<'_, A>, Option<Slot>), is_listed: bool) {
         let Update { addr, claim, accuser, mut metadata } = *update;
         let source = Source { reported_by: Some(from), accuser: accuser.unwrap_or(from), is_listed };
-        let slot = self.members.find(&addr);
         if slot == Some(self.members.me()) {
             self.refute(now, claim, from);
             if let Some(metadata) = metadata {

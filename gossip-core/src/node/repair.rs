@@ -145,6 +145,7 @@ impl<A: Address> Node<A> {
     }
 
     /// A member has the same digest, so it has all events of the store.
+    #[inline]
     pub(super) fn on_equal_digest(&mut self, now: Instant) {
         if self.events_not_handed_over() > 0 && self.store_holds(now, self.log.handed_over()) {
             self.log.hand_over(self.log.end());

@@ -126,9 +126,10 @@ impl<A: Address> Node<A> {
             wire::decode_body(seal.version, &opened[..len]).map(|datagram| (datagram, other_life.then_some(seal)))
         });
         let outcome = match decoded {
-            Ok((datagram, other_life)) => {
+            Ok((mut datagram, other_life)) => {
                 let is_expected = self.note_restart(&from, datagram.sender.incarnation, other_life.is_some());
-                let proves = self.on_decoded(now, from, datagram, other_life.is_some() && !is_expected) || is_expected;
+                let proves =
+                    self.on_decoded(now, from, &mut datagram, other_life.is_some() && !is_expected) || is_expected;
                 if let (true, Some(seal), Some(state)) = (proves, other_life, &mut self.sealing.state) {
                     state.windows.begin_life(&from, seal.session, seal.counter);
                 }

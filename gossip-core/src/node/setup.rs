@@ -28,6 +28,7 @@ use crate::model::keyring::Keyring;
 use crate::model::member::INCARNATION_MAX;
 use crate::queries::Queries;
 use crate::rumors::Rumors;
+use crate::wire::{Header, VERSION};
 
 /// Everything that distinguishes a new node from others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,7 +141,8 @@ impl<A: Address> Node<A> {
             detector: Detector::new(now, rng.next_u64() as u32),
             updates: Backlog::default(),
             rumors: Rumors::new(hash_seed),
-            version: crate::wire::VERSION,
+            version: VERSION,
+            header: Header::new(VERSION, config.cluster),
             log: Log::default(),
             polls: Polls::default(),
             ledgers: Ledgers::new(now),

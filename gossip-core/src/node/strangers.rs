@@ -65,11 +65,6 @@ impl Proofs {
 }
 
 impl<A: Address> Node<A> {
-    /// Returns true if a sender is a live member.
-    pub(super) fn is_heard(&self, from: &A) -> bool {
-        self.members.find(from).is_some_and(|slot| self.members.row(slot).state.is_live())
-    }
-
     /// Returns true if an address is one of those to which this node sends of its own accord. A seed may answer from another address.
     fn may_have_called(&self, now: Instant, addr: &A, echo: u32) -> bool {
         let is_sender = |seed| seed == addr || self.proofs.is_valid(now, seed, echo);
@@ -77,6 +72,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Returns the number with which a sender shows that it received a datagram from this node.
+    #[inline]
     pub(super) fn proof(&self, now: Instant, from: &A, message: &Message<'_, A>) -> Option<u32> {
         let (Message::Ack { seq: number } | Message::Prove { echo: number, .. }) = *message else { return None };
         Some(number).filter(|&number| self.proofs.is_valid(now, from, number))

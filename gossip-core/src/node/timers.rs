@@ -25,39 +25,62 @@ pub(crate) enum Timer {
     Tombstone(Slot),
 }
 
+/// The timers of probes and rounds, in the order in which they are served.
+const PERIODIC: [Timer; 4] = [Timer::ProbeRetry, Timer::ProbeTimeout, Timer::Probe, Timer::Gossip];
+
+impl Timer {
+    /// Returns its index in [`PERIODIC`].
+    #[inline]
+    fn periodic(self) -> Option<usize> {
+        PERIODIC.iter().position(|&timer| timer == self)
+    }
+}
+
 /// One deadline for each timer that is set.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Timers {
+    /// Deadlines of [`PERIODIC`], which change with almost every probe.
+    periodic: [Option<Instant>; PERIODIC.len()],
+    /// All other timers.
     due: BTreeSet<(Instant, Timer)>,
     set: BTreeMap<Timer, Instant>,
-    /// The first deadline. The driver asks for it after every input.
+    /// The first deadline, and the first periodic one. Both are read for every input.
     first: Option<Instant>,
+    first_periodic: Option<Instant>,
 }
 
 impl Timers {
     /// Sets a timer, whatever its deadline was before.
     pub(crate) fn set(&mut self, timer: Timer, deadline: Instant) {
-        if let Some(old) = self.set.insert(timer, deadline) {
-            self.due.remove(&(old, timer));
+        if let Some(index) = timer.periodic() {
+            self.periodic[index] = Some(deadline);
+        } else {
+            if let Some(old) = self.set.insert(timer, deadline) {
+                self.due.remove(&(old, timer));
+            }
+            self.due.insert((deadline, timer));
         }
-        self.due.insert((deadline, timer));
         self.find_first();
     }
 
     pub(crate) fn clear(&mut self, timer: Timer) {
-        if let Some(old) = self.set.remove(&timer) {
-            self.due.remove(&(old, timer));
+        let was_set = match timer.periodic() {
+            Some(index) => self.periodic[index].take().is_some(),
+            None => self.set.remove(&timer).is_some_and(|old| self.due.remove(&(old, timer))),
+        };
+        if was_set {
             self.find_first();
         }
     }
 
     fn find_first(&mut self) {
-        self.first = self.due.first().map(|&(deadline, _)| deadline);
+        self.first_periodic = self.periodic.into_iter().flatten().min();
+        self.first = self.first_periodic.into_iter().chain(self.due.first().map(|&(deadline, _)| deadline)).min();
     }
 
     /// Returns the deadline of a timer that is set.
     pub(crate) fn get(&self, timer: Timer) -> Option<Instant> {
-        self.set.get(&timer).copied()
+        timer.periodic().map_or_else(|| self.set.get(&timer).copied(), |index| self.periodic[index])
     }
 
     /// Returns the first deadline.
@@ -65,16 +88,24 @@ impl Timers {
         self.first
     }
 
+    /// Returns the first deadline of a probe or a round.
+    pub(crate) fn first_periodic(&self) -> Option<Instant> {
+        self.first_periodic
+    }
+
     /// Removes and returns the first timer that is due.
     pub(crate) fn take_due(&mut self, now: Instant) -> Option<(Timer, Instant)> {
-        self.first.filter(|first| *first <= now)?;
-        let &(deadline, timer) = self.due.first()?;
+        let deadline = self.first.filter(|first| *first <= now)?;
+        let timer = match self.periodic.iter().position(|&due| due == Some(deadline)) {
+            Some(index) => PERIODIC[index],
+            None => self.due.first()?.1,
+        };
         self.clear(timer);
         Some((timer, deadline))
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.due.len()
+        self.periodic.iter().flatten().count() + self.due.len()
     }
 
     /// Returns the members that are dead or left, with the times at which they are forgotten.

@@ -112,18 +112,20 @@ impl<A: Address> Node<A> {
     pub(super) fn encode_next(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Transmit<A>> {
         let len = buffer.len().min(self.config.datagram_max);
         let rate = self.config.datagrams_per_second_max;
-        while let Some(Outgoing { to, content, is_short }) = self.outbox.pop(now, rate) {
+        while let Some(outgoing) = self.outbox.pop(now, rate) {
+            let (to, is_short) = (outgoing.to, outgoing.is_short);
             self.is_short = is_short;
-            let len = if is_short { len.min(SHORT_LEN) } else { len };
+            let buffer = &mut buffer[..if is_short { len.min(SHORT_LEN) } else { len }];
             #[cfg(feature = "keyring")]
             if self.sealing.is_used_up() {
                 self.counters.transmits_unsealed += 1;
                 continue;
             }
-            let encoded = match content {
+            let encoded = match outgoing.content {
                 #[cfg(feature = "keyring")]
-                content if self.sealing.seals() => self.encode_sealed(now, &mut buffer[..len], to, content),
-                content => self.encode(now, &mut buffer[..len], to, content),
+                content if self.sealing.seals() => self.encode_sealed(now, buffer, to, content),
+                Content::Plain(ref message) => self.encode_message(now, buffer, to, message),
+                content => self.encode(now, buffer, to, content),
             };
             if let Some(len) = encoded {
                 self.outbox.pay(now, rate);
@@ -188,25 +190,26 @@ impl<A: Address> Node<A> {
     }
 
     pub(super) fn encoder<'b>(&self, buffer: &'b mut [u8], message: &Message<'_, A>) -> Option<Encoder<'b>> {
-        #[cfg(feature = "keyring")]
-        let is_sealed = self.sealing.seals();
-        #[cfg(not(feature = "keyring"))]
-        let is_sealed = false;
-        let mut encoder = if is_sealed {
-            Encoder::body(buffer, self.sender(), message)
-        } else {
-            Encoder::new(buffer, self.config.cluster, self.sender(), message)
-        }?;
-        encoder.set_version(self.version);
+        let mut encoder = Encoder::empty(buffer);
+        self.begin_datagram(&mut encoder, message).map(|()| encoder)
+    }
+
+    #[inline(always)]
+    fn begin_datagram(&self, encoder: &mut Encoder<'_>, message: &Message<'_, A>) -> Option<()> {
+        if self.seal_len() == 0 {
+            encoder.reserve_header(self.header)?;
+        }
+        encoder.begin(self.sender(), message)?;
         if self.is_short {
             encoder.want_short();
         }
-        Some(encoder)
+        Some(())
     }
 
     /// Writes a message and as much gossip as fits.
     fn encode_message(&mut self, now: Instant, buffer: &mut [u8], to: A, message: &Message<'_, A>) -> Option<usize> {
-        let mut encoder = self.encoder(buffer, message)?;
+        let mut encoder = Encoder::empty(buffer);
+        self.begin_datagram(&mut encoder, message)?;
         self.push_about_receiver(&mut encoder, to);
         if matches!(message, Message::Ping { .. } | Message::Ack { .. })
             && let Some(coordinates) = &self.coordinates
@@ -217,8 +220,10 @@ impl<A: Address> Node<A> {
         if matches!(message, Message::Ping { .. } | Message::Ack { .. }) && self.log.floor() > 0 {
             encoder.push_extension(&self.progress());
         }
-        let is_call = matches!(message, Message::Gossip { .. });
-        self.push_news(now, &mut encoder, to, !is_call || self.config.strategy.rules().calls_carry_events);
+        if !(self.updates.is_settled() && self.rumors.is_settled()) {
+            let is_call = matches!(message, Message::Gossip { .. });
+            self.push_news(now, &mut encoder, to, !is_call || self.config.strategy.rules().calls_carry_events);
+        }
         if matches!(message, Message::Answer) {
             // The caller lacks something, likely one of the newest events. Anti-entropy finds the others.
             let mut skips = 0;
@@ -233,8 +238,9 @@ impl<A: Address> Node<A> {
     }
 
     /// Adds an update about the receiver, if others consider it suspect, dead or left. So it can refute first (Lifeguard's Buddy System).
+    #[inline(always)]
     pub(super) fn push_about_receiver(&self, encoder: &mut Encoder<'_>, to: A) {
-        let slot = self.members.find(&to).filter(|&slot| self.members.row(slot).state != MemberState::Alive);
+        let slot = self.members.find_receiver(&to).filter(|&slot| self.members.row(slot).state != MemberState::Alive);
         if let Some(slot) = slot {
             encoder.push(&Item::Update(update_about(&self.members, &self.detector, slot)));
         }
@@ -245,6 +251,7 @@ impl<A: Address> Node<A> {
     /// Events go first, so that they spread quickly. While updates wait, events get at most half of the room, so that a flood of events
     /// does not stop failure detection. If more updates wait than a datagram holds, those about new members are sent only λ times, because
     /// most others know them by then, and the digests show who does not.
+    #[inline(never)]
     fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, to: A, with_events: bool) {
         let limit = self.retransmit_limit();
         let crowded = self.overflows_datagram();

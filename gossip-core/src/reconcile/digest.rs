@@ -7,6 +7,7 @@
 //! in no digest, because nodes forget them at different times.
 
 use super::sketch::Item;
+use crate::base::hash::Fnv;
 use crate::base::math::log2_fixed;
 use crate::model::address::{Address, hash_of};
 use crate::model::event::EventId;
@@ -31,6 +32,7 @@ impl Default for Digests {
 
 impl Digests {
     /// Adds an item to the set, or removes it.
+    #[inline]
     pub(crate) fn toggle(&mut self, item: Item) {
         self.all ^= item as u32;
         self.buckets[usize::from(bucket(identity(item), BUCKET_BITS_MAX))] ^= item as u32;
@@ -69,9 +71,9 @@ pub(crate) fn identity(item: Item) -> u32 {
     (item >> 32) as u32
 }
 
-/// Returns the item that stands for a live member.
-pub(crate) fn member_item<A: Address>(addr: &A, incarnation: u32, metadata: Metadata<'_>) -> Item {
-    let identity = hash_of(addr);
+/// Returns the item that stands for a live member. `identity` is the hash of its address.
+#[inline]
+pub(crate) fn member_item(identity: Fnv, incarnation: u32, metadata: Metadata<'_>) -> Item {
     let mut state = identity.bytes(&incarnation.to_be_bytes());
     if metadata.version > 0 {
         state = state.bytes(&metadata.version.to_be_bytes()).bytes(metadata.bytes);

@@ -29,6 +29,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads four bytes in network order.
+    #[inline]
     pub fn u32(&mut self) -> Option<u32> {
         let (bytes, rest) = self.0.split_first_chunk()?;
         self.0 = rest;
@@ -36,6 +37,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads eight bytes in network order.
+    #[inline]
     pub fn u64(&mut self) -> Option<u64> {
         let (bytes, rest) = self.0.split_first_chunk()?;
         self.0 = rest;
@@ -51,10 +53,14 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an unsigned LEB128 varint in its shortest form.
-    #[inline]
+    #[inline(always)]
     pub fn varint(&mut self) -> Option<u64> {
-        let mut value = 0_u64;
-        for shift in (0..64).step_by(7) {
+        let first = self.u8()?;
+        if first < 0x80 {
+            return Some(first.into());
+        }
+        let mut value = u64::from(first & 0x7f);
+        for shift in (1..10).map(|byte| 7 * byte) {
             let byte = self.u8()?;
             let part = u64::from(byte & 0x7f);
             if shift == 63 && part > 1 {
@@ -63,7 +69,7 @@ impl<'a> Reader<'a> {
             value |= part << shift;
             if byte & 0x80 == 0 {
                 // A zero at the end is a longer form of a shorter number.
-                return (byte != 0 || shift == 0).then_some(value);
+                return (byte != 0).then_some(value);
             }
         }
         None
@@ -129,11 +135,13 @@ impl<'b> Writer<'b> {
 
     /// Returns the written bytes.
     #[must_use]
+    #[inline]
     pub fn written(&mut self) -> &mut [u8] {
         &mut self.buffer[..self.len]
     }
 
     /// Writes bytes.
+    #[inline]
     pub fn bytes(&mut self, bytes: &[u8]) -> Option<()> {
         self.buffer.get_mut(self.len..self.len + bytes.len())?.copy_from_slice(bytes);
         self.len += bytes.len();
@@ -141,21 +149,25 @@ impl<'b> Writer<'b> {
     }
 
     /// Writes one byte.
+    #[inline]
     pub fn u8(&mut self, value: u8) -> Option<()> {
         self.bytes(&[value])
     }
 
     /// Writes four bytes in network order.
+    #[inline]
     pub fn u32(&mut self, value: u32) -> Option<()> {
         self.bytes(&value.to_be_bytes())
     }
 
     /// Writes eight bytes in network order.
+    #[inline]
     pub fn u64(&mut self, value: u64) -> Option<()> {
         self.bytes(&value.to_be_bytes())
     }
 
     /// Writes an unsigned LEB128 varint.
+    #[inline]
     pub fn varint(&mut self, mut value: u64) -> Option<()> {
         while value >= 0x80 {
             self.u8(value as u8 | 0x80)?;

@@ -74,7 +74,7 @@ impl Previous {
     }
 
     /// Reads an address that is written as a difference. With `CHECKED` it was read before, and its form is right.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn read_delta<A: Address, const CHECKED: bool>(&mut self, reader: &mut Reader<'_>) -> Option<A> {
         let shared = usize::from(reader.u8()?);
         let (front, back) = (shared >> 4, shared & NIBBLE);
@@ -91,9 +91,11 @@ impl Previous {
         if !longest {
             return None;
         }
-        // These are one or two bytes, for which a loop is quicker than a call.
-        for (old, new) in old.iter_mut().zip(new) {
-            *old = *new;
+        // Most differences are too short for a call to pay.
+        match (old, new) {
+            ([old], [new]) => *old = *new,
+            ([old_high, old_low], [high, low]) => (*old_high, *old_low) = (*high, *low),
+            (old, new) => old.copy_from_slice(new),
         }
         A::decode(self.bytes.get(..self.len)?).filter(|(_, len)| *len == self.len).map(|(address, _)| address)
     }

@@ -9,9 +9,7 @@ use super::extension::{self, Extension};
 use super::response::Response;
 use super::rumor::{Rumor, Stamped, TAG_RUMOR};
 use super::update::{Update, is_update, read_incarnation, read_update, write_update};
-use super::{
-    BUCKET_BITS_MAX, ClusterTag, HEADER_LEN, MAGIC, MAGIC_SEALED, Reader, SYMBOL_LEN, SYMBOLS_MAX, VERSION, Writer,
-};
+use super::{BUCKET_BITS_MAX, ClusterTag, HEADER_LEN, Header, Reader, SYMBOL_LEN, SYMBOLS_MAX, VERSION, Writer};
 use crate::model::address::Address;
 
 /// Information about the sender in each datagram.
@@ -178,7 +176,7 @@ pub struct Items<'a, A> {
 impl<'a, A: Address> Iterator for Items<'a, A> {
     type Item = Item<'a, A>;
     /// Returns the next item that this version knows. All were checked before.
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Item<'a, A>> {
         while !self.reader.rest().is_empty() {
             let tag = self.reader.u8()?;
@@ -194,6 +192,10 @@ impl<'a, A: Address> Iterator for Items<'a, A> {
 }
 
 impl<'a, A: Address> Items<'a, A> {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.reader.rest().is_empty()
+    }
+
     /// Returns the next known extension, if one precedes the next item.
     #[inline]
     pub(crate) fn next_extension(&mut self) -> Option<Extension<'a>> {
@@ -206,6 +208,7 @@ impl<'a, A: Address> Items<'a, A> {
     }
 
     /// Returns true if all bytes are items. It does nothing else, to be quick.
+    #[inline(never)]
     fn are_valid(mut self) -> bool {
         while let Some(tag) = self.reader.u8() {
             let valid = if is_update(tag) {
@@ -276,43 +279,20 @@ const STRING_MAX: usize = 65_535;
 /// # Errors
 /// [`DecodeError`].
 pub fn decode<A: Address>(bytes: &[u8], cluster: ClusterTag) -> Result<Datagram<'_, A>, DecodeError> {
-    let (header, _) = bytes.split_first_chunk::<HEADER_LEN>().ok_or(DecodeError::Foreign)?;
-    let [magic, version, tag_high, tag_low, checksum @ ..] = *header;
-    match magic {
-        MAGIC => check_version(version)?,
-        MAGIC_SEALED => return Err(DecodeError::Sealed),
-        _ => return Err(DecodeError::Foreign),
-    }
-    let tag = ClusterTag(u16::from_be_bytes([tag_high, tag_low]));
-    if tag != cluster {
-        return Err(DecodeError::Cluster(tag));
-    }
-    if u32::from_be_bytes(checksum) != crc(bytes) {
-        return Err(DecodeError::Checksum);
-    }
-    decode_body(version, &bytes[HEADER_LEN..])
+    let (version, body) = Header::new(VERSION, cluster).check(bytes)?;
+    decode_body(version, body)
 }
 
 /// Reads the part after the header of a datagram of `version`. A sealed datagram contains only this part.
 ///
 /// # Errors
 /// [`DecodeError::Malformed`].
+#[inline(always)]
 pub fn decode_body<A: Address>(version: u8, body: &[u8]) -> Result<Datagram<'_, A>, DecodeError> {
     read_body(version, Reader::new(body)).ok_or(DecodeError::Malformed)
 }
 
-/// Checks that this code reads a version: its own, and one above and below.
-pub(super) fn check_version(version: u8) -> Result<(), DecodeError> {
-    if version == 0 || version.abs_diff(VERSION) > 1 { Err(DecodeError::Version(version)) } else { Ok(()) }
-}
-
-fn crc(datagram: &[u8]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&datagram[..4]);
-    hasher.update(&datagram[HEADER_LEN..]);
-    hasher.finalize()
-}
-
+#[inline(always)]
 fn read_body<A: Address>(version: u8, mut reader: Reader<'_>) -> Option<Datagram<'_, A>> {
     let extensible = version >= extension::VERSION_MIN;
     let (kind, wants_short) = reader.u8().map(|kind| (kind & !WANTS_SHORT, kind & WANTS_SHORT != 0))?;
@@ -323,12 +303,13 @@ fn read_body<A: Address>(version: u8, mut reader: Reader<'_>) -> Option<Datagram
         read_message(kind, &mut reader)?
     };
     let items = Items { reader, previous: Previous::NONE, extensible, address: PhantomData };
-    if !items.clone().are_valid() {
+    if !items.is_empty() && !items.clone().are_valid() {
         return None;
     }
     Some(Datagram { version, sender, wants_short, message, items })
 }
 
+#[inline(always)]
 fn read_message<'a, A: Address>(kind: u8, reader: &mut Reader<'a>) -> Option<Message<'a, A>> {
     Some(match kind {
         KIND_PING => Message::Ping { seq: reader.varint32()? },
@@ -395,8 +376,8 @@ fn read_first_symbol(reader: &mut Reader<'_>) -> Option<u32> {
 pub struct Encoder<'b> {
     writer: Writer<'b>,
     previous: Previous,
-    /// True if there is a header, which needs a checksum.
-    header: bool,
+    /// Written at the end, with the checksum.
+    header: Option<Header>,
 }
 
 impl<'b> Encoder<'b> {
@@ -407,41 +388,41 @@ impl<'b> Encoder<'b> {
         sender: Sender,
         message: &Message<'_, A>,
     ) -> Option<Self> {
-        let mut writer = Writer::new(buffer);
-        writer.bytes(&[MAGIC, VERSION])?;
-        writer.bytes(&cluster.0.to_be_bytes())?;
-        writer.u32(0)?;
-        Self::begin(writer, sender, message, true)
+        let mut encoder = Self::empty(buffer);
+        encoder.reserve_header(Header::new(VERSION, cluster))?;
+        encoder.begin(sender, message).map(|()| encoder)
     }
 
     /// Begins the part of a datagram that will be sealed. Returns `None` if not even the message fits.
     pub fn body<A: Address>(buffer: &'b mut [u8], sender: Sender, message: &Message<'_, A>) -> Option<Self> {
-        Self::begin(Writer::new(buffer), sender, message, false)
+        let mut encoder = Self::empty(buffer);
+        encoder.begin(sender, message).map(|()| encoder)
     }
 
-    fn begin<A: Address>(
-        mut writer: Writer<'b>,
-        sender: Sender,
-        message: &Message<'_, A>,
-        header: bool,
-    ) -> Option<Self> {
-        writer.u8(kind(message))?;
-        writer.varint(u64::from(sender.incarnation))?;
-        writer.u32(sender.digest)?;
-        write_message(&mut writer, message)?;
-        Some(Self { writer, previous: Previous::NONE, header })
+    /// Returns an encoder that needs [`begin`](Self::begin), after a header unless it will be sealed. Moving an encoder
+    /// takes as long as writing a short message, so a node makes it where it is used.
+    #[inline]
+    pub(crate) fn empty(buffer: &'b mut [u8]) -> Self {
+        Self { writer: Writer::new(buffer), previous: Previous::NONE, header: None }
     }
 
-    /// Replaces the version in the header, if there is one.
-    pub(crate) fn set_version(&mut self, version: u8) {
-        if self.header {
-            self.writer.written()[1] = version;
-        }
+    #[inline]
+    pub(crate) fn reserve_header(&mut self, header: Header) -> Option<()> {
+        self.header = Some(header);
+        self.writer.bytes(&[0; HEADER_LEN])
+    }
+
+    #[inline(always)]
+    pub(crate) fn begin<A: Address>(&mut self, sender: Sender, message: &Message<'_, A>) -> Option<()> {
+        self.writer.u8(kind(message))?;
+        self.writer.varint(u64::from(sender.incarnation))?;
+        self.writer.u32(sender.digest)?;
+        write_message(&mut self.writer, message)
     }
 
     /// Asks the receiver for short answers.
     pub fn want_short(&mut self) {
-        let kind = if self.header { HEADER_LEN } else { 0 };
+        let kind = if self.header.is_some() { HEADER_LEN } else { 0 };
         self.writer.written()[kind] |= WANTS_SHORT;
     }
 
@@ -500,28 +481,26 @@ impl<'b> Encoder<'b> {
 
     /// Writes the checksum, if there is a header. Returns the length of the written bytes.
     #[must_use]
+    #[inline(always)]
     pub fn finish(mut self) -> usize {
         let datagram = self.writer.written();
-        if self.header {
-            write_checksum(datagram);
+        if let (Some(header), Some((place, body))) = (self.header, datagram.split_first_chunk_mut()) {
+            *place = header.before(body);
         }
         datagram.len()
     }
-}
-
-/// Writes the right checksum into a datagram.
-fn write_checksum(datagram: &mut [u8]) {
-    let checksum = crc(datagram);
-    datagram[4..HEADER_LEN].copy_from_slice(&checksum.to_be_bytes());
 }
 
 /// Writes the right checksum into changed bytes, to test the code after the check.
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub fn reseal(datagram: &mut [u8]) {
-    write_checksum(datagram);
+    let (header, body) = datagram.split_first_chunk_mut::<HEADER_LEN>().expect("a datagram has a header");
+    let [bytes @ .., _, _, _, _] = *header;
+    *header = Header::from_bytes(bytes).before(body);
 }
 
+#[inline(always)]
 fn kind<A>(message: &Message<'_, A>) -> u8 {
     match message {
         Message::Ping { .. } => KIND_PING,
@@ -545,6 +524,7 @@ fn kind<A>(message: &Message<'_, A>) -> u8 {
     }
 }
 
+#[inline(always)]
 fn write_message<A: Address>(writer: &mut Writer<'_>, message: &Message<'_, A>) -> Option<()> {
     match *message {
         Message::Ping { seq } | Message::Ack { seq } | Message::Nack { seq } | Message::Join { seq } => {

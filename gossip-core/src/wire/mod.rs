@@ -50,6 +50,7 @@ pub(crate) mod coordinate;
 mod delta;
 mod error;
 pub(crate) mod extension;
+mod header;
 mod message;
 mod response;
 mod rumor;
@@ -64,8 +65,9 @@ pub use compat::Terms;
 pub use coordinate::Coordinate;
 pub(crate) use delta::Previous;
 pub use error::DecodeError;
+pub(crate) use header::Header;
 #[cfg(feature = "keyring")]
-use message::check_version;
+use header::check_version;
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub use message::reseal;

@@ -23,6 +23,7 @@ const DELTA: u8 = 0b10_0000;
 const HAS_METADATA: u8 = 0b1000;
 const HAS_INCARNATION: u8 = 0b100;
 
+#[inline(always)]
 pub(super) fn read_incarnation(reader: &mut Reader<'_>) -> Option<u32> {
     reader.varint32().filter(|&incarnation| incarnation <= INCARNATION_MAX)
 }
@@ -32,7 +33,7 @@ pub(super) fn is_update(tag: u8) -> bool {
     tag & 0b1101_0000 == TAG_UPDATE
 }
 
-#[inline]
+#[inline(always)]
 pub(super) fn read_update<'a, A: Address, const CHECKED: bool>(
     tag: u8,
     reader: &mut Reader<'a>,

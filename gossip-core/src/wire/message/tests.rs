@@ -16,8 +16,8 @@ const PING_UDP: Message<'_, SocketAddr> = Message::Ping { seq: 5 };
 
 fn encode<A: Address>(sender: Sender, message: &Message<'_, A>, items: &[Item<'_, A>]) -> Vec<u8> {
     let mut buffer = [0; 1400];
-    let mut encoder = Encoder::new(&mut buffer, CLUSTER, sender, message).unwrap();
-    encoder.set_version(1);
+    let mut encoder = Encoder::empty(&mut buffer);
+    encoder.reserve_header(Header::new(1, CLUSTER)).and_then(|()| encoder.begin(sender, message)).unwrap();
     for item in items {
         assert!(encoder.push(item), "{item:?} does not fit");
     }

@@ -1,0 +1,56 @@
+//! The header of a plain datagram.
+
+use super::{ClusterTag, DecodeError, HEADER_LEN, MAGIC, MAGIC_SEALED, VERSION};
+
+/// The bytes before the checksum. A node sends the same ones in every datagram, so it keeps them with their CRC.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Header {
+    bytes: [u8; 4],
+    crc: u32,
+}
+
+impl Header {
+    pub(crate) fn new(version: u8, ClusterTag(tag): ClusterTag) -> Self {
+        let [high, low] = tag.to_be_bytes();
+        Self::from_bytes([MAGIC, version, high, low])
+    }
+
+    pub(super) fn from_bytes(bytes: [u8; 4]) -> Self {
+        Self { bytes, crc: crc32fast::hash(&bytes) }
+    }
+
+    /// Returns the whole header of a datagram with this body.
+    #[inline]
+    pub(super) fn before(self, body: &[u8]) -> [u8; HEADER_LEN] {
+        let mut hasher = crc32fast::Hasher::new_with_initial(self.crc);
+        hasher.update(body);
+        (u64::from(u32::from_be_bytes(self.bytes)) << 32 | u64::from(hasher.finalize())).to_be_bytes()
+    }
+
+    /// Checks the header of a datagram of the same cluster. Returns its version and its body.
+    #[inline]
+    pub(crate) fn check(self, datagram: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
+        let (header, body) = datagram.split_first_chunk::<HEADER_LEN>().ok_or(DecodeError::Foreign)?;
+        let [bytes @ .., _, _, _, _] = *header;
+        let theirs = if bytes == self.bytes { self } else { self.check_other(bytes)? };
+        if *header == theirs.before(body) { Ok((bytes[1], body)) } else { Err(DecodeError::Checksum) }
+    }
+
+    fn check_other(self, bytes: [u8; 4]) -> Result<Self, DecodeError> {
+        let [magic, version, tag @ ..] = bytes;
+        match magic {
+            MAGIC => check_version(version)?,
+            MAGIC_SEALED => return Err(DecodeError::Sealed),
+            _ => return Err(DecodeError::Foreign),
+        }
+        if tag != self.bytes[2..] {
+            return Err(DecodeError::Cluster(ClusterTag(u16::from_be_bytes(tag))));
+        }
+        Ok(Self::from_bytes(bytes))
+    }
+}
+
+/// Checks that this code reads a version: its own, and one above and below.
+pub(super) fn check_version(version: u8) -> Result<(), DecodeError> {
+    if version == 0 || version.abs_diff(VERSION) > 1 { Err(DecodeError::Version(version)) } else { Ok(()) }
+}
