@@ -8,8 +8,9 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use super::transmit::Outgoing;
+use super::transmit::{Content, Outgoing};
 use crate::base::time::Instant;
+use crate::wire::Message;
 
 /// Most datagrams per second. 0: no limit.
 type Rate = u32;
@@ -17,6 +18,9 @@ type Rate = u32;
 /// The waiting messages.
 #[derive(Debug)]
 pub(super) struct Outbox<A: 'static> {
+    /// Receiver and number of an `Ack` that found the outbox empty. Most messages are such, and a queue would copy
+    /// each of them several times.
+    ack: Option<(A, u32)>,
     /// Messages of failure detection under a limit.
     urgent: VecDeque<Outgoing<A>>,
     others: VecDeque<Outgoing<A>>,
@@ -25,16 +29,16 @@ pub(super) struct Outbox<A: 'static> {
 
 impl<A> Outbox<A> {
     pub(super) const fn new() -> Self {
-        Self { urgent: VecDeque::new(), others: VecDeque::new(), paid: Instant::ZERO }
+        Self { ack: None, urgent: VecDeque::new(), others: VecDeque::new(), paid: Instant::ZERO }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.urgent.len() + self.others.len()
+        usize::from(self.ack.is_some()) + self.urgent.len() + self.others.len()
     }
 
     /// Drops the newest messages beyond `max`, those of failure detection last. Returns their number.
     pub(super) fn truncate(&mut self, max: usize) -> usize {
-        let before = self.len();
+        let (before, max) = (self.len(), max.saturating_sub(self.ack.is_some().into()));
         self.others.truncate(max.saturating_sub(self.urgent.len()));
         self.urgent.truncate(max);
         before - self.len()
@@ -48,6 +52,22 @@ impl<A> Outbox<A> {
         !urgent || self.urgent.len() <= rate.div_ceil(2) as usize || self.urgent.pop_front().is_none()
     }
 
+    /// Adds an `Ack`, unless it would have to wait. Returns true if it did.
+    #[inline]
+    pub(super) fn push_ack(&mut self, to: A, seq: u32, rate: Rate) -> bool {
+        let is_next = rate == 0 && self.len() == 0;
+        if is_next {
+            self.ack = Some((to, seq));
+        }
+        is_next
+    }
+
+    /// Takes that `Ack`, like [`pop`](Self::pop).
+    #[inline]
+    pub(super) fn pop_ack(&mut self) -> Option<(A, u32)> {
+        self.ack.take()
+    }
+
     /// Returns the rest of a message that takes several datagrams.
     pub(super) fn push_front(&mut self, outgoing: Outgoing<A>) {
         self.others.push_front(outgoing);
@@ -56,6 +76,9 @@ impl<A> Outbox<A> {
     /// Returns the next message, unless the limit delays it.
     #[inline]
     pub(super) fn pop(&mut self, now: Instant, rate: Rate) -> Option<Outgoing<A>> {
+        if let Some((to, seq)) = self.pop_ack() {
+            return Some(Outgoing { to, content: Content::Plain(Message::Ack { seq }), is_short: false });
+        }
         if self.due(rate).is_some_and(|due| due > now) {
             return None;
         }
@@ -94,9 +117,7 @@ fn interval(rate: Rate) -> Duration {
 mod tests {
     use alloc::vec::Vec;
 
-    use super::super::transmit::Content;
     use super::*;
-    use crate::wire::Message;
 
     const RATE: Rate = 40;
 

@@ -86,7 +86,9 @@ impl<A: Address> Node<A> {
         {
             self.on_silence_ended(now);
             self.on_equal_digest(now);
-            self.send(from, Message::Ack { seq });
+            if self.is_short || !self.outbox.push_ack(from, seq, self.config.datagrams_per_second_max) {
+                self.send(from, Message::Ack { seq });
+            }
             return false;
         }
         self.on_contents(now, (from, slot), datagram, is_other_life)

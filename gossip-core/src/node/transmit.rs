@@ -111,6 +111,21 @@ const ITEM_MIN: usize = 4;
 impl<A: Address> Node<A> {
     pub(super) fn encode_next(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Transmit<A>> {
         let len = buffer.len().min(self.config.datagram_max);
+        if self.seal_len() == 0
+            && let Some((to, seq)) = self.outbox.pop_ack()
+        {
+            self.is_short = false;
+            match self.encode_message(now, &mut buffer[..len], to, &Message::Ack { seq }) {
+                Some(len) => return Some(Transmit { to, len }),
+                None => self.counters.transmits_unencodable += 1,
+            }
+        }
+        self.encode_queued(now, &mut buffer[..len])
+    }
+
+    #[inline(never)]
+    fn encode_queued(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Transmit<A>> {
+        let len = buffer.len();
         let rate = self.config.datagrams_per_second_max;
         while let Some(outgoing) = self.outbox.pop(now, rate) {
             let (to, is_short) = (outgoing.to, outgoing.is_short);

@@ -7,6 +7,7 @@ use proptest::prelude::{Just, Strategy, any, prop, prop_oneof, proptest};
 use super::*;
 use crate::model::event::Priority;
 use crate::model::member::{Claim, INCARNATION_MAX, MemberState, Metadata};
+use crate::wire::MAGIC;
 use crate::wire::update::TAG_UPDATE;
 use crate::wire::{Part, Response, RumorAttributes, RumorKind};
 
