@@ -18,6 +18,7 @@ use alloc::vec::Vec;
 use super::transmit::{Content, Cursor, List, MissingItems, SketchBatch};
 use super::{Node, Phase};
 use crate::base::time::Instant;
+use crate::config::Config;
 use crate::members::Slot;
 use crate::model::address::Address;
 use crate::reconcile::digest::{bucket_bits, estimate, identity, is_in};
@@ -33,6 +34,9 @@ const LIST_GRANTS: u8 = 4;
 
 /// Doublings of the time between exchanges that bring nothing: 64 times `gossip_interval` in a quiet cluster.
 const DOUBLINGS_MAX: u8 = 6;
+
+/// Most late sketches that count. Each doubles the time for which a response is awaited.
+const LATE_MAX: u8 = 3;
 
 /// Most datagrams of symbols that are requested at once.
 const DATAGRAMS_MAX: u8 = 8;
@@ -69,6 +73,8 @@ pub(super) struct AntiEntropy<A> {
     unanswered: u8,
     /// Short datagrams that brought something since the last exchange began.
     short_news: u8,
+    /// Sketches that came too late since the last exchange that was answered.
+    late: u8,
     running: Option<Exchange<A>>,
     /// Datagrams granted to others since the last gossip round.
     granted: u8,
@@ -102,6 +108,7 @@ impl<A> AntiEntropy<A> {
             tried: 0,
             unanswered: 0,
             short_news: 0,
+            late: 0,
             running: None,
             granted: 0,
         }
@@ -109,6 +116,15 @@ impl<A> AntiEntropy<A> {
 
     pub(super) fn on_gossip_round(&mut self) {
         self.granted = 0;
+    }
+
+    /// Returns true if the running exchange is likely to go on: symbols have just come, or responses tend to be late.
+    fn awaits_response(&self, now: Instant, config: &Config) -> bool {
+        let Some(Exchange { heard, .. }) = self.running else { return false };
+        let is_recent = |at: Option<Instant>, span| at.is_some_and(|at| now.since(at) < span);
+        let is_slow = self.late > 0 && !self.answered;
+        is_recent(heard, config.probe_timeout)
+            || (is_slow && is_recent(heard.or(self.opened), config.gossip_interval * (1 << self.late)))
     }
 }
 
@@ -124,8 +140,7 @@ impl<A: Address> Node<A> {
             return;
         }
         // A large difference takes several round trips. On a slow path a new exchange would always cut them short.
-        let heard = self.anti_entropy.running.as_ref().and_then(|exchange| exchange.heard);
-        if self.has_extensions() && heard.is_some_and(|at| now.since(at) < self.config.probe_timeout) {
+        if self.has_extensions() && self.anti_entropy.awaits_response(now, &self.config) {
             return;
         }
         let learnt = self.learnt();
@@ -169,6 +184,7 @@ impl<A: Address> Node<A> {
             tried: tried | bit,
             unanswered,
             short_news: 0,
+            late: if state.answered { 0 } else { state.late },
             running: Some(exchange),
             granted: state.granted,
         };
@@ -254,6 +270,7 @@ impl<A: Address> Node<A> {
             exchange.peer == from && exchange.expected > 0 && (next || (early && !repeated)) && few
         });
         let Some(mut exchange) = requested else {
+            self.anti_entropy.late = LATE_MAX.min(self.anti_entropy.late + 1);
             self.counters.syncs_refused += 1;
             return;
         };
