@@ -164,6 +164,14 @@ pub enum Request<A> {
         /// The new bound. It has no effect while `queries_max` is higher.
         max: u16,
     },
+    /// Like [`SendService`](Self::SendService), but it causes no response. While the rate limit delays other datagrams,
+    /// it is refused with [`CommandError::Busy`].
+    PostService {
+        /// The member.
+        to: A,
+        /// At most [`event_payload_max`](crate::event_payload_max) bytes.
+        payload: Bytes,
+    },
 }
 
 /// Result of an accepted input.
@@ -476,7 +484,7 @@ pub enum Event<A> {
         /// The member.
         from: A,
     },
-    /// The driver of another member sent a message ([`Request::SendService`]).
+    /// The driver of another member sent a message ([`Request::SendService`], [`Request::PostService`]).
     #[non_exhaustive]
     ServiceMessage {
         /// The sender.

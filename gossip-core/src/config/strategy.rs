@@ -26,7 +26,8 @@ pub enum Strategy {
     /// Calls carry news, and answers carry what the caller lacks (Karp, Schindelhauer, Shenker, Vöcking, FOCS 2000).
     PushPull,
     /// A node forwards an event as soon as it receives it, so events spread in network latencies and not in rounds. Rounds of push-pull
-    /// reach the nodes that this misses: a share of about e^−k with fan-out k, and more under loss.
+    /// reach the nodes that this misses: a share of about e^−k with fan-out k, and more under loss. With
+    /// [`Fanout::Logarithmic`] one of the k is the node's successor on a ring of the members, so only loss leaves any.
     /// [`forwards_max`](crate::Config::forwards_max) bounds it.
     Eager,
 }

@@ -3,6 +3,7 @@
 pub(crate) mod changes;
 mod cycle;
 pub mod names;
+mod ring;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use crate::reconcile::sketch::Item;
 use changes::ChangeLog;
 use cycle::Cycle;
 use names::{NameIndex, split_name};
+use ring::Ring;
 pub(crate) use table::{Row, Slot, Table};
 
 /// A table of members that several nodes of one process can begin with: see [`Node::with_members`](crate::Node::with_members).
@@ -77,6 +79,7 @@ pub(crate) struct Members<A: Address> {
     /// Slot of the last sender, which is likely the next receiver. Another member may have taken it since.
     sender: Slot,
     cycle: Cycle,
+    ring: Ring,
     changes: ChangeLog<A>,
     names: Option<NameIndex>,
     /// Members that have left because an application removed them when they were dead.
@@ -101,6 +104,7 @@ impl<A: Address> Members<A> {
             me: found.unwrap_or(0),
             sender: 0,
             cycle,
+            ring: Ring::default(),
             changes: ChangeLog::new(0),
             names: None,
             removed: BTreeSet::new(),
@@ -209,17 +213,22 @@ impl<A: Address> Members<A> {
         if let Some(names) = &mut self.names {
             names.replace(slot, &[], metadata.unwrap_or_default().bytes);
         }
+        self.ring.update(&self.table, self.me, slot);
         self.changes.record(addr);
         slot
     }
 
     /// Replaces the claim about a member. `None` keeps its metadata.
     pub(crate) fn set(&mut self, slot: Slot, claim: Claim, metadata: Option<Metadata<'_>>) {
+        let has_new_state = self.row(slot).state != claim.state;
         let table = Arc::make_mut(&mut self.table);
         if let (Some(names), Some(metadata)) = (&mut self.names, metadata) {
             names.replace(slot, table.metadata(slot).bytes, metadata.bytes);
         }
         table.set(slot, claim, metadata);
+        if has_new_state {
+            self.ring.update(table, self.me, slot);
+        }
         if !self.removed.is_empty() {
             self.removed.remove(&slot);
         }
@@ -250,6 +259,7 @@ impl<A: Address> Members<A> {
             names.replace(slot, table.metadata(slot).bytes, &[]);
         }
         table.remove(slot);
+        self.ring.update(table, self.me, slot);
         self.removed.remove(&slot);
         self.changes.record(addr);
     }
@@ -295,6 +305,11 @@ impl<A: Address> Members<A> {
                 chosen.push(slot);
             }
         }
+    }
+
+    /// Returns the alive member with the next higher address, or else the one with the lowest.
+    pub(crate) fn successor(&mut self) -> Option<Slot> {
+        self.ring.successor(&self.table, self.me)
     }
 
     /// Returns the live members other than this node in an order that depends on `random`.

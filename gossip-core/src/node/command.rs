@@ -6,6 +6,7 @@ use crate::api::{Command, CommandError, Outcome, Request};
 use crate::base::time::Instant;
 use crate::model::address::Address;
 use crate::model::member::Metadata;
+use crate::wire::extension::KIND_SERVICE;
 
 impl<A: Address> Node<A> {
     /// Processes a request at `now`. Pull the outputs afterwards, as after [`handle`](Self::handle).
@@ -30,6 +31,10 @@ impl<A: Address> Node<A> {
             Request::CloseQuery { id } => self.queries.forget(id),
             Request::KeepQueries { max } => self.queries.keep(max),
             Request::SendService { to, payload } => self.send_payload(to, payload, Content::Service)?,
+            Request::PostService { .. } if self.is_rate_limited() => return Err(CommandError::Busy),
+            Request::PostService { to, payload } => {
+                self.send_payload(to, payload, |body| Content::Extension { kind: KIND_SERVICE, body: body.into() })?;
+            }
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use super::Node;
 use crate::api::Event;
 use crate::base::time::Instant;
 use crate::model::address::Address;
-use crate::wire::extension::{Extension, KIND_OWED, KIND_RECEIPT, Owed, Receipt, VERSION_MIN};
+use crate::wire::extension::{Extension, KIND_OWED, KIND_RECEIPT, KIND_SERVICE, Owed, Receipt, VERSION_MIN};
 use crate::wire::{Header, Items, Message};
 
 /// Extension items of one datagram.
@@ -89,9 +89,12 @@ impl<A: Address> Node<A> {
             Message::Extension { kind: KIND_OWED, body } if let Some(owed) = Owed::read(body) => {
                 self.on_owed(now, from, owed);
             }
+            Message::Extension { kind: KIND_SERVICE, body } => {
+                self.events.push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(body) });
+            }
             Message::Ack { seq } => self.on_poll_ack(now, from, seq),
             _ => {}
         }
-        matches!(*message, Message::Extension { kind, .. } if kind <= KIND_OWED)
+        matches!(*message, Message::Extension { kind, .. } if kind <= KIND_SERVICE)
     }
 }

@@ -9,6 +9,7 @@ use crate::api::Event;
 use crate::base::backlog::TRANSMISSIONS_MAX;
 use crate::base::math::digits;
 use crate::base::time::Instant;
+use crate::config::Fanout;
 use crate::members::Slot;
 use crate::model::address::Address;
 use crate::model::member::{Claim, MemberState, next_incarnation};
@@ -94,6 +95,9 @@ impl<A: Address> Node<A> {
         let except = sender.and_then(|sender| self.members.find(&sender));
         let count = self.config.fanout.calls(&self.local(), self.members.live()) as usize;
         self.members.random_peers(count, except, &mut self.rng, &mut self.drawn);
+        if self.config.fanout == Fanout::Logarithmic && self.has_extensions() {
+            self.draw_successor(except);
+        }
         let allowed = usize::from(self.config.forwards_max.saturating_sub(self.round.forwards));
         if self.drawn.len() > allowed {
             self.drawn.truncate(allowed);
@@ -104,10 +108,20 @@ impl<A: Address> Node<A> {
         self.counters.events_forwarded += calls as u64;
     }
 
+    /// Makes the successor the first of the drawn members. Random calls alone often miss some node, which would wait for
+    /// a round. Now its predecessor calls it.
+    fn draw_successor(&mut self, except: Option<Slot>) {
+        let Some(successor) = self.members.successor().filter(|&slot| Some(slot) != except) else { return };
+        match self.drawn.iter().position(|&slot| slot == successor) {
+            Some(place) => self.drawn.swap(0, place),
+            None => self.drawn[0] = successor,
+        }
+    }
+
     /// Calls the drawn members and returns their number. While the rate limit delays earlier datagrams, all calls are skipped: later ones
     /// carry the same news.
     fn call_drawn(&mut self, answer: bool) -> usize {
-        if self.config.datagrams_per_second_max > 0 && self.outbox.len() > 0 {
+        if self.is_rate_limited() {
             self.counters.calls_rate_limited += self.drawn.len() as u64;
             self.drawn.clear();
         }
@@ -115,6 +129,11 @@ impl<A: Address> Node<A> {
             self.send(self.members.row(self.drawn[i]).addr, Message::Gossip { answer });
         }
         self.drawn.len()
+    }
+
+    /// Returns true while the rate limit delays datagrams.
+    pub(super) fn is_rate_limited(&self) -> bool {
+        self.config.datagrams_per_second_max > 0 && self.outbox.len() > 0
     }
 
     pub(super) fn has_news(&self) -> bool {

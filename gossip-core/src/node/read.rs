@@ -9,7 +9,7 @@ use crate::counters::Counters;
 use crate::members::Slot;
 use crate::members::names::split_name;
 use crate::model::address::Address;
-use crate::model::member::{MemberState, Metadata};
+use crate::model::member::{MemberState, Metadata, life_of};
 use crate::wire::Coordinate;
 
 /// A member as a node knows it.
@@ -37,6 +37,12 @@ pub struct Change<'a, A> {
 }
 
 impl<'a, A> Member<'a, A> {
+    /// Returns the number of the member's life. A restart raises it, and so do 256 refutations.
+    #[must_use]
+    pub fn life(&self) -> u32 {
+        life_of(self.incarnation)
+    }
+
     /// Returns the name at the front of the metadata, in a cluster that uses names (see [`names`](crate::names)).
     #[must_use]
     pub fn name(&self) -> Option<&'a str> {

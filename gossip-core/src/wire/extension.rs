@@ -10,6 +10,7 @@
 //!    128 Repair     nothing: the items are events of the sender
 //!    129 Receipt    token v, uptime v (ms), flags u8 (1 = asks for Owed), holes as (distance v, length v)
 //!    130 Owed       life v, first v, the uptime v of the receipt
+//!    131 Service    bytes
 //! ```
 //! An extension that cannot be read is skipped, like an unknown one.
 
@@ -24,6 +25,7 @@ pub(crate) const VERSION_MIN: u8 = 2;
 pub(crate) const KIND_REPAIR: u8 = 128;
 pub(crate) const KIND_RECEIPT: u8 = 129;
 pub(crate) const KIND_OWED: u8 = 130;
+pub(crate) const KIND_SERVICE: u8 = 131;
 
 /// Most holes in a receipt. They fit into the shortest datagram.
 pub(crate) const HOLES_MAX: usize = 32;

@@ -445,3 +445,23 @@ fn events_of_low_priority_are_forgotten_first() {
     let refused = cluster.command(1, Command::event(b"no room among ten of higher priority")).unwrap_err();
     assert_eq!(refused, InputError::Command(CommandError::NoRoom));
 }
+
+/// Returns the sorted times until all of 50 nodes have each of 200 events, in milliseconds. A hop takes one.
+fn times_until_all_know(has_ring: bool) -> Vec<u128> {
+    let mut cluster = crate::with_members(5, &Config::lan(), 50);
+    (1..=50).filter(|_| !has_ring).for_each(|id| cluster.emulate_version_1(id));
+    let spread = |turn: u32| {
+        cluster.run_for(S(1));
+        let id = cluster.start_event(1 + turn % 50, b"event");
+        cluster.run_until(S(5), |cluster| cluster.informed(id) == 50).unwrap().as_millis()
+    };
+    let mut times: Vec<_> = (0..200).map(spread).collect();
+    times.sort_unstable();
+    times
+}
+
+#[test]
+fn without_loss_no_event_waits_for_a_round() {
+    let [random, ring] = [false, true].map(times_until_all_know).map(|times| (times[100], times[199]));
+    assert_eq!((random, ring), ((4, 164), (4, 6)), "median and slowest");
+}

@@ -393,7 +393,16 @@ impl<'a> Cluster<'a> {
         if fresh && self.model.how == How::Eager {
             let count = self.calls[node].min(self.nodes[node].forwards);
             self.nodes[node].forwards -= count;
-            for to in self.others(node, teller, count, rng) {
+            let mut targets = self.others(node, teller, count, rng);
+            let successor = (node + 1) % self.nodes.len();
+            if self.model.fanout == Fanout::Logarithmic
+                && teller != Some(successor)
+                && !targets.contains(&successor)
+                && let Some(first) = targets.first_mut()
+            {
+                *first = successor;
+            }
+            for to in targets {
                 self.send(at, Kind::Call { answer: false }, node, to, rng);
             }
         }

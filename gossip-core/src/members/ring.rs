@@ -1,0 +1,60 @@
+//! The next alive member in the order of addresses. After the highest address comes the lowest.
+
+use super::{Slot, Table};
+use crate::model::address::Address;
+use crate::model::member::MemberState;
+
+/// The successor of one member. The table is searched only when it is needed and the last one is no longer alive.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Ring(Option<Slot>);
+
+impl Ring {
+    pub(super) fn successor<A: Address>(&mut self, table: &Table<A>, me: Slot) -> Option<Slot> {
+        if self.0.is_none() {
+            self.0 = nearest(table, me, table.slots_from(0));
+        }
+        self.0
+    }
+
+    /// Follows a change of a member's state, or its removal.
+    pub(super) fn update<A: Address>(&mut self, table: &Table<A>, me: Slot, changed: Slot) {
+        self.0 = self.0.and_then(|known| nearest(table, me, [known, changed].into_iter()));
+    }
+}
+
+fn nearest<A: Address>(table: &Table<A>, me: Slot, slots: impl Iterator<Item = Slot>) -> Option<Slot> {
+    let local = table.get(me)?.addr;
+    let place = |slot| {
+        let row = table.get(slot).filter(|row| slot != me && row.state == MemberState::Alive)?;
+        Some((row.addr < local, row.addr, slot))
+    };
+    slots.filter_map(place).min().map(|(.., slot)| slot)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::base::rng::Rng;
+    use crate::members::Members;
+    use crate::model::member::{Claim, MemberState};
+
+    #[test]
+    fn the_successor_follows_all_changes() {
+        let (mut rng, mut members) = (Rng::new(1), Members::new(12_u16, 0, &[], 0, None));
+        let mut alive = alloc::collections::BTreeSet::new();
+        for incarnation in 0..5_000 {
+            let addr = (13 + rng.below(15) as u16) % 16;
+            let state = [MemberState::Alive, MemberState::Suspect, MemberState::Dead][rng.below(3) as usize];
+            alive.remove(&addr);
+            match members.find(&addr) {
+                Some(slot) if state == MemberState::Dead && incarnation % 2 == 0 => members.remove(slot),
+                Some(slot) => members.set(slot, Claim { incarnation, state }, None),
+                None => _ = members.insert(addr, Claim { incarnation, state }, None),
+            }
+            alive.extend((state == MemberState::Alive).then_some(addr));
+            if incarnation % 3 == 0 {
+                let expected = alive.range(12..).chain(&alive).next().copied();
+                assert_eq!(members.successor().map(|slot| members.row(slot).addr), expected);
+            }
+        }
+    }
+}
