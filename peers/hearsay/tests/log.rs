@@ -4,9 +4,10 @@ mod played;
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Instant;
 
 use gossip_core::wire::{Encoder, Item, Message, Sender, Update};
-use gossip_core::{Claim, ClusterTag, MemberState, Setup};
+use gossip_core::{Bytes, Claim, ClusterTag, Command, Input, MemberState, Setup};
 use played::{Agent, Member};
 
 /// Makes a datagram about members that do not exist, from 10.0.0.0 plus `first` on. Returns their number as well.
@@ -41,8 +42,14 @@ fn forged_members_cause_a_bounded_number_of_lines() {
         member.socket.send_to(&bytes, there).unwrap();
         forged += count;
     }
-    // The agent spreads what it believes.
-    member.run_until("the agent believes it", |node| node.live_members() > 4_000);
+    // The agent spreads what it believes. Among so many members the two would rarely meet by chance.
+    let start = Instant::now();
+    while member.node.live_members() <= 4_000 {
+        assert!(start.elapsed().as_secs() < 60, "the agent does not believe it");
+        let (message, sent) = (Command::Send { to: there, payload: Bytes::new() }, Instant::now());
+        member.node.handle(member.now(), Input::Command(message)).unwrap();
+        member.run_until("a pause", |_| sent.elapsed().as_millis() > 200);
+    }
     let text = std::fs::read_to_string(&log).unwrap();
     let lines = text.lines().count();
     assert!((1_000..1_500).contains(&lines), "{lines} lines");
