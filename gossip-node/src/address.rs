@@ -1,14 +1,15 @@
 //! The agent's own addresses: from the settings `bind` and `advertise` to a socket.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
+use gossip_core::Address as _;
 use if_addrs::Interface;
 use tokio::time::sleep;
 
 use crate::seeds::{Found, literal, resolve, split_port};
 use crate::socket::Socket;
-use crate::{Agent, Config, Driver, Error, PORT};
+use crate::{Agent, Config, Driver, Error, PORT, Transport};
 
 /// Addresses outside of this network. Nothing is sent to them: the kernel only tells from which address it would.
 const ELSEWHERE: [IpAddr; 2] =
@@ -19,6 +20,9 @@ const INTERNAL_BRIDGES: [&str; 6] = ["docker", "br-", "podman", "cni", "virbr", 
 
 /// Time between two checks of the address of an agent that is alone.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Ports that are tried for one that is free for UDP and TCP.
+const PORT_ATTEMPTS: usize = 8;
 
 /// The addresses of an agent.
 #[derive(Debug, Clone, Copy)]
@@ -63,7 +67,10 @@ impl Agent {
         let config = self.with(|driver| driver.config.clone()).await?;
         loop {
             sleep(RECHECK_INTERVAL).await;
-            let alone = |driver: &mut Driver| (driver.node.live_members() < 2).then(|| driver.network.book.own());
+            let alone = |driver: &mut Driver| {
+                (driver.node.live_members() < 2 && driver.network.socket.bound().is_some())
+                    .then(|| driver.network.book.own())
+            };
             if let Some(own) = self.with(alone).await?
                 && (own.is_guess || own.source.is_some_and(|source| !is_local(source)))
                 && let Ok(Choice { here, .. }) = choose(&config).await
@@ -77,13 +84,40 @@ impl Agent {
     }
 }
 
+/// Takes an application's transport in place of a socket.
+pub(crate) fn adopt(config: &Config, transport: Box<dyn Transport>) -> Result<(Socket, Own), Error> {
+    let set = [("bind", &config.bind), ("advertise", &config.advertise)].into_iter().find(|(_, text)| text.is_some());
+    if let Some((key, _)) = set {
+        return Err(Error::config(key, "an agent with a transport has the transport's address: omit this"));
+    }
+    let address = transport.address().canonical();
+    if address.ip().is_unspecified() || address.port() == 0 {
+        return Err(Error::config(
+            "bind",
+            format!("others cannot reach {address}: give the transport another address"),
+        ));
+    }
+    check_families(address.ip(), address.ip(), &config.join)?;
+    let source = Some(address.ip());
+    let own = Own { bound: address, advertised: address, source, seed_port: address.port(), is_guess: false };
+    Ok((Socket::custom(transport), own))
+}
+
 /// Binds the socket.
 pub(crate) async fn bind(config: &Config) -> Result<(Socket, Own), Error> {
     let Choice { address, here, public, public_port, is_guess } = choose(config).await?;
     let source = Some(here).filter(|&here| here == address.ip() || is_local(here));
-    let failed = |source| Error::Bind { address, source };
-    let socket = Socket::bind(address, source).map_err(failed)?;
-    let bound = socket.address().map_err(failed)?;
+    let open = || {
+        let socket = Socket::bind(address, source).map_err(|source| Error::Bind { address, source })?;
+        Ok::<_, Error>((socket.bound().unwrap_or(address), socket))
+    };
+    let (mut bound, mut socket) = open()?;
+    // The kernel chooses a UDP port without regard to the TCP port of that number.
+    for _ in 0..if address.port() == 0 && config.long_messages { PORT_ATTEMPTS } else { 0 } {
+        if TcpListener::bind(bound).is_err() {
+            (bound, socket) = open()?;
+        }
+    }
     let advertised = SocketAddr::new(public, public_port.unwrap_or(bound.port()));
     let seed_port = if address.port() == 0 { PORT } else { address.port() };
     Ok((socket, Own { bound, advertised, source, seed_port, is_guess }))

@@ -10,13 +10,12 @@ use gossip_core::Command;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::compat::Overrides;
 use crate::driver::{Counters, Phase};
 use crate::handle::Handle;
 use crate::history::{EventKind, Events, Reader};
 use crate::news::INTRODUCTION_MAX;
 use crate::socket::receive_buffer_overflows;
-use crate::{Config, Driver, Error, Hook, Member, members, start};
+use crate::{Builder, Config, Driver, Error, Hook, Member, members};
 
 /// Time limit for a goodbye.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -28,8 +27,9 @@ const PATIENCE: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub struct Agent {
     pub(crate) handle: Handle,
-    /// Held by the caller whose event is next. It guards no data, so a panic cannot leave any inconsistent.
-    pub(crate) publishing: Arc<AssertUnwindSafe<Mutex<()>>>,
+    /// For each priority, held by the caller whose event is next. It guards no data, so a panic cannot leave any
+    /// inconsistent.
+    pub(crate) publishing: Arc<AssertUnwindSafe<[Mutex<()>; 4]>>,
     reader: Reader,
     address: SocketAddr,
     ended: watch::Receiver<()>,
@@ -46,7 +46,7 @@ impl Agent {
     /// # Errors
     /// If the configuration or the address cannot be used.
     pub async fn start(config: Config) -> Result<(Self, Events), Error> {
-        start::start(config, Box::new(()), Overrides::default()).await
+        Builder::from(config).start().await
     }
 
     /// Starts an agent whose inputs and outputs pass `hook`.
@@ -54,7 +54,7 @@ impl Agent {
     /// # Errors
     /// As [`start`](Self::start).
     pub async fn start_with(config: Config, hook: impl Hook + 'static) -> Result<(Self, Events), Error> {
-        start::start(config, Box::new(hook), Overrides::default()).await
+        Builder::from(config).hook(hook).start().await
     }
 
     /// Returns the address under which the others know this agent.
@@ -99,7 +99,7 @@ impl Agent {
     /// # Errors
     /// [`Error::Ended`].
     pub async fn counters(&self) -> Result<Counters, Error> {
-        let (mut counters, bound) = self.with(|driver| (driver.counters(), driver.network.socket.address())).await?;
+        let (mut counters, bound) = self.with(|driver| (driver.counters(), driver.network.socket.bound())).await?;
         counters.extend(bound.map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))));
         Ok(counters)
     }

@@ -79,6 +79,12 @@ keys! {
     data: Option<PathBuf>,
     /// Seed of the protocol's random numbers, for experiments. Default: drawn at the start.
     seed: Option<u64>,
+    /// Most bytes of this agent's own state, keys and values. Default: 65536, at most 1048576.
+    state_max: Option<usize>,
+    /// Most memory for the state of all other members, in bytes. Default: 67108864 (64 MiB).
+    state_memory: Option<usize>,
+    /// If true, the agent accepts long messages at the TCP port with the number of its UDP port. Default: false.
+    long_messages: bool,
 }
 
 impl Config {
@@ -102,6 +108,7 @@ impl Config {
     /// [`Error::Config`] if the text cannot be read.
     pub fn set(&mut self, key: &'static str, text: &str) -> Result<(), Error> {
         let wrong = |reason: String| Error::config(key, reason);
+        let bytes = || text.parse().map_err(|_| wrong(format!("{text:?} is not a number of bytes, such as 65536")));
         match key {
             "name" => self.name = Some(text.to_owned()),
             "bind" => self.bind = Some(text.to_owned()),
@@ -124,6 +131,11 @@ impl Config {
             }
             "data" => self.data = Some(text.into()),
             "seed" => self.seed = Some(text.parse().map_err(|_| wrong(format!("{text:?} is not a whole number")))?),
+            "state_max" => self.state_max = Some(bytes()?),
+            "state_memory" => self.state_memory = Some(bytes()?),
+            "long_messages" => {
+                self.long_messages = text.parse().map_err(|_| wrong(format!("{text:?} is neither true nor false")))?;
+            }
             _ => return Err(wrong("there is no such key".to_owned())),
         }
         Ok(())
@@ -131,6 +143,9 @@ impl Config {
 
     /// Returns the configuration of the core: the preset, what an agent needs beside it, and what was set.
     pub(crate) fn core(&self) -> Result<gossip_core::Config, Error> {
+        if self.long_messages && !cfg!(feature = "long-messages") {
+            return Err(Error::config("long_messages", "this program lacks the feature long-messages of gossip-node"));
+        }
         let mut protocol = self.protocol.clone();
         protocol.name_index.get_or_insert(true);
         protocol.coordinates_max.get_or_insert(1024);
@@ -164,7 +179,8 @@ mod tests {
             let text = match key.name {
                 "tags" => "rack=7, zone=b",
                 "protocol" => "wan",
-                "seed" => "7",
+                "seed" | "state_max" | "state_memory" => "7",
+                "long_messages" => "true",
                 _ => "a,b",
             };
             let mut config = Config::default();

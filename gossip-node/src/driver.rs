@@ -20,9 +20,10 @@ use crate::publish::Handover;
 use crate::queries::Queries;
 use crate::socket::{DATAGRAM_MAX, receive_buffer_overflows};
 use crate::stamp::Clock;
+use crate::state::Replication;
 use crate::tags::LongTags;
-use crate::timer::{Timer, clock};
-use crate::warnings::Warnings;
+use crate::timer::{Time, Timer};
+use crate::warnings::{Trouble, Warnings};
 
 /// Most datagrams that are read before everything else gets its turn.
 const READS_MAX: usize = 64;
@@ -54,6 +55,10 @@ pub struct Driver {
     pub(crate) queries: Queries,
     pub(crate) calls: Calls,
     pub(crate) long_tags: LongTags,
+    pub(crate) state: Replication,
+    #[cfg(feature = "long-messages")]
+    pub(crate) long: crate::long::LongMessages,
+    time: Time,
     pub(crate) clock: Clock,
     pub(crate) handover: Option<Handover>,
     pub(crate) warnings: Warnings,
@@ -61,6 +66,18 @@ pub struct Driver {
     pub(crate) seeds: Vec<String>,
     /// Tasks that end with the driver.
     pub(crate) _tasks: JoinSet<()>,
+}
+
+/// The parts of a driver, beside its node and its network.
+pub(crate) struct Parts {
+    pub(crate) hook: Box<dyn Hook>,
+    pub(crate) time: Time,
+    pub(crate) config: Config,
+    pub(crate) keyring: Option<Keyring>,
+    pub(crate) state: Replication,
+    #[cfg(feature = "long-messages")]
+    pub(crate) long: crate::long::LongMessages,
+    pub(crate) tasks: JoinSet<()>,
 }
 
 /// Phase of an agent.
@@ -74,21 +91,15 @@ pub(crate) enum Phase {
 }
 
 impl Driver {
-    pub(crate) fn new(
-        node: Node<SocketAddr>,
-        network: Network,
-        hook: Box<dyn Hook>,
-        config: Config,
-        keyring: Option<Keyring>,
-        warnings: Warnings,
-        tasks: JoinSet<()>,
-    ) -> Self {
+    pub(crate) fn new(node: Node<SocketAddr>, network: Network, parts: Parts) -> Self {
+        let Parts { hook, time, config, keyring, state, tasks, .. } = parts;
         let mut long_tags = LongTags::default();
         if let Some(me) = node.member(&node.local()) {
             long_tags.set(me.addr, me.metadata, config.tags.clone());
         }
         Self {
             node,
+            warnings: network.warnings.clone(),
             network,
             hook,
             buffer: vec![0; DATAGRAM_MAX],
@@ -102,9 +113,12 @@ impl Driver {
             queries: Queries::default(),
             calls: Calls::default(),
             long_tags,
+            state,
+            #[cfg(feature = "long-messages")]
+            long: parts.long,
+            time,
             clock: Clock::default(),
             handover: None,
-            warnings,
             _tasks: tasks,
         }
     }
@@ -118,8 +132,11 @@ impl Driver {
             tokio::select! {
                 // Datagrams first: one that waits may be the answer whose deadline has just passed.
                 biased;
-                () = self.network.socket.readable() => {
-                    self.receive(&mut datagram);
+                result = self.network.socket.readable() => {
+                    match result {
+                        Ok(()) => self.receive(&mut datagram),
+                        Err(error) => self.warnings.note(Trouble::ReceiveFailed(error.to_string())),
+                    }
                     // In a flood there is always a datagram. Callers get their turn all the same.
                     if let Ok(call) = calls.try_recv() {
                         call(&mut self);
@@ -184,7 +201,8 @@ impl Driver {
         self.continue_handover(now);
         self.warn_of_missed(now);
         self.introduce_late(now);
-        let due = [self.node.poll_timeout(), self.hook.poll_timeout(), self.introduction_due()];
+        let state_due = self.serve_state(now);
+        let due = [state_due, self.node.poll_timeout(), self.hook.poll_timeout(), self.introduction_due()];
         let due = due.into_iter().flatten().min();
         due.map_or(SLEEP_MAX, |due| due.since(now))
     }
@@ -208,6 +226,7 @@ impl Driver {
         while let Some(event) = self.node.poll_event() {
             self.hook.observe(at, Step::Event(&event));
             self.update_paths(at, &event);
+            self.update_state(at, &event);
             self.on_event(at, event);
         }
         self.hook.observe(at, Step::Drained);
@@ -253,7 +272,11 @@ impl Driver {
             ("answers_lost", self.queries.lost),
             ("calls_dropped", self.calls.dropped),
         ];
-        self.node.counters().iter().chain(socket).chain(self.network.counters()).collect()
+        let core = self.node.counters();
+        let all = core.iter().chain(socket).chain(self.network.counters()).chain(self.state.counters());
+        #[cfg(feature = "long-messages")]
+        let all = all.chain(self.long.counters());
+        all.collect()
     }
 
     /// Returns what the agent needs after a restart.
@@ -265,7 +288,7 @@ impl Driver {
     }
 
     pub(crate) fn now(&mut self) -> Instant {
-        self.hook.clock(clock())
+        self.hook.clock(self.time.now())
     }
 }
 
@@ -280,7 +303,7 @@ impl Drop for Driver {
         }
         let mut counters = self.counters();
         counters.extend(
-            self.network.socket.address().map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))),
+            self.network.socket.bound().map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))),
         );
         let now = self.now();
         self.hook.observe(now, Step::End { counters: &counters });

@@ -64,6 +64,36 @@ pub enum Error {
     /// The member with this name did not respond to a call.
     #[error("{0} did not respond: try again when it is reachable or has been declared dead")]
     NoResponse(String),
+    /// The member with this name or address is dead or has left.
+    #[error("{0} is dead or has left: try again when it is alive")]
+    NotAlive(String),
+    /// The change would make this agent's state too large. Nothing has changed.
+    #[error("keys and values would take {len} bytes, at most {max} are allowed: delete some, or raise state_max")]
+    StateTooLarge {
+        /// Bytes of all keys and values after the change.
+        len: usize,
+        /// The limit.
+        max: usize,
+    },
+    /// This agent has no room for the state of the member with this name.
+    #[error("this agent has no room for the state of {0}: raise state_memory")]
+    StateMissing(String),
+    /// A long message was not delivered, so it is safe to repeat.
+    #[error("the message to {member} was not delivered: {reason}")]
+    NotDelivered {
+        /// Name of the receiver.
+        member: String,
+        /// The cause and its remedy.
+        reason: String,
+    },
+    /// A long message was sent whole, but its receipt is missing.
+    #[error("the message to {member} may or may not have been delivered: {reason}")]
+    Unconfirmed {
+        /// Name of the receiver.
+        member: String,
+        /// The cause and its remedy.
+        reason: String,
+    },
 }
 
 impl Error {

@@ -2,19 +2,17 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use rand::TryRng as _;
 use rand::rngs::SysRng;
-use rustix::fs::{Access, OFlags, access};
+
+use crate::os;
 
 /// Opens a regular file for reading. Anything else is an error: a named pipe could block for ever, and a device could
 /// have no end.
 pub(crate) fn open(path: &Path) -> io::Result<File> {
-    // Without this flag, opening a named pipe waits for a writer.
-    let flags = OFlags::NONBLOCK.bits().cast_signed();
-    let file = File::options().read(true).custom_flags(flags).open(path)?;
+    let file = os::open_without_waiting(path)?;
     if file.metadata()?.is_file() {
         return Ok(file);
     }
@@ -51,12 +49,12 @@ pub(crate) fn is_missing(path: &Path) -> bool {
 /// Checks the permissions for [`replace`]. A file without any write permission is read-only for root too.
 pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
     if is_missing(path) {
-        return Ok(access(folder(path), Access::WRITE_OK)?);
+        return os::check_write_access(folder(path));
     }
     if open(path)?.metadata()?.permissions().readonly() {
         return Err(io::Error::other("it is read-only"));
     }
-    Ok(access(path, Access::WRITE_OK)?)
+    os::check_write_access(path)
 }
 
 /// Durably replaces the contents of a small text file, and keeps its owner, its mode and links to it. A new file is
@@ -76,10 +74,10 @@ pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
 fn swap(path: &Path, text: &[u8]) -> io::Result<()> {
     // Several agents may share the file.
     let new = path.with_added_extension(format!("new-{:x}", SysRng.try_next_u64().map_err(io::Error::other)?));
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
+    let mut file = os::create_private(&new)?;
     let mut finish = || {
         if let Ok(old) = path.metadata() {
-            fchown(&file, Some(old.uid()), Some(old.gid()))?;
+            os::copy_owner(&old, &file)?;
             file.set_permissions(old.permissions())?;
         }
         file.write_all(text)?;
@@ -87,7 +85,7 @@ fn swap(path: &Path, text: &[u8]) -> io::Result<()> {
         fs::rename(&new, path)
     };
     finish().inspect_err(|_| drop(fs::remove_file(&new)))?;
-    File::open(folder(path))?.sync_all()
+    os::sync_folder(folder(path))
 }
 
 /// One write covers all of the old text, so the file is valid even if the process dies before it is truncated.

@@ -28,6 +28,12 @@ impl Handle {
         WeakHandle(self.0.downgrade())
     }
 
+    /// Waits until the driver has ended.
+    #[cfg(feature = "long-messages")]
+    pub(crate) async fn closed(&self) {
+        self.0.closed().await;
+    }
+
     /// Runs `function` at the driver and returns its result.
     pub(crate) async fn with<R: Send + 'static>(
         &self,

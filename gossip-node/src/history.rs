@@ -6,13 +6,18 @@
 use std::collections::VecDeque;
 use std::fmt::{self, Write as _};
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures_core::Stream;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::handle::Handle;
+use crate::pending::Pending;
 use crate::{Stamp, Tags};
 
 /// Most lines that are kept, and most bytes that they take.
@@ -23,7 +28,7 @@ const BYTES_MAX: usize = 4 << 20;
 const NUMBERS_PER_MILLISECOND: u64 = 1000;
 
 /// A line of the history.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Event {
     /// Its number. The next line has the next one, and a restarted agent begins with a higher one.
     pub id: u64,
@@ -36,7 +41,8 @@ pub struct Event {
 }
 
 /// Kind and contents of a line.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum EventKind {
     /// Another member changed, or the tags of this one.
@@ -78,7 +84,8 @@ pub enum EventKind {
 }
 
 /// Change of a member. A suspect counts as alive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Change {
     /// It is new, or has returned.
@@ -251,18 +258,26 @@ impl Lines {
     }
 }
 
-/// A reader of the history. It keeps the agent running.
+/// A reader of the history. It is a [`Stream`], and keeps the agent running.
 #[derive(Debug)]
 pub struct Events {
     reader: Reader,
     next: u64,
     stamp: Stamp,
+    /// Ends with false when the agent has ended.
+    waiting: Pending<bool>,
     _handle: Handle,
 }
 
 impl Events {
     pub(crate) fn new(reader: Reader, after: Option<u64>, handle: Handle) -> Self {
-        Self { next: reader.start(after), reader, stamp: Stamp::default(), _handle: handle }
+        Self {
+            next: reader.start(after),
+            reader,
+            stamp: Stamp::default(),
+            waiting: Pending::default(),
+            _handle: handle,
+        }
     }
 
     /// Returns the next line if there is one already.
@@ -287,6 +302,27 @@ impl Events {
             }
             if self.reader.news.changed().await.is_err() {
                 return self.try_next();
+            }
+        }
+    }
+}
+
+impl Stream for Events {
+    type Item = Event;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Event>> {
+        let this = self.get_mut();
+        loop {
+            this.reader.news.mark_unchanged();
+            if let Some(event) = this.try_next() {
+                return Poll::Ready(Some(event));
+            }
+            let start = || {
+                let mut news = this.reader.news.clone();
+                async move { news.changed().await.is_ok() }
+            };
+            if !ready!(this.waiting.poll(context, start)) {
+                return Poll::Ready(this.try_next());
             }
         }
     }

@@ -10,8 +10,9 @@ use crate::Counters;
 
 /// Observer between a node and its socket. The driver calls it and waits, so it must be quick.
 ///
-/// All methods have a default that changes nothing. Times are readings of `CLOCK_BOOTTIME`, unless
-/// [`clock`](Self::clock) changes them, so those of several processes on one machine can be compared.
+/// All methods have a default that changes nothing. With a UDP socket on Linux, times are readings of `CLOCK_BOOTTIME`,
+/// so those of several processes on one machine can be compared. Otherwise they count from the agent's start.
+/// [`clock`](Self::clock) can change them.
 pub trait Hook: Send {
     /// Receives all that the node is given and gives back, in order.
     fn observe(&mut self, _at: Instant, _step: Step<'_>) {}

@@ -10,6 +10,7 @@
 
 mod address;
 mod agent;
+mod builder;
 mod calls;
 #[doc(hidden)]
 pub mod compat;
@@ -26,10 +27,15 @@ mod hook;
 pub mod http;
 pub mod keyring_file;
 mod keys;
+#[cfg(feature = "long-messages")]
+mod long;
 mod members;
+mod memory;
 mod network;
 mod news;
+mod os;
 mod paths;
+mod pending;
 mod publish;
 mod queries;
 mod reload;
@@ -41,13 +47,16 @@ mod snapshot_file;
 mod socket;
 mod stamp;
 mod start;
+mod state;
 mod tags;
 #[cfg(feature = "serf")]
 mod tags_file;
 mod timer;
+mod transport;
 mod warnings;
 
 pub use agent::Agent;
+pub use builder::Builder;
 #[allow(deprecated)]
 pub use compat::keyring;
 pub use config::{Config, Key, PORT};
@@ -56,13 +65,19 @@ pub use error::Error;
 #[doc(hidden)]
 pub use file::{read_text, set_aside};
 pub use frame::Tags;
-pub use gossip_core::protocol::Protocol;
-pub use gossip_core::{Bytes, CommandError};
+pub use gossip_core;
+pub use gossip_core::protocol::{Preset, Protocol};
+pub use gossip_core::{Bytes, CommandError, EventOptions, Priority};
 pub use history::{Change, Event, EventKind, Events};
 pub use hook::{Hook, Step, Way};
+#[cfg(feature = "long-messages")]
+pub use long::{LONG_MESSAGE_MAX, LongMessage};
 pub use members::{Member, State};
+pub use memory::{MemoryNetwork, MemoryTransport};
 pub use queries::{Answer, Answers, Query};
 pub use reload::Reloaded;
 #[doc(hidden)]
 pub use serf_settings::SerfSettings;
 pub use stamp::Stamp;
+pub use state::{StateChange, StateEntry, StateList, StateWatch};
+pub use transport::Transport;

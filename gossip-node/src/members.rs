@@ -4,13 +4,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossip_core::MemberState;
+use serde::{Deserialize, Serialize};
 
 use crate::config::parse_address;
 use crate::frame::Metadata;
 use crate::{Driver, Error, Tags};
 
 /// A member of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// Its name, or its address if it has none.
     pub name: String,
@@ -25,7 +26,8 @@ pub struct Member {
 }
 
 /// State of a member. A suspect counts as alive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum State {
     /// It answers.
     Alive,
@@ -75,6 +77,13 @@ impl Driver {
                 .ok_or_else(|| Error::NoMember(member.to_owned())),
             _ => Err(Error::SeveralMembers(member.to_owned())),
         }
+    }
+
+    /// Like [`find`](Self::find), but only for a live member.
+    pub(crate) fn find_live(&self, member: &str) -> Result<SocketAddr, Error> {
+        let address = self.find(member, true)?;
+        let is_live = self.node().member(&address).is_some_and(|member| member.state.is_live());
+        if is_live { Ok(address) } else { Err(Error::NotAlive(member.to_owned())) }
     }
 }
 

@@ -77,9 +77,11 @@ impl Driver {
                 let sum = self.shown.missed.entry(origin).or_default();
                 *sum = sum.saturating_add(count);
             }
-            Event::Query { id, payload, respond_within, .. } => self.on_query(id, payload, respond_within),
+            Event::Query { id, payload, respond_within, .. } => self.on_query(at, id, payload, respond_within),
             Event::QueryReceipt { id, from, .. } => self.queries.on_receipt(id.sequence, from, self.who(from)),
-            Event::ServiceMessage { from, payload, .. } => self.calls.receive(from, payload),
+            Event::ServiceMessage { from, payload, .. } if payload.first() != Some(&crate::state::SERVICE) => {
+                self.calls.receive(from, payload);
+            }
             Event::Rtt { addr, .. } => self.warn_of_hidden_tags(addr),
             Event::Message { from, payload } => drop(self.tell(from, EventKind::Message { payload })),
             Event::QueryAnswer { id: EventId { sequence, .. }, from, payload } => {

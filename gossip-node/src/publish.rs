@@ -50,7 +50,23 @@ impl Agent {
     /// # Errors
     /// If the name is empty, the payload too long, or the agent is leaving.
     pub async fn event(&self, name: &str, payload: impl AsRef<[u8]>) -> Result<u64, Error> {
-        self.publish(name, Bytes::copy_from_slice(payload.as_ref()), false, None).await
+        self.event_with(name, payload, EventOptions::default()).await
+    }
+
+    /// Like [`event`](Self::event), with a priority and a lifetime. It does not wait for events of a lower priority.
+    ///
+    /// ```no_run
+    /// # use gossip_node::{Agent, Error, EventOptions, Priority};
+    /// # async fn example(agent: Agent) -> Result<u64, Error> {
+    /// let options = EventOptions { priority: Priority::Urgent, lifetime: Some(std::time::Duration::from_secs(5)) };
+    /// agent.event_with("drain", "rack 7", options).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of [`event`](Self::event), and a lifetime above the protocol's `event_lifetime`.
+    pub async fn event_with(&self, name: &str, payload: impl AsRef<[u8]>, options: EventOptions) -> Result<u64, Error> {
+        self.publish(name, Bytes::copy_from_slice(payload.as_ref()), (options, false), None).await
     }
 
     /// Like [`event`](Self::event), but gives up with [`Error::Overloaded`]. A refused event is never sent.
@@ -62,24 +78,31 @@ impl Agent {
         coalesce: bool,
     ) -> Result<u64, Error> {
         let deadline = tokio::time::Instant::now() + OFFER_TIMEOUT;
-        self.publish(name, Bytes::copy_from_slice(payload.as_ref()), coalesce, Some(deadline)).await
+        self.publish(
+            name,
+            Bytes::copy_from_slice(payload.as_ref()),
+            (EventOptions::default(), coalesce),
+            Some(deadline),
+        )
+        .await
     }
 
     async fn publish(
         &self,
         name: &str,
         payload: Bytes,
-        coalesce: bool,
+        (options, coalesce): (EventOptions, bool),
         deadline: Option<tokio::time::Instant>,
     ) -> Result<u64, Error> {
         check_name(name)?;
+        let queue = &self.publishing[options.priority as usize];
         let _turn = match deadline {
-            Some(deadline) => timeout_at(deadline, self.publishing.lock()).await.map_err(|_| Error::Overloaded)?,
-            None => self.publishing.lock().await,
+            Some(deadline) => timeout_at(deadline, queue.lock()).await.map_err(|_| Error::Overloaded)?,
+            None => queue.lock().await,
         };
         while deadline.is_none_or(|deadline| tokio::time::Instant::now() < deadline) {
             let (name, payload) = (name.to_owned(), payload.clone());
-            match self.with(move |driver| driver.start_event(name, payload, coalesce)).await? {
+            match self.with(move |driver| driver.start_event(name, payload, options, coalesce)).await? {
                 Err(Error::Refused(CommandError::NoRoom)) => sleep(RETRY_INTERVAL).await,
                 result => return result,
             }
@@ -106,10 +129,16 @@ impl Driver {
     /// # Errors
     /// Those of [`Agent::event`], and [`CommandError::NoRoom`] where that would wait.
     pub fn event(&mut self, name: String, payload: Bytes) -> Result<u64, Error> {
-        self.start_event(name, payload, false)
+        self.start_event(name, payload, EventOptions::default(), false)
     }
 
-    fn start_event(&mut self, name: String, payload: Bytes, coalesce: bool) -> Result<u64, Error> {
+    fn start_event(
+        &mut self,
+        name: String,
+        payload: Bytes,
+        options: EventOptions,
+        coalesce: bool,
+    ) -> Result<u64, Error> {
         if self.handover.is_some() {
             return Err(CommandError::Left.into());
         }
@@ -125,7 +154,7 @@ impl Driver {
             return Err(CommandError::NoRoom.into());
         }
         let stamp = self.clock.tick(now_ms(), coalesce);
-        let command = Command::StartEvent { payload: framed, options: EventOptions::default() };
+        let command = Command::StartEvent { payload: framed, options };
         self.stamped(command, stamp).map_err(|error| without_frame(error, overhead))?;
         Ok(self.tell_stamped(self.node.local(), EventKind::Event { name, payload }, stamp))
     }

@@ -4,10 +4,14 @@ mod start;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use gossip_core::{Command, CommandError, EventId, Request};
+use futures_core::Stream;
+use gossip_core::{Command, CommandError, EventId, Instant, Request};
+use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use crate::history::{EventKind, now_ms};
@@ -45,7 +49,7 @@ impl Query {
 }
 
 /// An answer to a query.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
     /// Name of the member that answered, or its address if it has no name.
     pub who: String,
@@ -61,7 +65,7 @@ pub(crate) enum Reply {
     Answer(Answer),
 }
 
-/// The answers to a query as they arrive. Each member answers at most once.
+/// The answers to a query as they arrive, also as a [`Stream`]. Each member answers at most once.
 #[derive(Debug)]
 pub struct Answers {
     answers: mpsc::Receiver<Reply>,
@@ -87,6 +91,19 @@ impl Answers {
     #[must_use]
     pub fn members(&self) -> usize {
         self.members
+    }
+}
+
+impl Stream for Answers {
+    type Item = Answer;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Answer>> {
+        while let Some(reply) = ready!(self.answers.poll_recv(context)) {
+            if let Reply::Answer(answer) = reply {
+                return Poll::Ready(Some(answer));
+            }
+        }
+        Poll::Ready(None)
     }
 }
 
@@ -120,14 +137,13 @@ struct Open {
 #[derive(Debug)]
 pub(crate) struct Asked {
     pub(crate) id: EventId<SocketAddr>,
-    pub(crate) ends_at: u64,
+    pub(crate) ends_at: Instant,
     pub(crate) is_answered: bool,
 }
 
 impl Queries {
     /// Remembers a query that may be answered. Returns true if that displaces one without an answer.
-    fn asked(&mut self, line: u64, query: Asked) -> bool {
-        let now = now_ms();
+    fn asked(&mut self, now: Instant, line: u64, query: Asked) -> bool {
         self.asked.retain(|_, query| query.ends_at > now);
         self.asked.insert(line, query);
         if self.asked.len() <= ASKED_MAX.into() {
@@ -167,7 +183,7 @@ impl Queries {
 
 impl Driver {
     /// Receives a query of another member.
-    pub(crate) fn on_query(&mut self, id: EventId<SocketAddr>, payload: Bytes, respond_within: Duration) {
+    pub(crate) fn on_query(&mut self, now: Instant, id: EventId<SocketAddr>, payload: Bytes, respond_within: Duration) {
         let stamp = self.clock.receive(now_ms());
         let query = frame::read_query(payload);
         self.shown.refused += u64::from(query.is_none());
@@ -176,7 +192,7 @@ impl Driver {
             Some((name, _, payload)) => {
                 let ends_at = now_ms() + respond_within.as_millis() as u64;
                 let line = self.tell_stamped(id.origin, EventKind::Query { name, payload, ends_at }, stamp);
-                if self.queries.asked(line, Asked { id, ends_at, is_answered: false }) {
+                if self.queries.asked(now, line, Asked { id, ends_at: now + respond_within, is_answered: false }) {
                     self.warnings.note(Trouble::QueriesDropped);
                 }
             }
@@ -212,7 +228,8 @@ impl Driver {
             self.queries.on_answer(sequence, me, who, payload);
             return Ok(());
         }
-        let query = self.queries.asked.get(&line).filter(|query| query.ends_at > now_ms());
+        let now = self.now();
+        let query = self.queries.asked.get(&line).filter(|query| query.ends_at > now);
         let &Asked { id, is_answered, .. } = query.ok_or(CommandError::NoSuchQuery)?;
         if is_answered {
             return Err(Error::Answered);

@@ -8,7 +8,7 @@ use crate::keys::read_keyring;
 use crate::{Agent, Config, Driver, Error};
 
 /// Keys that a running agent cannot change.
-const FIXED: [&str; 5] = ["bind", "advertise", "network", "data", "seed"];
+const FIXED: [&str; 8] = ["bind", "advertise", "network", "data", "seed", "state_max", "state_memory", "long_messages"];
 
 /// Result of a reload: names of keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -80,8 +80,9 @@ impl Driver {
                 changed.push("keyring");
             }
         }
-        let Config { bind, advertise, network, data, seed, .. } = std::mem::take(&mut self.config);
-        self.config = Config { bind, advertise, network, data, seed, ..config };
+        let Config { bind, advertise, network, data, seed, state_max, state_memory, long_messages, .. } =
+            std::mem::take(&mut self.config);
+        self.config = Config { bind, advertise, network, data, seed, state_max, state_memory, long_messages, ..config };
         Ok(Reloaded { changed, restart })
     }
 }

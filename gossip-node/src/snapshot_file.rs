@@ -1,8 +1,7 @@
 //! The file with the snapshot that a restarted agent restores.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -11,7 +10,7 @@ use tokio::sync::Mutex;
 use tracing::warn;
 
 use crate::handle::WeakHandle;
-use crate::{Driver, file};
+use crate::{Driver, file, os};
 
 /// Name of the file in the agent's folder.
 const NAME: &str = "snapshot";
@@ -119,15 +118,15 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let beside = path.with_added_extension("hearsay-new");
     // Only the agent's user may read it. A file that an earlier attempt left may have other rights.
     let _ = fs::remove_file(&beside);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&beside)?;
+    let mut file = os::create_private(&beside)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&beside, path)?;
     let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(folder)?.sync_all()
+    os::sync_folder(folder)
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 

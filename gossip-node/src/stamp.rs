@@ -4,7 +4,7 @@
 const TIME_MAX: u64 = 1 << 52;
 
 /// What an event or query carries beside its name and payload.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Stamp {
     /// Lamport time: equal at all members, and higher than that of everything the origin had received. If a member of

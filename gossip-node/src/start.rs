@@ -1,7 +1,7 @@
 //! Start of an agent: from a configuration to a running driver.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use gossip_core::{Instant, Node, Request, RestoreError, Setup, Snapshot};
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tracing::info;
 
 use crate::compat::Overrides;
-use crate::driver::Driver;
+use crate::driver::{Driver, Parts};
 use crate::frame::Metadata;
 use crate::handle::{Call, Handle};
 use crate::history::Events;
@@ -23,9 +23,10 @@ use crate::network::Network;
 use crate::paths::Paths;
 use crate::queries::ASKED_MAX;
 use crate::snapshot_file::SnapshotFile;
-use crate::timer::{Timer, clock};
+use crate::state::Replication;
+use crate::timer::{Time, Timer};
 use crate::warnings::{Trouble, Warnings, watch_losses};
-use crate::{Agent, Config, Error, address, seeds};
+use crate::{Agent, Config, Error, Transport, address, seeds};
 
 /// Longest time to wait for a slow disk at the end.
 const SAVE_MAX: Duration = Duration::from_secs(5);
@@ -33,16 +34,25 @@ const SAVE_MAX: Duration = Duration::from_secs(5);
 pub(crate) async fn start(
     config: Config,
     mut hook: Box<dyn Hook>,
+    transport: Option<Box<dyn Transport>>,
     overrides: Overrides,
 ) -> Result<(Agent, Events), Error> {
     let core = config.core()?;
     let metadata = Metadata { name: config.name.clone(), tags: config.tags.clone() }.write(core.metadata_max)?;
     let keyring = read_keyring(&config).await?;
-    let (socket, own) = address::bind(&config).await?;
-    let local = own.advertised;
-    let timer = Timer::new().map_err(|source| Error::Bind { address: local, source })?;
-
     let random = || SysRng.try_next_u64().map_err(|error| Error::config("seed", error.to_string()));
+    let state = Replication::new(&config, random()?)?;
+    let memory = transport.as_ref().and_then(|transport| transport.memory_network());
+    let ((socket, own), time) = match transport {
+        Some(transport) => (address::adopt(&config, transport)?, Time::runtime()),
+        None => (address::bind(&config).await?, Time::system()),
+    };
+    let local = own.advertised;
+    let timer = Timer::new(time).map_err(|source| Error::Bind { address: local, source })?;
+    let ((handle, calls), mut tasks) = (Handle::new(), JoinSet::new());
+    #[cfg(feature = "long-messages")]
+    let long = crate::long::LongMessages::new(&config, (own.bound, memory.clone()), handle.downgrade(), &mut tasks)?;
+
     let setup = Setup {
         seed: config.seed.map_or_else(random, Ok)?,
         life: random()?,
@@ -50,45 +60,55 @@ pub(crate) async fn start(
         keyring: keyring.as_ref(),
         ..Setup::new(local)
     };
-    let mut file = match (overrides.snapshot, &config.data) {
-        (Some((path, interval)), _) => Some(SnapshotFile::at(path, interval)),
-        (None, Some(folder)) => Some(snapshot_in(folder).await?),
-        (None, None) => None,
-    };
-    let node = make_node(&mut *hook, core, &setup, &mut file, socket.receive_buffer()).await?;
+    let mut file = snapshot_file(overrides.snapshot.clone(), config.data.as_deref()).await?;
+    let node = make_node((&mut *hook, time), core, &setup, &mut file, socket.receive_buffer()).await?;
 
-    let (handle, calls) = Handle::new();
-    let (warnings, write_warnings) = Warnings::new();
-    if keyring.is_none() {
+    let warnings = spawn_tasks(&mut tasks, &handle, file.clone());
+    if keyring.is_none() && memory.is_none() {
         warnings.on_unprotected(local);
     }
     if own.is_guess && config.advertise.is_none() && !config.join.is_empty() {
         warnings.note(Trouble::GuessedAddress(local));
-    }
-    let mut tasks = JoinSet::new();
-    tasks.spawn(write_warnings);
-    tasks.spawn(crate::calls::run(handle.downgrade()));
-    tasks.spawn(seeds::keep_joining(handle.downgrade()));
-    tasks.spawn(watch_losses(handle.downgrade(), warnings.clone()));
-    tasks.spawn(crate::publish::watch_contact(handle.downgrade()));
-    if let Some(file) = &file {
-        tasks.spawn(file.clone().keep_saving(handle.downgrade()));
     }
     info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer(), "started");
     let network = Network {
         socket,
         paths: Paths::new([random()?, random()?], own.is_mapped(), node.config().members_max),
         book: seeds::Book::new(own, node.seeds()),
-        warnings: warnings.clone(),
+        warnings,
         lookups: JoinSet::new(),
         agent: handle.downgrade(),
     };
-    let mut driver = Driver::new(node, network, hook, config, keyring, warnings, tasks);
+    let parts = Parts {
+        hook,
+        time,
+        config,
+        keyring,
+        state,
+        #[cfg(feature = "long-messages")]
+        long,
+        tasks,
+    };
+    let mut driver = Driver::new(node, network, parts);
     driver.request(Request::KeepQueries { max: ASKED_MAX })?;
     driver.serve_seeds();
     let reader = driver.history.reader();
     let events = Events::new(reader.clone(), None, handle.clone());
     Ok((Agent::new(handle, reader, local, run(driver, timer, calls, file)), events))
+}
+
+/// Starts the tasks beside the driver. Returns the way to the one that writes warnings.
+fn spawn_tasks(tasks: &mut JoinSet<()>, handle: &Handle, file: Option<SnapshotFile>) -> Warnings {
+    let (warnings, write_warnings) = Warnings::new();
+    tasks.spawn(write_warnings);
+    tasks.spawn(crate::calls::run(handle.downgrade()));
+    tasks.spawn(seeds::keep_joining(handle.downgrade()));
+    tasks.spawn(watch_losses(handle.downgrade(), warnings.clone()));
+    tasks.spawn(crate::publish::watch_contact(handle.downgrade()));
+    if let Some(file) = file {
+        tasks.spawn(file.keep_saving(handle.downgrade()));
+    }
+    warnings
 }
 
 /// Runs the driver as a task, and saves its last snapshot. The channel closes when that is done.
@@ -107,7 +127,7 @@ fn run(driver: Driver, timer: Timer, calls: mpsc::Receiver<Call>, file: Option<S
 /// Makes the node, from a snapshot if there is a good one. An unusable one is set aside; if that fails, `file` becomes
 /// `None`, so that it is not overwritten.
 async fn make_node(
-    hook: &mut dyn Hook,
+    (hook, time): (&mut dyn Hook, Time),
     config: gossip_core::Config,
     setup: &Setup<'_, SocketAddr>,
     file: &mut Option<SnapshotFile>,
@@ -117,7 +137,7 @@ async fn make_node(
         Some(file) => spawn_blocking(move || file.read()).await.map_err(|_| Error::Ended)?,
         None => Ok(None),
     };
-    let now = hook.clock(clock());
+    let now = hook.clock(time.now());
     let problem = match &saved {
         Ok(None) => None,
         Ok(Some((bytes, ago))) => match restore(now, &config, setup, bytes, *ago) {
@@ -140,12 +160,15 @@ async fn make_node(
     Node::new(now, config, setup).map_err(|error| Error::config("protocol", error.to_string()))
 }
 
-/// Makes the agent's folder, and returns the handle for the snapshot in it.
-async fn snapshot_in(folder: &Path) -> Result<SnapshotFile, Error> {
+/// Returns the handle for the snapshot: in a file that was named, or in the agent's folder, which this makes.
+async fn snapshot_file(named: Option<(PathBuf, Duration)>, data: Option<&Path>) -> Result<Option<SnapshotFile>, Error> {
+    let (None, Some(folder)) = (&named, data) else {
+        return Ok(named.map(|(path, interval)| SnapshotFile::at(path, interval)));
+    };
     let place = folder.to_owned();
     let created = spawn_blocking(move || std::fs::create_dir_all(&place)).await.map_err(|_| Error::Ended)?;
     created.map_err(|error| Error::config("data", format!("{}: {error}", folder.display())))?;
-    Ok(SnapshotFile::new(folder))
+    Ok(Some(SnapshotFile::new(folder)))
 }
 
 /// Makes the node from a snapshot.

@@ -68,8 +68,7 @@ pub(crate) async fn watch_losses(agent: WeakHandle, warnings: Warnings) {
     let mut losses = Losses::default();
     loop {
         sleep(LOOK_INTERVAL).await;
-        let counts =
-            agent.with(|driver| (driver.network.socket.address(), driver.node.counters().syncs_shortened)).await;
+        let counts = agent.with(|driver| (driver.network.socket.bound(), driver.node.counters().syncs_shortened)).await;
         let Ok((bound, shortened)) = counts else { return };
         losses.look(bound.map_or(0, receive_buffer_overflows), shortened).for_each(|trouble| warnings.note(trouble));
     }

@@ -1,8 +1,6 @@
 //! Sockets of the API: a bounded number of connections, of which idle ones end.
 
 use std::io;
-use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, chown};
-use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -10,85 +8,16 @@ use std::time::Duration;
 
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
-use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep};
-
-use crate::Error;
 
 /// Most connections at a socket. Further ones wait.
 const CONNECTIONS_MAX: usize = 256;
 
 /// Time after which a connection ends if no byte moves.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-
-/// Group whose members may use the socket.
-const GROUP: &str = "hearsay";
-
-/// A Unix socket that removes its file at the end.
-pub(super) struct UnixSocket {
-    path: PathBuf,
-    listener: UnixListener,
-}
-
-impl UnixSocket {
-    /// Binds the socket. It takes the place of one that nobody serves any more.
-    pub(super) async fn bind(path: PathBuf) -> Result<Self, Error> {
-        let wrong = |problem: String| Error::config("api", format!("{}: {problem}", path.display()));
-        if std::fs::symlink_metadata(&path).is_ok_and(|file| file.file_type().is_socket()) {
-            match UnixStream::connect(&path).await {
-                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                    std::fs::remove_file(&path).map_err(|error| wrong(error.to_string()))?;
-                }
-                // A full queue is an error as well, and means that somebody is there.
-                _ => return Err(wrong("another agent serves this socket: stop it, or name another one".to_owned())),
-            }
-        }
-        let listener = listen(&path).map_err(|error| wrong(format!("cannot listen: {error}")))?;
-        Ok(Self { path, listener })
-    }
-}
-
-/// Binds and listens. The file has its rights before anybody can connect.
-fn listen(path: &Path) -> io::Result<UnixListener> {
-    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-    socket.bind(&SockAddr::unix(path)?)?;
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o660))?;
-    if let Some(group) = group_id(&std::fs::read_to_string("/etc/group").unwrap_or_default()) {
-        // Only root and members of the group may do this. Others keep their own group.
-        let _ = chown(path, None, Some(group));
-    }
-    socket.listen(1024)?;
-    socket.set_nonblocking(true)?;
-    UnixListener::from_std(socket.into())
-}
-
-/// Returns the number of the group from the text of `/etc/group`.
-fn group_id(groups: &str) -> Option<u32> {
-    let fields = groups.lines().map(|line| line.split(':').collect::<Vec<_>>());
-    fields.filter(|fields| fields[0] == GROUP).find_map(|fields| fields.get(2)?.parse().ok())
-}
-
-impl Drop for UnixSocket {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.path);
-    }
-}
-
-impl Listener for UnixSocket {
-    type Io = UnixStream;
-    type Addr = tokio::net::unix::SocketAddr;
-
-    async fn accept(&mut self) -> (Self::Io, Self::Addr) {
-        Listener::accept(&mut self.listener).await
-    }
-
-    fn local_addr(&self) -> io::Result<Self::Addr> {
-        self.listener.local_addr()
-    }
-}
 
 /// A listener with a bounded number of connections.
 pub(super) struct Bounded<L> {
@@ -187,16 +116,5 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Connection<T> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_shutdown(context)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_group_is_found_by_its_whole_name() {
-        assert_eq!(group_id("root:x:0:\nhearsay2:x:7:\nhearsay:x:990:a,b\n"), Some(990));
-        assert_eq!(group_id("root:x:0:\nbroken\n\nhearsay\n"), None);
     }
 }

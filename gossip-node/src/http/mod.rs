@@ -21,14 +21,19 @@
 
 mod json;
 mod listener;
+#[cfg(feature = "long-messages")]
+mod long;
 mod metrics;
 mod page;
 mod problem;
 mod queries;
 mod ready;
 mod routes;
+mod state;
 mod stream;
 mod token;
+#[cfg(unix)]
+mod unix_socket;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -43,7 +48,7 @@ use tokio::time::timeout;
 
 use crate::{Agent, Error};
 pub use json::{Body, Parameters, Segment};
-use listener::{Bounded, Peer, UnixSocket};
+use listener::{Bounded, Peer};
 pub use metrics::gauge;
 pub use page::{PageFile, page_routes};
 pub use problem::Problem;
@@ -59,7 +64,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Listen {
-    /// File of the Unix socket. Its folder must exist.
+    /// File of the Unix socket. Its folder must exist. Windows has only the TCP address.
     pub socket: PathBuf,
     /// TCP address, if wanted.
     pub http: Option<SocketAddr>,
@@ -121,7 +126,11 @@ impl App {
 /// # Errors
 /// If another agent serves this socket already, or if a place cannot be used.
 pub async fn serve(agent: &Agent, listen: Listen, routes: Router) -> Result<Server, Error> {
-    let socket = UnixSocket::bind(listen.socket).await?;
+    #[cfg(unix)]
+    let socket = unix_socket::UnixSocket::bind(listen.socket).await?;
+    if listen.http.is_none() && !cfg!(unix) {
+        return Err(Error::config("http", "the API has no Unix socket on this system: name a TCP address"));
+    }
     let tcp = match listen.http {
         Some(address) => Some(bind(address).await?),
         None => None,
@@ -135,15 +144,17 @@ pub async fn serve(agent: &Agent, listen: Listen, routes: Router) -> Result<Serv
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         ending: ended,
     };
-    let (local_end, remote_end) = (app.ended(), app.ended());
-    let router = routes::router(app, routes);
+    let router = routes::router(app.clone(), routes);
     let mut servers = JoinSet::new();
-    let local = axum::serve(Bounded::new(socket), router.clone()).with_graceful_shutdown(local_end);
-    servers.spawn(async { drop(local.await) });
+    #[cfg(unix)]
+    {
+        let local = axum::serve(Bounded::new(socket), router.clone()).with_graceful_shutdown(app.ended());
+        servers.spawn(async { drop(local.await) });
+    }
     if let Some((listener, _)) = tcp {
         let guarded = router.layer(middleware::from_fn_with_state(token, token::check));
         let service = guarded.into_make_service_with_connect_info::<Peer>();
-        let remote = axum::serve(Bounded::new(listener), service).with_graceful_shutdown(remote_end);
+        let remote = axum::serve(Bounded::new(listener), service).with_graceful_shutdown(app.ended());
         servers.spawn(async { drop(remote.await) });
     }
     Ok(Server { page, ending, servers })

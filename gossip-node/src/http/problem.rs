@@ -51,7 +51,7 @@ impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         match error {
             Error::Config { key, reason } => Self::wrong(key, reason),
-            Error::NoMember(_) => Self::new(404, "no such member", error),
+            Error::NoMember(_) | Error::NotAlive(_) => Self::new(404, "no such member", error),
             Error::SeveralMembers(_) => Self::new(409, "several members", error),
             Error::NoAnswer | Error::NotJoined(_) => Self::new(404, "no answer", error).at("seeds"),
             Error::Answered => Self::new(409, "answered before", error),
@@ -59,6 +59,10 @@ impl From<Error> for Problem {
             Error::NotHandedOver(_) => Self::new(409, "events not handed over", error),
             Error::OldMember(_) => Self::new(409, "older release", error),
             Error::NoResponse(_) => Self::new(409, "no response", error),
+            Error::StateTooLarge { .. } => Self::new(413, "state too large", error).at("value"),
+            Error::StateMissing(_) => Self::new(409, "state missing", error),
+            Error::NotDelivered { .. } => Self::new(409, "not delivered", error),
+            Error::Unconfirmed { .. } => Self::new(504, "not confirmed", error),
             Error::Refused(error) => error.into(),
             Error::Ended | Error::Bind { .. } => Self::new(503, "the agent has ended", error),
         }

@@ -13,16 +13,17 @@ use gossip_core::{Keyring, SEEDS_MAX};
 use serde::{Deserialize, Serialize};
 
 use super::json::{Body, MemberRow, Parameters, Segment, payload, word};
-use super::{App, Problem, metrics, page, queries, ready, stream};
+use super::{App, Problem, metrics, page, queries, ready, state, stream};
 use crate::{CommandError, Counters, Driver, Tags};
 
 /// Longest body. A payload of control characters takes six times its length.
 const BODY_MAX: usize = 64 << 10;
 
 /// The routes of every agent. `openapi.json` describes them.
-fn table() -> [(&'static str, MethodRouter<App>); 14] {
+fn table() -> Vec<(&'static str, MethodRouter<App>)> {
     let document = async || ([(CONTENT_TYPE, "application/json")], include_str!("openapi.json"));
-    [
+    let limit = DefaultBodyLimit::max;
+    vec![
         ("/api/self", get(this).patch(change)),
         ("/api/members", get(members)),
         ("/api/members/{member}", delete(remove)),
@@ -30,6 +31,12 @@ fn table() -> [(&'static str, MethodRouter<App>); 14] {
         ("/api/queries", post(queries::ask)),
         ("/api/queries/{id}/answer", post(queries::answer)),
         ("/api/messages", post(send)),
+        #[cfg(feature = "long-messages")]
+        ("/api/long-messages", post(super::long::send).layer(limit(crate::LONG_MESSAGE_MAX))),
+        #[cfg(feature = "long-messages")]
+        ("/api/long-messages/take", post(super::long::take)),
+        ("/api/state", get(state::list)),
+        ("/api/state/{*key}", get(state::get).put(state::set).delete(state::remove).layer(limit(state::BODY_MAX))),
         ("/api/join", post(join)),
         ("/api/leave", post(leave)),
         ("/api/counters", get(counters)),
@@ -205,7 +212,9 @@ mod tests {
     fn the_document_describes_all_routes() {
         let document: serde_json::Value = serde_json::from_str(include_str!("openapi.json")).unwrap();
         let described = document["paths"].as_object().unwrap().keys().map(String::as_str);
-        let mut routes: Vec<&str> = table().iter().map(|&(path, _)| path).chain(["/api/reload"]).collect();
+        let described = described.filter(|path| cfg!(feature = "long-messages") || !path.contains("long-messages"));
+        let routes = table().into_iter().map(|(path, _)| path).chain(["/api/reload"]);
+        let mut routes: Vec<String> = routes.map(|path| path.replace('*', "")).collect();
         routes.sort_unstable();
         assert_eq!(described.collect::<Vec<_>>(), routes);
         assert_eq!(document["info"]["version"], env!("CARGO_PKG_VERSION"));

@@ -16,11 +16,13 @@
 mod json;
 
 use std::io;
+#[cfg(unix)]
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use gossip_core::keyring::KEY_LEN;
 use gossip_core::{Key, Keyring, KeyringError, Plain};
+#[cfg(unix)]
 use rustix::fs::{StatVfsMountFlags, fstatvfs};
 use thiserror::Error;
 
@@ -39,6 +41,7 @@ pub struct KeyringFileError {
 }
 
 #[derive(Debug, Error)]
+#[cfg_attr(not(unix), allow(dead_code))]
 enum Problem {
     #[error("cannot be read: {0}")]
     Unreadable(#[from] io::Error),
@@ -63,11 +66,12 @@ enum Problem {
 }
 
 /// Name of a user whose files an agent trusts that runs as root.
+#[cfg(unix)]
 const USER: &str = "hearsay";
 
 /// Reads a keyring from a private file. Its owner is root, the user of this process, or, if that is root, the user
 /// `hearsay`. A file of root may also be readable by its group, and on a read-only mount by everybody, as Kubernetes
-/// mounts a Secret.
+/// mounts a Secret. On Windows, access rights are not checked.
 ///
 /// # Errors
 /// The problem and its line.
@@ -134,6 +138,7 @@ fn rewrite_lines(text: &str, keyring: &Keyring) -> String {
 }
 
 /// Returns the text and the mode of a file.
+#[cfg(unix)]
 fn read_private(path: &Path, readers: Readers) -> Result<(String, u32), Problem> {
     let user = rustix::process::geteuid().as_raw();
     let file = file::open(path).map_err(|error| match error.kind() {
@@ -150,6 +155,12 @@ fn read_private(path: &Path, readers: Readers) -> Result<(String, u32), Problem>
     Ok((file::read_text(file, FILE_MAX)?, mode))
 }
 
+#[cfg(not(unix))]
+fn read_private(path: &Path, _readers: Readers) -> Result<(String, u32), Problem> {
+    Ok((file::read_text(file::open(path)?, FILE_MAX)?, 0))
+}
+
+#[cfg(unix)]
 fn check_mode(mode: u32, owner: u32, is_mounted_read_only: bool, readers: Readers) -> Result<(), Problem> {
     let allowed = match (readers, owner) {
         (Readers::Anybody, _) => 0o775,
@@ -165,6 +176,7 @@ fn check_mode(mode: u32, owner: u32, is_mounted_read_only: bool, readers: Reader
 }
 
 /// Returns true if an agent of `user` accepts a file of `owner`. `users` returns the contents of `/etc/passwd`.
+#[cfg(unix)]
 fn may_own(owner: u32, user: u32, users: impl FnOnce() -> String) -> bool {
     let is_ours = |line: &str| {
         let mut fields = line.split(':');
@@ -234,7 +246,7 @@ fn secret(digits: &str) -> Option<[u8; KEY_LEN]> {
     Some(secret)
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 

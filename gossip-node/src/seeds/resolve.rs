@@ -58,8 +58,7 @@ pub(crate) async fn resolve(seed: &str) -> io::Result<Vec<Found>> {
 
 pub(super) async fn resolve_host(host: &str, port: Option<u16>) -> io::Result<Vec<Found>> {
     let addresses = timeout(LOOKUP_MAX, tokio::net::lookup_host((host, 0))).await??;
-    let system = rustix::system::uname();
-    let machine = system.nodename().to_string_lossy();
+    let machine = crate::os::host_name();
     let found = |ip| Found { ip, port, is_own_name: is_own_name(host, ip, &machine) };
     Ok(addresses.map(|address| found(address.ip().to_canonical())).collect())
 }

@@ -65,6 +65,8 @@ pub(crate) enum Trouble {
     FullBuffer,
     /// Members exchange their lists only with short datagrams.
     LongLost,
+    StateMemory,
+    ReceiveFailed(String),
 }
 
 impl Trouble {
@@ -107,6 +109,8 @@ impl Trouble {
             }
             Self::GuessedAddress(own) => format!("this machine has no route to a seed, so {own} is a guess"),
             Self::FullBuffer => "datagrams get lost since the receive buffer is full".to_owned(),
+            Self::StateMemory => "there is no room for the state of some members, so readers miss it".to_owned(),
+            Self::ReceiveFailed(reason) => format!("cannot receive datagrams: {reason}"),
             Self::LongLost => "long datagrams get lost on the way to members".to_owned(),
         }
     }
@@ -141,6 +145,8 @@ impl Trouble {
             }
             Self::GuessedAddress(_) => "set --bind if the others cannot reach that address",
             Self::FullBuffer => "sysctl -w net.core.rmem_max=8388608, and restart the agent",
+            Self::StateMemory => "raise --state-memory, or store less",
+            Self::ReceiveFailed(_) => "check this program's transport",
             Self::LongLost => &format!("set datagram_max = {} under [protocol] on all hosts", gossip_core::SHORT_LEN),
         };
         text.to_owned()

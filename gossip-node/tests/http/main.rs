@@ -6,6 +6,7 @@ mod loopback;
 mod page;
 mod routes;
 mod sockets;
+mod state;
 mod streams;
 
 use std::path::PathBuf;

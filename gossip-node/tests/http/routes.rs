@@ -173,7 +173,7 @@ async fn the_document_names_the_methods_that_the_routes_have() {
     let node = Node::start("n1", &[]).await;
     let document = node.get("/api/openapi.json").await.json();
     for (path, operations) in document["paths"].as_object().unwrap() {
-        if path == "/api/reload" {
+        if path == "/api/reload" || (path.contains("long-messages") && !cfg!(feature = "long-messages")) {
             continue;
         }
         let refused = node.call("TRACE", &path.replace("{id}", "1"), "").await;

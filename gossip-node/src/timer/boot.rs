@@ -1,4 +1,4 @@
-//! The driver's one timer.
+//! Linux's timer and clock, which go on while the machine sleeps.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -14,14 +14,14 @@ use tokio::io::unix::AsyncFd;
 
 /// A timer of the kernel. One of the runtime would wake the thread several times for each deadline.
 #[derive(Debug)]
-pub(crate) struct Timer {
+pub(super) struct Timer {
     timer: AsyncFd<OwnedFd>,
     /// The time at which it fires next.
     due: Option<Instant>,
 }
 
 impl Timer {
-    pub(crate) fn new() -> io::Result<Self> {
+    pub(super) fn new() -> io::Result<Self> {
         let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         #[allow(
             deprecated,
@@ -32,7 +32,7 @@ impl Timer {
     }
 
     /// Waits until the timer has fired. It must be set afterwards.
-    pub(crate) async fn fired(&mut self) {
+    pub(super) async fn fired(&mut self) {
         match self.timer.readable().await {
             Ok(mut guard) => guard.clear_ready(),
             // The runtime ends, and the driver with it.
@@ -42,7 +42,7 @@ impl Timer {
     }
 
     /// Lets the timer fire after `wait` or earlier. To move it costs more than to wake up too early now and then.
-    pub(crate) fn set(&mut self, wait: Duration) {
+    pub(super) fn set(&mut self, wait: Duration) {
         let due = clock() + wait;
         if self.due.is_some_and(|set| set <= due) {
             return;
@@ -57,7 +57,7 @@ impl Timer {
 }
 
 /// Reads the clock that goes on while the machine sleeps, so that old events do not seem young afterwards.
-pub(crate) fn clock() -> Instant {
+pub(super) fn clock() -> Instant {
     let now = clock_gettime(ClockId::Boottime);
     Instant::from_nanos(now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64)
 }

@@ -1,0 +1,69 @@
+//! Shards work over the live members by rendezvous hashing. When one fails, only its shards move.
+//!
+//! The three workers share a process and a memory network. A real one calls `bind` in place of `transport`.
+
+use std::error::Error;
+use std::hash::Hasher as _;
+use std::net::SocketAddr;
+
+use gossip_node::{Agent, EventKind, Events, MemoryNetwork, State};
+use siphasher::sip::SipHasher13;
+
+const SHARDS: u8 = 12;
+
+/// All workers must compute the same weights, so the hash has to be one that no release changes.
+fn weight(worker: &str, shard: u8) -> u64 {
+    let mut hasher = SipHasher13::new();
+    hasher.write(worker.as_bytes());
+    hasher.write_u8(shard);
+    hasher.finish()
+}
+
+/// Takes the shards for which this worker has the highest weight, and publishes them as its state.
+///
+/// Members learn of a change at different times, so two may briefly work on one shard, and both sides of a partition
+/// work on all. Work that must not run twice needs a lock as well.
+async fn work(name: &str, agent: Agent, mut events: Events) -> Result<(), gossip_node::Error> {
+    loop {
+        let members = agent.members().await?;
+        let workers = || members.iter().filter(|member| member.state == State::Alive).map(|member| &*member.name);
+        let is_mine = |shard| workers().max_by_key(|worker| weight(worker, shard)) == Some(name);
+        agent
+            .update_state((0..SHARDS).map(|shard| (format!("shard/{shard:02}"), is_mine(shard).then_some(""))))
+            .await?;
+        while !matches!(
+            events.next().await.ok_or(gossip_node::Error::Ended)?.what,
+            EventKind::Member { .. } | EventKind::Gap { .. }
+        ) {}
+    }
+}
+
+/// Waits until each shard has one worker and so many workers have shards. Prints the worker of each.
+async fn show(agent: &Agent, workers: usize) -> Result<(), gossip_node::Error> {
+    let mut changes = agent.watch_state("shard/");
+    while changes.next().await.is_some() {
+        let mut entries = agent.state("shard/").await?.entries;
+        let busy = entries.chunk_by(|a, b| a.who == b.who).count();
+        entries.sort_by(|a, b| a.key.cmp(&b.key));
+        if busy == workers && entries.len() == usize::from(SHARDS) && entries.is_sorted_by(|a, b| a.key < b.key) {
+            println!("{workers} workers: {}", entries.iter().map(|entry| &*entry.who).collect::<Vec<_>>().join(" "));
+            break;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let (network, mut agents) = (MemoryNetwork::new(), Vec::new());
+    for (host, name) in (1..).zip(["a", "b", "c"]) {
+        let transport = network.bind(SocketAddr::from(([10, 0, 0, host], 7400)))?;
+        let (agent, events) = Agent::builder().name(name).transport(transport).join("10.0.0.1").start().await?;
+        tokio::spawn(work(name, agent.clone(), events));
+        agents.push(agent);
+    }
+    show(&agents[0], 3).await?;
+    agents.remove(2).stop().await?;
+    show(&agents[0], 2).await?;
+    Ok(())
+}

@@ -1,0 +1,140 @@
+//! Typed settings for the start of an agent.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use crate::compat::Overrides;
+use crate::{Agent, Config, Error, Events, Hook, Protocol, Transport, start};
+
+/// Starts an agent. The methods set the keys of a [`Config`], which explains them. `Builder::from(config)` begins with
+/// one that was read from a file.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), gossip_node::Error> {
+/// let address = std::net::SocketAddr::from(([10, 0, 0, 1], 7400));
+/// let builder = gossip_node::Agent::builder().name("web-1").bind(address).tag("role", "web");
+/// let (agent, events) = builder.join("seed.example").start().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[must_use]
+pub struct Builder {
+    config: Config,
+    hook: Box<dyn Hook>,
+    transport: Option<Box<dyn Transport>>,
+}
+
+impl Agent {
+    /// Returns a builder with the default configuration.
+    pub fn builder() -> Builder {
+        Config::default().into()
+    }
+}
+
+impl From<Config> for Builder {
+    fn from(config: Config) -> Self {
+        Self { config, hook: Box::new(()), transport: None }
+    }
+}
+
+impl Builder {
+    /// Sets the name by which others find the agent.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.config.name = Some(name.into());
+        self
+    }
+
+    /// Sets the address to listen at. With port 0 the system chooses one, and [`Agent::address`] returns it.
+    pub fn bind(mut self, address: SocketAddr) -> Self {
+        self.config.bind = Some(address.to_string());
+        self
+    }
+
+    /// Sets the address at which others reach the agent, as behind a port mapping.
+    pub fn advertise(mut self, address: SocketAddr) -> Self {
+        self.config.advertise = Some(address.to_string());
+        self
+    }
+
+    /// Adds a member to join through: a [`SocketAddr`], or a text such as `HOST` or `HOST:PORT`.
+    pub fn join(mut self, seed: impl fmt::Display) -> Self {
+        self.config.join.push(seed.to_string());
+        self
+    }
+
+    /// Adds a tag that all members see.
+    pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.config.tags.insert(key.into(), value.into());
+        self
+    }
+
+    /// Sets the name of the network. Agents of different networks ignore each other.
+    pub fn network(mut self, name: impl Into<String>) -> Self {
+        self.config.network = Some(name.into());
+        self
+    }
+
+    /// Encrypts all traffic with the keys in a [file](crate::keyring_file).
+    pub fn keyring(mut self, file: impl Into<PathBuf>) -> Self {
+        self.config.keyring = Some(file.into());
+        self
+    }
+
+    /// Sets the folder with which a restarted agent finds the others without seeds.
+    pub fn data(mut self, folder: impl Into<PathBuf>) -> Self {
+        self.config.data = Some(folder.into());
+        self
+    }
+
+    /// Sets the timing and the bounds of the protocol.
+    pub fn protocol(mut self, protocol: Protocol) -> Self {
+        self.config.protocol = protocol;
+        self
+    }
+
+    /// Sets the most bytes of this agent's own keys and values.
+    pub const fn state_max(mut self, bytes: usize) -> Self {
+        self.config.state_max = Some(bytes);
+        self
+    }
+
+    /// Sets the most memory for the state of all other members.
+    pub const fn state_memory(mut self, bytes: usize) -> Self {
+        self.config.state_memory = Some(bytes);
+        self
+    }
+
+    /// Accepts long messages, at the TCP port with the number of the UDP port.
+    #[cfg(feature = "long-messages")]
+    pub const fn long_messages(mut self, accepts: bool) -> Self {
+        self.config.long_messages = accepts;
+        self
+    }
+
+    /// Replaces the UDP socket. The agent has the transport's address, so `bind` and `advertise` must not be set.
+    pub fn transport(mut self, transport: impl Transport) -> Self {
+        self.transport = Some(Box::new(transport));
+        self
+    }
+
+    /// Passes the agent's inputs and outputs through a hook.
+    pub fn hook(mut self, hook: impl Hook + 'static) -> Self {
+        self.hook = Box::new(hook);
+        self
+    }
+
+    /// Starts the agent like [`Agent::start`].
+    ///
+    /// # Errors
+    /// If the configuration or the address cannot be used.
+    pub async fn start(self) -> Result<(Agent, Events), Error> {
+        start::start(self.config, self.hook, self.transport, Overrides::default()).await
+    }
+}
+
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Builder").field("config", &self.config).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,59 @@
+//! Long messages, whose bytes are the body.
+
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::extract::rejection::BytesRejection;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use serde::Deserialize;
+use tokio::time::timeout;
+
+use super::json::Parameters;
+use super::{App, Problem};
+use crate::{Error, LONG_MESSAGE_MAX, LongMessage};
+
+/// Longest time to send and to wait for a message. No byte moves meanwhile, and an idle connection ends.
+const SEND_TIMEOUT: Duration = Duration::from_secs(55);
+const TAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Receiver {
+    to: String,
+}
+
+/// `POST /api/long-messages`
+pub(super) async fn send(
+    State(app): State<App>,
+    Parameters(Receiver { to }): Parameters<Receiver>,
+    body: Result<Bytes, BytesRejection>,
+) -> Result<StatusCode, Problem> {
+    let payload = body.map_err(|error| match error.status() {
+        StatusCode::PAYLOAD_TOO_LARGE => {
+            Problem::new(413, "payload too long", format!("at most {LONG_MESSAGE_MAX} bytes are allowed: split it"))
+        }
+        status => Problem::new(status.as_u16(), "the body cannot be read", error.body_text()),
+    })?;
+    let too_slow = |_| Error::Unconfirmed { member: to.clone(), reason: format!("it took more than {SEND_TIMEOUT:?}") };
+    let result = timeout(SEND_TIMEOUT, app.agent.send_long(&to, payload)).await.map_err(too_slow)?;
+    result.map(|()| StatusCode::NO_CONTENT).map_err(|error| Problem::from(error).at_member("to"))
+}
+
+/// `POST /api/long-messages/take`
+pub(super) async fn take(State(app): State<App>) -> Result<Response, Problem> {
+    let message = tokio::select! {
+        message = timeout(TAKE_TIMEOUT, app.agent.receive_long()) => message.ok(),
+        () = app.ended() => None,
+    };
+    let Some(LongMessage { who, address, payload }) = message.transpose()? else {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    };
+    Ok(([("hearsay-who", percent_encode(&who)), ("hearsay-address", address.to_string())], payload).into_response())
+}
+
+fn percent_encode(name: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'%';
+    name.bytes().map(|byte| if is_plain(byte) { char::from(byte).into() } else { format!("%{byte:02X}") }).collect()
+}

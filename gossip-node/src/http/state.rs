@@ -1,0 +1,152 @@
+//! The state of the members: lists, a stream of changes, and this agent's own keys.
+
+use std::net::SocketAddr;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use serde::{Deserialize, Serialize};
+
+use super::json::{Body, Parameters, Segment};
+use super::stream::{message, wants_stream};
+use super::{App, Problem};
+use crate::{Error, StateList};
+
+/// Longest body: the greatest state, as control characters.
+pub(super) const BODY_MAX: usize = 6 * crate::state::OWN_MAX + 1024;
+
+/// An entry, or without a value its deletion.
+#[derive(Serialize)]
+struct Row<'a> {
+    who: &'a str,
+    address: SocketAddr,
+    key: &'a str,
+    #[serde(flatten)]
+    value: Value,
+}
+
+/// Text if the bytes are text.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Value {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+}
+
+impl Value {
+    fn new(bytes: &Bytes) -> Self {
+        let value = str::from_utf8(bytes).ok().map(str::to_owned);
+        Self { value_base64: value.is_none().then(|| BASE64_STANDARD.encode(bytes)), value }
+    }
+
+    fn into_bytes(self) -> Result<Vec<u8>, Problem> {
+        match (self.value, self.value_base64) {
+            (Some(text), None) => Ok(text.into()),
+            (None, Some(coded)) => BASE64_STANDARD.decode(coded).map_err(|error| Problem::wrong("value_base64", error)),
+            _ => Err(Problem::wrong("value", "send either value or value_base64")),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Selection {
+    member: Option<String>,
+    #[serde(default)]
+    prefix: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Owner {
+    member: Option<String>,
+}
+
+/// A write goes to this agent. It must not ignore a parameter that names another.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NoParameters {}
+
+/// `GET /api/state`
+pub(super) async fn list(
+    State(app): State<App>,
+    Parameters(Selection { member, prefix }): Parameters<Selection>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    if !wants_stream(&headers) {
+        return Ok(respond(&read(&app, member, &prefix).await?));
+    }
+    if member.is_some() {
+        return Err(Problem::wrong("member", "a stream has the changes of all members: leave it out"));
+    }
+    let changes = app.agent.watch_state(prefix).map(|change| {
+        let value = change.value.as_ref().map(Value::new).unwrap_or_default();
+        message(&Row { who: &change.who, address: change.address, key: &change.key, value })
+    });
+    Ok(app.stream(app.permit()?, changes))
+}
+
+/// `GET /api/state/{key}`
+pub(super) async fn get(
+    State(app): State<App>,
+    Segment(key): Segment,
+    Parameters(Owner { member }): Parameters<Owner>,
+) -> Result<Response, Problem> {
+    let nobody = member.as_ref().map_or("no live member has the".to_owned(), |member| format!("{member} has no"));
+    let mut list = read(&app, member, &key).await?;
+    list.entries.retain(|entry| entry.key == key);
+    match (list.entries.is_empty(), list.missing.first()) {
+        (true, Some(member)) => Err(Error::StateMissing(member.clone()).into()),
+        (true, None) => Err(Problem::new(404, "no such key", format!("{nobody} key {key:?}")).at("key")),
+        (false, _) => Ok(respond(&list)),
+    }
+}
+
+/// `PUT /api/state/{key}`
+pub(super) async fn set(
+    State(app): State<App>,
+    Segment(key): Segment,
+    _: Parameters<NoParameters>,
+    Body(value): Body<Value>,
+) -> Result<StatusCode, Problem> {
+    app.agent.set_state(key, value.into_bytes()?).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `DELETE /api/state/{key}`
+pub(super) async fn remove(
+    State(app): State<App>,
+    Segment(key): Segment,
+    _: Parameters<NoParameters>,
+) -> Result<StatusCode, Problem> {
+    if app.agent.remove_state(&key).await? {
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    let detail = format!("this agent has no key {key:?}, and only its owner can delete a key");
+    Err(Problem::new(404, "no such key", detail).at("key"))
+}
+
+async fn read(app: &App, member: Option<String>, prefix: &str) -> Result<StateList, Problem> {
+    app.agent.state_of(member.as_deref(), prefix).await.map_err(|error| Problem::from(error).at_member("member"))
+}
+
+fn respond(list: &StateList) -> Response {
+    #[derive(Serialize)]
+    struct List<'a> {
+        entries: Vec<Row<'a>>,
+        missing: &'a [String],
+    }
+    let rows = list.entries.iter().map(|it| Row {
+        who: &it.who,
+        address: it.address,
+        key: &it.key,
+        value: Value::new(&it.value),
+    });
+    Json(List { entries: rows.collect(), missing: &list.missing }).into_response()
+}

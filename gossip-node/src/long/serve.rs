@@ -1,0 +1,90 @@
+//! The receiving side: connections, and the bounds on them.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::inbox::Inbox;
+use super::link::{Link, Listener};
+use super::protocol::{FRAME_MAX, Greeted, LONG_MESSAGE_MAX, Refusal, SHORT_FRAME_MAX};
+use super::{FRAME_TIMEOUT, LongMessage, TAKE_TIMEOUT};
+use crate::Driver;
+use crate::handle::WeakHandle;
+
+/// Most connections at a time. Further ones wait.
+const CONNECTIONS_MAX: usize = 256;
+
+/// Most bytes of all messages that are being received or wait for the application.
+const MEMORY_MAX: usize = 4 * LONG_MESSAGE_MAX;
+
+/// Longest time to wait for the hello, for the news that its sender is a member, and for memory.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time between two checks of a sender, and after a failure to accept.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(super) async fn run(mut listener: Listener, agent: WeakHandle, inbox: Arc<Inbox>) {
+    let (mut connections, memory) = (JoinSet::new(), Arc::new(Semaphore::new(MEMORY_MAX)));
+    loop {
+        tokio::select! {
+            Some(_) = connections.join_next() => {}
+            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                Ok(link) => drop(connections.spawn(serve(link, agent.clone(), Arc::clone(&inbox), Arc::clone(&memory)))),
+                // File descriptors may be used up.
+                Err(_) => sleep(RETRY_INTERVAL).await,
+            }
+        }
+    }
+}
+
+async fn serve(mut link: Link, agent: WeakHandle, inbox: Arc<Inbox>, memory: Arc<Semaphore>) {
+    let is_taken = receive(&mut link, &agent, &inbox, &memory).await.unwrap_or(false);
+    let count =
+        move |driver: &mut Driver| *if is_taken { &mut driver.long.received } else { &mut driver.long.refused } += 1;
+    // It fails only if the agent has ended.
+    let _ = agent.with(count).await;
+}
+
+/// Returns true if the application has taken a message. The sender reports all failures.
+async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Semaphore) -> io::Result<bool> {
+    let unreadable = |refusal: Refusal| io::Error::other(refusal.reason());
+    let hello = link.read(SHORT_FRAME_MAX, HELLO_TIMEOUT).await?;
+    let greeted = match Greeted::new(&agent.with(|driver| driver.identity()).await.map_err(io::Error::other)?, &hello) {
+        Ok(greeted) => greeted,
+        Err(refusal) => return link.write(&refusal.in_cleartext()).await.map(|()| false),
+    };
+    let (address, room) = (greeted.from, admit(&greeted, agent, memory).await);
+    let (reply, receiving) = greeted.reply(room.as_ref().map(drop).map_err(|&refusal| refusal));
+    link.write(&reply).await?;
+    let Some(mut receiving) = receiving else { return Ok(false) };
+    let payload = loop {
+        if let Some(payload) = receiving.on_frame(&link.read(FRAME_MAX, FRAME_TIMEOUT).await?).map_err(unreadable)? {
+            break payload;
+        }
+    };
+    let who = agent.with(move |driver| driver.who(address)).await.map_err(io::Error::other)?;
+    let is_taken = inbox.offer(LongMessage { who, address, payload }, TAKE_TIMEOUT).await;
+    let receipt = receiving.receipt(if is_taken { Ok(()) } else { Err(Refusal::NotTaken) }).map_err(unreadable)?;
+    let _ = link.write(&receipt).await;
+    Ok(is_taken)
+}
+
+/// A member that has just joined can be quicker than the news of it.
+async fn admit<'a>(hello: &Greeted, agent: &WeakHandle, memory: &'a Semaphore) -> Result<SemaphorePermit<'a>, Refusal> {
+    let (from, deadline) = (hello.from, Instant::now() + MEMBER_TIMEOUT);
+    let is_live = move |driver: &mut Driver| driver.node.member(&from).is_some_and(|member| member.state.is_live());
+    while !agent.with(is_live).await.unwrap_or(false) {
+        if Instant::now() >= deadline {
+            return Err(Refusal::NotAMember);
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+    let room = timeout(MEMORY_TIMEOUT, memory.acquire_many(hello.len as u32)).await;
+    room.ok().and_then(Result::ok).ok_or(Refusal::Busy)
+}

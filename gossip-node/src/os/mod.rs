@@ -1,0 +1,13 @@
+//! File operations and names that differ between Unix and Windows.
+
+#[cfg(unix)]
+mod unix;
+#[cfg(not(unix))]
+mod windows;
+
+#[cfg(unix)]
+pub(crate) use unix::{check_write_access, copy_owner, create_private, host_name, open_without_waiting, sync_folder};
+#[cfg(not(unix))]
+pub(crate) use windows::{
+    check_write_access, copy_owner, create_private, host_name, open_without_waiting, sync_folder,
+};

@@ -1,0 +1,36 @@
+//! The running future of a stream.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
+
+type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// The mutex is never locked. It keeps the owner `Sync` and unwind-safe.
+pub(crate) struct Pending<T>(Mutex<Option<Boxed<T>>>);
+
+impl<T> Pending<T> {
+    /// Polls the running future, or a new one.
+    pub(crate) fn poll<F>(&mut self, context: &mut Context<'_>, start: impl FnOnce() -> F) -> Poll<T>
+    where
+        F: Future<Output = T> + Send + 'static,
+    {
+        let running = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let output = ready!(running.get_or_insert_with(|| Box::pin(start())).as_mut().poll(context));
+        *running = None;
+        Poll::Ready(output)
+    }
+}
+
+impl<T> Default for Pending<T> {
+    fn default() -> Self {
+        Self(Mutex::new(None))
+    }
+}
+
+impl<T> fmt::Debug for Pending<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pending").finish_non_exhaustive()
+    }
+}

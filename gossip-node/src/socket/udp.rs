@@ -1,0 +1,124 @@
+//! The UDP socket.
+
+use std::io::{self, IoSlice};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
+
+use socket2::{Domain, MsgHdr, Protocol, SockRef, Socket as NewSocket, Type};
+use tokio::io::Interest;
+
+use super::Route;
+
+/// Requested receive buffer, bytes. The kernel's default holds some 270 small datagrams, too few for a burst.
+const RECEIVE_BUFFER: usize = 4 << 20;
+
+/// On Linux the runtime watches the socket only for datagrams to read, which saves a wakeup for each one sent.
+#[cfg(target_os = "linux")]
+type Watched = tokio::io::unix::AsyncFd<UdpSocket>;
+#[cfg(not(target_os = "linux"))]
+type Watched = tokio::net::UdpSocket;
+
+/// The kernel takes a datagram at once or not at all, so nothing waits to send.
+#[derive(Debug)]
+pub(super) struct Udp {
+    socket: Watched,
+    pub(super) address: SocketAddr,
+    /// For [`Route::SecondPort`], from its first use on. It is never read.
+    second: Option<UdpSocket>,
+    /// Control message that sets the source address of a socket at all addresses. Other systems than Linux choose it.
+    source: Option<Vec<u8>>,
+}
+
+impl Udp {
+    pub(super) fn bind(address: SocketAddr, source: Option<IpAddr>) -> io::Result<Self> {
+        let (socket, ip) = (open(address, RECEIVE_BUFFER)?, address.ip());
+        let address = socket.local_addr()?;
+        #[cfg(target_os = "linux")]
+        #[allow(
+            deprecated,
+            reason = "its successor is unsafe, since a type could close its descriptor. A socket of std does not"
+        )]
+        let socket = Watched::with_interest(socket, Interest::READABLE)?;
+        #[cfg(not(target_os = "linux"))]
+        let socket = Watched::from_std(socket)?;
+        let source = source.filter(|_| ip.is_unspecified() && cfg!(target_os = "linux"));
+        Ok(Self { socket, address, second: None, source: source.map(|source| packet_info(in_family_of(ip, source))) })
+    }
+
+    pub(super) fn receive_buffer(&self) -> u64 {
+        SockRef::from(&self.socket).recv_buffer_size().map_or(0, |bytes| bytes as u64)
+    }
+
+    pub(super) async fn readable(&self) {
+        // After an error the runtime ends, and the driver with it.
+        if self.socket.readable().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    pub(super) fn receive(&self, buffer: &mut [u8]) -> Option<(usize, SocketAddr)> {
+        // An error is one of the socket, not of a datagram. The next datagram shows whether it has passed.
+        let read = |socket: &UdpSocket| socket.recv_from(buffer).map_err(|_| io::ErrorKind::WouldBlock.into());
+        self.socket.try_io(Interest::READABLE, read).ok()
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    pub(super) fn receive(&self, buffer: &mut [u8]) -> Option<(usize, SocketAddr)> {
+        match self.socket.try_recv_from(buffer) {
+            Ok(received) => Some(received),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
+            // So Windows reports that an earlier datagram met a closed port. More may wait behind it.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => None,
+            // This clears the readiness, so that a lasting error causes no busy loop.
+            Err(_) => self.socket.try_io(Interest::READABLE, || Err(io::ErrorKind::WouldBlock.into())).ok(),
+        }
+    }
+
+    pub(super) fn send(&mut self, route: Route, to: SocketAddr, bytes: &[u8]) -> io::Result<usize> {
+        let (ip, main) = (self.address.ip(), SockRef::from(&self.socket));
+        let to = SocketAddr::new(in_family_of(ip, to.ip()), to.port());
+        let socket = match (route, &mut self.second) {
+            (Route::Routed, _) => return main.send_to(bytes, &to.into()),
+            (Route::NewPort, _) => return open(SocketAddr::new(ip, 0), 0)?.send_to(bytes, to),
+            (Route::Advertised, _) => main,
+            (Route::SecondPort, Some(second)) => SockRef::from(&*second),
+            (Route::SecondPort, none) => SockRef::from(&*none.insert(open(SocketAddr::new(ip, 0), 0)?)),
+        };
+        let (to, buffers) = (to.into(), [IoSlice::new(bytes)]);
+        let Some(source) = &self.source else { return socket.send_to(bytes, &to) };
+        socket.sendmsg(&MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(source), 0)
+    }
+}
+
+fn open(address: SocketAddr, receive_buffer: usize) -> io::Result<UdpSocket> {
+    let socket = NewSocket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+    socket.set_nonblocking(true)?;
+    // The kernel may grant less.
+    let _ = socket.set_recv_buffer_size(receive_buffer);
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        socket.set_only_v6(false)?;
+    }
+    socket.bind(&address.into())?;
+    Ok(socket.into())
+}
+
+/// An IPv6 socket takes IPv4 addresses in their mapped form.
+fn in_family_of(socket: IpAddr, ip: IpAddr) -> IpAddr {
+    match ip {
+        IpAddr::V4(ip) if socket.is_ipv6() => ip.to_ipv6_mapped().into(),
+        _ => ip,
+    }
+}
+
+/// Returns Linux's control message with a source address and no interface: see cmsg(3), ip(7) and RFC 3542.
+fn packet_info(source: IpAddr) -> Vec<u8> {
+    // Level and type.
+    const IP_PKTINFO: [i32; 2] = [0, 8];
+    const IPV6_PKTINFO: [i32; 2] = [41, 50];
+    let (kind, data) = match source {
+        IpAddr::V4(ip) => (IP_PKTINFO, [[0; 4], ip.octets(), [0; 4]].concat()),
+        IpAddr::V6(ip) => (IPV6_PKTINFO, [&ip.octets()[..], &[0; 4]].concat()),
+    };
+    let len = size_of::<usize>() + size_of_val(&kind) + data.len();
+    [&len.to_ne_bytes()[..], kind.map(i32::to_ne_bytes).as_flattened(), &data].concat()
+}

@@ -1,0 +1,96 @@
+//! Anti-entropy: two members find the owners of which one has a newer state.
+//!
+//! ```text
+//!   A: Digest    B: Buckets, if its digest differs    A: Have for those that differ, List    B: Have
+//! ```
+
+use std::net::SocketAddr;
+
+use gossip_core::Instant;
+use rand::Rng as _;
+
+use super::{Replicator, View};
+use crate::state::store::fingerprint;
+use crate::state::wire::{BITS_MAX, Head, Message};
+
+/// Most heads in one list.
+const HEADS_MAX: usize = 1024;
+
+/// Expected number of members that greet one of which they only heard.
+const GREETERS: u32 = 3;
+
+impl Replicator {
+    pub(super) fn advance_digests(&mut self, view: View<'_>) -> Option<Instant> {
+        let next = view.now + view.node.config().probe_interval;
+        if self.is_unused() {
+            (self.next_digest, self.successor) = (None, None);
+        } else if *self.next_digest.get_or_insert(next) <= view.now {
+            self.next_digest = Some(next);
+            self.store.sweep(view.now, view.node);
+            if let Some(peer) = self.peers(view).next() {
+                self.send_digest(view, peer);
+            }
+        }
+        self.next_digest
+    }
+
+    /// Offers a comparison to a member that is new or back, so that it need not wait for one.
+    pub(super) fn greet(&mut self, view: View<'_>, member: SocketAddr, has_met: bool) {
+        if has_met || self.rng.next_u32() % view.node.live_members().max(1) < GREETERS {
+            self.send_digest(view, member);
+        }
+    }
+
+    fn send_digest(&mut self, view: View<'_>, to: SocketAddr) {
+        if self.heads(view).next().is_some() {
+            self.send(view, to, &Message::Digest(self.digests(view, 0)[0]));
+        }
+    }
+
+    pub(super) fn on_digest(&mut self, view: View<'_>, from: SocketAddr, digest: u64) {
+        if self.digests(view, 0) != [digest] {
+            // About four owners in a bucket.
+            let bits = (self.heads(view).count() / 4).max(1).ilog2().min(BITS_MAX.into()) as u8;
+            let digests = self.digests(view, bits).into_iter().map(|digest| digest as u32);
+            self.send(view, from, &Message::Buckets(digests.collect()));
+        }
+    }
+
+    pub(super) fn on_buckets(&mut self, view: View<'_>, from: SocketAddr, theirs: &[u32]) {
+        let bits = theirs.len().trailing_zeros() as u8;
+        let pairs = self.digests(view, bits).into_iter().zip(theirs).enumerate();
+        let buckets = pairs.map(|(bucket, (own, &theirs))| u64::from(own as u32 != theirs) << bucket).sum();
+        if buckets != 0 {
+            self.send(view, from, &Message::List { bits, buckets });
+            self.list(view, from, bits, buckets);
+        }
+    }
+
+    /// Announces the states in some buckets. One without room is named only to its owner, who may have to outbid it.
+    pub(super) fn list(&mut self, view: View<'_>, to: SocketAddr, bits: u8, buckets: u64) {
+        let held = self.states(view.node).filter(|(head, entries)| entries.is_some() || head.owner == to);
+        let sorted = held.map(|(head, _)| (fingerprint(&head, bits).0, head));
+        let mut heads: Vec<_> = sorted.filter(|&(bucket, _)| buckets >> bucket & 1 == 1).collect();
+        if heads.len() > HEADS_MAX {
+            // Whole buckets, so that the next comparison is smaller.
+            heads.sort_by_key(|&(bucket, _)| bucket);
+            let first = self.rng.next_u32() as usize % heads.len();
+            heads.rotate_left(first);
+        }
+        for (_, head) in heads.into_iter().take(HEADS_MAX) {
+            self.send(view, to, &Message::Have { head, is_news: false });
+        }
+    }
+
+    fn heads(&self, view: View<'_>) -> impl Iterator<Item = Head> {
+        self.own.iter().map(|own| own.head).chain(self.store.settled(view.node))
+    }
+
+    fn digests(&self, view: View<'_>, bits: u8) -> Vec<u64> {
+        let mut digests = vec![0; 1 << bits];
+        for (bucket, fingerprint) in self.heads(view).map(|head| fingerprint(&head, bits)) {
+            digests[bucket] ^= fingerprint;
+        }
+        digests
+    }
+}

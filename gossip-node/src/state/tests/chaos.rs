@@ -1,0 +1,140 @@
+//! Random writes under random faults. `HEARSAY_STATE_SEEDS=0..3000` chooses other seeds.
+
+use std::panic::catch_unwind;
+use std::time::Duration;
+
+use bytes::Bytes;
+use gossip_core::{Command, Input};
+use rand::RngExt as _;
+
+use super::world::World;
+use crate::Error;
+use crate::state::own::Changes;
+
+const MS: fn(u64) -> Duration = Duration::from_millis;
+
+#[test]
+fn after_faults_all_hold_the_last_states_and_no_deleted_key_returns() {
+    let range = std::env::var("HEARSAY_STATE_SEEDS").unwrap_or_else(|_| "0..40".to_owned());
+    let (first, end) = range.split_once("..").expect("HEARSAY_STATE_SEEDS is FIRST..END");
+    let seeds = first.parse::<u64>().unwrap()..end.parse().unwrap();
+    assert!(!seeds.is_empty(), "HEARSAY_STATE_SEEDS has no seed");
+    let failed: Vec<_> = seeds.filter(|&seed| catch_unwind(|| run(seed)).is_err()).collect();
+    assert!(failed.is_empty(), "failed seeds: {failed:?}");
+}
+
+fn run(seed: u64) {
+    let size = 2 + seed as usize % 8;
+    let mut world = World::new(seed, size);
+    let rng = &mut world.rng;
+    world.config.datagram_max = if rng.random_bool(0.3) { 512 } else { 1200 };
+    world.config.tombstone_lifetime = Duration::from_secs(if rng.random_bool(0.3) { 10 } else { 3600 });
+    world.config.datagrams_per_second_max = if rng.random_bool(0.1) { 100 } else { 0 };
+    for host in &mut world.hosts[1..] {
+        host.is_old = rng.random_bool(0.05);
+        host.memory = if rng.random_bool(0.1) { rng.random_range(0..100_000) } else { host.memory };
+    }
+    (0..size.div_ceil(2)).for_each(|host| world.start(host, &[0]));
+    for step in 0..120 {
+        act(&mut world, step);
+        let longest = [2, 50, 600, 3_000][world.rng.random_range(0..4)];
+        let pause = world.rng.random_range(0..longest);
+        world.run(MS(pause));
+    }
+
+    (world.loss, world.duplication, world.jitter) = (0.0, 0.0, MS(0));
+    world.blocked.clear();
+    for host in 0..size {
+        // This also replaces a process that has left.
+        if world.hosts[host]
+            .process
+            .as_ref()
+            .is_none_or(|it| !it.node.member(&it.node.local()).unwrap().state.is_live())
+        {
+            world.start(host, &[0]);
+        }
+        world.input(host, Input::Command(Command::Join { seeds: (0..size).map(super::world::address).collect() }));
+    }
+    world.settle(MS(500));
+    world.run(MS(40_000));
+    assert_eq!(world.behind(), None, "it lasts");
+    check_rest(&mut world);
+}
+
+/// Only a lack of memory excuses a missing state, and members that agree send only digests.
+fn check_rest(world: &mut World) {
+    let size = world.hosts.len();
+    for reader in 0..size {
+        let replicator = &world.process(reader).replicator;
+        assert!(replicator.counters().contains(&("state_messages_invalid", 0)), "at {reader}");
+        for (head, _) in replicator.states(&world.process(reader).node).filter(|(_, entries)| entries.is_none()) {
+            assert!(replicator.memory() + 1024 + head.size as usize > world.hosts[reader].memory, "{reader}: {head:?}");
+        }
+    }
+    if world.hosts.iter().all(|host| host.memory > 1 << 20) {
+        world.traffic = (0, 0);
+        world.run(MS(5_000));
+        assert!(world.traffic.1 <= 5 * size * 10, "{:?}", world.traffic);
+    }
+}
+
+fn act(world: &mut World, step: usize) {
+    let size = world.hosts.len();
+    let (host, other) = (world.rng.random_range(0..size), world.rng.random_range(0..size));
+    let writes = world.hosts[host].process.is_some() && !world.hosts[host].is_old;
+    match world.rng.random_range(0..100) {
+        0..60 if writes => write(world, host, step),
+        60..64 if writes => churn(world, host, step),
+        0..64 => world.start(host, &[other, 0]),
+        64..68 => {
+            // A machine without a battery starts at the same time again, and others are simply wrong.
+            let wall = [1 << 60, (1 << 60) - world.now.as_nanos(), 1 << 59, 1 << 61][world.rng.random_range(0..4)];
+            world.hosts[host].wall = wall;
+            world.start(host, &[other]);
+        }
+        68..70 => world.hosts[host].process = None,
+        70..72
+            if world.hosts[host]
+                .process
+                .as_ref()
+                .is_some_and(|it| it.node.member(&it.node.local()).unwrap().state.is_live()) =>
+        {
+            world.input(host, Input::Command(Command::Leave));
+        }
+        70..80 => {
+            world.loss = [0.0, 0.0, 0.1, 0.3, 0.6][world.rng.random_range(0..5)];
+            world.duplication = if world.rng.random_bool(0.3) { 0.2 } else { 0.0 };
+            world.jitter = MS([0, 5, 100, 700][world.rng.random_range(0..4)]);
+        }
+        80..85 => {
+            let side: Vec<bool> = (0..size).map(|_| world.rng.random()).collect();
+            let pairs = (0..size).flat_map(|from| (0..size).map(move |to| (from, to)));
+            world.blocked.extend(pairs.filter(|&(from, to)| side[from] != side[to]));
+        }
+        85..90 => _ = world.blocked.insert((host, other)),
+        _ => world.blocked.clear(),
+    }
+}
+
+/// Each value is unique, so a deleted or replaced one cannot return unnoticed.
+fn write(world: &mut World, host: usize, step: usize) {
+    let mut changes = Changes::new();
+    for _ in 0..world.rng.random_range(1..4) {
+        let number = world.rng.random_range(0..10);
+        let key = if number == 0 { "k".repeat(255) } else { format!("key {number}") };
+        let longest = [10, 10, 300, 3_000, 30_000][world.rng.random_range(0..5)];
+        let value = format!("{step}/{number};").repeat(1 + world.rng.random_range(0..longest) / 6);
+        changes.insert(key, world.rng.random_bool(0.7).then(|| value.into()));
+    }
+    assert!(matches!(world.update(host, &changes), Ok(_) | Err(Error::StateTooLarge { .. })));
+}
+
+/// Sets and deletes so many keys that the owner soon begins a new epoch.
+fn churn(world: &mut World, host: usize, step: usize) {
+    for value in [Some(Bytes::new()), None] {
+        let changes = (0..70).map(|number| (format!("{step}-{number}"), value.clone())).collect();
+        assert!(matches!(world.update(host, &changes), Ok(_) | Err(Error::StateTooLarge { .. })));
+        let pause = world.rng.random_range(0..20);
+        world.run(MS(pause));
+    }
+}

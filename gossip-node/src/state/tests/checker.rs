@@ -1,0 +1,93 @@
+//! Readers may see only states that the owner has had, and none that is older than one they saw before.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use gossip_core::Node;
+
+use super::world::host_of;
+use crate::state::log::Entries;
+use crate::state::own::Changes;
+use crate::state::replicator::Replicator;
+use crate::state::wire::Head;
+
+pub(super) type Contents = BTreeMap<String, Bytes>;
+
+#[derive(Default)]
+struct Owner {
+    /// All states so far, each with the number of its process.
+    history: Vec<(usize, Contents)>,
+    /// Highest life of the former processes and of the running one.
+    lives: (Option<u32>, u32),
+    /// A process had members while its life was not above that of a former one, so they could not tell which is later.
+    is_ambiguous: bool,
+}
+
+pub(super) struct Checker {
+    /// For members that lie.
+    pub(super) is_off: bool,
+    owners: Vec<Owner>,
+    /// By reader and owner, what was seen last and its place in the history.
+    seen: BTreeMap<(usize, usize), (Head, usize)>,
+}
+
+impl Checker {
+    pub(super) fn new(size: usize) -> Self {
+        Self { is_off: false, owners: (0..size).map(|_| Owner::default()).collect(), seen: BTreeMap::new() }
+    }
+
+    pub(super) fn contents(entries: &Entries) -> Contents {
+        entries.iter().filter_map(|(key, entry)| Some((key.to_string(), entry.value.clone()?))).collect()
+    }
+
+    pub(super) fn last(&self, owner: usize) -> &Contents {
+        &self.owners[owner].history.last().unwrap().1
+    }
+
+    pub(super) fn on_start(&mut self, host: usize) {
+        let Owner { history, lives, .. } = &mut self.owners[host];
+        *lives = (history.last().and(lives.0.max(Some(lives.1))), 0);
+        history.push((history.last().map_or(0, |(process, _)| process + 1), Contents::new()));
+        self.seen.retain(|&(reader, _), _| reader != host);
+    }
+
+    pub(super) fn on_update(&mut self, host: usize, changes: &Changes) {
+        let history = &mut self.owners[host].history;
+        let (process, mut contents) = history.last().unwrap().clone();
+        for (key, value) in changes.clone() {
+            match value {
+                Some(value) => contents.insert(key, value),
+                None => contents.remove(&key),
+            };
+        }
+        history.push((process, contents));
+    }
+
+    pub(super) fn on_forgotten(&mut self, reader: usize, owner: usize) {
+        self.seen.remove(&(reader, owner));
+    }
+
+    pub(super) fn on_member(&mut self, node: &Node<SocketAddr>) {
+        let owner = &mut self.owners[host_of(node.local())];
+        owner.lives.1 = node.member(&node.local()).unwrap().life();
+        owner.is_ambiguous |= node.live_members() > 1 && Some(owner.lives.1) <= owner.lives.0;
+    }
+
+    pub(super) fn on_change(&mut self, reader: usize, node: &Node<SocketAddr>, replicator: &Replicator) {
+        for (head, entries) in replicator.states(node).filter(|_| !self.is_off) {
+            let owner = host_of(head.owner);
+            let before = self.seen.get(&(reader, owner)).copied();
+            let Some(entries) = entries.filter(|_| before.is_none_or(|(known, _)| known != head)) else { continue };
+            let Owner { history, is_ambiguous, .. } = &self.owners[owner];
+            let (contents, first) = (Self::contents(entries), before.map_or(0, |(_, place)| place));
+            let is_it = |&place: &usize| history[place].1 == contents;
+            let of_former_process = (0..first).filter(|&place| *is_ambiguous && history[place].0 < history[first].0);
+            let Some(place) = (first..history.len()).chain(of_former_process).find(is_it) else {
+                let fault = if (0..first).any(|place| is_it(&place)) { "an older state" } else { "a mixture" };
+                panic!("{reader} sees {fault} of {owner}: {head:?} after {before:?}");
+            };
+            self.seen.insert((reader, owner), (head, place));
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The replicator beside real cores, in virtual time.
+
+mod chaos;
+mod checker;
+mod wire;
+mod world;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::own::Changes;
+use crate::Error;
+use world::World;
+
+const MS: fn(u64) -> Duration = Duration::from_millis;
+
+/// Starts all hosts but the last `late`, each with `keys` keys.
+fn settled(size: usize, late: usize, keys: usize) -> World {
+    let mut world = World::new(1, size);
+    for host in 0..size - late {
+        world.start(host, &[0]);
+        let changes = (0..keys).map(|key| (format!("service/{key:03}"), Some(Bytes::from("10.0.0.1:8080"))));
+        world.update(host, &changes.collect()).unwrap();
+    }
+    world.run(MS(10_000));
+    assert_eq!(world.behind(), None);
+    world
+}
+
+#[test]
+fn a_cluster_without_state_sends_nothing_about_it() {
+    let mut world = settled(5, 0, 0);
+    world.set(1, "absent", None);
+    world.start(2, &[0]);
+    world.run(MS(60_000));
+    assert_eq!(world.traffic, (0, 0));
+}
+
+#[test]
+fn a_change_takes_a_few_hops_and_an_idle_member_sends_one_digest_a_second() {
+    let mut world = settled(30, 0, 5);
+    world.traffic = (0, 0);
+    world.run(MS(10_000));
+    assert_eq!(world.traffic, (30 * 10, 30 * 10 * 10));
+    let change = |host| {
+        world.set(host, "load", Some("high".into()));
+        let took = world.settle(MS(1));
+        world.run(MS(200));
+        took
+    };
+    assert_eq!((0..30).map(change).max(), Some(MS(4)));
+}
+
+#[test]
+fn a_latecomer_pays_for_all_state_once_and_a_member_that_was_away_for_the_difference() {
+    let mut world = settled(11, 1, 100);
+    let cost = |world: &mut World| {
+        world.traffic = (0, 0);
+        (world.settle(MS(10)), world.traffic.1)
+    };
+    world.start(10, &[0]);
+    assert_eq!(cost(&mut world), (MS(10), 29_280), "keys and values have 24,000 bytes");
+
+    world.blocked.extend((0..10).flat_map(|host| [(host, 10), (10, host)]));
+    world.run(MS(30_000));
+    assert_eq!(world.seen(3, 4).map(|seen| seen.len()), Some(100));
+    world.set(3, "service/007", None);
+    world.set(4, "service/008", Some("moved".into()));
+    world.run(MS(1_000));
+    world.blocked.clear();
+    assert_eq!(cost(&mut world), (MS(840), 374));
+}
+
+#[test]
+fn a_large_state_arrives_although_it_changes_faster_than_it_travels() {
+    let mut world = settled(2, 1, 0);
+    world.set(0, "large", Some(vec![7; 60_000].into()));
+    (world.loss, world.jitter) = (0.1, MS(100));
+    world.start(1, &[0]);
+    let has_arrived = |beat: &usize| {
+        world.set(0, "heartbeat", Some(beat.to_string().into()));
+        world.run(MS(10));
+        world.seen(1, 0).unwrap().contains_key("large")
+    };
+    assert_eq!((0..1_000).find(has_arrived), Some(339));
+}
+
+#[test]
+fn deleted_keys_do_not_pile_up() {
+    let mut world = settled(3, 0, 1);
+    for number in 0..1_000 {
+        for value in [Some(Bytes::new()), None] {
+            world.set(0, &format!("job/{number}"), value);
+            world.run(MS(5));
+            assert!(world.process(1).replicator.memory() < 20_000);
+        }
+    }
+    world.settle(MS(100));
+}
+
+#[test]
+fn a_state_without_room_is_reported_and_fetched_when_there_is_room() {
+    let mut world = settled(3, 1, 0);
+    (0..2).for_each(|host| world.set(host, "blob", Some(vec![0; 6_000].into())));
+    world.hosts[2].memory = 10_000;
+    world.start(2, &[0]);
+    world.run(MS(10_000));
+    let [held, missing] = if world.seen(2, 0).is_some() { [0, 1] } else { [1, 0] };
+    assert_eq!((world.seen(2, held).map(|seen| seen.len()), world.seen(2, missing)), (Some(1), None));
+    world.traffic = (0, 0);
+    world.run(MS(10_000));
+    assert_eq!(world.traffic, (30, 300), "only digests");
+
+    world.hosts[held].process = None;
+    world.run(MS(30_000));
+    assert_eq!(world.seen(2, missing).map(|seen| seen.len()), Some(1));
+}
+
+#[test]
+fn an_update_beyond_a_limit_changes_nothing() {
+    let mut world = settled(1, 0, 0);
+    world.set(0, "k", Some(vec![0; 65_535].into()));
+    let mut refused = |keys: Vec<String>| {
+        let changes: Changes = keys.into_iter().map(|key| (key, Some(Bytes::new()))).collect();
+        world.update(0, &changes).unwrap_err()
+    };
+    assert!(matches!(refused(vec!["a".into()]), Error::StateTooLarge { len: 65_537, max: 65_536 }));
+    assert!(
+        refused((0..10_001).map(|key| key.to_string()).chain(["k".into()]).collect()).to_string().contains("10000")
+    );
+    for key in ["", "a\n", &"k".repeat(256)] {
+        assert!(matches!(refused(vec!["k".into(), key.into()]), Error::Config { key: "key", .. }), "{key:?}");
+    }
+    assert_eq!(world.seen(0, 0).unwrap()["k"].len(), 65_535);
+}

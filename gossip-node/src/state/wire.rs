@@ -1,0 +1,260 @@
+//! Messages about state. A datagram holds several, each after its kind. `v` is a varint.
+//!
+//! ```text
+//!   1 Digest    u64
+//!   2 Buckets   bits u8, 2^bits digests u32
+//!   3 List      bits u8, a bit for each bucket u64
+//!   4 Have      flags u8 (1 = news), head
+//!   5 Want      owner's address, epoch, version v
+//!   6 Segment   flags u8 (1 = news, 2 = last), head, from v, to v, count v, records
+//!
+//!   head        owner's address, epoch, version v, size v
+//!   epoch       life v, number u64
+//!   record      distance from the previous version v, then 0, key, value | 1, key (deleted) | 2, more of the value
+//! ```
+//! Keys and values follow their length as a varint. Reading ends at a message that is unknown or invalid.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::{BufMut as _, Bytes};
+use gossip_core::wire::{Reader, Writer};
+
+/// Longest key, bytes.
+pub(crate) const KEY_MAX: usize = 255;
+
+/// Most bytes of key and value in one record. With it a segment fits into the shortest datagram.
+pub(super) const CHUNK_LEN: usize = 256;
+
+/// Log2 of the greatest number of buckets.
+pub(super) const BITS_MAX: u8 = 6;
+
+/// Highest version that is accepted, so that sums of versions cannot overflow.
+const VERSION_MAX: u64 = 1 << 56;
+
+const NEWS: u8 = 1;
+const LAST: u8 = 2;
+
+/// A higher epoch replaces all keys. Within one, each record has a higher version.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Epoch {
+    /// At least the owner's life as a member.
+    pub(super) life: u32,
+    pub(super) number: u64,
+}
+
+/// Epoch and version. It is greater for a newer state.
+pub(super) type Rank = (Epoch, u64);
+
+/// Identifies one state that an owner has had.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Head {
+    pub(super) owner: SocketAddr,
+    pub(super) epoch: Epoch,
+    pub(super) version: u64,
+    /// Memory that the state takes, as `Log::size` counts it.
+    pub(super) size: u32,
+}
+
+impl Head {
+    pub(super) const fn rank(&self) -> Rank {
+        (self.epoch, self.version)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Record {
+    Set(Arc<str>, Bytes),
+    Delete(Arc<str>),
+    /// Continues the value of the record with the previous version.
+    More(Bytes),
+}
+
+/// The records of a state whose versions are above `from` and at most `to`, except those that later ones replaced.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Segment {
+    pub(super) head: Head,
+    pub(super) from: u64,
+    pub(super) to: u64,
+    pub(super) records: Vec<(u64, Record)>,
+    /// The receiver is to pass the change on.
+    pub(super) is_news: bool,
+    /// The response to a `Want` ends here.
+    pub(super) is_last: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Message {
+    /// Digest of all heads that the sender holds.
+    Digest(u64),
+    /// The same by bucket, in response to a digest that differs.
+    Buckets(Vec<u32>),
+    /// Asks for the heads in some buckets.
+    List {
+        bits: u8,
+        buckets: u64,
+    },
+    Have {
+        head: Head,
+        is_news: bool,
+    },
+    /// Asks for the records after a version.
+    Want {
+        owner: SocketAddr,
+        after: Rank,
+    },
+    Segment(Segment),
+}
+
+impl Message {
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        match self {
+            Self::Digest(digest) => {
+                out.put_u8(1);
+                out.put_u64(*digest);
+            }
+            Self::Buckets(digests) => {
+                out.extend([2, digests.len().trailing_zeros() as u8]);
+                out.extend(digests.iter().flat_map(|digest| digest.to_be_bytes()));
+            }
+            Self::List { bits, buckets } => {
+                out.extend([3, *bits]);
+                out.put_u64(*buckets);
+            }
+            Self::Have { head, is_news } => {
+                out.extend([4, u8::from(*is_news)]);
+                put_head(&mut out, head);
+            }
+            Self::Want { owner, after } => {
+                out.put_u8(5);
+                put_position(&mut out, owner, *after);
+            }
+            Self::Segment(segment) => put_segment(&mut out, segment),
+        }
+        out
+    }
+
+    pub(super) fn read(reader: &mut Reader<'_>) -> Option<Self> {
+        let bits = |reader: &mut Reader<'_>| reader.u8().filter(|&bits| bits <= BITS_MAX);
+        Some(match reader.u8()? {
+            1 => Self::Digest(reader.u64()?),
+            2 => Self::Buckets((0..1 << bits(reader)?).map(|_| reader.u32()).collect::<Option<_>>()?),
+            3 => Self::List { bits: bits(reader)?, buckets: reader.u64()? },
+            4 => Self::Have { is_news: reader.u8().filter(|&flags| flags <= NEWS)? == NEWS, head: read_head(reader)? },
+            5 => Self::Want { owner: reader.address()?, after: read_rank(reader)? },
+            6 => Self::Segment(read_segment(reader)?),
+            _ => return None,
+        })
+    }
+}
+
+impl Record {
+    /// Returns its length on the wire, at this distance from the previous version.
+    pub(super) fn len(&self, distance: u64) -> usize {
+        let varint = |value: u64| (value | 1).ilog2() as usize / 7 + 1;
+        self.parts().1.into_iter().flatten().map(|part| varint(part.len() as u64) + part.len()).sum::<usize>()
+            + varint(distance)
+            + 1
+    }
+
+    /// Returns its kind, its key and its value.
+    fn parts(&self) -> (u8, [Option<&[u8]>; 2]) {
+        match self {
+            Self::Set(key, value) => (0, [Some(key.as_bytes()), Some(value)]),
+            Self::Delete(key) => (1, [Some(key.as_bytes()), None]),
+            Self::More(value) => (2, [None, Some(value)]),
+        }
+    }
+}
+
+fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>) -> Option<()>) {
+    let mut buffer = [0; 32];
+    let mut writer = Writer::new(&mut buffer);
+    write(&mut writer).expect("an address or a number is shorter");
+    out.put_slice(writer.written());
+}
+
+fn put_varint(out: &mut Vec<u8>, value: u64) {
+    put(out, |writer| writer.varint(value));
+}
+
+fn put_position(out: &mut Vec<u8>, owner: &SocketAddr, (epoch, version): Rank) {
+    put(out, |writer| writer.address(owner));
+    put_varint(out, epoch.life.into());
+    out.put_u64(epoch.number);
+    put_varint(out, version);
+}
+
+fn put_head(out: &mut Vec<u8>, head: &Head) {
+    put_position(out, &head.owner, head.rank());
+    put_varint(out, head.size.into());
+}
+
+fn put_segment(out: &mut Vec<u8>, segment: &Segment) {
+    out.extend([6, (u8::from(segment.is_news) * NEWS) | (u8::from(segment.is_last) * LAST)]);
+    put_head(out, &segment.head);
+    for number in [segment.from, segment.to, segment.records.len() as u64] {
+        put_varint(out, number);
+    }
+    let mut previous = segment.from;
+    for (version, record) in &segment.records {
+        put_varint(out, version - std::mem::replace(&mut previous, *version));
+        let (kind, parts) = record.parts();
+        out.put_u8(kind);
+        for part in parts.into_iter().flatten() {
+            put_varint(out, part.len() as u64);
+            out.put_slice(part);
+        }
+    }
+}
+
+fn read_version(reader: &mut Reader<'_>) -> Option<u64> {
+    reader.varint().filter(|&version| version <= VERSION_MAX)
+}
+
+fn read_rank(reader: &mut Reader<'_>) -> Option<Rank> {
+    Some((Epoch { life: reader.varint32()?, number: reader.u64()? }, read_version(reader)?))
+}
+
+fn read_head(reader: &mut Reader<'_>) -> Option<Head> {
+    let (owner, (epoch, version)) = (reader.address()?, read_rank(reader)?);
+    Some(Head { owner, epoch, version, size: reader.varint32()? })
+}
+
+fn read_segment(reader: &mut Reader<'_>) -> Option<Segment> {
+    let (flags, head) = (reader.u8().filter(|&flags| flags <= NEWS | LAST)?, read_head(reader)?);
+    let from = read_version(reader)?;
+    let to = read_version(reader).filter(|to| (from..=head.version).contains(to))?;
+    let (mut version, mut records) = (from, Vec::new());
+    for _ in 0..reader.varint()? {
+        version += read_version(reader).filter(|distance| (1..=to - version).contains(distance))?;
+        records.push((version, read_record(reader)?));
+    }
+    Some(Segment { head, from, to, records, is_news: flags & NEWS != 0, is_last: flags & LAST != 0 })
+}
+
+fn read_record(reader: &mut Reader<'_>) -> Option<Record> {
+    let kind = reader.u8().filter(|&kind| kind <= 2)?;
+    if kind == 2 {
+        return Some(Record::More(Bytes::copy_from_slice(reader.string(CHUNK_LEN)?)));
+    }
+    let key = str::from_utf8(reader.string(KEY_MAX)?).ok().filter(|key| is_key(key))?;
+    if kind == 1 {
+        return Some(Record::Delete(key.into()));
+    }
+    Some(Record::Set(key.into(), Bytes::copy_from_slice(reader.string(CHUNK_LEN - key.len())?)))
+}
+
+pub(super) fn is_key(text: &str) -> bool {
+    (1..=KEY_MAX).contains(&text.len()) && !text.contains(char::is_control)
+}
+
+/// Checks that reading accepts only what writing produces. Returns the number of messages.
+#[cfg(any(test, fuzzing))]
+pub(super) fn check(bytes: &[u8]) -> usize {
+    let mut reader = Reader::new(bytes);
+    let messages: Vec<Vec<u8>> = std::iter::from_fn(|| Some(Message::read(&mut reader)?.to_bytes())).collect();
+    assert!(bytes.starts_with(&messages.concat()), "{bytes:?}");
+    messages.len()
+}

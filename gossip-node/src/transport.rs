@@ -1,0 +1,61 @@
+//! The interface of a replaceable datagram transport.
+
+use std::io;
+use std::net::SocketAddr;
+use std::task::{Context, Poll};
+
+use crate::MemoryNetwork;
+
+/// Carries an agent's datagrams in place of its UDP socket: see [`Builder::transport`](crate::Builder::transport).
+///
+/// Datagrams may be lost, repeated and reordered, but not cut or joined. They have up to
+/// [`datagram_max`](gossip_core::Config::datagram_max) bytes, and 32 more behind address translation. Each must arrive
+/// with the [`address`](Self::address) of its sender. The agent calls these methods from its task, so none may block.
+/// It uses tokio's clock. Long messages still use TCP, unless it has a [`memory_network`](Self::memory_network).
+///
+/// ```
+/// use std::io;
+/// use std::net::SocketAddr;
+/// use std::task::{Context, Poll};
+///
+/// use tokio::io::ReadBuf;
+/// use tokio::net::UdpSocket;
+///
+/// /// A socket that the program has set up itself.
+/// struct Prepared(UdpSocket, SocketAddr);
+///
+/// impl gossip_node::Transport for Prepared {
+///     fn address(&self) -> SocketAddr {
+///         self.1
+///     }
+///
+///     fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
+///         self.0.try_send_to(datagram, to).map(drop)
+///     }
+///
+///     fn poll_receive(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<(usize, SocketAddr)>> {
+///         let mut buffer = ReadBuf::new(buffer);
+///         self.0.poll_recv_from(cx, &mut buffer).map_ok(|from| (buffer.filled().len(), from))
+///     }
+/// }
+/// ```
+pub trait Transport: Send + 'static {
+    /// Returns the address at which the other members reach this one.
+    fn address(&self) -> SocketAddr;
+
+    /// Sends a datagram, or drops it.
+    ///
+    /// # Errors
+    /// The datagram counts as lost. The agent logs all errors but [`io::ErrorKind::WouldBlock`].
+    fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()>;
+
+    /// Writes the next datagram into `buffer`, and returns its length and its sender. The agent logs an error, and
+    /// tries again after 100 ms.
+    fn poll_receive(&mut self, context: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<(usize, SocketAddr)>>;
+
+    /// Returns the network that carries long messages in place of TCP. A transport that wraps a
+    /// [`MemoryTransport`](crate::MemoryTransport) should pass this call on.
+    fn memory_network(&self) -> Option<MemoryNetwork> {
+        None
+    }
+}

@@ -1,0 +1,49 @@
+//! Tests that need neither Unix nor other loopback addresses than 127.0.0.1. Most run in memory, with a paused clock.
+
+mod api;
+#[cfg(feature = "long-messages")]
+mod long;
+mod sockets;
+mod state;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use gossip_node::{Agent, Builder, MemoryNetwork, State};
+use tokio::time::{sleep, timeout};
+
+const S: fn(u64) -> Duration = Duration::from_secs;
+
+fn address(number: u8) -> SocketAddr {
+    ([10, 0, 0, number], 7400).into()
+}
+
+/// Returns the builder of the agent `nNUMBER`, which joins through `n1`.
+fn builder(network: &MemoryNetwork, number: u8) -> Builder {
+    Agent::builder().name(format!("n{number}")).transport(network.bind(address(number)).unwrap()).join(address(1))
+}
+
+async fn cluster<const SIZE: usize>(network: &MemoryNetwork, adjust: impl Fn(Builder) -> Builder) -> [Agent; SIZE] {
+    let mut agents = Vec::new();
+    for number in 1..=SIZE as u8 {
+        agents.push(adjust(builder(network, number)).start().await.unwrap().0);
+    }
+    sleep(S(5)).await;
+    for agent in &agents {
+        assert_eq!(alive(agent).await, SIZE);
+    }
+    agents.try_into().unwrap()
+}
+
+async fn alive(agent: &Agent) -> usize {
+    agent.members().await.unwrap().iter().filter(|member| member.state == State::Alive).count()
+}
+
+async fn until(what: &str, done: impl AsyncFn() -> bool) {
+    let waiting = async {
+        while !done().await {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    assert!(timeout(S(60), waiting).await.is_ok(), "not within a minute: {what}");
+}
