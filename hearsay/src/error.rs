@@ -28,6 +28,9 @@ pub(crate) enum Error {
     /// The answer did not come, or did not come to its end.
     #[error("{0}")]
     Lost(String),
+    /// A long message may or may not have been delivered.
+    #[error("{0}")]
+    Unconfirmed(String),
     /// The command has printed why it failed.
     #[error("")]
     Reported,
@@ -47,6 +50,7 @@ impl Error {
             Self::Failed(_) | Self::Lost(_) | Self::Reported => 1.into(),
             Self::Usage(_) => 2.into(),
             Self::NoAgent(_) | Self::NoServer(..) => 3.into(),
+            Self::Unconfirmed(_) => 4.into(),
             Self::Closed => ExitCode::SUCCESS,
         }
     }

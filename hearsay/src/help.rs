@@ -15,9 +15,9 @@ const TOPICS: [(&str, &[&str]); 7] = [
     ("Run jobs on hosts", &["exec", "put", "get", "reboot", "job", "history", "stats"]),
     ("Update software on hosts", &["update", "health", "artifact"]),
     ("Set up a server and its hosts", &["demo", "server", "login", "host", "account", "token"]),
-    ("Run an agent", &["agent", "keygen", "join", "leave", "reload", "tags"]),
+    ("Run an agent", &["agent", "keygen", "join", "leave", "reload", "tags", "state"]),
     ("Inspect the cluster", &["members", "info", "counters", "watch", "page", "remove"]),
-    ("Send and handle messages", &["event", "query", "send", "on"]),
+    ("Send and handle messages", &["event", "query", "send", "receive", "on"]),
     ("Other commands", &["completions", "help"]),
 ];
 

@@ -131,7 +131,9 @@ impl clap::Args for Sources {
                 "join" => value.action(ArgAction::Append),
                 "tags" => value.action(ArgAction::Append).alias("tag"),
                 "serf_config" => value.action(ArgAction::Append).value_name("FILE_OR_DIR"),
-                "serf_keys" | "leave_on_terminate" => value.num_args(0..=1).default_missing_value("true"),
+                "serf_keys" | "leave_on_terminate" | "long_messages" => {
+                    value.num_args(0..=1).default_missing_value("true")
+                }
                 _ => value,
             }
         });

@@ -39,8 +39,11 @@ pub(crate) use url::Url;
 /// Longest time that an agent may take until it begins to answer. To join or leave takes it 5 s at most.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// The same for a part of a file, which has to travel first.
+/// The same for a part of a file or a long message, which has to travel first.
 const PATIENCE_PUT: Duration = Duration::from_secs(60);
+
+pub(crate) const LONG_MESSAGES: &str = "/api/long-messages";
+pub(crate) const TAKE_MESSAGE: &str = "/api/long-messages/take";
 
 const JSON: Header<'_> = ("accept", "application/json");
 
@@ -182,7 +185,11 @@ impl Client {
         }
         if method != "GET" {
             let is_file = method == "PUT" && matches!(self, Self::Server(_));
-            let kind = if is_file { "application/octet-stream" } else { "application/json" };
+            let kind = if is_file || path.starts_with(LONG_MESSAGES) {
+                "application/octet-stream"
+            } else {
+                "application/json"
+            };
             request = request.header(CONTENT_TYPE, kind).header(CONTENT_LENGTH, body.len());
         }
         request = request.header(USER_AGENT, concat!("hearsay/", env!("CARGO_PKG_VERSION")));
@@ -195,13 +202,20 @@ impl Client {
 
     /// Sends a request, and waits for the head of its response.
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<(Response<Incoming>, Sender), Error> {
-        let too_slow = |_| self.lost(&"it takes too long");
+        let is_safe = request.method().is_safe();
+        let too_slow =
+            |_| self.lost(&format_args!("it takes too long{}", if is_safe { "" } else { ", and may still act" }));
         // The server takes a part of a file at one offset only, so it can be repeated.
         let is_file = request.method() == Method::PUT && matches!(self, Self::Server(_));
-        let patience = if is_file { PATIENCE_PUT } else { PATIENCE };
+        let patience = match request.uri().path() {
+            // The agent acknowledges the message in its response, so that has to be read however late.
+            TAKE_MESSAGE => Duration::MAX,
+            path if is_file || path == LONG_MESSAGES => PATIENCE_PUT,
+            _ => PATIENCE,
+        };
         // The server may close a kept connection at any time, so only a request that can be repeated uses one.
         if let Self::Server(remote) = self
-            && (request.method().is_safe() || is_file)
+            && (is_safe || is_file)
             && let Some(mut sender) = remote.take()
         {
             let attempt = async {

@@ -42,7 +42,7 @@ pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, 
         (Client::Server(_), 401, Some(_)) if answer.header("www-authenticate").is_some() => Error::Failed(format!(
             "{request}: {client} has no such route. Check the path of the address: a proxy must strip its sub-path"
         )),
-        (Client::Server(_), 404, Some(reason)) if reason.contains("/api/openapi.json") => {
+        (_, 404, Some(reason)) if reason.contains("/api/openapi.json") => {
             Error::Failed(format!("{client} runs an older release: upgrade it ({request} is unknown there)"))
         }
         (Client::Agent(_), 400, Some(reason)) if reason.starts_with("unknown field") => {

@@ -11,11 +11,13 @@ mod members;
 mod on;
 mod page;
 mod query;
+mod receive;
 mod reload;
 mod remove;
 mod send;
 #[cfg(feature = "server")]
 mod server;
+mod state;
 mod tags;
 mod watch;
 
@@ -30,8 +32,8 @@ use crate::error::Error;
 use crate::tasks;
 use crate::{admin, agent};
 
-/// Longest payload that is read from standard input, bytes. The agent has its own limit and names it.
-const PAYLOAD_MAX: u64 = 64 << 10;
+/// Longest payload of a datagram that is read from standard input, bytes. The agent has its own limit and names it.
+const PAYLOAD_MAX: usize = 64 << 10;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -46,14 +48,19 @@ pub(crate) enum Command {
     Event(event::Arguments),
     /// Ask members, and print their answers.
     Query(query::Arguments),
-    /// Send a message to one member. It may be lost.
+    /// Send a message to one member. Without --long it may be lost.
     Send(send::Arguments),
+    /// Wait for one long message, and write its bytes to standard output.
+    Receive,
     /// Print what happens.
     Watch(watch::Arguments),
     /// Run a command for each event, with the variables of Serf's event handlers.
     On(on::Arguments),
     /// Print or change the tags of the agent, until its next start. Serf's tags_file keeps them.
     Tags(tags::Arguments),
+    /// Set keys of this agent, and read those of all members.
+    #[command(subcommand)]
+    State(state::Command),
     /// Print what the agent says about itself.
     Info,
     /// Print the counts of the agent that are above 0.
@@ -95,6 +102,8 @@ impl Command {
             Self::Watch(arguments) => arguments.run(&client, json).await,
             Self::On(arguments) => arguments.run(api.as_deref()).await,
             Self::Tags(arguments) => arguments.run(&client, json).await,
+            Self::State(command) => command.run(&client, json).await,
+            Self::Receive => receive::run(&client, json).await,
             Self::Info => info::run(&client, json).await,
             Self::Counters => counters::run(&client, json).await,
             Self::Join(arguments) => arguments.run(&client).await,
@@ -113,11 +122,18 @@ impl Command {
 
 /// Returns a payload as bytes. A single `-` stands for standard input.
 fn payload(text: String) -> Result<Vec<u8>, Error> {
+    payload_up_to(text, PAYLOAD_MAX)
+}
+
+fn payload_up_to(text: String, max: usize) -> Result<Vec<u8>, Error> {
     if text != "-" {
         return Ok(text.into_bytes());
     }
     let mut bytes = Vec::new();
-    let read = std::io::stdin().take(PAYLOAD_MAX).read_to_end(&mut bytes);
+    let read = std::io::stdin().take(max as u64 + 1).read_to_end(&mut bytes);
     read.map_err(|error| Error::Failed(format!("cannot read standard input: {error}")))?;
+    if bytes.len() > max {
+        return Err(Error::Failed(format!("standard input has more than {max} bytes, which is too long: send less")));
+    }
     Ok(bytes)
 }

@@ -22,7 +22,7 @@ pub(super) fn read(folder: &Path) -> Value {
         "options": control::model::options::LEVEL,
         "processors": std::thread::available_parallelism().ok(),
         "load": load.loads[0] as f64 / 65536.0,
-        "memory_bytes": load.totalram * unit,
+        "memory_bytes": widen(load.totalram) * unit,
         "disk_bytes": disk.as_ref().map(|disk| disk.f_blocks * disk.f_frsize),
         "disk_free_bytes": disk.as_ref().map(|disk| disk.f_bavail * disk.f_frsize),
         "uptime_seconds": load.uptime,
@@ -39,4 +39,9 @@ fn system() -> Option<String> {
     let text = fs::read_to_string("/etc/os-release").ok()?;
     let name = text.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="))?;
     Some(name.trim_matches(['"', '\'']).to_owned())
+}
+
+/// `c_ulong` has 32 bits on some systems.
+fn widen(number: impl Into<u64>) -> u64 {
+    number.into()
 }

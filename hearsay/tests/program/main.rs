@@ -23,6 +23,7 @@ mod released;
 mod serf_config;
 mod settings;
 #[cfg(all(feature = "server", feature = "tasks"))]
+mod state;
 mod steps;
 mod support;
 #[cfg(feature = "tasks")]

@@ -1,0 +1,37 @@
+use percent_encoding::percent_decode_str;
+use serde_json::json;
+
+use crate::client::{Answer, Client, TAKE_MESSAGE};
+use crate::error::Error;
+use crate::event::body;
+use crate::output;
+
+pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
+    loop {
+        let answer = client.stream("POST", TAKE_MESSAGE, "").await?;
+        let Some(who) = answer.header("hearsay-who") else { continue };
+        let who = percent_decode_str(who).decode_utf8_lossy().into_owned();
+        return write(answer, &who, json).await.map_err(|error| {
+            let cause =
+                if matches!(error, Error::Closed) { "the pipe is closed".to_owned() } else { error.to_string() };
+            Error::Failed(format!("a message of {} was acknowledged, but is lost: {cause}", output::escape(&who)))
+        });
+    }
+}
+
+async fn write(mut answer: Answer, who: &str, json: bool) -> Result<(), Error> {
+    let mut payload = Vec::new();
+    // Without a time limit, since this process may have been suspended.
+    while let piece = answer.bytes().await.map_err(Error::failed)?
+        && !piece.is_empty()
+    {
+        payload.extend(piece);
+    }
+    if json {
+        return output::print(body(
+            &payload,
+            [("who", json!(who)), ("address", json!(answer.header("hearsay-address")))],
+        ));
+    }
+    output::write(&payload)
+}

@@ -1,0 +1,161 @@
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use crate::client::{Client, encode, parse};
+use crate::error::Error;
+use crate::output::{self, escape};
+
+/// Longest value that is read from standard input: the greatest `state_max`.
+const VALUE_MAX: usize = 1 << 20;
+
+/// Most characters of a value in a table.
+const SHOWN_MAX: usize = 100;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Set a key of this agent, until the agent ends.
+    Set {
+        /// 1 to 255 bytes.
+        key: String,
+        /// Its value. With - it is read from standard input.
+        #[arg(allow_negative_numbers = true)]
+        value: String,
+    },
+    /// Print the value of a key at each member that has it.
+    Get {
+        /// The key.
+        key: String,
+        /// Print only this member's value, byte for byte. A name or an address.
+        #[arg(long)]
+        member: Option<String>,
+    },
+    /// Delete a key of this agent.
+    Rm {
+        /// The key.
+        key: String,
+    },
+    /// List the keys of all live members.
+    Ls {
+        /// List only keys that begin with this.
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
+        /// List only this member's keys. A name or an address.
+        #[arg(long)]
+        member: Option<String>,
+    },
+    /// Print the keys of all live members, and then their changes.
+    Watch {
+        /// Print only keys that begin with this.
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
+    },
+}
+
+#[derive(Debug, Deserialize)]
+struct List {
+    entries: Vec<Box<RawValue>>,
+    missing: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Entry {
+    who: String,
+    key: String,
+    value: Option<String>,
+    value_base64: Option<String>,
+}
+
+impl Entry {
+    /// Returns `None` for a key that is gone.
+    fn bytes(&self) -> Option<Vec<u8>> {
+        self.value.clone().map(String::into_bytes).or_else(|| BASE64_STANDARD.decode(self.value_base64.as_ref()?).ok())
+    }
+
+    fn text(&self) -> String {
+        escape(&String::from_utf8_lossy(&self.bytes().unwrap_or_default()))
+    }
+
+    fn summary(&self) -> String {
+        let text = self.text();
+        match text.char_indices().nth(SHOWN_MAX) {
+            Some((end, _)) => format!("{}… ({} bytes)", &text[..end], self.bytes().unwrap_or_default().len()),
+            None => text,
+        }
+    }
+}
+
+impl Command {
+    pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let of =
+            |member: &Option<String>| member.as_ref().map(|it| format!("member={}", encode(it))).unwrap_or_default();
+        match self {
+            Self::Set { key, value } => {
+                let body = json!({ "value_base64": BASE64_STANDARD.encode(super::payload_up_to(value, VALUE_MAX)?) });
+                client.send("PUT", &path(&key)?, &body.to_string()).await.map(drop)
+            }
+            Self::Rm { key } => client.send("DELETE", &path(&key)?, "").await.map(drop),
+            Self::Get { key, member } => {
+                let list = client.read(&format!("{}?{}", path(&key)?, of(&member))).await?;
+                show(list, json, |entries| {
+                    entries.iter().try_for_each(|entry| match member {
+                        Some(_) => output::write(&entry.bytes().unwrap_or_default()),
+                        None => output::print(format!("{}  {}", escape(&entry.who), entry.text())),
+                    })
+                })
+            }
+            Self::Ls { prefix, member } => {
+                let list = client.read(&format!("/api/state?prefix={}&{}", encode(&prefix), of(&member))).await?;
+                show(list, json, |entries| {
+                    let rows = entries.iter().map(|entry| [escape(&entry.who), escape(&entry.key), entry.summary()]);
+                    let head = ["MEMBER", "KEY", "VALUE"].map(str::to_owned);
+                    output::print(output::table(&std::iter::once(head).chain(rows).collect::<Vec<_>>()))
+                })
+            }
+            Self::Watch { prefix } => watch(client, &prefix, json).await,
+        }
+    }
+}
+
+fn path(key: &str) -> Result<String, Error> {
+    if key.is_empty() {
+        return Err(Error::Usage("the key is empty: it needs 1 to 255 bytes".to_owned()));
+    }
+    Ok(format!("/api/state/{}", encode(key)))
+}
+
+/// Prints a list, and fails if it is incomplete.
+fn show(list: List, json: bool, as_text: impl FnOnce(&[Entry]) -> Result<(), Error>) -> Result<(), Error> {
+    if json {
+        list.entries.into_iter().try_for_each(output::print)?;
+    } else {
+        as_text(&list.entries.iter().map(|entry| parse(entry.get())).collect::<Result<Vec<_>, _>>()?)?;
+    }
+    if list.missing.is_empty() {
+        return Ok(());
+    }
+    let names = escape(&list.missing.join(", "));
+    Err(Error::Failed(format!("the agent has no room for the state of {names}: raise --state-memory")))
+}
+
+async fn watch(client: &Client, prefix: &str, json: bool) -> Result<(), Error> {
+    let mut changes = client.stream("GET", &format!("/api/state?prefix={}", encode(prefix)), "").await?;
+    let mut bytes = Vec::new();
+    // A long value takes several pieces.
+    while let Some(piece) = changes.bytes().await.ok().filter(|piece| !piece.is_empty()) {
+        bytes.extend(piece);
+        let Some(text) = bytes.ends_with(b"\n").then(|| String::from_utf8(std::mem::take(&mut bytes))) else {
+            continue;
+        };
+        let Some(line) = text.as_deref().ok().and_then(|text| text.trim_end().strip_prefix("data: ")) else { continue };
+        let entry: Entry = parse(line)?;
+        let (who, key) = (escape(&entry.who), escape(&entry.key));
+        match entry.bytes() {
+            _ if json => output::print(line)?,
+            Some(_) => output::print(format!("{who}  set  {key}  {}", entry.summary()))?,
+            None => output::print(format!("{who}  gone  {key}"))?,
+        }
+    }
+    Err(Error::Lost(format!("{client} has closed the stream: watch again, which begins with all keys")))
+}
