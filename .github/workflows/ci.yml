@@ -31,6 +31,10 @@ jobs:
             target
           key: cargo-${{ env.TIER }}-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock') }}
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - if: env.TIER == 'long'
+        run: >-
+          rustup target add aarch64-apple-darwin x86_64-pc-windows-msvc armv7-unknown-linux-gnueabihf
+          thumbv7em-none-eabihf
       - name: Run the checks as root, for macvlan, network namespaces and hosts with systemd
         run: |
           git config --global --add safe.directory '*'
@@ -38,6 +42,20 @@ jobs:
       - name: Return the files to the user who saves the cache
         if: always()
         run: sudo chown -R "$(id -u):$(id -g)" . ~/.cargo
+  portable:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 30
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install 1.95 --profile minimal
+      - run: cargo test --locked -p gossip-node --all-features --test portable
+      - run: cargo test --locked -p gossip-node --all-features --doc
   # Miri checks the core and its dependencies. The core has no unsafe code itself, but its dependencies have. Also runs the fuzz
   # targets for some minutes with the instrumentation that only nightly has.
   miri:

@@ -1,0 +1,118 @@
+//! Compares the state of gossip-node with chitchat's, one after the other, over UDP on loopback.
+//!
+//! Usage: `beside-chitchat [MEMBERS]`. The exit code is 1 unless time and idle traffic are at most a tenth of chitchat's.
+
+mod ours;
+mod theirs;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use tokio::time::{Instant, sleep, timeout};
+
+const KEYS: usize = 100;
+const CHANGES: usize = 21;
+const IDLE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// A member of either library.
+trait Member: Sized {
+    /// Starts a member with [`keys`]. All but the first join through the first.
+    async fn start(index: usize) -> anyhow::Result<Self>;
+    async fn set(&self, key: &str, value: &str) -> anyhow::Result<()>;
+    async fn has(&self, owner: usize, key: &str, value: &str) -> anyhow::Result<bool>;
+    /// Returns the number of keys of all members that it holds.
+    async fn count(&self) -> anyhow::Result<usize>;
+    async fn bytes_sent(&self) -> anyhow::Result<u64>;
+    async fn stop(self) -> anyhow::Result<()>;
+}
+
+fn address(index: usize) -> SocketAddr {
+    ([127, 29, (index / 250) as u8, 1 + (index % 250) as u8], 7400).into()
+}
+
+fn keys(owner: usize) -> impl Iterator<Item = (String, String)> {
+    (0..KEYS).map(move |key| (format!("service/{key:03}"), format!("{}/shard/{key}", address(owner))))
+}
+
+struct Figures {
+    median: Duration,
+    slowest: Duration,
+    idle_bytes: f64,
+    catch_up: Duration,
+}
+
+/// Returns the time until a condition has held at each member.
+async fn until<M>(
+    members: &[M],
+    pause: Duration,
+    done: impl AsyncFn(&M) -> anyhow::Result<bool>,
+) -> anyhow::Result<Duration> {
+    let start = Instant::now();
+    for member in members {
+        while !timeout(TIMEOUT, done(member)).await?? {
+            ensure!(start.elapsed() < TIMEOUT, "the members do not agree after {TIMEOUT:?}");
+            sleep(pause).await;
+        }
+    }
+    Ok(start.elapsed())
+}
+
+async fn bytes_sent(members: &[impl Member]) -> anyhow::Result<u64> {
+    let mut sum = 0;
+    for member in members {
+        sum += member.bytes_sent().await?;
+    }
+    Ok(sum)
+}
+
+async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
+    let (mut members, slowly) = (Vec::new(), Duration::from_millis(20));
+    for index in 0..size {
+        members.push(M::start(index).await?);
+    }
+    until(&members, slowly, async |member| Ok(member.count().await? == size * KEYS)).await?;
+    sleep(Duration::from_secs(10)).await;
+    let before = bytes_sent(&members).await?;
+    sleep(IDLE).await;
+    let idle_bytes = (bytes_sent(&members).await? - before) as f64 / size as f64 / IDLE.as_secs_f64();
+
+    let mut times = Vec::new();
+    for change in 0..CHANGES {
+        // Not a multiple of a round, so that changes meet all its phases.
+        sleep(Duration::from_millis(370)).await;
+        let (owner, value, start) = (change * 37 % size, format!("change {change}"), Instant::now());
+        members[owner].set("service/007", &value).await?;
+        until(&members, Duration::from_millis(1), async |member| member.has(owner, "service/007", &value).await)
+            .await?;
+        times.push(start.elapsed());
+    }
+    times.sort();
+
+    members.push(M::start(size).await?);
+    let catch_up = until(&members[size..], slowly, async |late| Ok(late.count().await? == (size + 1) * KEYS)).await?;
+    for member in members {
+        member.stop().await?;
+    }
+    Ok(Figures { median: times[CHANGES / 2], slowest: times[CHANGES - 1], idle_bytes, catch_up })
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    let size = std::env::args().nth(1).map_or(Ok(100), |text| text.parse()).context("MEMBERS is a number")?;
+    ensure!((2..=1000).contains(&size), "MEMBERS is 2 to 1000");
+    let (ours, theirs) = (measure::<ours::Ours>(size).await?, measure::<theirs::Theirs>(size).await?);
+    println!("| {size} members with {KEYS} keys each | gossip-node | chitchat | ratio |\n|---|---:|---:|---:|");
+    let row = |name: &str, read: fn(&Figures) -> f64| {
+        let (ours, theirs) = (read(&ours), read(&theirs));
+        println!("| {name} | {ours:.1} | {theirs:.1} | {:.0} |", theirs / ours);
+        theirs / ours
+    };
+    let time = row("a change at all: median, ms", |it| it.median.as_secs_f64() * 1e3);
+    row("slowest, ms", |it| it.slowest.as_secs_f64() * 1e3);
+    let traffic = row("idle, bytes per member and second", |it| it.idle_bytes);
+    row("a latecomer has all keys, ms", |it| it.catch_up.as_secs_f64() * 1e3);
+    ensure!(time >= 10.0 && traffic >= 10.0, "time or idle traffic is more than a tenth of chitchat's");
+    Ok(())
+}

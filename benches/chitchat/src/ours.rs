@@ -1,0 +1,36 @@
+//! gossip-node with its defaults.
+
+use gossip_node::Agent;
+
+use crate::{Member, address, keys};
+
+pub(crate) struct Ours(Agent);
+
+impl Member for Ours {
+    async fn start(index: usize) -> anyhow::Result<Self> {
+        let builder = Agent::builder().name(format!("n{index}")).bind(address(index)).join(address(0));
+        let (agent, _) = builder.start().await?;
+        agent.update_state(keys(index).map(|(key, value)| (key, Some(value)))).await?;
+        Ok(Self(agent))
+    }
+
+    async fn set(&self, key: &str, value: &str) -> anyhow::Result<()> {
+        Ok(self.0.set_state(key, value).await?)
+    }
+
+    async fn has(&self, owner: usize, key: &str, value: &str) -> anyhow::Result<bool> {
+        Ok(self.0.get_state(&address(owner).to_string(), key).await?.is_some_and(|held| held == value))
+    }
+
+    async fn count(&self) -> anyhow::Result<usize> {
+        Ok(self.0.state("").await?.entries.len())
+    }
+
+    async fn bytes_sent(&self) -> anyhow::Result<u64> {
+        Ok(self.0.counters().await?["datagram_bytes_sent"])
+    }
+
+    async fn stop(self) -> anyhow::Result<()> {
+        Ok(self.0.stop().await?)
+    }
+}
