@@ -100,6 +100,15 @@ fn a_datagram_to_a_suspect_has_the_suspicion_even_when_all_others_know_it() {
     assert_eq!(wire::decode::<u16>(&buffer[..len], Config::lan().cluster).unwrap().items.count(), 1);
 }
 
+#[test]
+fn a_lone_node_does_not_respond_to_a_list_with_the_join_that_brings_another() {
+    let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
+    for (message, responds) in [(Message::Members, false), (Message::Ping { seq: 1 }, true)] {
+        node.handle(NOW, Input::Datagram { from: 7, bytes: &updates_on(&message, core::iter::empty()) }).unwrap();
+        assert_eq!(node.poll_transmit(NOW, &mut [0; 1400]).is_some(), responds, "{message:?}");
+    }
+}
+
 /// Something on the way translates addresses, or the node was given a wrong one.
 #[test]
 fn a_node_that_others_see_at_another_address_reports_it_and_does_not_join() {
