@@ -67,9 +67,13 @@ impl Store {
         visible.map(|replica| (replica.head, replica.log.as_ref().map(Log::entries)))
     }
 
-    /// Returns the heads for digests. A state without room is among them, so that it causes no exchanges until it fits.
-    pub(super) fn settled(&self, node: &Members) -> impl Iterator<Item = Head> {
-        self.visible(node).filter(|(head, entries)| entries.is_some() || !self.fits(head)).map(|(head, _)| head)
+    /// Returns the heads for digests. A state without room causes no exchanges. Once it fits, its head is one that no
+    /// holder has, so that they go on until it is fetched or its owner outbids it.
+    pub(super) fn for_digests(&self, node: &Members) -> impl Iterator<Item = Head> {
+        self.visible(node).map(|(head, entries)| match entries {
+            None if self.fits(&head) => Head { version: !head.version, ..head },
+            _ => head,
+        })
     }
 
     /// Returns the version from which on a state is to be fetched, or `None` if it is old or finds no room.

@@ -83,7 +83,7 @@ impl Replicator {
     }
 
     fn heads(&self, view: View<'_>) -> impl Iterator<Item = Head> {
-        self.own.iter().map(|own| own.head).chain(self.store.settled(view.node))
+        self.own.iter().map(|own| own.head).chain(self.store.for_digests(view.node))
     }
 
     fn digests(&self, view: View<'_>, bits: u8) -> Vec<u64> {

@@ -103,7 +103,9 @@ fn act(world: &mut World, step: usize) {
         }
         70..80 => {
             world.loss = [0.0, 0.0, 0.1, 0.3, 0.6][world.rng.random_range(0..5)];
-            world.duplication = if world.rng.random_bool(0.3) { 0.2 } else { 0.0 };
+            // Version 1 can be caught in a loop of `Join` and `Members`, which duplication would make exponential.
+            let duplicates = world.rng.random_bool(0.3) && world.hosts.iter().all(|host| !host.is_old);
+            world.duplication = if duplicates { 0.2 } else { 0.0 };
             world.jitter = MS([0, 5, 100, 700][world.rng.random_range(0..4)]);
         }
         80..85 => {

@@ -186,6 +186,7 @@ impl World {
                 }
             }
         }
+        assert!(self.flying.len() < 20_000, "datagrams multiply");
         *due = state_due.into_iter().chain(node.poll_timeout()).min().unwrap_or(Instant::from_nanos(u64::MAX));
     }
 }
