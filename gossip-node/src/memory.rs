@@ -20,7 +20,7 @@ const QUEUE_MAX: usize = 4096;
 
 /// A network without sockets. Clones are handles of the same network.
 ///
-/// Its agents follow tokio's clock, so under [`tokio::time::pause`] minutes pass in milliseconds. Only the times in
+/// Its agents follow tokio's clock, so under `tokio::time::pause` minutes pass in milliseconds. Only the times in
 /// [`Event`](crate::Event)s are those of the real clock. Agents draw random numbers, so runs differ in their details.
 ///
 /// Latency and loss apply only to datagrams. A partition also fails the long messages that begin during it. For an

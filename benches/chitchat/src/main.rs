@@ -1,6 +1,6 @@
 //! Compares the state of gossip-node with chitchat's, one after the other, over UDP on loopback.
 //!
-//! Usage: `beside-chitchat [MEMBERS]`. The exit code is 1 unless time and idle traffic are at most a tenth of chitchat's.
+//! Usage: `beside-chitchat [MEMBERS]`. It fails unless time and idle traffic are at most a tenth of chitchat's.
 
 mod ours;
 mod theirs;

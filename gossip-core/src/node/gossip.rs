@@ -108,8 +108,8 @@ impl<A: Address> Node<A> {
         self.counters.events_forwarded += calls as u64;
     }
 
-    /// Makes the successor the first of the drawn members. Random calls alone often miss some node, which would wait for
-    /// a round. Now its predecessor calls it.
+    /// Makes the successor the first of the drawn members. Random calls alone often miss some node, which would wait
+    /// for a round. Now its predecessor calls it.
     fn draw_successor(&mut self, except: Option<Slot>) {
         let Some(successor) = self.members.successor().filter(|&slot| Some(slot) != except) else { return };
         match self.drawn.iter().position(|&slot| slot == successor) {

@@ -116,8 +116,8 @@ impl<A: Address> Node<A> {
             // An outdated proof, or a goodbye.
             Message::Ack { seq } if seq & MARK != 0 => return,
             Message::Leave => return,
-            // The response to a `Join`, from a member that this node holds dead and that cannot refute yet. Another `Join` would
-            // bring another list.
+            // The response to a `Join`, from a member that this node holds dead and that cannot refute yet.
+            // Another `Join` would bring another list.
             Message::Members if self.members.peers() == 0 && self.has_extensions() => return,
             _ if self.members.peers() == 0 => {
                 self.ask_to_join(now, from);

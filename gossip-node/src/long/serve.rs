@@ -35,7 +35,9 @@ pub(super) async fn run(mut listener: Listener, agent: WeakHandle, inbox: Arc<In
         tokio::select! {
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok(link) => drop(connections.spawn(serve(link, agent.clone(), Arc::clone(&inbox), Arc::clone(&memory)))),
+                Ok(link) => {
+                    connections.spawn(serve(link, agent.clone(), Arc::clone(&inbox), Arc::clone(&memory)));
+                }
                 // File descriptors may be used up.
                 Err(_) => sleep(RETRY_INTERVAL).await,
             }
