@@ -106,7 +106,7 @@ async fn main() -> anyhow::Result<()> {
     println!("| {size} members with {KEYS} keys each | gossip-node | chitchat | ratio |\n|---|---:|---:|---:|");
     let row = |name: &str, read: fn(&Figures) -> f64| {
         let (ours, theirs) = (read(&ours), read(&theirs));
-        println!("| {name} | {ours:.1} | {theirs:.1} | {:.0} |", theirs / ours);
+        println!("| {name} | {ours:.1} | {theirs:.1} | {:.1} |", theirs / ours);
         theirs / ours
     };
     let time = row("a change at all: median, ms", |it| it.median.as_secs_f64() * 1e3);
