@@ -2,6 +2,8 @@
 
 mod access;
 mod artifacts;
+mod batches;
+mod inbox;
 mod released;
 mod stream;
 mod support;

@@ -4,12 +4,16 @@
 mod accounts;
 mod agent;
 #[cfg(all(feature = "server", feature = "tasks"))]
+#[cfg(all(feature = "server", feature = "tasks"))]
+mod batches;
 mod browser;
 mod commands;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod first_hour;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod following;
+#[cfg(all(feature = "server", feature = "tasks"))]
+mod integrations;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod jobs;
 #[cfg(all(feature = "server", feature = "tasks"))]
@@ -21,9 +25,13 @@ mod readme;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod released;
 mod serf_config;
-mod settings;
 #[cfg(all(feature = "server", feature = "tasks"))]
+mod services;
+mod settings;
+#[cfg(all(feature = "server", feature = "ssh"))]
+mod ssh;
 mod state;
+#[cfg(all(feature = "server", feature = "tasks"))]
 mod steps;
 mod support;
 #[cfg(feature = "tasks")]

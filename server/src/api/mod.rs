@@ -1,17 +1,21 @@
 //! The API for people and programs: `openapi.json` describes it.
 
-mod access;
+pub(crate) mod access;
 mod accounts;
+mod advice;
 mod artifacts;
+mod batches;
 mod components;
 mod events;
 mod fetched;
 mod hosts;
 mod job_view;
-mod jobs;
+pub(crate) mod jobs;
 pub(crate) mod listener;
 mod login;
+mod openapi;
 mod output;
+mod services;
 mod statistics;
 mod streams;
 pub(crate) mod updates;
@@ -61,10 +65,13 @@ pub(crate) struct App {
 
 type Shares = axum::extract::State<Arc<App>>;
 
+/// Paths with their handlers.
+type Routes = Vec<(&'static str, MethodRouter<Arc<App>>)>;
+
 /// The routes that need a token.
-fn table() -> [(&'static str, MethodRouter<Arc<App>>); 25] {
-    let document = async || ([(CONTENT_TYPE, "application/json")], include_str!("openapi.json"));
-    [
+fn table() -> Routes {
+    let document = async || ([(CONTENT_TYPE, "application/json")], openapi::document().to_string());
+    let routes = [
         ("/api/accounts", get(accounts::list).post(accounts::add)),
         ("/api/accounts/{name}", patch(accounts::change).delete(accounts::remove)),
         ("/api/artifacts", get(artifacts::list)),
@@ -90,7 +97,8 @@ fn table() -> [(&'static str, MethodRouter<Arc<App>>); 25] {
         ("/api/updates/{id}/cancel", post(updates::cancel)),
         ("/api/updates/{id}/rollback", post(updates::roll_back)),
         ("/metrics", get(statistics::metrics)),
-    ]
+    ];
+    routes.into_iter().chain(advice::routes()).chain(batches::routes()).chain(services::routes()).collect()
 }
 
 pub(crate) fn router(app: Arc<App>) -> Router {
@@ -159,7 +167,7 @@ mod tests {
 
     #[test]
     fn the_document_describes_all_routes() {
-        let document: serde_json::Value = serde_json::from_str(include_str!("openapi.json")).unwrap();
+        let document = openapi::document();
         let described = document["paths"].as_object().unwrap().keys().map(String::as_str);
         let mut routes: Vec<&str> = table().iter().map(|&(path, _)| path).chain(["/api/login", "/healthz"]).collect();
         routes.sort_unstable();

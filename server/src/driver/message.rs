@@ -39,6 +39,8 @@ pub(crate) enum Message {
     Access(String, Change, Reply<Answer>),
     /// Changes the rows of artifacts.
     Artifact(artifacts::Change, Reply<Answer>),
+    /// A message from an outside service, or a position in one.
+    Inbox(super::inbox::Message),
     /// Makes a machine a host.
     Enrol(proto::EnrolRequest, Reply<Answer>),
     /// Opens a session.

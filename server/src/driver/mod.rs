@@ -1,6 +1,7 @@
 //! The thread that drives the engine: it saves what the engine decided, and only then lets anybody know.
 
 mod enrolment;
+pub(crate) mod inbox;
 mod message;
 mod retention;
 mod sessions;
@@ -168,6 +169,7 @@ impl Driver {
                 self.writes.push((Write::Access(change), reply));
             }
             Message::Artifact(change, reply) => self.change_artifact(change, reply)?,
+            Message::Inbox(message) => self.take_inbox(message)?,
             Message::Enrol(request, reply) => {
                 // Another machine may just have used the same token.
                 self.flush();

@@ -3,6 +3,7 @@
 pub(crate) mod accounts;
 pub(crate) mod artifacts;
 mod database;
+pub(crate) mod inbox;
 #[cfg(feature = "postgres")]
 mod postgres;
 pub(crate) mod preflight;
@@ -29,10 +30,11 @@ pub(crate) use database::{Failure, Place, Result};
 use rows::{EVENT, HOST, JOB, STAGE, TASK, number, some_number, word};
 
 /// Changes of the tables since version 0, in order.
-const MIGRATIONS: [&str; 3] = [
+const MIGRATIONS: [&str; 4] = [
     include_str!("0001.sql"),
     include_str!("0002.sql"),
     concat!(include_str!("0003-artifacts.sql"), include_str!("0003-updates.sql")),
+    concat!(include_str!("0004-batches.sql"), include_str!("0004-inbox.sql"), include_str!("0004-services.sql")),
 ];
 
 /// Finds the schema version. There is no such row before the first migration.
@@ -56,6 +58,8 @@ pub(crate) enum Write {
     Access(accounts::Change),
     /// One of artifacts.
     Artifact(artifacts::Change),
+    /// One of the positions at which the server reads and writes outside services.
+    Inbox(inbox::Change),
     /// Uses up the join token with this hash once.
     UseToken(String),
 }
@@ -207,6 +211,7 @@ impl Store {
                 Write::Options(job, options) => rows::write_options(&self.0, *job, options),
                 Write::Access(change) => accounts::write(&self.0, change),
                 Write::Artifact(change) => artifacts::write(&self.0, change),
+                Write::Inbox(change) => inbox::write(&self.0, change),
                 Write::UseToken(hash) => {
                     self.0.execute("UPDATE token SET uses_left = uses_left - 1 WHERE hash = ?1", params![hash])
                 }

@@ -1,0 +1,1 @@
+//! The drop folder, Redis, Kafka and the adviser.

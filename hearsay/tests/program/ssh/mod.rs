@@ -1,0 +1,1 @@
+//! Hosts by SSH.

@@ -1,0 +1,7 @@
+//! The adviser.
+
+use super::Routes;
+
+pub(super) fn routes() -> Routes {
+    Vec::new()
+}

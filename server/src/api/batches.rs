@@ -1,0 +1,7 @@
+//! Batches.
+
+use super::Routes;
+
+pub(super) fn routes() -> Routes {
+    Vec::new()
+}

@@ -1,0 +1,20 @@
+//! The description of the API, from `openapi.json` and the parts in `openapi/`.
+
+use serde_json::Value;
+
+/// Each has `paths` and `schemas`.
+const PARTS: &[&str] =
+    &[include_str!("openapi/advice.json"), include_str!("openapi/batches.json"), include_str!("openapi/services.json")];
+
+pub(super) fn document() -> Value {
+    let parse = |text| serde_json::from_str::<Value>(text).expect("a test parses these files");
+    let mut document = parse(include_str!("openapi.json"));
+    for mut part in PARTS.iter().copied().map(parse) {
+        for (key, place) in [("paths", "/paths"), ("schemas", "/components/schemas")] {
+            if let (Some(Value::Object(all)), Value::Object(more)) = (document.pointer_mut(place), part[key].take()) {
+                all.extend(more);
+            }
+        }
+    }
+    document
+}
