@@ -71,11 +71,7 @@ impl Feed {
                 }),
                 Write::Change(Change::Event(_)) | Write::Fleet(fleet::Change::Event(_)) => has_events = true,
                 Write::Change(Change::RemoveHost(_)) | Write::Access(_) => access = true,
-                Write::Change(Change::Host(_))
-                | Write::Fleet(_)
-                | Write::Options(..)
-                | Write::Artifact(_)
-                | Write::UseToken(_) => {}
+                _ => {}
             }
         }
         if access {
