@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command as Process, Stdio};
+use std::process::{Child, Command as Process, Stdio};
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -41,6 +41,9 @@ pub(crate) enum Command {
         /// Number of hosts: h1, h2 and so on.
         #[arg(default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=500))]
         hosts: u32,
+        /// Flags of `hearsay server`. The demo remembers them, and restarts a server that runs with others.
+        #[arg(last = true, value_name = "SERVER_FLAGS")]
+        flags: Vec<String>,
     },
     /// End all of it, with the commands that run there, and remove its files.
     Down,
@@ -62,7 +65,7 @@ impl Command {
         let login = login::file()?;
         let demo = Demo { folder: login.with_file_name("demo"), login };
         match self {
-            Self::Up { hosts } => demo.up(hosts).await,
+            Self::Up { hosts, flags } => demo.up(hosts, flags).await,
             Self::Down => demo.down().await,
         }
     }
@@ -74,7 +77,7 @@ struct Demo {
 }
 
 impl Demo {
-    async fn up(&self, hosts: u32) -> Result<(), Error> {
+    async fn up(&self, hosts: u32, flags: Vec<String>) -> Result<(), Error> {
         if login::exists(&self.login)? && !self.folder.exists() {
             let login = self.login.display();
             return Err(Error::Failed(format!(
@@ -84,12 +87,7 @@ impl Demo {
         let running = self.running().map_err(Error::failed)?;
         let is_running = |name: &str| running.iter().any(|(_, arguments)| arguments.contains(&self.argument(name)));
         fs::create_dir_all(&self.folder).map_err(|error| self.cannot_write(&error))?;
-        if !is_running("server") {
-            let [http, listen] = self.ports().map_err(Error::failed)?;
-            let addresses =
-                ["--http", &format!("127.0.0.1:{http}"), "--listen", &format!("127.0.0.1:{listen}")].map(str::to_owned);
-            self.start("server", "server", &addresses, None)?;
-        }
+        self.start_server(flags).await?;
         let client = self.log_in().await?;
         for number in 1..=hosts {
             let name = format!("h{number}");
@@ -132,6 +130,57 @@ impl Demo {
             }
             sleep(LOOK).await;
         }
+    }
+
+    /// Makes the server run with these flags, or without any with those of its last start.
+    async fn start_server(&self, given: Vec<String>) -> Result<(), Error> {
+        let [http, listen] = self.ports().map_err(Error::failed)?;
+        let file = self.folder.join("server-flags");
+        let unreadable =
+            |error: io::Error| Error::Failed(format!("cannot read {}: {error}. Move it away", file.display()));
+        let saved = stored::read(&file).map_err(unreadable)?.map(|text| serde_json::from_str(&text));
+        let saved: Vec<String> = saved.transpose().map_err(|error| unreadable(error.into()))?.unwrap_or_default();
+        let is_changed = !given.is_empty() && given != saved;
+        let until = Instant::now() + PATIENCE;
+        while let Some(pid) = self.server()? {
+            if !is_changed {
+                return Ok(());
+            }
+            if Instant::now() > until {
+                return Err(Error::Failed(format!("the server does not end: pid {pid}")));
+            }
+            let _ = kill_process(pid, Signal::TERM);
+            sleep(LOOK * 4).await;
+        }
+        let flags = if is_changed { given } else { saved };
+        let addresses = ["--http", &format!("127.0.0.1:{http}"), "--listen", &format!("127.0.0.1:{listen}")];
+        let mut server = self.start("server", "server", &[&addresses.map(str::to_owned), &flags[..]].concat(), None)?;
+        let client = Client::server(self.url()?, Trust::System, String::new());
+        while client.get("/healthz").await.is_err() && Instant::now() < until {
+            if server.try_wait().is_ok_and(|status| status.is_some()) {
+                let log = self.folder.join("server.log");
+                let text = fs::read_to_string(&log).unwrap_or_default();
+                let reason = text.lines().rfind(|line| line.starts_with("error: ") || line.starts_with("hearsay: "));
+                let reason = reason.and_then(|line| line.split_once(": ")).map(|(_, text)| format!(": {text}"));
+                let (reason, log) = (output::escape(&reason.unwrap_or_default()), log.display());
+                return Err(Error::Failed(format!("the server has ended{reason}. Its log is {log}")));
+            }
+            sleep(LOOK).await;
+        }
+        if is_changed {
+            stored::write(&file, json!(flags).to_string().as_bytes()).map_err(|error| self.cannot_write(&error))?;
+        }
+        Ok(())
+    }
+
+    fn server(&self) -> Result<Option<Pid>, Error> {
+        let mut running = self.running().map_err(Error::failed)?.into_iter();
+        Ok(running.find(|(_, arguments)| arguments.contains(&self.argument("server"))).map(|(pid, _)| pid))
+    }
+
+    fn url(&self) -> Result<Url, Error> {
+        let [http, _] = self.ports().map_err(Error::failed)?;
+        format!("127.0.0.1:{http}").parse().map_err(Error::failed)
     }
 
     async fn down(&self) -> Result<(), Error> {
@@ -185,7 +234,7 @@ impl Demo {
     }
 
     /// Starts a process that goes on after this one.
-    fn start(&self, name: &str, command: &str, flags: &[String], token: Option<&str>) -> Result<(), Error> {
+    fn start(&self, name: &str, command: &str, flags: &[String], token: Option<&str>) -> Result<Child, Error> {
         let start = || {
             let log = File::options().create(true).append(true).open(self.folder.join(format!("{name}.log")))?;
             let mut process = Process::new(std::env::current_exe()?);
@@ -196,15 +245,14 @@ impl Demo {
                 process.env_remove(variable);
             }
             process.envs(token.map(|token| ("HEARSAY_SERVER", token)));
-            process.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn().map(drop)
+            process.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()
         };
         start().map_err(|error: io::Error| Error::Failed(format!("cannot start {name}: {error}")))
     }
 
     /// Waits for the server, and logs in unless that was done before.
     async fn log_in(&self) -> Result<Client, Error> {
-        let [http, _] = self.ports().map_err(Error::failed)?;
-        let url: Url = format!("127.0.0.1:{http}").parse().map_err(Error::failed)?;
+        let url = self.url()?;
         let client = Client::server(url.clone(), Trust::System, String::new());
         let password = self.folder.join("server/first-password");
         let until = Instant::now() + PATIENCE;
