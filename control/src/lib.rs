@@ -8,4 +8,5 @@ pub mod fleet;
 pub mod host;
 pub mod installer;
 pub mod model;
+pub mod services;
 pub mod session;

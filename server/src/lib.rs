@@ -22,6 +22,7 @@ mod presence;
 mod relay;
 mod secret;
 mod sessions;
+mod stacks;
 mod store;
 mod transfers;
 

@@ -5,10 +5,11 @@ use gossip_node::http::{PageFile, page_routes};
 
 const SCRIPT: &str = "text/javascript";
 
-const FILES: [PageFile; 30] = [
+const FILES: [PageFile; 37] = [
     ("/", "text/html", include_str!("page/index.html")),
     ("/server.css", "text/css", include_str!("page/server.css")),
     ("/updates.css", "text/css", include_str!("page/updates.css")),
+    ("/services.css", "text/css", include_str!("page/services.css")),
     ("/app.js", SCRIPT, include_str!("page/app.js")),
     ("/api.js", SCRIPT, include_str!("page/api.js")),
     ("/texts.js", SCRIPT, include_str!("page/texts.js")),
@@ -36,6 +37,12 @@ const FILES: [PageFile; 30] = [
     ("/preview.js", SCRIPT, include_str!("page/preview.js")),
     ("/upload.js", SCRIPT, include_str!("page/upload.js")),
     ("/sha256.js", SCRIPT, include_str!("page/sha256.js")),
+    ("/services.js", SCRIPT, include_str!("page/services.js")),
+    ("/service.js", SCRIPT, include_str!("page/service.js")),
+    ("/service-parts.js", SCRIPT, include_str!("page/service-parts.js")),
+    ("/service-request.js", SCRIPT, include_str!("page/service-request.js")),
+    ("/new-service.js", SCRIPT, include_str!("page/new-service.js")),
+    ("/ask.js", SCRIPT, include_str!("page/ask.js")),
 ];
 
 pub(crate) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {

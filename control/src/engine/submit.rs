@@ -148,9 +148,12 @@ impl Engine {
         old_options: &JobOptions,
     ) -> Result<Answer, Refusal> {
         let SavedJob { job: old, stages: old_stages, tasks } = old;
-        if old_stages.iter().filter_map(|stage| Step::from_action(&stage.action)).any(|step| step.is_update()) {
-            let detail = format!("job {} belongs to an update: start a new one with `hearsay update`", old.id);
-            return Err(refuse(Problem::Conflict, detail));
+        if let Some(step) = old_stages.iter().filter_map(|it| Step::from_action(&it.action)).find(Step::is_update) {
+            let owner = match step {
+                Step::Service(_) => "a service: repeat the `hearsay service` command",
+                _ => "an update: start a new one with `hearsay update`",
+            };
+            return Err(refuse(Problem::Conflict, format!("job {} belongs to {owner}", old.id)));
         }
         if self.jobs.get(&old.id).map_or(old.state, |job| job.row.state).is_open() {
             return Err(refuse(

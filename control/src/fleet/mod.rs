@@ -11,8 +11,10 @@ mod components;
 mod requests;
 mod restores;
 mod rollout;
+mod services;
 
 pub use api::{Change, Event, HostComponent, Request, Start};
+pub use services::{Begin, ServiceChange};
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -23,6 +25,7 @@ use crate::model::job::JobId;
 use crate::model::options::JobOptions;
 use crate::model::time::Now;
 use crate::model::update::SavedUpdate;
+use crate::services::{Operation, Service};
 use rollout::Rollout;
 
 /// The fleet.
@@ -45,6 +48,7 @@ pub struct Fleet {
     touched: BTreeSet<JobId>,
     /// By host and name.
     components: BTreeMap<String, BTreeMap<String, HostComponent>>,
+    services: services::Services,
     changes: VecDeque<Change>,
 }
 
@@ -53,7 +57,20 @@ impl Fleet {
     /// been loaded from the same transaction.
     #[must_use]
     pub fn load(now: Now, engine: Engine, updates: Vec<SavedUpdate>, components: Vec<HostComponent>) -> Self {
+        Self::load_with_services(now, engine, updates, components, (Vec::new(), Vec::new()))
+    }
+
+    /// Like [`load`](Self::load), with all services and their open operations.
+    #[must_use]
+    pub fn load_with_services(
+        now: Now,
+        engine: Engine,
+        updates: Vec<SavedUpdate>,
+        components: Vec<HostComponent>,
+        (services, operations): (Vec<Service>, Vec<Operation>),
+    ) -> Self {
         let mut fleet = Self { engine, ..Self::default() };
+        fleet.add_services(services, operations);
         for row in components {
             fleet.components.entry(row.host.clone()).or_default().insert(row.component.name.clone(), row);
         }
@@ -77,6 +94,7 @@ impl Fleet {
                 let host = host.clone();
                 self.engine.handle(now, input);
                 self.on_facts(now, &host);
+                self.on_service_facts(now, &host);
             }
             _ => self.engine.handle(now, input),
         }
@@ -119,7 +137,8 @@ impl Fleet {
     /// Like [`Engine::poll_timeout`].
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
-        self.rollouts.values().filter_map(|rollout| rollout.wake_at).chain(self.engine.poll_timeout()).min()
+        let times = self.rollouts.values().filter_map(|rollout| rollout.wake_at).chain(self.services.poll_timeout());
+        times.chain(self.engine.poll_timeout()).min()
     }
 
     /// Lets each update go on for which something has changed. That may give the engine more to save.
@@ -128,13 +147,18 @@ impl Fleet {
         self.touched.extend(due.map(|(&id, _)| id));
         loop {
             self.read_effects(now);
+            if self.advance_services(now) {
+                continue;
+            }
             let Some(id) = self.touched.pop_first() else { return };
             self.advance(now, id);
         }
     }
 
     fn read_effects(&mut self, now: Now) {
-        while let Some(effect) = self.engine.effect(self.seen) {
+        loop {
+            self.read_for_services(now, self.seen);
+            let Some(effect) = self.engine.effect(self.seen) else { return };
             self.seen += 1;
             let Effect::Save(change) = effect else { continue };
             match change {

@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::action::{Action, Exec};
 use super::digest::Digest;
 use super::release::{self, Release};
+use crate::services::step::ServiceStep;
 use transfer::{Get, Put};
 
 /// Level of [`Step`] that this version implements. An agent reports it as `steps` in its facts.
@@ -40,6 +41,8 @@ pub enum Step {
     Put(Box<Put>),
     /// Sends a file to the server.
     Get(Get),
+    /// Works on a member of a service.
+    Service(Box<ServiceStep>),
 }
 
 /// A random name of an update. Its number could be used again after the server's database was replaced.
@@ -88,6 +91,7 @@ impl Step {
             Self::Install(target) | Self::Verify(target) | Self::Restore(target) => release::check_name(&target.name)?,
             Self::Put(put) => put.check()?,
             Self::Get(get) => get.check()?,
+            Self::Service(step) => step.check()?,
         }
         Ok(step)
     }
@@ -99,19 +103,23 @@ impl Step {
             Self::Prepare(_, release) => release.artifact.iter().chain(&release.previous).collect(),
             Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Get(_) => Vec::new(),
             Self::Put(put) => vec![&put.artifact],
+            Self::Service(step) => step.artifacts(),
         }
     }
 
-    /// Returns whether it belongs to an update.
+    /// Returns whether it belongs to an update, or to an operation of a service.
     #[must_use]
     pub fn is_update(&self) -> bool {
-        matches!(self, Self::Prepare(..) | Self::Install(_) | Self::Verify(_) | Self::Restore(_))
+        matches!(self, Self::Prepare(..) | Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Service(_))
     }
 
     /// Returns whether it runs to its end although it is cancelled: a package manager must not be interrupted.
     #[must_use]
     pub fn is_uninterruptible(&self) -> bool {
-        matches!(self, Self::Install(_) | Self::Restore(_))
+        match self {
+            Self::Service(step) => step.verb.is_uninterruptible(),
+            step => matches!(step, Self::Install(_) | Self::Restore(_)),
+        }
     }
 }
 
@@ -124,6 +132,7 @@ impl fmt::Display for Step {
             Self::Verify(target) => write!(f, "verify {target}"),
             Self::Restore(target) => write!(f, "roll back {target}"),
             Self::Put(put) => put.fmt(f),
+            Self::Service(step) => step.fmt(f),
             Self::Get(get) => write!(f, "get {}", get.path),
         }
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -206,7 +206,8 @@ impl Demo {
                 }
             }
             for pid in steps {
-                let _ = kill_process(pid, Signal::KILL);
+                // A daemon may have overwritten its environment, but is still in the group of its supervisor.
+                let _ = (kill_process_group(pid, Signal::KILL), kill_process(pid, Signal::KILL));
             }
             sleep(LOOK * 10).await;
         }

@@ -22,6 +22,8 @@ mod login;
 mod pages;
 mod put;
 mod reboot;
+mod service;
+mod stack;
 mod stats;
 mod submit;
 mod target;
@@ -52,6 +54,12 @@ pub(crate) enum Command {
     Update(Box<update::Arguments>),
     /// List the components that updates have installed, with their health.
     Health(health::Arguments),
+    /// Add, change, start and stop services, such as ZooKeeper or Redis.
+    #[command(subcommand, after_help = service::EXAMPLES)]
+    Service(Box<service::Command>),
+    /// List and add the stacks from which services are made.
+    #[command(subcommand)]
+    Stack(stack::Command),
     /// Submit, list, follow, cancel and repeat jobs.
     #[command(subcommand)]
     Job(job::Command),
@@ -84,6 +92,8 @@ impl Command {
             Self::Reboot(arguments) => arguments.run(&login::client()?, json).await,
             Self::Update(arguments) => arguments.run(&login::client()?, json).await,
             Self::Health(arguments) => arguments.run(&login::client()?, json).await,
+            Self::Service(command) => command.run(&login::client()?, json).await,
+            Self::Stack(command) => command.run(&login::client()?, json).await,
             Self::Job(command) => command.run(&login::client()?, json).await,
             Self::Artifact(command) => command.run(&login::client()?, json).await,
             Self::Account(command) => command.run(&login::client()?, json).await,

@@ -80,11 +80,21 @@ pub(super) async fn send_job(client: &Client, spec: &JobSpec, key: Option<String
 
 /// Starts something. Each request has a key, so that it can be repeated if a proxy or the network loses the response.
 pub(super) async fn send(client: &Client, path: &str, body: &str, key: Option<String>) -> Result<String, Error> {
+    send_as(client, ("POST", path), body, key).await
+}
+
+/// Like [`send`], with any method.
+pub(super) async fn send_as(
+    client: &Client,
+    (method, path): (&str, &str),
+    body: &str,
+    key: Option<String>,
+) -> Result<String, Error> {
     let draw = || SysRng.try_next_u64().map_err(Error::failed);
     let key = key.map_or_else(|| Ok::<_, Error>(format!("auto-{:016x}{:016x}", draw()?, draw()?)), Ok)?;
     let mut lost_at = None;
     loop {
-        let error = match client.send_with_key(path, body, Some(&key)).await {
+        let error = match client.send_keyed(method, path, body, &key).await {
             Err(error @ Error::Lost(_)) => error,
             Err(error @ Error::NoServer(..)) if lost_at.is_some() => error,
             result => return result,

@@ -113,11 +113,8 @@ impl Client {
     }
 
     /// Submits something that the server must not do twice, with a key that is the same when it is sent again.
-    pub(crate) async fn send_with_key(&self, path: &str, body: &str, key: Option<&str>) -> Result<String, Error> {
-        match key {
-            Some(key) => self.text("POST", path, body, &[JSON, ("idempotency-key", key)]).await,
-            None => self.send("POST", path, body).await,
-        }
+    pub(crate) async fn send_keyed(&self, method: &str, path: &str, body: &str, key: &str) -> Result<String, Error> {
+        self.text(method, path, body, &[JSON, ("idempotency-key", key)]).await
     }
 
     /// Sends any bytes, for a caller that handles some statuses itself. Returns the body of the answer.

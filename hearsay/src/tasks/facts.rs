@@ -7,7 +7,7 @@ use rustix::fs::statvfs;
 use rustix::system::{sysinfo, uname};
 use serde_json::{Value, json};
 
-use super::steps::report;
+use super::steps::{members, report};
 
 /// Reads the facts. `folder` is that of the orders.
 pub(super) fn read(folder: &Path) -> Value {
@@ -27,8 +27,9 @@ pub(super) fn read(folder: &Path) -> Value {
         "disk_free_bytes": disk.as_ref().map(|disk| disk.f_bavail * disk.f_frsize),
         "uptime_seconds": load.uptime,
     });
-    let updates = json!(report::read(folder.parent().unwrap_or(folder)));
-    for (key, value) in updates.as_object().into_iter().flatten() {
+    let data = folder.parent().unwrap_or(folder);
+    let parts = [json!(report::read(data)), json!(members::tracker::facts(data))];
+    for (key, value) in parts.iter().filter_map(Value::as_object).flatten() {
         facts[key] = value.clone();
     }
     facts

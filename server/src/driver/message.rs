@@ -31,6 +31,8 @@ pub(crate) enum Message {
     Retry(String, JobId, Reply<Answer>),
     /// A request about an update.
     Update(fleet::Request, Reply<Answer>),
+    /// A request about a stack or a service.
+    Service(super::services::Request, Reply<Answer>),
     /// Rolls back an update for an account.
     RollBack(String, JobId, Reply<Answer>),
     /// Asks what an update would do.

@@ -4,6 +4,7 @@ mod enrolment;
 pub(crate) mod inbox;
 mod message;
 mod retention;
+pub(crate) mod services;
 mod sessions;
 mod task_logs;
 mod updates;
@@ -154,6 +155,7 @@ impl Driver {
             }
             Message::Retry(who, id, reply) => self.retry(who, id, reply)?,
             Message::Update(request, reply) => self.request_update(request, reply)?,
+            Message::Service(request, reply) => self.request_service(request, reply)?,
             Message::RollBack(who, id, reply) => self.roll_back(who, id, reply)?,
             Message::Preview(update, reply) => drop(reply.send(self.fleet.preview(&update))),
             Message::Access(who, change, reply) => {
@@ -264,6 +266,7 @@ impl Driver {
         }
         changes.extend(std::iter::from_fn(|| self.fleet.poll_options()).map(|(job, it)| Write::Options(job, it)));
         changes.extend(std::iter::from_fn(|| self.fleet.poll_change()).map(Write::Fleet));
+        changes.extend(self.service_writes());
         let (writes, replies): (Vec<Write>, Vec<Reply<Answer>>) = self.writes.drain(..).unzip();
         changes.extend(writes);
         if let Err(error) = self.store.write(&changes) {

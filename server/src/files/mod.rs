@@ -69,6 +69,27 @@ impl App {
         .await
     }
 
+    /// Makes content of the server's own an artifact, or starts its time of retention anew.
+    pub(crate) async fn keep_artifact(self: &Arc<Self>, sha256: Digest, content: Vec<u8>) -> Result<(), Problem> {
+        let app = Arc::clone(self);
+        to_the_end(async move {
+            let _held = app.artifacts.catalogue.lock().await;
+            let (size, path) = (content.len() as u64, app.artifacts.path(&sha256));
+            let new = app.artifacts.folder.join("new");
+            let write = move || {
+                if fs::metadata(&path).is_ok_and(|file| file.len() == size) {
+                    return Ok(());
+                }
+                new.parent().map_or(Ok(()), fs::create_dir_all)?;
+                fs::write(&new, content).and_then(|()| File::open(&new)?.sync_all())?;
+                fs::rename(&new, &path).and_then(|()| sync_names(&path, 2))
+            };
+            blocking(write).await.map_err(|error| disk_problem(&error))?;
+            app.change_artifact(Change::Add { sha256, size, account: String::new(), at: wall() }).await.map(drop)
+        })
+        .await
+    }
+
     /// Removes an artifact for one uploader, or for all. Its file goes with the last one.
     pub(crate) async fn remove_artifact(
         self: &Arc<Self>,

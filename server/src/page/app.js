@@ -3,12 +3,16 @@ import { createApp, nextTick, reactive, shallowRef, watch } from './vendor/vue.j
 import { attempt, enter, followEvents, leave, needsEvents, session } from './api.js'
 import { Account, Accounts } from './accounts.js'
 import { AddHost, Host, Hosts } from './hosts.js'
+import { Ask } from './ask.js'
 import { Health } from './health.js'
 import { History } from './history.js'
 import { Job } from './job.js'
 import { Jobs } from './jobs.js'
+import { NewService } from './new-service.js'
 import { NewUpdate } from './new-update.js'
 import { Run } from './run.js'
+import { Service } from './service.js'
+import { Services } from './services.js'
 import { Update } from './update.js'
 import { Updates } from './updates.js'
 
@@ -29,7 +33,10 @@ const Login = {
     </form>`,
 }
 
-const menu = { hosts: 'Hosts', run: 'Run', jobs: 'Jobs', updates: 'Updates', history: 'History', accounts: 'Accounts' }
+const menu = {
+  hosts: 'Hosts', run: 'Run', jobs: 'Jobs', updates: 'Updates', services: 'Services', ask: 'Ask', history: 'History',
+  accounts: 'Accounts',
+}
 
 function read() {
   const [path, query] = location.hash.slice(1).split('?')
@@ -45,13 +52,16 @@ function read() {
     run: [Run, { query: parameters }],
     jobs: first ? [Job, { id: first, stage: second, host: third }] : [Jobs],
     updates: first === 'new' ? [NewUpdate] : first ? [Update, { id: first, host: second }] : [Updates, { query: parameters }],
+    services: second ? [Service, { cluster: first, name: second }] : first ? [NewService] : [Services],
+    ask: [Ask, { query: parameters }],
     health: [Health, { query: parameters }],
     history: [History, { query: parameters }],
     accounts: first ? [Account, { name: first }] : [Accounts],
   }[view] ?? [Hosts]
   const entry = { add: 'hosts', health: 'updates' }[view] ?? view
-  const title = [first, menu[entry]].filter(Boolean).join(' – ')
-  return { view: entry, key: `${view}/${first}?${query}`, title, component, props }
+  const name = view === 'services' && second || first
+  const title = [name, menu[entry]].filter(Boolean).join(' – ')
+  return { view: entry, key: `${view}/${first}/${name}?${query}`, title, component, props }
 }
 
 const place = shallowRef(read())

@@ -101,9 +101,13 @@ impl Store {
         self.all(&sql, params![account, after.map_or("", Digest::as_str), word(limit)], artifact)
     }
 
-    /// Refuses to remove an artifact that an open job uses.
+    /// Refuses to remove an artifact that an open job, a stack or a service uses.
     pub(crate) fn refuse_artifact(&self, change: &Change) -> Result<Option<Refusal>> {
         let (Change::Release(sha256, _) | Change::Remove(sha256)) = change else { return Ok(None) };
+        if let Some(holder) = self.holder(sha256)? {
+            let detail = format!("{holder} uses the artifact {sha256}, which stays for as long as that exists");
+            return Ok(Some(Refusal { problem: Problem::Conflict, detail }));
+        }
         let sql = "SELECT id FROM job JOIN artifact_use ON job_id = id WHERE sha256 = ?1 AND ended_at IS NULL LIMIT 1";
         let job: Option<JobId> = self.one(sql, params![sha256.as_str()], |row| number(row, 0))?;
         let detail = |job| format!("job {job} uses the artifact {sha256}: wait for its end, or cancel it");

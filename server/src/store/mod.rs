@@ -9,6 +9,7 @@ mod postgres;
 pub(crate) mod preflight;
 pub(crate) mod readers;
 mod rows;
+pub(crate) mod services;
 mod sqlite;
 pub(crate) mod statistics;
 pub(crate) mod updates;
@@ -22,6 +23,7 @@ use control::model::job::{Job, JobId, State, Task};
 use control::model::options::JobOptions;
 use control::model::time::{Now, Time};
 use control::model::update::SavedUpdate;
+use control::services::{Operation, Service};
 use serde::{Deserialize as _, Deserializer, de};
 
 use crate::Error;
@@ -52,6 +54,8 @@ pub(crate) enum Write {
     Change(Change),
     /// One of updates or components.
     Fleet(fleet::Change),
+    /// One of stacks or services.
+    Service(services::Change),
     /// The options of a new job.
     Options(JobId, JobOptions),
     /// One of accounts or tokens.
@@ -70,11 +74,13 @@ pub(crate) struct Loaded {
     options: BTreeMap<JobId, JobOptions>,
     updates: Vec<SavedUpdate>,
     components: Vec<HostComponent>,
+    services: (Vec<Service>, Vec<Operation>),
 }
 
 impl Loaded {
     pub(crate) fn into_fleet(self, now: Now) -> Fleet {
-        Fleet::load(now, Engine::load_with(now, self.saved, self.options), self.updates, self.components)
+        let engine = Engine::load_with(now, self.saved, self.options);
+        Fleet::load_with_services(now, engine, self.updates, self.components, self.services)
     }
 }
 
@@ -208,6 +214,7 @@ impl Store {
             writes.iter().try_for_each(|write| match write {
                 Write::Change(change) => rows::write(&self.0, change),
                 Write::Fleet(change) => updates::write(&self.0, change),
+                Write::Service(change) => services::write(&self.0, change),
                 Write::Options(job, options) => rows::write_options(&self.0, *job, options),
                 Write::Access(change) => accounts::write(&self.0, change),
                 Write::Artifact(change) => artifacts::write(&self.0, change),
@@ -229,6 +236,7 @@ impl Store {
                 self.0.execute("DELETE FROM job WHERE id = ?1", params![word(job)])?;
             }
             updates::clean(&self.0, old)?;
+            services::clean(&self.0, old)?;
             let sql = "DELETE FROM event WHERE at < ?1 AND id < (SELECT max(id) FROM event)";
             self.0.execute(sql, params![word(old.0)])?;
             self.0.execute("DELETE FROM token WHERE expires_at < ?1", params![word(now.0)])?;
@@ -252,7 +260,8 @@ impl Store {
         let last = |sql| self.one(sql, &[], |row| some_number(row, 0)).map(|last| last.flatten().unwrap_or(0));
         let (last_job, last_event) = (last("SELECT max(id) FROM job")?, last("SELECT max(id) FROM event")?);
         let saved = Saved { hosts: self.hosts()?, jobs, last_job, last_event };
-        Ok(Loaded { saved, options, updates: self.open_updates()?, components: self.components()? })
+        let services = (self.services()?, self.open_operations()?);
+        Ok(Loaded { saved, options, updates: self.open_updates()?, components: self.components()?, services })
     }
 
     pub(crate) fn hosts(&self) -> Result<Vec<Host>> {

@@ -75,7 +75,7 @@ pub(super) async fn wait(client: &Client, job: &Job, interrupts: &mut Interrupts
     cancel_on_signal(client, job.id, interrupts, async { watch(client, job, false, None).await.map(drop) }).await
 }
 
-async fn cancel_on_signal(
+pub(super) async fn cancel_on_signal(
     client: &Client,
     id: JobId,
     interrupts: &mut Interrupts,

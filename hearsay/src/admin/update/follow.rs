@@ -69,7 +69,7 @@ pub(super) async fn run(
 }
 
 /// Sends a request, and waits for a server that restarts.
-async fn persist(client: &Client, method: &str, path: &str) -> Result<String, Error> {
+pub(in crate::admin) async fn persist(client: &Client, method: &str, path: &str) -> Result<String, Error> {
     let until = Instant::now() + RECONNECT_TIMEOUT;
     loop {
         match client.send(method, path, "").await {

@@ -1,6 +1,6 @@
 //! `hearsay update`
 
-mod follow;
+pub(super) mod follow;
 mod show;
 mod start;
 

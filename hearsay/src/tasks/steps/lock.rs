@@ -29,5 +29,14 @@ pub(super) fn take(path: &Path) -> Result<Option<File>, String> {
 
 /// Returns whether another process has a lock.
 pub(super) fn is_held(path: &Path) -> bool {
-    File::open(path).is_ok_and(|file| matches!(fcntl_getlk(file, &Flock::from(FlockType::WriteLock)), Ok(Some(_))))
+    find(path).is_some()
+}
+
+/// Returns the number of the other process that has a lock.
+pub(super) fn holder(path: &Path) -> Option<i32> {
+    Some(find(path)?.pid?.as_raw_pid())
+}
+
+fn find(path: &Path) -> Option<Flock> {
+    fcntl_getlk(File::open(path).ok()?, &Flock::from(FlockType::WriteLock)).ok()?
 }

@@ -4,6 +4,7 @@
 //! - The kinds are `archive` with its `hooks`, `packages`, `container` with `docker`, and `driver` with `module`.
 //! - `component` is the folder with the records, which are `reserved` files, and its `lock`s.
 //! - `shell` runs commands, and `output` takes what they and their daemons write.
+//! - `members` has the steps and checks of services.
 //! - In the agent, `report` reads the facts, and `tracker` starts health checks and recoveries.
 
 mod archive;
@@ -14,6 +15,7 @@ mod driver;
 mod hooks;
 mod kind;
 mod lock;
+pub(super) mod members;
 mod module;
 mod output;
 mod packages;
@@ -60,8 +62,10 @@ pub(crate) fn from_agent() -> Option<Result<ExitCode, Error>> {
     let end = match &*verb.to_string_lossy() {
         CHECK => tracker::check(&Component::at(body.into())),
         RECOVER => tracker::recover(&Component::at(body.into())),
+        members::CHECK => members::check(Path::new(&body)),
+        members::SUPERVISE => members::supervise(Path::new(&body)),
         DRAIN => {
-            output::drain(Path::new(&body));
+            output::drain(std::io::stdin(), Path::new(&body));
             Ok(())
         }
         verb => match (Step::parse(verb, &body.to_string_lossy()), std::env::var_os(MARK)) {
@@ -74,7 +78,7 @@ pub(crate) fn from_agent() -> Option<Result<ExitCode, Error>> {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(Failure::Failed(reason)) => Err(Error::Failed(text::clean(&output::one_line(&reason), REASON_MAX))),
         Err(_) => {
-            crate::output::complain("another update is changing this host: this step has to be repeated");
+            crate::output::complain("this step cannot run now, and has to be repeated");
             Ok(LATER.into())
         }
     })
@@ -89,6 +93,7 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
         Step::Install(target) => finish(installer::install(&mut site(&target.name)?, &target.ticket)),
         Step::Verify(target) => finish(installer::verify(&mut site(&target.name)?, &target.ticket)),
         Step::Restore(target) => finish(installer::restore(&mut site(&target.name)?, &target.ticket)),
+        Step::Service(step) => members::run(step, data, order),
         _ => Err(format!("this version cannot {step}").into()),
     }
 }

@@ -4,7 +4,7 @@
 //! takes over the pipe until its last writer has ended, and keeps the newest output in the component's `output.log`.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, PipeReader, Read as _, Write as _};
+use std::io::{self, ErrorKind, PipeReader, Read, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -79,11 +79,11 @@ impl Output {
     }
 }
 
-/// Copies standard input to a log until its end. Output for which the disk has no room is dropped.
-pub(super) fn drain(file: &Path) {
+/// Copies a pipe to a log until its end. Output for which the disk has no room is dropped.
+pub(super) fn drain(mut pipe: impl Read, file: &Path) {
     let mut buffer = vec![0; 64 << 10];
     loop {
-        match io::stdin().read(&mut buffer) {
+        match pipe.read(&mut buffer) {
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Ok(0) | Err(_) => return,
             Ok(length) => drop(append(file, &buffer[..length])),

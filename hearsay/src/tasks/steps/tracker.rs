@@ -16,6 +16,7 @@ use tokio::process::{Child, Command};
 use tracing::{info, warn};
 
 use super::component::Component;
+use super::members::tracker::Members;
 use super::output::one_line;
 use super::site::Site;
 use super::{CHECK, RECOVER, finish, lock, report};
@@ -37,22 +38,26 @@ pub(in crate::tasks) struct Components {
     read_at: Option<Duration>,
     /// True while a step that an earlier agent began has the lock.
     is_blocked: bool,
+    /// The members of services, whose checks pause during steps as well.
+    members: Members,
 }
 
 impl Components {
     pub(in crate::tasks) fn new(data: &Path, host: String) -> Self {
         let (tracker, children, known) = Default::default();
-        Self { data: data.to_owned(), host, tracker, children, known, read_at: None, is_blocked: false }
+        let members = Members::new(data, host.clone());
+        Self { data: data.to_owned(), host, tracker, children, known, read_at: None, is_blocked: false, members }
     }
 
     /// Makes the next call of [`work`](Self::work) read all components again.
     pub(in crate::tasks) fn forget(&mut self) {
         self.read_at = None;
+        self.members.forget();
     }
 
     /// Notes the children that have ended, and starts those that are due. Returns whether the facts have changed.
     pub(in crate::tasks) fn work(&mut self, now: Duration) -> bool {
-        let mut has_changed = self.reap(now);
+        let mut has_changed = self.reap(now) | self.members.work(now);
         if self.is_blocked && !self.is_locked() {
             (self.is_blocked, self.read_at) = (false, None);
         }
@@ -74,13 +79,14 @@ impl Components {
 
     /// Returns the longest time until the next call of [`work`](Self::work), if there is anything to wait for.
     pub(in crate::tasks) fn patience(&self, now: Duration) -> Option<Duration> {
-        if self.is_blocked { Some(LOOK) } else { self.tracker.due().map(|due| due.saturating_sub(now)) }
+        let due = if self.is_blocked { Some(now + LOOK) } else { self.tracker.due() };
+        due.into_iter().chain(self.members.due()).min().map(|due| due.saturating_sub(now))
     }
 
     /// Is ready when a child has ended.
     pub(in crate::tasks) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let has_ended = self.children.values_mut().any(|(_, child)| pin!(child.wait()).poll(context).is_ready());
-        if has_ended { Poll::Ready(()) } else { Poll::Pending }
+        if has_ended { Poll::Ready(()) } else { self.members.poll(context) }
     }
 
     fn is_locked(&self) -> bool {
@@ -128,11 +134,8 @@ impl Components {
     }
 
     fn start(&mut self, name: String, duty: Duty, now: Duration) {
-        let mut command = Command::new("/proc/self/exe");
-        command.arg0("hearsay").args(["step", if duty == Duty::Recover { RECOVER } else { CHECK }]);
-        command.arg(Component::new(&self.data, &name).path()).current_dir("/");
-        command.env_clear().envs(environment()).env("HEARSAY_HOST", &self.host);
-        match command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn() {
+        let verb = if duty == Duty::Recover { RECOVER } else { CHECK };
+        match spawn(verb, Component::new(&self.data, &name).path(), &self.host) {
             Ok(child) => drop(self.children.insert(name, (duty, child))),
             Err(error) => {
                 warn!(component = name, ?duty, "cannot start a process: {error}");
@@ -140,6 +143,14 @@ impl Components {
             }
         }
     }
+}
+
+/// Starts a step that belongs to no order, for the component or member in a folder.
+pub(super) fn spawn(verb: &str, folder: &Path, host: &str) -> std::io::Result<Child> {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("hearsay").args(["step", verb]).arg(folder).current_dir("/");
+    command.env_clear().envs(environment()).env("HEARSAY_HOST", host);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
 }
 
 /// Checks the health of a component, and saves the verdict. It takes no lock, so it keeps no step waiting.

@@ -1,1 +1,182 @@
-//! Stacks and services.
+//! Stacks and services, with real processes on the hosts of a demo.
+
+mod api;
+mod page;
+
+use std::fs;
+
+use rustix::process::{Pid, kill_process};
+use serde_json::{Value, json};
+
+use crate::following::{finish, start, stop};
+use crate::jobs::Demo;
+use crate::support::{Ended, Signal, until};
+
+const MANIFEST: &str = "name = 'quorum'\nversion = '1'\n[settings]\nword = 'one'\nspare = 0\n[[role]]\nname = 'node'\n";
+
+/// A running member has its process number in the file `HOST.pid`, and its word in `HOST.word`. Two form a quorum.
+const SCRIPTS: [(&str, &str); 5] = [
+    ("install.sh", r#"[ ! -e "$at/$HEARSAY_HOST.missing" ] || { echo no package; exit 1; }"#),
+    ("init.sh", r#"echo "$HEARSAY_HOST" >>"$at/formats"; echo data >"$HEARSAY_STORAGE/data""#),
+    (
+        "run.sh",
+        r#"[ "$WORD" != "fatal on $HEARSAY_HOST" ] || { echo cannot bear it >&2; exit 3; }
+           echo "$WORD$SECRET" >"$at/$HEARSAY_HOST.word"; echo $$ >"$at/$HEARSAY_HOST.pid"; exec env -i sleep 1000"#,
+    ),
+    (
+        "check.sh",
+        r#"while [ -e "$at/$HEARSAY_HOST.waits" ] && [ "$WORD" = slow ]; do sleep 0.05; done
+           runs "$HEARSAY_HOST" && [ "$(count)" -ge 2 ] || { echo no quorum; exit 1; }; echo "says $WORD""#,
+    ),
+    ("safe.sh", r#"[ "$(count)" = 3 ] || { echo the quorum needs it; exit 1; }"#),
+];
+
+const QUICK: [&str; 4] = ["--soak", "0s", "--ready", "30s"];
+
+/// A demo of three hosts with the stack `quorum`.
+struct Cluster(Demo);
+
+impl Cluster {
+    fn up() -> Self {
+        let cluster = Self(Demo::up("3"));
+        let place = &cluster.0.0;
+        fs::create_dir_all(place.path("stack/node/templates")).unwrap();
+        place.write("stack/stack.toml", MANIFEST);
+        place.write("stack/node/templates/env.j2", "WORD={{ settings.word | quote }}\n");
+        let head = format!(
+            r#"at='{}'; . "$HEARSAY_CONFIG/env"
+               runs() {{ grep -qs '^State:.[RSD]' "/proc/$(cat "$at/$1.pid" 2>/dev/null || echo 0)/status"; }}
+               count() {{ for host in h1 h2 h3; do runs $host && echo; done | wc -l; }}"#,
+            place.path("").display()
+        );
+        for (name, lines) in SCRIPTS {
+            place.write(&format!("stack/node/{name}"), &format!("{head}\n{lines}\n"));
+        }
+        assert_eq!(cluster.0.print(&["stack", "add", &cluster.path("stack")]), "stack quorum 1\n");
+        cluster
+    }
+
+    fn with_service() -> Self {
+        let cluster = Self::up();
+        cluster.ends(&["add", "q", "--stack", "quorum", "--on", "all"], 0, "add q SUCCESSFUL (job 1)");
+        cluster
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.0.0.path(name).display().to_string()
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default().trim().to_owned()
+    }
+
+    /// Runs an operation, whose last line must begin like this.
+    fn ends(&self, arguments: &[&str], code: i32, line: &str) -> Ended {
+        let quick = if arguments.contains(&"--ready") { &QUICK[..2] } else { &QUICK[..] };
+        let ended = self.0.run(&[&["service"], arguments, quick].concat());
+        assert!(ended.code == Some(code) && ended.out.lines().last().unwrap_or("").starts_with(line), "{ended:?}");
+        ended
+    }
+
+    fn status(&self) -> Value {
+        serde_json::from_str(&self.0.run(&["service", "status", "q", "--json"]).out).unwrap()
+    }
+
+    fn each(&self, key: &str) -> Value {
+        self.status()["members"].as_array().unwrap().iter().map(|member| member[key].clone()).collect()
+    }
+
+    fn files(&self, extension: &str) -> [String; 3] {
+        ["h1", "h2", "h3"].map(|host| self.read(&format!("{host}.{extension}")))
+    }
+
+    fn kill(&self, host: &str) {
+        kill_process(Pid::from_raw(self.read(&format!("{host}.pid")).parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+    }
+}
+
+fn runs(pid: &str) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+#[test]
+fn a_service_from_its_addition_to_its_removal() {
+    let cluster = Cluster::up();
+    let add = ["add", "q", "--stack", "quorum", "--on", "all"];
+    cluster.0.0.write("h2.missing", "");
+    cluster.ends(&add, 1, "add q FAILED (job 1): h2: install.sh exited with code 1: no package");
+    fs::remove_file(cluster.path("h2.missing")).unwrap();
+    cluster.ends(&add, 0, "add q SUCCESSFUL (job 2): settings version 1");
+    assert!(cluster.0.print(&["service", "status", "q"]).contains("h2    node  healthy  1         says one"));
+
+    let plan = cluster.0.print(&["service", "set", "q", "word=it's two", "--dry-run"]);
+    assert!(plan.contains("-WORD='one'\n+WORD='it'\\''s two'\n") && plan.ends_with("3 of 3 members\n"), "{plan}");
+    let secrets = cluster.0.0.write("secrets", "\u{feff}SECRET='!'\r\n");
+    cluster.ends(&["set", "q", "word=it's two", "--env-file", &secrets], 0, "set q SUCCESSFUL");
+    assert_eq!(cluster.files("word"), ["it's two!"; 3]);
+    let pids = cluster.files("pid");
+    cluster.ends(&["set", "q", "spare=1"], 0, "set q SUCCESSFUL");
+    assert_eq!((cluster.files("pid"), cluster.each("settings_version")), (pids.clone(), json!([3, 3, 3])));
+
+    cluster.ends(&["stop", "q"], 0, "stop q SUCCESSFUL");
+    cluster.ends(&["revert", "q", "1"], 0, "revert q SUCCESSFUL");
+    assert!(!pids.iter().any(|pid| runs(pid)) && cluster.files("pid") == pids);
+    assert_eq!(cluster.each("state"), json!(["stopped", "stopped", "stopped"]));
+    cluster.ends(&["start", "q"], 0, "start q SUCCESSFUL (job 7): settings version 4");
+    assert_eq!(cluster.files("word"), ["one"; 3]);
+    assert!(cluster.0.print(&["service", "history", "q"]).contains("spare 0 -> 1"));
+    assert!(cluster.0.run(&["job", "retry", "1"]).error.contains("belongs to a service"));
+
+    cluster.ends(&["rm", "q"], 0, "remove q SUCCESSFUL");
+    assert_eq!(fs::read_dir(cluster.path("demo/h1/services/q/node")).unwrap().count(), 1);
+    cluster.ends(&add, 0, "add q SUCCESSFUL");
+    assert_eq!(
+        (cluster.read("formats").lines().count(), cluster.read("demo/h1/services/q/node/storage/data")),
+        (3, "data".into())
+    );
+    let pids = cluster.files("pid");
+    drop(cluster);
+    assert!(!pids.iter().any(|pid| runs(pid)), "the demo has left members behind");
+}
+
+#[test]
+fn a_bad_setting_is_rolled_back_and_a_needed_member_stays() {
+    let cluster = Cluster::with_service();
+    let line = "set q ROLLED_BACK (job 2): h3: not healthy: run.sh exited with code 3: cannot bear it";
+    cluster.ends(&["set", "q", "word=fatal on h3"], 1, line);
+    assert_eq!(
+        (cluster.files("word"), cluster.status()["settings_version"].as_u64()),
+        (["one"; 3].map(String::from), Some(1))
+    );
+
+    cluster.kill("h3");
+    until("h3 is unhealthy", || cluster.each("state") == json!(["healthy", "healthy", "unhealthy"]));
+    assert_eq!(cluster.0.run(&["service", "status", "q"]).code, Some(1));
+    assert!(cluster.0.print(&["history", "--host", "h3"]).contains("service.unhealthy"));
+    stop(&cluster.0, "h3");
+    until("h3 is absent", || cluster.each("state")[2] == "unknown");
+    assert!(cluster.0.run(&["service", "restart", "q"]).error.contains("no connection to h3"));
+    let pids = cluster.files("pid");
+    let ended = cluster.ends(&["restart", "q", "--skip-absent", "--ready", "1s"], 1, "restart q ROLLED_BACK");
+    assert!(ended.out.contains("not safe to stop: the quorum needs it") && cluster.files("pid") == pids, "{ended:?}");
+
+    // Without a quorum, no member could become healthy alone.
+    cluster.0.print(&["demo", "up", "3"]);
+    ["h1", "h2"].into_iter().for_each(|host| cluster.kill(host));
+    cluster.ends(&["set", "q", "word=again"], 0, "set q SUCCESSFUL");
+    assert_eq!(cluster.each("detail"), json!(["says again", "says again", "says again"]));
+}
+
+#[test]
+fn a_change_outlasts_the_server_and_an_agent() {
+    let cluster = Cluster::with_service();
+    cluster.0.0.write("h2.waits", "");
+    let set = start(&cluster.0, &[&["service", "set", "q", "word=slow", "--ready", "5m"], &QUICK[..2]].concat());
+    until("h2 is changing", || cluster.files("word") == ["slow", "slow", "one"]);
+    assert!(cluster.0.run(&["service", "stop", "q"]).error.contains("q is busy with `set`, job 2"));
+    ["server", "h2"].into_iter().for_each(|name| stop(&cluster.0, name));
+    cluster.0.print(&["demo", "up", "3"]);
+    fs::remove_file(cluster.path("h2.waits")).unwrap();
+    let ended = finish(set);
+    assert!(ended.code == Some(0) && cluster.files("word") == ["slow"; 3], "{ended:?}");
+}

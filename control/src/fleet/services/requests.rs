@@ -1,0 +1,192 @@
+//! Admitting and beginning operations.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{Begin, Fleet, Key, Open, ServiceChange, key, stages};
+use crate::engine::{Answer, Problem, Refusal, list_hosts, refuse};
+use crate::model::job::JobId;
+use crate::model::time::Now;
+use crate::model::update;
+use crate::services::draft::Draft;
+use crate::services::{Facts, Kind, LEVEL, MEMBERS_PER_HOST_MAX, Member, Operation, Service, State, Wanted};
+
+fn conflict(detail: &str) -> Refusal {
+    refuse(Problem::Conflict, format!("{detail}. Nothing was started"))
+}
+
+impl Fleet {
+    /// Begins an operation. [`Effect::Answer`](crate::engine::Effect::Answer) answers once, with this `id`.
+    pub fn begin_operation(&mut self, now: Now, id: u64, begin: Begin) {
+        let operation = self.begin(now, begin);
+        self.engine.answer(id, operation.map(Answer::Job));
+        self.settle(now);
+    }
+
+    fn begin(&mut self, now: Now, begin: Begin) -> Result<JobId, Refusal> {
+        let Begin { draft, deployment, ticket, key: request_key, former } = begin;
+        if let Some(id) = self.engine.replay(&draft.author, request_key.as_ref(), former)? {
+            return Ok(id);
+        }
+        let (superseded, skipped) = self.admit(&draft)?;
+        let mut row = Operation {
+            id: 0,
+            cluster: draft.cluster.clone(),
+            service: draft.name.clone(),
+            kind: draft.kind,
+            state: update::State::Running,
+            reason: None,
+            author: draft.author.clone(),
+            ticket,
+            manner: draft.manner,
+            target: deployment,
+            changes: draft.changes(),
+            skipped,
+            debts: Vec::new(),
+            deferred: false,
+            rollbacks: Vec::new(),
+            created_at: now.wall,
+            ended_at: None,
+        };
+        let members: Vec<&Member> = taking_part(&draft).filter(|it| !row.skipped.contains(&it.host)).collect();
+        let is_stopped = self.services.rows.get(&key(&row)).is_some_and(|service| service.wanted == Wanted::Stopped);
+        let stages = stages::forward(&row, &members, is_stopped);
+        self.engine.check_room(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
+        superseded.into_iter().for_each(|id| self.end_operation(now, id, update::State::Inconsistent));
+        let name = format!("service {} {}", draft.kind.name(), draft.name);
+        row.id = self.engine.submit_steps(now, &draft.author, name.clone(), request_key, true, stages);
+        self.record(now, &draft.author, "service.started", Some(row.id), None, name);
+        self.save_service(draft, &row);
+        let id = row.id;
+        self.services.changes.push_back(ServiceChange::Operation(Box::new(row.clone())));
+        self.services
+            .open
+            .insert(id, Open { row, job: Some(id), retry_at: Duration::ZERO, attempts: 0, wake_at: None });
+        Ok(id)
+    }
+
+    /// Saves what holds from the beginning of an operation.
+    fn save_service(&mut self, draft: Draft, operation: &Operation) {
+        let Draft { kind, cluster, name, members, uses, version, .. } = draft;
+        let key = key(operation);
+        let new = Service {
+            cluster,
+            name,
+            wanted: Wanted::Running,
+            members: Vec::new(),
+            uses: Default::default(),
+            deployment: operation.target.clone(),
+            last_version: 0,
+            revision: operation.id,
+            operation: operation.id,
+            established: false,
+        };
+        let is_new_version = version.number > self.services.rows.entry(key.clone()).or_insert(new).last_version;
+        self.services.change_service(&key, |service| {
+            (service.members, service.operation) = (members, operation.id);
+            service.uses = uses.into_iter().map(|(stack, used)| (stack, used.name)).collect();
+            service.last_version = service.last_version.max(version.number);
+            match kind {
+                Kind::Add | Kind::Start => {
+                    if service.deployment != operation.target {
+                        (service.deployment, service.revision) = (operation.target.clone(), operation.id);
+                    }
+                    service.wanted = Wanted::Running;
+                }
+                Kind::Stop | Kind::Remove => service.wanted = Wanted::Stopped,
+                _ => {}
+            }
+        });
+        if is_new_version {
+            self.services.changes.push_back(ServiceChange::Version(key, Box::new(version)));
+        }
+    }
+
+    /// Returns the waiting rollback that a draft replaces, and the hosts that it leaves out.
+    fn admit(&self, draft: &Draft) -> Result<(Option<JobId>, Vec<String>), Refusal> {
+        let (own, name): (Key, _) = ((draft.cluster.clone(), draft.name.clone()), &draft.name);
+        let open = self.services.open.values().find(|open| key(&open.row) == own);
+        if let Some(Open { row: Operation { id, kind, state, .. }, job, .. }) = open {
+            let (kind, may_replace) = (kind.name(), matches!(draft.kind, Kind::Stop | Kind::Remove));
+            let remedy = match job {
+                None if may_replace || draft.manner.force => "",
+                None => "wait for its rollback, or abandon that with --force",
+                Some(_) if *state == update::State::Running => "wait for it, or cancel it with `hearsay job cancel`",
+                Some(_) => "wait for its rollback",
+            };
+            if !remedy.is_empty() {
+                return Err(conflict(&format!("{name} is busy with `{kind}`, job {id}: {remedy}")));
+            }
+        }
+        if self.services.rows.get(&own) != draft.based_on.as_ref() {
+            return Err(conflict(&format!("{name} has just been changed by another request: look at it, and retry")));
+        }
+        self.check_dependencies(draft)?;
+        Ok((open.map(|open| open.row.id), self.check_member_hosts(draft)?))
+    }
+
+    fn check_dependencies(&self, draft: &Draft) -> Result<(), Refusal> {
+        let (name, neighbours) = (&draft.name, self.services.rows.values().filter(|it| it.cluster == draft.cluster));
+        let mut users = neighbours.filter(|service| service.uses.values().any(|used| used == name));
+        let is_busy = |service: &Service| self.services.open.contains_key(&service.operation);
+        let (user, verb) = match draft.kind {
+            Kind::Stop => (users.find(|user| user.wanted == Wanted::Running || is_busy(user)), "stop"),
+            Kind::Remove => (users.next(), "remove"),
+            _ => (None, ""),
+        };
+        if let Some(Service { name: user, .. }) = user {
+            return Err(conflict(&format!("{user} uses {name}: {verb} {user} first")));
+        }
+        for used in draft.uses.values().filter(|_| matches!(draft.kind, Kind::Add | Kind::Start)) {
+            let other = &used.name;
+            let service = self.services.rows.get(&(draft.cluster.clone(), other.clone()));
+            let Some(service) = service.filter(|service| service.wanted == Wanted::Running) else {
+                return Err(conflict(&format!("{name} needs {other}, which is stopped: start it first")));
+            };
+            let present = service.members.iter().filter(|it| self.host_in(&draft.cluster, &it.host).is_some());
+            let ill = present.filter(|member| self.member_report(service, member).state != State::Healthy);
+            if let Some(hosts) = list_hosts(ill.map(|member| &member.host)).filter(|_| !draft.manner.force) {
+                let remedy = format!("see `hearsay service status {other}`, or use --force");
+                return Err(conflict(&format!("{name} needs {other}, which is not healthy on {hosts}: {remedy}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses hosts that cannot take part. Returns those that are left out.
+    fn check_member_hosts(&self, draft: &Draft) -> Result<Vec<String>, Refusal> {
+        let hosts: BTreeSet<&String> = taking_part(draft).map(|member| &member.host).collect();
+        let is_removed = |host: &String| self.host_in(&draft.cluster, host).is_none();
+        let is_away = |host: &&String| is_removed(host) || self.engine.absent_since(host).is_some();
+        let (skipped, present): (Vec<&String>, Vec<&String>) = hosts.into_iter().partition(is_away);
+        let refuse_any = |hosts: Vec<&String>, problem: &str, remedy: &str| match list_hosts(hosts.into_iter()) {
+            Some(hosts) => Err(conflict(&format!("{problem} {hosts}: {remedy}"))),
+            None => Ok(()),
+        };
+        let may_skip = !matches!(draft.kind, Kind::Add | Kind::Grow);
+        let is_ending = matches!(draft.kind, Kind::Stop | Kind::Remove);
+        if !(may_skip && draft.manner.skip_absent) {
+            let absent = skipped.iter().copied().filter(|host| !may_skip || !is_removed(host)).collect();
+            let remedy = if may_skip { "start the agent there, or use --skip-absent" } else { "start the agent there" };
+            refuse_any(absent, "no connection to", remedy)?;
+        }
+        if present.is_empty() && !is_ending {
+            refuse_any(skipped.clone(), "no connection to", "start an agent there")?;
+        }
+        let rows = present.iter().filter_map(|host| self.engine.host_row(host));
+        let new = rows.clone().filter(|host| host.facts.is_empty());
+        refuse_any(new.map(|host| &host.name).collect(), "no facts yet from", "try again in a moment")?;
+        let old = rows.filter(|host| Facts::of(host).stacks < LEVEL).map(|host| &host.name).collect();
+        refuse_any(old, "the agent cannot run services on", "it needs a newer version, on the host itself")?;
+        let others = self.services.rows.values().filter(|it| it.cluster == draft.cluster && it.name != draft.name);
+        let all: Vec<&Member> = others.flat_map(|service| &service.members).chain(&draft.members).collect();
+        let is_full = |host: &&String| all.iter().filter(|it| it.host == **host).count() > MEMBERS_PER_HOST_MAX;
+        let full = present.into_iter().filter(is_full).collect();
+        refuse_any(full, &format!("more than {MEMBERS_PER_HOST_MAX} members would be on"), "choose other hosts")?;
+        Ok(skipped.into_iter().cloned().collect())
+    }
+}
+
+fn taking_part(draft: &Draft) -> impl Iterator<Item = &Member> {
+    draft.members.iter().filter(|member| draft.kind != Kind::Grow || draft.named.contains(&member.id))
+}

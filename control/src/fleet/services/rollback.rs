@@ -1,0 +1,109 @@
+//! Rollback jobs for the members that owe a restore.
+
+use std::time::Duration;
+
+use super::{Fleet, Services, stages};
+use crate::model::event::{Event, What};
+use crate::model::job::{self, JobId, Task};
+use crate::model::step::LATER;
+use crate::model::time::Now;
+use crate::model::update::State;
+use crate::services::Debt;
+
+/// Time before a rollback job is repeated. It doubles each time.
+const RETRY: Duration = Duration::from_secs(5);
+const RETRY_MAX: Duration = Duration::from_secs(300);
+
+/// Number of failed restores after which a member is given up.
+const FAILURES_MAX: u32 = 3;
+
+/// A rollback is deferred after so long without a session of any host that owes.
+const ABSENCE: Duration = Duration::from_secs(15);
+
+/// Most rollback jobs that an operation lists.
+const JOBS_MAX: usize = 10;
+
+impl Services {
+    pub(super) fn on_undo_ended(&mut self, id: JobId, task: &Task, role: &str) {
+        self.change_operation(id, |row| {
+            let Some(at) = row.debts.iter().position(|debt| debt.host == task.host && debt.role == role) else {
+                return;
+            };
+            let debt = &mut row.debts[at];
+            if task.state == job::State::Successful {
+                row.debts.remove(at);
+            } else if task.exit_code == Some(LATER.into()) {
+                (debt.reason, row.deferred) = (Some("not safe to stop yet".to_owned()), true);
+            } else {
+                debt.failures += u32::from(task.state == job::State::Failed && task.reported_at.is_some());
+                debt.reason.clone_from(&task.reason);
+            }
+        });
+    }
+
+    /// A rollback job has ended.
+    pub(super) fn postpone(&mut self, now: Now, id: JobId) {
+        let Some(open) = self.open.get_mut(&id) else { return };
+        open.retry_at = now.steady + RETRY_MAX.min(RETRY * (1 << open.attempts.min(8)));
+        open.attempts = open.attempts.saturating_add(1);
+    }
+
+    /// A host that returns may be what a rollback waits for, as a debtor or for the quorum.
+    pub(super) fn on_event(&mut self, event: &Event) {
+        if !matches!(event.what, What::HostConnected | What::HostDisconnected | What::HostRemoved) {
+            return;
+        }
+        for (&id, open) in self.open.iter_mut().filter(|(_, open)| open.row.state == State::RollingBack) {
+            let members = self.rows.get(&super::key(&open.row)).map_or(&[][..], |service| &service.members);
+            if members.iter().any(|member| Some(&member.host) == event.host.as_ref()) {
+                open.retry_at = if event.what == What::HostConnected { Duration::ZERO } else { open.retry_at };
+                self.touched.insert(id);
+            }
+        }
+    }
+}
+
+impl Fleet {
+    /// Goes on with a failed operation that has no open job.
+    pub(super) fn roll_service_back(&mut self, now: Now, id: JobId, reason: String) {
+        let row = &self.services.open[&id].row;
+        if row.state == State::Running && row.debts.is_empty() {
+            return self.end_operation(now, id, State::Failed);
+        }
+        let is_present = |debt: &&Debt| self.host_in(&row.cluster, &debt.host).is_some();
+        let debts: Vec<Debt> = row.debts.iter().filter(is_present).cloned().collect();
+        if row.state == State::Running {
+            self.record(now, "server", "service.rolling_back", Some(id), None, reason);
+        }
+        self.services.change_operation(id, |row| (row.state, row.debts) = (State::RollingBack, debts));
+        let open = &self.services.open[&id];
+        let owing = open.row.debts.iter().filter(|debt| debt.failures < FAILURES_MAX);
+        let connected: Vec<&Debt> =
+            owing.clone().filter(|debt| self.engine.absent_since(&debt.host).is_none()).collect();
+        let wake_at = match owing.filter_map(|debt| self.engine.absent_since(&debt.host)).max() {
+            _ if !connected.is_empty() && open.retry_at <= now.steady => {
+                let (author, stages) = (open.row.author.clone(), stages::backward(&open.row, &connected));
+                let name = format!("roll back service {} (job {id})", open.row.service);
+                // It is not exclusive, so no queue delays it.
+                let job = self.engine.submit_steps(now, &author, name, None, false, stages);
+                self.services.open.entry(id).and_modify(|open| open.job = Some(job));
+                return self.services.change_operation(id, |row| {
+                    row.rollbacks.drain(..row.rollbacks.len().saturating_sub(JOBS_MAX - 1));
+                    row.rollbacks.push(job);
+                });
+            }
+            _ if !connected.is_empty() => open.retry_at,
+            Some(since) if since + ABSENCE > now.steady => since + ABSENCE,
+            Some(_) => {
+                return self.services.change_operation(id, |row| {
+                    let absent = row.debts.iter_mut().filter(|debt| debt.failures < FAILURES_MAX);
+                    absent.for_each(|debt| debt.reason = Some("not connected".to_owned()));
+                    row.deferred = true;
+                });
+            }
+            None if open.row.debts.is_empty() => return self.end_operation(now, id, State::RolledBack),
+            None => return self.end_operation(now, id, State::Inconsistent),
+        };
+        self.services.open.entry(id).and_modify(|open| open.wake_at = Some(wake_at));
+    }
+}

@@ -1,0 +1,268 @@
+//! From a user's request to what a service shall be.
+//!
+//! A [`Draft`] depends only on saved rows, so the server can make and render it outside the fleet's thread. The fleet
+//! refuses it if the service has changed since.
+
+mod context;
+mod members;
+
+pub use members::Placement;
+
+use std::collections::BTreeMap;
+
+use super::stack::{Settings, Stack};
+use super::{Changes, Deployment, Kind, Manner, Member, Recipe, Service, Version, Wanted};
+use crate::engine::{Problem, Refusal, refuse};
+use crate::model::digest::Digest;
+use crate::model::host::Host;
+use crate::model::text;
+use crate::model::time::Time;
+
+/// Longest path of a file with secrets, in bytes.
+const PATH_MAX: usize = 4096;
+
+/// What a user asks for. Each kind reads only the fields that concern it.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Request {
+    /// Account that asks.
+    pub author: String,
+    /// Time of the request.
+    pub at: Time,
+    /// The limits of the operation.
+    pub manner: Manner,
+    /// A stack, or another version of the service's.
+    pub stack: Option<Stack>,
+    /// A package.
+    pub package: Option<Digest>,
+    /// A file with secrets. An empty path removes it.
+    pub env_file: Option<String>,
+    /// Settings. `null` brings back the default.
+    pub settings: Settings,
+    /// For `revert`: the content of the earlier version.
+    pub earlier: Option<Recipe>,
+    /// For `add` and `grow`: the hosts.
+    pub placement: Placement,
+    /// For `add`: the services that it uses.
+    pub uses: Vec<String>,
+}
+
+/// What a service shall be after an operation.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Draft {
+    /// Kind of the operation.
+    pub kind: Kind,
+    /// Account that asks.
+    pub author: String,
+    /// The limits of the operation.
+    pub manner: Manner,
+    /// Cluster of the service.
+    pub cluster: String,
+    /// Name of the service.
+    pub name: String,
+    /// The service as it was, if it existed.
+    pub based_on: Option<Service>,
+    /// All members.
+    pub members: Vec<Member>,
+    /// The members, by `id`, that `grow` names.
+    pub(crate) named: Vec<u32>,
+    /// By stack: the services that it uses.
+    pub uses: BTreeMap<String, Service>,
+    /// The settings version, which may be the current one.
+    pub version: Version,
+    /// The service's deployment, if the operation keeps it. Otherwise the templates have to be rendered.
+    pub kept: Option<Deployment>,
+}
+
+fn invalid(detail: String) -> Refusal {
+    refuse(Problem::Invalid, detail)
+}
+
+impl Draft {
+    /// Drafts a new service, or continues one that was not added completely. `hosts` are those that the user may choose.
+    ///
+    /// # Errors
+    /// The request is not valid, or the name is taken.
+    pub fn add(name: &str, request: &Request, hosts: &[Host], services: &[Service]) -> Result<Self, Refusal> {
+        text::check_name("the service", name).and_then(|()| request.manner.check()).map_err(invalid)?;
+        let stack = request.stack.clone().ok_or_else(|| invalid("`stack` is missing".to_owned()))?;
+        let (cluster, mut members) = request.placement.first(&stack.manifest, hosts).map_err(invalid)?;
+        let former = services.iter().find(|service| service.cluster == cluster && service.name == name);
+        if let Some(former) = former {
+            let places = |members: &[Member]| members.iter().map(|it| (it.host.clone(), it.role.clone())).collect();
+            let (old, new): (Vec<_>, Vec<_>) = (places(&former.members), places(&members));
+            if former.established || former.stack() != stack.manifest.name || old != new {
+                let how = if former.established { "" } else { ", with another stack or other hosts" };
+                let remedy = "change it with `hearsay service set`, remove it, or choose another name";
+                return Err(refuse(
+                    Problem::Conflict,
+                    format!("{cluster} has a service {name} already{how}: {remedy}"),
+                ));
+            }
+            members.iter_mut().zip(&former.members).for_each(|(new, old)| new.initialised = old.initialised);
+        }
+        let uses = find_uses(&stack, &request.uses, &cluster, services).map_err(invalid)?;
+        let recipe = edit(Recipe { stack, package: None, env_file: None, chosen: Settings::new() }, request)?;
+        Ok(Self {
+            kind: Kind::Add,
+            author: request.author.clone(),
+            manner: request.manner,
+            cluster,
+            name: name.to_owned(),
+            based_on: former.cloned(),
+            members,
+            named: Vec::new(),
+            uses,
+            version: number(recipe, former, request),
+            kept: None,
+        })
+    }
+
+    /// Drafts any other operation.
+    ///
+    /// # Errors
+    /// The request is not valid, or does not fit the service's state.
+    pub fn change(
+        kind: Kind,
+        service: &Service,
+        request: &Request,
+        hosts: &[Host],
+        services: &[Service],
+    ) -> Result<Self, Refusal> {
+        request.manner.check().map_err(invalid)?;
+        check_state(kind, service)?;
+        let hosts: Vec<Host> = hosts.iter().filter(|host| host.cluster == service.cluster).cloned().collect();
+        let current = &service.version().recipe;
+        let recipe = match kind {
+            Kind::Set | Kind::Revert => edit(request.earlier.as_ref().unwrap_or(current).clone(), request)?,
+            _ => current.clone(),
+        };
+        // The members that still run must not become stale because another one is started again.
+        let is_kept = matches!((kind, service.wanted), (Kind::Stop | Kind::Remove, _) | (Kind::Start, Wanted::Running));
+        let (mut members, manifest) = (service.members.clone(), &recipe.stack.manifest);
+        let mut named = Vec::new();
+        if !is_kept {
+            members::refresh(&mut members, &hosts);
+        }
+        if kind == Kind::Grow {
+            named = request.placement.grow(manifest, &hosts, &mut members).map_err(invalid)?;
+        }
+        members::check_roles(manifest, &members).map_err(invalid)?;
+        let used: Vec<String> = service.uses.values().cloned().collect();
+        let uses = find_uses(&recipe.stack, &used, &service.cluster, services).map_err(invalid)?;
+        Ok(Self {
+            kind,
+            author: request.author.clone(),
+            manner: request.manner,
+            cluster: service.cluster.clone(),
+            name: service.name.clone(),
+            based_on: Some(service.clone()),
+            members,
+            named,
+            uses,
+            version: number(recipe, Some(service), request),
+            kept: is_kept.then(|| service.deployment.clone()),
+        })
+    }
+
+    /// Returns the differences between the current settings version and its own.
+    #[must_use]
+    pub fn changes(&self) -> Changes {
+        self.based_on.as_ref().map(|old| old.version().recipe.changes(&self.version.recipe)).unwrap_or_default()
+    }
+
+    /// Returns the deployment with the rendered files in the artifact `config`.
+    #[must_use]
+    pub fn deployment(&self, config: Digest, fingerprints: BTreeMap<String, String>) -> Deployment {
+        let revisions = self.uses.values().map(|used| (used.name.clone(), used.revision)).collect();
+        Deployment { version: self.version.clone(), config, fingerprints, revisions }
+    }
+}
+
+fn check_state(kind: Kind, service: &Service) -> Result<(), Refusal> {
+    let name = &service.name;
+    let detail = match kind {
+        Kind::Start | Kind::Stop | Kind::Remove => return Ok(()),
+        _ if !service.established => {
+            format!("{name} was not added completely: repeat `hearsay service add`, with other settings if need be")
+        }
+        Kind::Restart | Kind::Grow if service.wanted == Wanted::Stopped => {
+            format!("{name} is stopped: start it with `hearsay service start {name}`")
+        }
+        _ => return Ok(()),
+    };
+    Err(refuse(Problem::Conflict, detail))
+}
+
+/// Applies a request to a recipe.
+fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
+    if let Some(stack) = &request.stack {
+        let (old, new) = (&recipe.stack.manifest.name, &stack.manifest.name);
+        if old != new {
+            return Err(invalid(format!("`stack`: a service of {old} cannot become one of {new}: add a new service")));
+        }
+        recipe.stack = stack.clone();
+    }
+    let manifest = &recipe.stack.manifest;
+    recipe.package = request.package.clone().or(recipe.package);
+    if manifest.package && recipe.package.is_none() {
+        return Err(invalid(format!("`package`: {} needs the software's archive: use --package FILE", manifest.name)));
+    }
+    recipe.env_file = request.env_file.clone().or(recipe.env_file).filter(|path| !path.is_empty());
+    if let Some(path) = &recipe.env_file {
+        text::check("`env_file`", path, PATH_MAX).map_err(invalid)?;
+        if !path.starts_with('/') {
+            return Err(invalid("`env_file` is a file on each host: write its absolute path".to_owned()));
+        }
+    }
+    for (name, value) in &request.settings {
+        let at = |detail| invalid(format!("`settings`: {detail}"));
+        if !value.is_null() {
+            recipe.chosen.insert(name.clone(), manifest.setting(name, value).map_err(at)?);
+        } else if recipe.chosen.remove(name).is_none() && !manifest.settings.contains_key(name) {
+            manifest.setting(name, value).map_err(at)?;
+        }
+    }
+    for (name, value) in &mut recipe.chosen {
+        let unfit = |detail| invalid(format!("`settings`: {detail}. Drop the old value with --unset {name}"));
+        *value = manifest.setting(name, value).map_err(unfit)?;
+    }
+    Ok(recipe)
+}
+
+/// Returns the current version if it has this content, and else a new one.
+fn number(recipe: Recipe, service: Option<&Service>, request: &Request) -> Version {
+    match service {
+        Some(service) if service.version().recipe == recipe => service.version().clone(),
+        _ => {
+            let number = service.map_or(0, |service| service.last_version) + 1;
+            Version { number, recipe, author: request.author.clone(), created_at: request.at }
+        }
+    }
+}
+
+/// Returns a service for each stack that a stack needs. They exist already, so there can be no cycle.
+fn find_uses(
+    stack: &Stack,
+    names: &[String],
+    cluster: &str,
+    services: &[Service],
+) -> Result<BTreeMap<String, Service>, String> {
+    let (own, needs, mut uses) = (&stack.manifest.name, &stack.manifest.needs, BTreeMap::new());
+    for name in names {
+        let found = services.iter().find(|it| it.cluster == cluster && it.name == *name && it.established);
+        let shown = text::clean(name, text::NAME_MAX);
+        let used = found.ok_or_else(|| format!("`uses`: {cluster} has no complete service {shown:?}: add it first"))?;
+        if !needs.iter().any(|needed| needed == used.stack()) {
+            return Err(format!("`uses`: {name} has the stack {}, which {own} does not need", used.stack()));
+        }
+        if uses.insert(used.stack().to_owned(), used.clone()).is_some() {
+            return Err(format!("`uses` names two services of the stack {}: choose one", used.stack()));
+        }
+    }
+    match needs.iter().find(|needed| !uses.contains_key(*needed)) {
+        Some(needed) => Err(format!("`uses`: {own} needs a service of the stack {needed}: name it with --use")),
+        None => Ok(uses),
+    }
+}

@@ -1,0 +1,177 @@
+//! What a host keeps about a member.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::digest::Digest;
+use crate::model::step::Ticket;
+use crate::model::text;
+use crate::services::report::DETAIL_MAX;
+use crate::services::{Report, State, Version};
+
+/// Format version of a [`Record`] and of a [`Bundle`].
+pub const FORMAT: u32 = 1;
+
+/// Number of consecutive failed checks after which a running member is unhealthy.
+const FAILURES: u32 = 2;
+
+/// All that a member runs with.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Release {
+    /// A hash of the rendered files and of the other fields but `settings_version`.
+    pub fingerprint: Digest,
+    /// Number of the settings version.
+    pub settings_version: u32,
+    /// The stack's artifact.
+    pub stack: Digest,
+    /// The stack's version.
+    pub stack_version: String,
+    /// The package.
+    pub package: Option<Digest>,
+    /// The file with secrets.
+    pub env_file: Option<String>,
+    /// The user of the role.
+    pub user: Option<String>,
+}
+
+/// The files of all members: the content of a deployment's artifact.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Bundle {
+    /// [`FORMAT`].
+    pub format: u32,
+    /// The members, ordered by id.
+    pub members: Vec<Rendered>,
+}
+
+/// The files of one member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Rendered {
+    /// The host.
+    pub host: String,
+    /// The role.
+    pub role: String,
+    /// All else that it runs with.
+    pub release: Release,
+    /// Content by relative path.
+    pub files: BTreeMap<String, String>,
+}
+
+/// A member on its host. A running process always runs `current`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Record {
+    /// [`FORMAT`].
+    pub format: u32,
+    /// The release that was prepared last, with the artifact that it came from.
+    pub prepared: Option<(Digest, Release)>,
+    /// The release that was started last.
+    pub current: Option<Release>,
+    /// True from a start until a stop.
+    pub is_started: bool,
+    /// Number of starts.
+    pub starts: u64,
+    /// True from the beginning of `init.sh` until its success.
+    pub is_initialising: bool,
+    /// True once the storage is initialised.
+    pub is_initialised: bool,
+    /// The last change that has begun.
+    pub change: Option<Change>,
+    /// The last operation that was rolled back. A late step of it must change nothing.
+    pub undone: Option<Ticket>,
+}
+
+/// What undoing a change needs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Change {
+    /// Ticket of the operation.
+    pub ticket: Ticket,
+    /// The release before it.
+    pub from: Option<Release>,
+    /// True if that was healthy. Then it has to be after a rollback.
+    pub was_healthy: bool,
+}
+
+/// The outcome of a member's latest checks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Verdict {
+    /// The start that it is about.
+    start: u64,
+    failures: u32,
+    detail: String,
+}
+
+impl Rendered {
+    /// Returns the files of a member. `hash` is SHA-256.
+    #[must_use]
+    pub fn new(
+        (host, role): (&str, &str),
+        version: &Version,
+        files: BTreeMap<String, String>,
+        hash: impl FnOnce(&[u8]) -> Digest,
+    ) -> Self {
+        let (recipe, manifest) = (&version.recipe, &version.recipe.stack.manifest);
+        let user = manifest.role(role).ok().and_then(|role| role.user.clone());
+        // The stack's artifact covers its version and the user.
+        let inputs = serde_json::json!([recipe.stack.artifact, recipe.package, recipe.env_file, files]);
+        let release = Release {
+            fingerprint: hash(inputs.to_string().as_bytes()),
+            settings_version: version.number,
+            stack: recipe.stack.artifact.clone(),
+            stack_version: manifest.version.clone(),
+            package: recipe.package.clone(),
+            env_file: recipe.env_file.clone(),
+            user,
+        };
+        Self { host: host.to_owned(), role: role.to_owned(), release, files }
+    }
+}
+
+impl Record {
+    /// Returns the releases whose files must stay.
+    pub fn releases(&self) -> impl Iterator<Item = &Release> {
+        let from = self.change.iter().flat_map(|change| &change.from);
+        self.prepared.iter().map(|(_, release)| release).chain(&self.current).chain(from)
+    }
+
+    /// Returns the member as the facts list it.
+    #[must_use]
+    pub fn report(&self, service: &str, role: &str, verdict: &Verdict) -> Report {
+        let (state, detail) = match verdict {
+            _ if self.is_initialising => (State::Inconsistent, "init.sh did not finish"),
+            _ if !self.is_started => (State::Stopped, ""),
+            Verdict { start, .. } if *start != self.starts => (State::Unknown, "starting"),
+            Verdict { failures: FAILURES.., detail, .. } => (State::Unhealthy, detail.as_str()),
+            Verdict { detail, .. } => (State::Healthy, detail.as_str()),
+        };
+        Report {
+            settings_version: self.current.as_ref().map(|release| release.settings_version),
+            fingerprint: self.current.as_ref().map(|release| release.fingerprint.to_string()).unwrap_or_default(),
+            ..Report::new(service, role, state, detail)
+        }
+    }
+}
+
+impl Verdict {
+    /// Returns a verdict that needs no second check.
+    #[must_use]
+    pub fn certain(record: &Record, health: &Result<String, String>) -> Self {
+        let (Ok(detail) | Err(detail)) = health;
+        let failures = if health.is_ok() { 0 } else { FAILURES };
+        Self { start: record.starts, failures, detail: text::clean(detail, DETAIL_MAX) }
+    }
+
+    /// Returns the verdict after one more check. A healthy member may fail one.
+    #[must_use]
+    pub fn after(&self, record: &Record, health: &Result<String, String>) -> Self {
+        if health.is_err() && self.start == record.starts && self.failures + 1 < FAILURES {
+            return Self { failures: self.failures + 1, ..self.clone() };
+        }
+        Self::certain(record, health)
+    }
+}

@@ -1,0 +1,228 @@
+//! The rules of services, one case each, and random faults.
+
+mod chaos;
+mod machines;
+mod world;
+
+use control::engine::{self, Problem};
+use control::model::update::State::{Failed, Inconsistent, RolledBack, RollingBack, Successful};
+use control::services::draft::Request;
+use control::services::step::Verb;
+use control::services::{Kind, Wanted};
+use serde_json::json;
+use world::{World, new, settings, stack};
+
+fn plain() -> Request {
+    Request::default()
+}
+
+fn refused(world: &mut World, (kind, name): (Kind, &str), request: &Request, problem: Problem, text: &str) {
+    let refusal = world.begin(kind, name, request).unwrap_err();
+    assert!(refusal.problem == problem && refusal.detail.contains(text), "{refusal:?}");
+}
+
+fn at(host: &'static str, verb: Verb) -> impl Fn(&World) -> bool {
+    move |world| world.orders.iter().any(|(at, _, step)| at == host && step.verb == verb)
+}
+
+fn grow(hosts: &str) -> Request {
+    let mut request = plain();
+    request.placement.roles.insert("server".to_owned(), hosts.to_owned().try_into().unwrap());
+    request
+}
+
+#[test]
+fn a_version_becomes_current_when_all_members_have_it() {
+    let mut world = World::new();
+    let id = world.begin(Kind::Set, "zk", &settings(json!({"port": "2"}))).unwrap();
+    world.until(at("h3", Verb::Change));
+    assert_eq!((world.versions("zk"), world.services["zk"].version().number, world.orders.len()), ("221".into(), 1, 1));
+    refused(&mut world, (Kind::Stop, "zk"), &plain(), Problem::Conflict, "busy with `set`, job 2");
+    assert_eq!((world.finish(id), world.services["zk"].version().number), (Successful, 2));
+    assert_eq!(world.operations[&id].changes["port"], [1, 2]);
+}
+
+#[test]
+fn only_a_restart_touches_members_whose_files_are_unchanged() {
+    let mut world = World::new();
+    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"unused": 1}))), Successful);
+    assert_eq!((world.machines.starts.len(), world.services["zk"].version().number), (3, 2));
+    assert_eq!(world.run(Kind::Restart, "zk", &plain()), Successful);
+    assert_eq!((world.machines.starts.len(), world.services["zk"].last_version), (6, 2));
+}
+
+#[test]
+fn a_failure_on_the_last_member_restores_all() {
+    let mut world = World::new();
+    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"mood": "ill on h3"}))), RolledBack);
+    assert_eq!((world.versions("zk"), world.services["zk"].version().number), ("111".into(), 1));
+    assert_eq!(world.events.last().unwrap(), "service.ended ROLLED_BACK: h3: not healthy: ill");
+    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))), Successful);
+    assert_eq!(world.versions("zk"), "333", "a number is never used again");
+    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"mood": "no package on h2"}))), Failed);
+    assert_eq!(world.versions("zk"), "333");
+}
+
+#[test]
+fn an_unhealthy_member_goes_first() {
+    let mut world = World::new();
+    world.machines.of("zk", "h3").running = None;
+    assert_eq!(world.run(Kind::Restart, "zk", &plain()), Successful);
+    assert_eq!(world.machines.starts[3..], ["h3", "h1", "h2"]);
+}
+
+#[test]
+fn a_needed_member_stops_only_by_force() {
+    let mut world = World::new();
+    world.machines.of("zk", "h3").running = None;
+    world.disconnect("h3");
+    let mut request = settings(json!({"port": 2}));
+    refused(&mut world, (Kind::Set, "zk"), &request, Problem::Conflict, "no connection to h3");
+    request.manner.skip_absent = true;
+    assert_eq!((world.run(Kind::Set, "zk", &request), world.versions("zk")), (RolledBack, "11-".into()));
+    assert!(world.operations[&2].reason.as_ref().unwrap().contains("h1: not safe to stop: no quorum"));
+    request.manner.force = true;
+    assert_eq!((world.run(Kind::Set, "zk", &request), world.versions("zk")), (Successful, "33-".into()));
+}
+
+#[test]
+fn a_rollback_waits_for_the_quorum_and_survives_the_server() {
+    let mut world = World::new();
+    let id = world.begin(Kind::Set, "zk", &settings(json!({"port": 2}))).unwrap();
+    world.until(at("h2", Verb::Change));
+    world.machines.of("zk", "h3").is_broken = true;
+    assert_eq!(world.finish(id), RollingBack);
+    world.until(|world| world.operations[&id].rollbacks.len() == 4 && world.orders.is_empty());
+    assert_eq!(world.versions("zk"), "211");
+    refused(&mut world, (Kind::Restart, "zk"), &plain(), Problem::Conflict, "abandon that with --force");
+    world.restart();
+    world.machines.of("zk", "h3").is_broken = false;
+    world.until(|world| world.operations[&id].state == RolledBack);
+    assert_eq!(world.versions("zk"), "111");
+}
+
+#[test]
+fn a_change_that_comes_after_its_rollback_does_nothing() {
+    let mut world = World::new();
+    let id = world.begin(Kind::Set, "zk", &settings(json!({"port": 2}))).unwrap();
+    world.until(at("h2", Verb::Change));
+    world.disconnect("h2");
+    assert_eq!(world.finish(id), RollingBack);
+    let late = world.orders.remove(0);
+    world.connect("h2");
+    world.until(|world| world.operations[&id].state == RolledBack);
+    world.orders.push(late);
+    world.work(0, u32::MAX);
+    assert_eq!(world.versions("zk"), "111");
+}
+
+#[test]
+fn a_member_that_cannot_be_restored_is_given_up_and_a_removed_host_is_left_out() {
+    let mut world = World::new();
+    let id = world.begin(Kind::Set, "zk", &settings(json!({"mood": "ill on h2"}))).unwrap();
+    world.until(at("h1", Verb::Undo));
+    world.machines.of("zk", "h1").is_broken = true;
+    assert_eq!((world.finish(id), world.operations[&id].debts[0].failures), (Inconsistent, 3));
+
+    world.ask(engine::Request::Remove { who: "olga".to_owned(), host: "h1".to_owned() });
+    assert_eq!(world.run(Kind::Remove, "zk", &plain()), Successful);
+    assert!(world.services.is_empty() && world.operations.values().last().unwrap().skipped == ["h1"]);
+}
+
+#[test]
+fn a_stopped_service_stays_stopped() {
+    let mut world = World::new();
+    assert_eq!(world.run(Kind::Stop, "zk", &plain()), Successful);
+    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))), Successful);
+    assert_eq!((world.versions("zk"), world.services["zk"].wanted), ("---".into(), Wanted::Stopped));
+    refused(&mut world, (Kind::Restart, "zk"), &plain(), Problem::Conflict, "is stopped");
+    assert_eq!((world.run(Kind::Start, "zk", &plain()), world.versions("zk")), (Successful, "222".into()));
+}
+
+#[test]
+fn adding_continues_and_formats_once() {
+    let mut world = World::new();
+    let mut request = new(stack("web", &[]), "h1,h2");
+    request.settings.insert("mood".to_owned(), json!("ill on h2"));
+    assert_eq!(world.run(Kind::Add, "w", &request), Failed);
+    refused(&mut world, (Kind::Set, "w"), &plain(), Problem::Conflict, "not added completely");
+    request.settings.clear();
+    assert_eq!((world.run(Kind::Add, "w", &request), world.versions("w")), (Successful, "22".into()));
+    assert_eq!(world.machines.of("w", "h1").formats, 1);
+    refused(&mut world, (Kind::Add, "w"), &request, Problem::Conflict, "has a service w already");
+}
+
+#[test]
+fn interrupted_or_lost_storage_needs_a_person() {
+    let (mut world, request) = (World::new(), new(stack("web", &[]), "h1"));
+    let id = world.begin(Kind::Add, "w", &request).unwrap();
+    world.until(at("h1", Verb::Init));
+    world.work(0, 3);
+    assert_eq!((world.finish(id), world.run(Kind::Add, "w", &request)), (Failed, Failed));
+    assert!(world.events.last().unwrap().contains("init.sh did not finish"));
+    world.machines.of("w", "h1").has_data = false;
+    assert_eq!(world.run(Kind::Add, "w", &request), Successful);
+
+    *world.machines.of("w", "h1") = machines::Member::default();
+    assert_eq!(world.run(Kind::Start, "w", &plain()), Failed);
+    assert!(world.events.last().unwrap().contains("the storage of this member is lost"));
+    let mut forced = plain();
+    forced.manner.force = true;
+    assert_eq!(world.run(Kind::Start, "w", &forced), Successful);
+}
+
+#[test]
+fn growing_keeps_ids_and_drops_a_host_that_fails_to_prepare() {
+    let mut world = World::new();
+    refused(&mut world, (Kind::Grow, "zk"), &grow("h4"), Problem::Invalid, "cannot grow");
+    let mut request = new(stack("web", &[]), "h3");
+    request.settings.insert("mood".to_owned(), json!("no package on h4"));
+    assert_eq!(world.run(Kind::Add, "w", &request), Successful);
+    assert_eq!(world.run(Kind::Grow, "w", &grow("h4")), Failed);
+    assert_eq!(world.run(Kind::Grow, "w", &grow("h1,h3")), Successful);
+    let members: Vec<_> = world.services["w"].members.iter().map(|member| (member.host.as_str(), member.id)).collect();
+    assert_eq!((members, &world.machines.starts[3..]), (vec![("h3", 1), ("h1", 2)], &["h3".into(), "h1".into()][..]));
+}
+
+#[test]
+fn dependencies_start_first_and_stop_last() {
+    let mut world = World::new();
+    let mut request = new(stack("app", &["quorum"]), "h4");
+    refused(&mut world, (Kind::Add, "app"), &request, Problem::Invalid, "needs a service of the stack quorum");
+    request.uses.push("zk".to_owned());
+    world.disconnect("h1");
+    refused(&mut world, (Kind::Add, "app"), &request, Problem::Conflict, "not healthy on h1");
+    world.connect("h1");
+    assert_eq!(world.run(Kind::Add, "app", &request), Successful);
+    refused(&mut world, (Kind::Stop, "zk"), &plain(), Problem::Conflict, "app uses zk: stop app first");
+
+    let is_stale = |world: &World| world.services["app"].is_behind(&world.services["zk"]);
+    assert!(world.run(Kind::Restart, "zk", &plain()) == Successful && !is_stale(&world));
+    assert!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))) == Successful && is_stale(&world));
+    assert!(world.run(Kind::Restart, "app", &plain()) == Successful && !is_stale(&world));
+
+    assert_eq!([world.run(Kind::Stop, "app", &plain()), world.run(Kind::Stop, "zk", &plain())], [Successful; 2]);
+    refused(&mut world, (Kind::Start, "app"), &plain(), Problem::Conflict, "zk, which is stopped");
+    refused(&mut world, (Kind::Remove, "zk"), &plain(), Problem::Conflict, "remove app first");
+}
+
+#[test]
+fn bad_and_outdated_requests_start_nothing() {
+    let mut world = World::new();
+    let set = (Kind::Set, "zk");
+    refused(
+        &mut world,
+        set,
+        &settings(json!({"prot": 2})),
+        Problem::Invalid,
+        "no setting \"prot\". Its settings: mood",
+    );
+    refused(&mut world, set, &settings(json!({"port": 1.5})), Problem::Invalid, "port must be an integer, not 1.5");
+    refused(&mut world, (Kind::Add, "../x"), &new(stack("web", &[]), "h1"), Problem::Invalid, "is not a name");
+    let mut many = stack("web", &[]);
+    many.manifest.roles[0].min = 3;
+    refused(&mut world, (Kind::Add, "w"), &new(many, "h1"), Problem::Invalid, "has 1 hosts, and needs at least 3");
+    let outdated = world.draft(Kind::Set, "zk", &settings(json!({"mood": "fine"}))).unwrap();
+    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))), Successful);
+    assert!(world.submit(outdated).unwrap_err().detail.contains("changed by another request"));
+}

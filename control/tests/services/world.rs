@@ -1,0 +1,291 @@
+//! A fleet with its tables, and hosts that run the real steps on members in memory.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use control::engine::{self, Answer, Effect, Engine, Enrolment, Former, Input, Refusal, Saved, SavedJob};
+use control::fleet::{Begin, Change, Fleet, ServiceChange};
+use control::installer::Failure;
+use control::model::digest::Digest;
+use control::model::host::Host;
+use control::model::job::{Job, JobId, Stage, Task};
+use control::model::options::Work;
+use control::model::step::{LATER, Step};
+use control::model::time::{Now, Time};
+use control::model::update::State;
+use control::services::draft::{Draft, Request};
+use control::services::member::{self, Release, Rendered};
+use control::services::stack::Stack;
+use control::services::step::{ServiceStep, Verb};
+use control::services::{Kind, Operation, Service, member_key};
+use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
+use serde_json::{Value, json};
+
+use crate::machines::{Machines, Site};
+
+#[derive(Default)]
+pub(crate) struct World {
+    fleet: Fleet,
+    seconds: u64,
+    hosts: BTreeMap<String, Host>,
+    jobs: BTreeMap<JobId, Job>,
+    stages: BTreeMap<(JobId, u32), Stage>,
+    tasks: BTreeMap<(JobId, u32, String), Task>,
+    pub(crate) services: BTreeMap<String, Service>,
+    pub(crate) operations: BTreeMap<JobId, Operation>,
+    pub(crate) events: Vec<String>,
+    /// The releases of each rendered artifact.
+    bundles: BTreeMap<Digest, Vec<Rendered>>,
+    /// Orders that have arrived and not run, the oldest first.
+    pub(crate) orders: Vec<(String, u64, ServiceStep)>,
+    pub(crate) absent: Vec<String>,
+    pub(crate) machines: Machines,
+}
+
+fn hash(bytes: &[u8]) -> Digest {
+    let mut hasher = DefaultHasher::new();
+    bytes.hash(&mut hasher);
+    format!("{:064x}", hasher.finish()).parse().unwrap()
+}
+
+/// Returns a stack whose setting `mood` says on which hosts it fails.
+pub(crate) fn stack(name: &str, needs: &[&str]) -> Stack {
+    let manifest = json!({
+        "name": name, "version": "1", "needs": needs, "settings": {"mood": "", "port": 1, "unused": 0},
+        "role": [{"name": "server", "grow": name != "quorum"}],
+    });
+    Stack::new(serde_json::from_value(manifest).unwrap(), hash(name.as_bytes()))
+}
+
+pub(crate) fn settings(settings: Value) -> Request {
+    let mut request = Request::default();
+    request.settings = serde_json::from_value(settings).unwrap();
+    request
+}
+
+pub(crate) fn new(stack: Stack, on: &str) -> Request {
+    let mut request = Request::default();
+    (request.stack, request.placement.on) = (Some(stack), Some(on.to_owned().try_into().unwrap()));
+    request
+}
+
+impl World {
+    /// Returns four hosts, three of which run the service `zk`.
+    pub(crate) fn new() -> Self {
+        let mut world = Self::default();
+        for host in ["h1", "h2", "h3", "h4"].map(str::to_owned) {
+            let (cluster, machine, key_hash) = ("c".to_owned(), host.clone(), host.clone());
+            let new = Enrolment {
+                host: host.clone(),
+                cluster,
+                machine,
+                key_hash,
+                last_order: 0,
+                used_order: 0,
+                replaces: true,
+            };
+            world.ask(engine::Request::Enrol(new));
+            world.connect(&host);
+        }
+        assert_eq!(world.run(Kind::Add, "zk", &new(stack("quorum", &[]), "h1,h2,h3")), State::Successful);
+        world
+    }
+
+    fn now(&self) -> Now {
+        Now { wall: Time(self.seconds * 1000), steady: Duration::from_secs(self.seconds) }
+    }
+
+    /// Saves all changes, and returns the last answer.
+    fn flush(&mut self) -> Result<Answer, Refusal> {
+        let mut last = Ok(Answer::Done);
+        while let Some(effect) = self.fleet.poll_effect() {
+            match effect {
+                Effect::Save(engine::Change::Host(row)) => drop(self.hosts.insert(row.name.clone(), row)),
+                Effect::Save(engine::Change::RemoveHost(name)) => drop(self.hosts.remove(&name)),
+                Effect::Save(engine::Change::Job(row)) => drop(self.jobs.insert(row.id, row)),
+                Effect::Save(engine::Change::Stage(row)) => drop(self.stages.insert((row.job, row.number), row)),
+                Effect::Save(engine::Change::Task(it)) => {
+                    drop(self.tasks.insert((it.job, it.stage, it.host.clone()), it))
+                }
+                Effect::Send { host, message: ToHost::Order(order) } => {
+                    let step = Step::from_action(&Work::from_json(&order.action).unwrap().action);
+                    let Some(Step::Service(step)) = step else { panic!("{order:?}") };
+                    self.orders.push((host, order.number, *step));
+                }
+                Effect::Answer { answer, .. } => last = answer,
+                _ => {}
+            }
+        }
+        while let Some(change) = self.fleet.poll_change() {
+            let Change::Event(event) = change else { continue };
+            self.events.push(format!("{} {}", event.what, event.detail));
+        }
+        while let Some(change) = self.fleet.poll_service_change() {
+            match change {
+                ServiceChange::Service(row) => drop(self.services.insert(row.name.clone(), *row)),
+                ServiceChange::Operation(row) => drop(self.operations.insert(row.id, *row)),
+                ServiceChange::Remove((_, name)) => drop(self.services.remove(&name)),
+                _ => {}
+            }
+        }
+        last
+    }
+
+    fn handle(&mut self, input: Input) {
+        self.fleet.handle(self.now(), input);
+        let _ = self.flush();
+    }
+
+    pub(crate) fn ask(&mut self, request: engine::Request) {
+        self.handle(Input::Request { id: 1, request });
+    }
+
+    fn former(&self, host: &str, order: u64) -> Option<Former> {
+        let task = self.tasks.values().find(|task| task.host == host && task.order_number == Some(order))?;
+        Some(Former { task: task.clone(), is_cancelled: self.jobs[&task.job].cancelled_at.is_some() })
+    }
+
+    pub(crate) fn connect(&mut self, host: &str) {
+        self.absent.retain(|absent| absent != host);
+        let open_orders: Vec<u64> = self.orders.iter().filter(|it| it.0 == host).map(|it| it.1).collect();
+        let former = open_orders.iter().filter_map(|&order| self.former(host, order)).collect();
+        let (last_order, gossip_address) = (self.hosts[host].next_order - 1, "192.0.2.1:1".to_owned());
+        let hello = Hello { version: VERSION, last_order, open_orders, gossip_address };
+        self.ask(engine::Request::Open { host: host.to_owned(), key_hash: host.to_owned(), hello, former });
+        self.tell_facts(host);
+    }
+
+    pub(crate) fn disconnect(&mut self, host: &str) {
+        self.absent.push(host.to_owned());
+        self.handle(Input::Closed { host: host.to_owned() });
+    }
+
+    pub(crate) fn tell_facts(&mut self, host: &str) {
+        let own = self.machines.members.iter().filter(|((_, at), _)| at == host);
+        let reports: Vec<_> = own.map(|((service, _), it)| it.record.report(service, "server", &it.verdict)).collect();
+        self.handle(Input::Facts {
+            host: host.to_owned(),
+            json: json!({"stacks": 1, "services": reports}).to_string(),
+        });
+    }
+
+    /// Loads the fleet from the tables, as after a crash.
+    pub(crate) fn restart(&mut self) {
+        let job = |job: &Job| SavedJob {
+            job: job.clone(),
+            stages: self.stages.values().filter(|stage| stage.job == job.id).cloned().collect(),
+            tasks: self.tasks.values().filter(|task| task.job == job.id).cloned().collect(),
+        };
+        let jobs = self.jobs.values().filter(|job| job.state.is_open()).map(job).collect();
+        let (hosts, last_job) = (self.hosts.values().cloned().collect(), self.jobs.len() as u64);
+        let engine = Engine::load(self.now(), Saved { hosts, jobs, last_job, last_event: 1 << 20 });
+        let open = self.operations.values().filter(|operation| operation.state.is_open()).cloned().collect();
+        let services = (self.services.values().cloned().collect(), open);
+        self.fleet = Fleet::load_with_services(self.now(), engine, Vec::new(), Vec::new(), services);
+        let _ = self.flush();
+        let present: Vec<String> = self.hosts.keys().filter(|host| !self.absent.contains(host)).cloned().collect();
+        present.iter().for_each(|host| self.connect(host));
+    }
+
+    pub(crate) fn sleep(&mut self, seconds: u64) {
+        self.seconds += seconds;
+        if self.fleet.poll_timeout().is_some_and(|at| at <= self.now().steady) {
+            self.handle(Input::Timeout);
+        }
+    }
+
+    pub(crate) fn draft(&self, kind: Kind, name: &str, request: &Request) -> Result<Draft, Refusal> {
+        let hosts = Vec::from_iter(self.hosts.values().cloned());
+        let services = Vec::from_iter(self.services.values().cloned());
+        match kind {
+            Kind::Add => Draft::add(name, request, &hosts, &services),
+            _ => Draft::change(kind, &self.services[name], request, &hosts, &services),
+        }
+    }
+
+    pub(crate) fn submit(&mut self, draft: Draft) -> Result<JobId, Refusal> {
+        let variables = draft.shared_variables();
+        let file = json!([variables["settings"]["mood"], variables["settings"]["port"], variables["uses"]]).to_string();
+        let render =
+            |host| Rendered::new((host, "server"), &draft.version, [("file".into(), file.clone())].into(), hash);
+        let members: Vec<Rendered> = draft.members.iter().map(|member| render(&member.host)).collect();
+        let fingerprint = |it: &Rendered| (member_key(&it.host, &it.role), it.release.fingerprint.to_string());
+        let config = hash(json!(members).to_string().as_bytes());
+        let rendered = draft.deployment(config.clone(), members.iter().map(fingerprint).collect());
+        self.machines.moods.insert(members[0].release.fingerprint.clone(), variables["settings"]["mood"].to_string());
+        self.bundles.insert(config, members);
+        let deployment = draft.kept.clone().unwrap_or(rendered);
+        self.fleet.begin_operation(self.now(), 1, Begin::new(draft, deployment, (self.jobs.len() as u64).into()));
+        self.flush().map(|answer| if let Answer::Job(id) = answer { id } else { panic!("{answer:?}") })
+    }
+
+    pub(crate) fn begin(&mut self, kind: Kind, name: &str, request: &Request) -> Result<JobId, Refusal> {
+        self.draft(kind, name, request).and_then(|draft| self.submit(draft))
+    }
+
+    /// Runs an operation until it is settled.
+    pub(crate) fn run(&mut self, kind: Kind, name: &str, request: &Request) -> State {
+        let id = self.begin(kind, name, request).unwrap();
+        self.finish(id)
+    }
+
+    pub(crate) fn finish(&mut self, id: JobId) -> State {
+        self.until(|world| world.operations[&id].is_settled());
+        self.operations[&id].state
+    }
+
+    pub(crate) fn until(&mut self, is_so: impl Fn(&Self) -> bool) {
+        for _ in 0..5000 {
+            if is_so(self) {
+                return;
+            }
+            match self.orders.iter().position(|(host, ..)| !self.absent.contains(host)) {
+                Some(index) => self.work(index, u32::MAX),
+                None => self.sleep(1),
+            }
+        }
+        panic!("it does not end: {:#?}", self.operations.last_key_value());
+    }
+
+    /// Runs an order, and reports its end if its host is connected. The step is killed after `calls` calls.
+    pub(crate) fn work(&mut self, index: usize, calls: u32) {
+        let (host, order, step) = self.orders.remove(index);
+        let key = (step.service.clone(), host.clone());
+        let mut record = self.machines.members.entry(key.clone()).or_default().record.clone();
+        let release = self.bundles[&step.config].iter().find(|member| member.host == host);
+        let release: Option<Release> = release.map(|member| member.release.clone());
+        let former = self.former(&host, order);
+        let is_cancelled = former.as_ref().is_some_and(|former| former.is_cancelled);
+        let mut site =
+            Site { machines: &mut self.machines, key, step: &step, is_cancelled, calls, now: Duration::ZERO };
+        let ended = catch_unwind(AssertUnwindSafe(|| {
+            if step.verb == Verb::Prepare {
+                record.prepared = Some((step.config.clone(), site.install(release.unwrap())?));
+                member::Site::write(&mut site, &record)?;
+            }
+            member::run(&mut site, record, &step)
+        }));
+        let (outcome, exit_code, reason) = match ended {
+            Ok(Ok(())) => (Outcome::Successful, 0, String::new()),
+            Ok(Err(Failure::Failed(reason))) => (Outcome::Failed, -1, reason),
+            Ok(Err(_)) => (Outcome::Failed, LATER.into(), String::new()),
+            Err(panic) if panic.is::<()>() => (Outcome::Failed, -1, "interrupted".to_owned()),
+            Err(panic) => std::panic::resume_unwind(panic),
+        };
+        if !self.absent.contains(&host) {
+            self.tell_facts(&host);
+            let result = TaskResult { order, outcome, exit_code, reason, log_bytes: 0 };
+            self.handle(Input::Result { host, result, saved: 0, former });
+        }
+    }
+
+    /// Returns the settings version that each member of a service runs, or `-`.
+    pub(crate) fn versions(&self, service: &str) -> String {
+        let own = self.machines.members.iter().filter(|((name, _), _)| name == service);
+        let version =
+            |running: &Option<Release>| running.as_ref().map_or("-".into(), |it| it.settings_version.to_string());
+        own.map(|(_, member)| version(&member.running)).collect()
+    }
+}

@@ -1,0 +1,92 @@
+//! Follows an operation to its end: prints what its hosts do, cancels it on a signal, and exits as it did.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use control::model::job::{self, JobId};
+use control::model::update::State;
+use tokio::time::sleep;
+
+use super::show::Operation;
+use crate::admin::follow::stream::{Filter, Frame, Stream};
+use crate::admin::follow::{Interrupts, cancel_on_signal};
+use crate::admin::update::follow::persist;
+use crate::client::{Client, parse};
+use crate::error::Error;
+use crate::output::{self, escape};
+
+/// Time between two requests while no job of the operation runs.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Follows an operation. Only with `interrupts` does this process ever cancel it.
+pub(super) async fn run(client: &Client, id: JobId, json: bool, interrupts: Option<Interrupts>) -> Result<(), Error> {
+    let work = async {
+        let (operation, text) = watch(client, id, json).await.inspect_err(|_| {
+            output::complain(format_args!("job {id} continues on the server: see `hearsay service follow`"));
+        })?;
+        if !json {
+            operation.remarks().into_iter().for_each(output::complain);
+        }
+        let printed = output::print(if json { text } else { operation.summary() });
+        if operation.state == State::Successful { printed } else { Err(Error::Reported) }
+    };
+    match interrupts {
+        Some(mut interrupts) => cancel_on_signal(client, id, &mut interrupts, work).await,
+        None => work.await,
+    }
+}
+
+/// Waits until the operation is settled. Returns it with its JSON.
+async fn watch(client: &Client, id: JobId, is_quiet: bool) -> Result<(Operation, String), Error> {
+    let mut shown = BTreeSet::new();
+    loop {
+        let text = persist(client, "GET", &format!("/api/service-operations/{id}")).await?;
+        let operation: Operation = parse(&text)?;
+        let is_settled = !operation.state.is_open() || operation.deferred;
+        // A rollback that is deferred goes on with further jobs, for which nobody waits.
+        let next = operation.jobs.iter().copied().filter(|_| !operation.deferred).find(|job| !shown.contains(job));
+        match next.filter(|_| !is_quiet && !(is_settled && shown.is_empty())) {
+            Some(job) => {
+                if job != id && shown.len() == 1 {
+                    say(format_args!("rolling back: {}", escape(operation.reason.as_deref().unwrap_or_default())));
+                }
+                shown.insert(job);
+                print_output(client, job).await?;
+            }
+            None if is_settled => return Ok((operation, text)),
+            None => sleep(INTERVAL).await,
+        }
+    }
+}
+
+/// A closed standard output must not end the command: its exit code tells how the operation ended.
+fn say(line: impl std::fmt::Display) {
+    let _ = output::print(line);
+}
+
+/// Prints the lines of a job's hosts until its end. The name of a stage comes before its first line.
+async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
+    let filter = Filter { follow: true, ..Filter::default() };
+    let (mut stream, mut heading) = (Stream::new(client, job, &filter), None);
+    let mut rests = BTreeMap::<String, Vec<u8>>::new();
+    while let Some(frame) = stream.next().await? {
+        match frame {
+            Frame::Job(job) if job.state == job::State::Pending => {
+                job.reason.into_iter().for_each(|reason| say(escape(&reason)));
+            }
+            Frame::Stage(stage) => heading = Some(stage.command()),
+            Frame::Output { host, data } => {
+                let rest = rests.entry(host.clone()).or_default();
+                rest.extend(data);
+                let complete = rest.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1);
+                for line in String::from_utf8_lossy(rest.drain(..complete).as_slice()).lines() {
+                    heading.take().into_iter().for_each(|heading| say(format_args!("--- {}", escape(&heading))));
+                    let line = line.strip_prefix("hearsay: ").map_or(line.to_owned(), |it| format!("failed: {it}"));
+                    say(format_args!("{host}  {}", escape(&line.replace('\t', "  "))));
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}

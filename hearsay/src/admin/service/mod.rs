@@ -1,0 +1,198 @@
+//! `hearsay service`: `request` has the flags of operations, `follow` waits for one, and `show` prints services.
+
+mod follow;
+mod request;
+mod show;
+
+use clap::Subcommand;
+use serde_json::json;
+
+use crate::client::{Client, encode};
+use crate::error::Error;
+use request::{Content, Manner, pairs, roles};
+use show::Status;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  hearsay service add zk --stack zookeeper --on h1,h2,h3 --set client_port=12181
+  hearsay service add fs --stack hdfs --package hadoop.tar.gz --role namenode=h1 --role datanode=all
+  hearsay service set zk tick_time=1000 --dry-run
+  hearsay service revert zk 1";
+
+/// A service that exists.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Named {
+    /// Name of the service.
+    name: String,
+    /// Its cluster, if several have a service of this name.
+    #[arg(long)]
+    cluster: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Plain {
+    #[command(flatten)]
+    service: Named,
+    #[command(flatten)]
+    manner: Manner,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct New {
+    /// Name of the service.
+    name: String,
+    /// The stack: NAME, or NAME=VERSION.
+    #[arg(long)]
+    stack: String,
+    /// Hosts, as for `hearsay exec`. A role with a maximum takes the first ones, and each other role gets the rest.
+    #[arg(long, value_name = "HOSTS", required_unless_present = "role")]
+    on: Option<String>,
+    /// The hosts of one role.
+    #[arg(long, value_name = "ROLE=HOSTS")]
+    role: Vec<String>,
+    /// Choose only among the hosts of this cluster.
+    #[arg(long)]
+    cluster: Option<String>,
+    /// A setting. `hearsay stack show` lists them.
+    #[arg(long, value_name = "NAME=VALUE")]
+    set: Vec<String>,
+    /// A service that this one needs.
+    #[arg(long = "use", value_name = "SERVICE")]
+    uses: Vec<String>,
+    #[command(flatten)]
+    content: Content,
+    #[command(flatten)]
+    manner: Manner,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Set {
+    #[command(flatten)]
+    plain: Plain,
+    /// Settings. The others keep their values.
+    #[arg(value_name = "NAME=VALUE", required_unless_present_any = ["unset", "stack", "package", "env_file"])]
+    settings: Vec<String>,
+    /// Give a setting its default again.
+    #[arg(long, value_name = "NAME")]
+    unset: Vec<String>,
+    /// Another version of its stack: NAME for the latest, or NAME=VERSION.
+    #[arg(long)]
+    stack: Option<String>,
+    #[command(flatten)]
+    content: Content,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Install and start a service. After a failure, the same command continues.
+    Add(New),
+    /// List the services.
+    Ls {
+        /// Only those of this cluster.
+        #[arg(long)]
+        cluster: Option<String>,
+    },
+    /// Print the members of a service. Exits with 1 unless all are healthy, or all are stopped as wanted.
+    Status(Named),
+    /// Print the settings.
+    Settings {
+        #[command(flatten)]
+        service: Named,
+        /// A settings version. Default: the current one.
+        version: Option<u32>,
+    },
+    /// Change settings, one member at a time, and roll back if one fails.
+    Set(Set),
+    /// Bring back the content of an earlier settings version, as `set` would.
+    Revert {
+        #[command(flatten)]
+        plain: Plain,
+        /// The settings version. `hearsay service history` lists them.
+        version: u32,
+    },
+    /// Restart all members, one at a time.
+    Restart(Plain),
+    /// Start the members that do not run.
+    Start(Plain),
+    /// Stop all members.
+    Stop(Plain),
+    /// Add members.
+    Grow {
+        #[command(flatten)]
+        plain: Plain,
+        /// The new hosts of one role.
+        #[arg(long, value_name = "ROLE=HOSTS", required = true)]
+        role: Vec<String>,
+    },
+    /// List the operations and settings versions, the newest first.
+    History(Named),
+    /// Wait for the latest operation, and exit with 1 unless it succeeds.
+    Follow(Named),
+    /// Stop and remove a service. Its storage stays on the hosts.
+    Rm(Plain),
+}
+
+impl Named {
+    /// Returns the path of the service in the API.
+    async fn path(&self, client: &Client) -> Result<String, Error> {
+        let path = |cluster: &str| format!("/api/services/{}/{}", encode(cluster), encode(&self.name));
+        let Self { name, cluster } = self;
+        control::model::text::check_name("the service", name).map_err(Error::Usage)?;
+        if let Some(cluster) = cluster {
+            return Ok(path(cluster));
+        }
+        let all: Vec<Status> = client.read("/api/services").await?;
+        let clusters: Vec<&str> = all.iter().filter(|it| it.name == *name).map(|it| it.cluster.as_str()).collect();
+        match clusters[..] {
+            [cluster] => Ok(path(cluster)),
+            [] => Err(Error::Failed(format!("there is no service {name}: `hearsay service ls` lists the services"))),
+            _ => Err(Error::Failed(format!("{} have a service {name}: use --cluster", clusters.join(" and ")))),
+        }
+    }
+}
+
+impl Command {
+    pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let (plain, route, body) = match self {
+            Self::Add(new) => return new.run(client, json).await,
+            Self::Ls { cluster } => return show::list(client, cluster.as_deref(), json).await,
+            Self::Status(service) => return show::status(client, &service.path(client).await?, json).await,
+            Self::History(service) => return show::history(client, &service.path(client).await?, json).await,
+            Self::Settings { service, version } => {
+                return show::settings(client, &service.path(client).await?, version, json).await;
+            }
+            Self::Follow(service) => {
+                let status: Status = client.read(&service.path(client).await?).await?;
+                let id = status.operation.map_or(0, |operation| operation.id);
+                return follow::run(client, id, json, None).await;
+            }
+            Self::Set(Set { plain, settings, unset, stack, content }) => {
+                let mut settings = pairs(&settings, "a setting is NAME=VALUE")?;
+                settings.extend(unset.into_iter().map(|name| (name, json!(null))));
+                // A wrong name must be found before a large package is uploaded.
+                plain.service.path(client).await?;
+                (plain, "settings", content.add_to(client, json!({ "settings": settings, "stack": stack })).await?)
+            }
+            Self::Revert { plain, version } => (plain, "revert", json!({ "version": version })),
+            Self::Grow { plain, role } => (plain, "grow", json!({ "roles": roles(&role)? })),
+            Self::Restart(plain) => (plain, "restart", json!({})),
+            Self::Start(plain) => (plain, "start", json!({})),
+            Self::Stop(plain) => (plain, "stop", json!({})),
+            Self::Rm(plain) => (plain, "remove", json!({})),
+        };
+        let path = format!("{}/{route}", plain.service.path(client).await?);
+        plain.manner.run(client, (if route == "settings" { "PUT" } else { "POST" }, &path), body, json).await
+    }
+}
+
+impl New {
+    async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let Self { name, stack, on, role, cluster, set, uses, content, manner } = self;
+        let on = on.map(|on| super::target::read_lists(&on, std::path::Path::new(""))).transpose()?;
+        let body = json!({
+            "name": name, "stack": stack, "on": on, "roles": roles(&role)?, "cluster": cluster, "uses": uses,
+            "settings": pairs(&set, "a setting is NAME=VALUE")?,
+        });
+        manner.run(client, ("POST", "/api/services"), content.add_to(client, body).await?, json).await
+    }
+}

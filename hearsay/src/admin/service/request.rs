@@ -1,0 +1,120 @@
+//! The flags that operations share, and their requests.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use control::model::duration;
+use serde_json::{Map, Value, json};
+
+use super::follow;
+use super::show::{Operation, Preview};
+use crate::admin::follow::Interrupts;
+use crate::admin::target::read_lists;
+use crate::admin::{artifact, submit};
+use crate::client::{Client, parse};
+use crate::error::Error;
+use crate::output;
+
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+pub(super) struct Content {
+    /// A tar archive with the software, for a stack that needs one.
+    #[arg(long, value_name = "FILE")]
+    package: Option<PathBuf>,
+    /// A file on each host with secrets for the scripts, as lines NAME=value. An empty path removes it.
+    #[arg(long, value_name = "PATH")]
+    env_file: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Operation")]
+#[group(skip)]
+pub(super) struct Manner {
+    /// Time within which a member must be healthy after its start, or safe to stop. Default: 1m.
+    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
+    ready: Option<Duration>,
+    /// Time for which a changed member must stay healthy before the next one stops. Default: 10s.
+    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
+    soak: Option<Duration>,
+    /// Time limit for install.sh and for init.sh. Default: 10m.
+    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
+    timeout: Option<Duration>,
+    /// Ignore safe.sh, unhealthy dependencies and a waiting rollback. `start` also initialises empty storage again.
+    #[arg(long)]
+    force: bool,
+    /// Leave out the hosts that are not connected.
+    #[arg(long)]
+    skip_absent: bool,
+    /// Print how the members' files would change, and start nothing.
+    #[arg(long, conflicts_with = "detach")]
+    dry_run: bool,
+    /// Print the job's number, and do not wait. `hearsay service follow` waits for it later.
+    #[arg(long)]
+    detach: bool,
+    /// Key of the request. The same key means the same operation, so a repeated command starts nothing twice.
+    #[arg(long, value_parser = submit::key)]
+    key: Option<String>,
+}
+
+/// Reads words NAME=VALUE. `form` explains them.
+pub(super) fn pairs(words: &[String], form: &str) -> Result<Map<String, Value>, Error> {
+    let mut pairs = Map::new();
+    for word in words {
+        let (name, value) = word.split_once('=').ok_or_else(|| Error::Usage(format!("{word:?} has no `=`: {form}")))?;
+        if pairs.insert(name.to_owned(), value.into()).is_some() {
+            return Err(Error::Usage(format!("{name:?} is given twice: give it once")));
+        }
+    }
+    Ok(pairs)
+}
+
+pub(super) fn roles(words: &[String]) -> Result<Map<String, Value>, Error> {
+    let mut roles = pairs(words, "write --role ROLE=HOSTS")?;
+    for hosts in roles.values_mut() {
+        *hosts = read_lists(hosts.as_str().unwrap_or_default(), Path::new(""))?.into();
+    }
+    Ok(roles)
+}
+
+impl Content {
+    /// Uploads the package, and completes the body of a request.
+    pub(super) async fn add_to(self, client: &Client, mut body: Value) -> Result<Value, Error> {
+        if let Some(package) = &self.package {
+            body["package"] = json!(artifact::upload(client, package).await?);
+        }
+        body["env_file"] = json!(self.env_file);
+        Ok(body)
+    }
+}
+
+impl Manner {
+    /// Begins an operation, and follows it to its end.
+    pub(super) async fn run(
+        self,
+        client: &Client,
+        (method, path): (&str, &str),
+        mut body: Value,
+        json: bool,
+    ) -> Result<(), Error> {
+        for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", self.timeout)] {
+            body[field] = json!(time.map(duration::format));
+        }
+        (body["force"], body["skip_absent"]) = (self.force.into(), self.skip_absent.into());
+        if self.dry_run {
+            let text = client.send(method, &format!("{path}?dry_run=true"), &body.to_string()).await?;
+            return if json { output::print(text) } else { output::print(parse::<Preview>(&text)?) };
+        }
+        let interrupts = (!self.detach).then(Interrupts::catch).transpose()?;
+        let has_key = self.key.is_some();
+        let text = submit::send_as(client, (method, path), &body.to_string(), self.key).await?;
+        let Operation { id, replayed, .. } = parse(&text)?;
+        if has_key && replayed {
+            output::complain(format_args!("the key belongs to job {id}: nothing new starts"));
+        }
+        match interrupts {
+            Some(interrupts) => follow::run(client, id, json, Some(interrupts)).await,
+            None if json => output::print(text),
+            None => output::print(format_args!("job {id}")),
+        }
+    }
+}

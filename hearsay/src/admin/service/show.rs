@@ -1,0 +1,233 @@
+//! Prints services, their settings and their operations.
+
+use std::fmt;
+
+use control::model::job::JobId;
+use control::model::time::Time;
+use control::model::update;
+use control::services::stack::Settings;
+use control::services::{Changes, Debt, State, Wanted};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use crate::client::{Client, parse};
+use crate::error::Error;
+use crate::output::{self, escape};
+
+#[derive(Deserialize)]
+pub(super) struct Status {
+    pub(super) name: String,
+    pub(super) cluster: String,
+    stack: String,
+    stack_version: String,
+    untested: bool,
+    wanted: Wanted,
+    settings_version: u32,
+    stale: bool,
+    members: Vec<Member>,
+    pub(super) operation: Option<Operation>,
+}
+
+#[derive(Deserialize)]
+struct Member {
+    host: String,
+    role: String,
+    state: State,
+    detail: String,
+    settings_version: Option<u32>,
+    stale: bool,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Operation {
+    pub(super) id: JobId,
+    service: String,
+    kind: String,
+    pub(super) state: update::State,
+    pub(super) reason: Option<String>,
+    author: String,
+    settings_version: u32,
+    changes: Changes,
+    skipped: Vec<String>,
+    unrestored: Vec<Debt>,
+    pub(super) deferred: bool,
+    pub(super) jobs: Vec<JobId>,
+    created_at: Time,
+    #[serde(default)]
+    pub(super) replayed: bool,
+}
+
+#[derive(Deserialize)]
+struct Version {
+    version: u32,
+    stack: String,
+    stack_version: String,
+    package: Option<String>,
+    env_file: Option<String>,
+    settings: Settings,
+    defaults: Settings,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Preview {
+    settings_version: u32,
+    changes: Changes,
+    members: Vec<Planned>,
+    diffs: Vec<Diff>,
+}
+
+#[derive(Deserialize)]
+struct Planned {
+    changed: bool,
+}
+
+#[derive(Deserialize)]
+struct Diff {
+    role: String,
+    file: String,
+    hosts: Vec<String>,
+    diff: String,
+}
+
+fn table<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    output::table(&std::iter::once(head.map(String::from)).chain(rows).collect::<Vec<_>>())
+}
+
+fn list_changes(changes: &Changes) -> Vec<String> {
+    changes.iter().map(|(name, [old, new])| escape(&format!("{name} {old} -> {new}"))).collect()
+}
+
+impl Operation {
+    pub(super) fn summary(&self) -> String {
+        let Self { id, service, kind, settings_version, .. } = self;
+        let end = match (&self.reason, kind.as_str()) {
+            (Some(reason), _) => format!(": {}", escape(reason)),
+            (None, "stop" | "remove") => String::new(),
+            (None, _) => format!(": settings version {settings_version}"),
+        };
+        format!("{kind} {service} {} (job {id}){end}", self.state.name())
+    }
+
+    /// Returns what is left to do after it.
+    pub(super) fn remarks(&self) -> Vec<String> {
+        let debt = |Debt { host, role, reason, .. }: &Debt| {
+            format!("{role} on {host} is not rolled back: {}", escape(reason.as_deref().unwrap_or("waiting")))
+        };
+        let (name, skipped) = (&self.service, self.skipped.join(", "));
+        let advice = match self.state {
+            update::State::RollingBack => Some("the server rolls the rest back as soon as it can".to_owned()),
+            update::State::Inconsistent => {
+                Some(format!("repair those hosts, then run `hearsay service restart {name}`"))
+            }
+            _ => None,
+        };
+        let skipped = (!skipped.is_empty()).then(|| format!("left out, and unchanged: {skipped}"));
+        self.unrestored.iter().map(debt).chain(advice).chain(skipped).collect()
+    }
+}
+
+impl Status {
+    fn count(&self, state: State) -> usize {
+        self.members.iter().filter(|member| member.state == state).count()
+    }
+
+    fn wanted(&self) -> (&'static str, State) {
+        if self.wanted == Wanted::Stopped { ("stopped", State::Stopped) } else { ("running", State::Healthy) }
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let unfinished = self.operation.iter().filter(|operation| operation.state != update::State::Successful);
+        let notes = [(self.stale, "stale"), (self.untested, "untested stack")];
+        let notes = notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned());
+        unfinished.map(|operation| format!("{} {}", operation.kind, operation.state.name())).chain(notes).collect()
+    }
+}
+
+pub(super) async fn list(client: &Client, cluster: Option<&str>, json: bool) -> Result<(), Error> {
+    let mut services = Vec::new();
+    for text in client.read::<Vec<Box<RawValue>>>("/api/services").await? {
+        let service: Status = parse(text.get())?;
+        services.extend(cluster.is_none_or(|cluster| service.cluster == cluster).then_some((service, text)));
+    }
+    if json {
+        return services.iter().try_for_each(|(_, text)| output::print(text));
+    }
+    let row = |(it, _): &(Status, _)| {
+        let (stack, version) = (format!("{} {}", it.stack, it.stack_version), it.settings_version.to_string());
+        let healthy = format!("{}/{}", it.count(State::Healthy), it.members.len());
+        [it.name.clone(), it.cluster.clone(), stack, it.wanted().0.to_owned(), healthy, version, it.notes().join(", ")]
+    };
+    let head = ["SERVICE", "CLUSTER", "STACK", "WANTED", "HEALTHY", "SETTINGS", "NOTES"];
+    output::print(table(head, services.iter().map(row)))
+}
+
+pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<(), Error> {
+    let text = client.get(path).await?;
+    let service: Status = parse(&text)?;
+    let (Status { name, stack, stack_version, settings_version, .. }, (wanted, good)) = (&service, service.wanted());
+    let untested = if service.untested { " (untested)" } else { "" };
+    let mut lines =
+        vec![format!("{name}: {stack} {stack_version}{untested}, {wanted}, settings version {settings_version}")];
+    if let Some(operation) = service.operation.as_ref().filter(|it| it.state != update::State::Successful) {
+        lines.push(format!("last operation: {}", operation.summary()));
+        lines.extend(operation.remarks());
+    }
+    if service.stale {
+        lines.push(format!("stale: `hearsay service restart {name}` gives all members their current files"));
+    }
+    let row = |member: &Member| {
+        let version = member.settings_version.map(|version| version.to_string()).unwrap_or_default();
+        let version = format!("{version}{}", if member.stale { " (stale)" } else { "" });
+        [member.host.clone(), member.role.clone(), member.state.name().to_owned(), version, escape(&member.detail)]
+    };
+    lines.push(table(["HOST", "ROLE", "STATE", "SETTINGS", "DETAIL"], service.members.iter().map(row)));
+    let printed = output::print(if json { text } else { lines.join("\n") });
+    match service.members.len() - service.count(good) {
+        0 => printed,
+        count => Err(Error::Failed(format!("not {}: {count} of {} members", good.name(), service.members.len()))),
+    }
+}
+
+pub(super) async fn settings(client: &Client, path: &str, version: Option<u32>, json: bool) -> Result<(), Error> {
+    let query = version.map(|version| format!("?version={version}")).unwrap_or_default();
+    let text = client.get(&format!("{path}/settings{query}")).await?;
+    if json {
+        return output::print(text);
+    }
+    let Version { version, stack, stack_version, package, env_file, settings, defaults } = parse(&text)?;
+    let more = [("package", package), ("secrets in", env_file)];
+    let more = more.into_iter().filter_map(|(name, value)| Some(format!(", {name} {}", escape(&value?))));
+    let row = |(name, value): (&String, &serde_json::Value)| {
+        let default = defaults.get(name).filter(|default| *default != value).map(ToString::to_string);
+        [name.clone(), escape(&value.to_string()), escape(&default.unwrap_or_default())]
+    };
+    let (more, rows) = (more.collect::<String>(), table(["SETTING", "VALUE", "DEFAULT"], settings.iter().map(row)));
+    output::print(format_args!("settings version {version}: {stack} {stack_version}{more}\n{rows}"))
+}
+
+pub(super) async fn history(client: &Client, path: &str, json: bool) -> Result<(), Error> {
+    let text = client.get(&format!("{path}/history?limit=1000")).await?;
+    if json {
+        return output::print_json(&text);
+    }
+    let row = |it: Operation| {
+        let detail: Vec<String> =
+            list_changes(&it.changes).into_iter().chain(it.reason.as_deref().map(escape)).collect();
+        let (id, version, state) = (it.id.to_string(), it.settings_version.to_string(), it.state.name().to_owned());
+        [id, it.kind, state, version, it.author, it.created_at.to_string(), detail.join("; ")]
+    };
+    let head = ["JOB", "KIND", "STATE", "SETTINGS", "BY", "STARTED", "DETAIL"];
+    output::print(table(head, parse::<Vec<Operation>>(&text)?.into_iter().map(row)))
+}
+
+impl fmt::Display for Preview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        list_changes(&self.changes).iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        for Diff { role, file, hosts, diff } in &self.diffs {
+            writeln!(f, "--- {} of {role} on {}", escape(file), hosts.join(", "))?;
+            diff.lines().try_for_each(|line| writeln!(f, "{}", escape(&line.replace('\t', "    "))))?;
+        }
+        let (changed, all) = (self.members.iter().filter(|member| member.changed).count(), self.members.len());
+        write!(f, "dry run: settings version {} would change {changed} of {all} members", self.settings_version)
+    }
+}

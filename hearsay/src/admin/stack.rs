@@ -1,0 +1,130 @@
+//! `hearsay stack`
+
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use super::artifact::source::Source;
+use super::artifact::{self, folder};
+use crate::client::{Client, parse};
+use crate::error::Error;
+use crate::output::{self, escape};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// List the stacks.
+    Ls,
+    /// Print the roles of a stack, and its settings with their defaults.
+    Show {
+        /// NAME, or NAME=VERSION.
+        name: String,
+    },
+    /// Add a stack, or a new version of one.
+    Add {
+        /// The folder with stack.toml, or a tar archive of it.
+        #[arg(value_name = "DIR")]
+        folder: PathBuf,
+    },
+}
+
+#[derive(Deserialize)]
+struct Stack {
+    name: String,
+    version: String,
+    description: String,
+    needs: Vec<String>,
+    package: bool,
+    untested: bool,
+    builtin: bool,
+    latest: bool,
+    settings: Map<String, Value>,
+    role: Vec<Role>,
+}
+
+#[derive(Deserialize)]
+struct Role {
+    name: String,
+    min: usize,
+    max: Option<usize>,
+    grow: bool,
+}
+
+impl Command {
+    pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        match self {
+            Self::Ls => {
+                let text = client.get("/api/stacks").await?;
+                if json { output::print_json(&text) } else { output::print(table(&parse::<Vec<Stack>>(&text)?)) }
+            }
+            Self::Show { name } => {
+                let fits = |it: &Stack| it.latest && it.name == name || format!("{}={}", it.name, it.version) == name;
+                for value in client.read::<Vec<Value>>("/api/stacks").await? {
+                    let stack = parse(&value.to_string())?;
+                    if fits(&stack) {
+                        return if json { output::print(value) } else { output::print(describe(&stack)) };
+                    }
+                }
+                Err(Error::Failed(format!("there is no stack {name:?}: `hearsay stack ls` lists the stacks")))
+            }
+            Self::Add { folder } => {
+                let body = json!({ "artifact": upload(client, &folder).await? }).to_string();
+                let text = client.send("POST", "/api/stacks", &body).await?;
+                let Stack { name, version, .. } = parse(&text)?;
+                if json { output::print(text) } else { output::print(format_args!("stack {name} {version}")) }
+            }
+        }
+    }
+}
+
+async fn upload(client: &Client, path: &Path) -> Result<control::model::digest::Digest, Error> {
+    if !path.is_dir() {
+        return artifact::upload(client, path).await;
+    }
+    // A wrong folder may be huge, and is not for the server.
+    let mut entries = std::fs::read_dir(path).map_err(Error::failed)?.flatten();
+    if !entries.any(|entry| entry.file_name().eq_ignore_ascii_case("stack.toml")) {
+        return Err(Error::Usage(format!("{} has no stack.toml: name the folder that has it", path.display())));
+    }
+    let path = path.to_owned();
+    artifact::send(client, &Source::prepare(move || folder::pack(&path)).await?).await
+}
+
+fn notes(stack: &Stack) -> String {
+    let needs = format!("needs {}", stack.needs.join(" and "));
+    let notes = [
+        (stack.builtin, "built in"),
+        (stack.untested, "untested"),
+        (stack.package, "needs --package"),
+        (!stack.needs.is_empty(), &needs),
+        (!stack.latest, "superseded"),
+    ];
+    notes.iter().filter(|(applies, _)| *applies).map(|(_, note)| *note).collect::<Vec<_>>().join(", ")
+}
+
+fn table(stacks: &[Stack]) -> String {
+    let row = |stack: &Stack| {
+        let roles: Vec<&str> = stack.role.iter().map(|role| role.name.as_str()).collect();
+        [stack.name.clone(), stack.version.clone(), roles.join(", "), notes(stack)]
+    };
+    let head = ["STACK", "VERSION", "ROLES", "NOTES"].map(String::from);
+    output::table(&std::iter::once(head).chain(stacks.iter().map(row)).collect::<Vec<_>>())
+}
+
+fn describe(stack: &Stack) -> String {
+    let role = |Role { name, min, max, grow }: &Role| {
+        let hosts = match max {
+            Some(max) if max == min => max.to_string(),
+            Some(max) => format!("{min} to {max}"),
+            None => format!("{min} or more"),
+        };
+        [name.clone(), format!("{hosts}{}", if *grow { ", can grow" } else { "" })]
+    };
+    let roles: Vec<_> = [["ROLE", "HOSTS"].map(String::from)].into_iter().chain(stack.role.iter().map(role)).collect();
+    let settings = stack.settings.iter().map(|(name, value)| [name.clone(), escape(&value.to_string())]);
+    let settings: Vec<_> = [["SETTING", "DEFAULT"].map(String::from)].into_iter().chain(settings).collect();
+    let head = [format!("{} {}", stack.name, stack.version), escape(&stack.description), notes(stack)];
+    let head: Vec<String> = head.into_iter().filter(|line| !line.is_empty()).collect();
+    format!("{}\n\n{}\n\n{}", head.join("\n"), output::table(&roles), output::table(&settings))
+}

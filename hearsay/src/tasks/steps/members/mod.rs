@@ -1,0 +1,81 @@
+//! The members of services on this machine. `control::services::member` decides what each step does.
+//!
+//! - `folder` has a member's files, which `prepare` fills.
+//! - `site` is the member as the steps see it, and runs its `scripts`.
+//! - `run.sh` runs as a `unit` of systemd, or else `detached`.
+//! - In the agent, `tracker` starts the health checks and reads the facts.
+
+mod detached;
+mod folder;
+mod prepare;
+mod scripts;
+mod site;
+pub(in crate::tasks) mod tracker;
+mod unit;
+
+use std::fs::File;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use control::installer::Failure;
+use control::services::member::{self, Site as _};
+use control::services::step::{ServiceStep, Verb};
+
+use super::lock;
+pub(super) use detached::supervise;
+use folder::Folder;
+use site::Site;
+
+/// The verbs of processes that belong to no order. Their argument is a member's folder.
+pub(super) const CHECK: &str = "check-member";
+pub(super) const SUPERVISE: &str = "run-member";
+
+/// Time that a member has to exit after SIGTERM.
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Runs the step of the order with this folder.
+pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), Failure> {
+    if step.verb == Verb::Prepare {
+        return Ok(prepare::run(step, data, order)?);
+    }
+    let folder = Folder::new(data, &step.service, &step.role);
+    folder.create()?;
+    let is_rollback = matches!(step.verb, Verb::Undo | Verb::UndoFailed);
+    let _lock = if is_rollback { lock::take(&folder.lock())?.ok_or(Failure::Later)? } else { wait_for(&folder, step)? };
+    let mut site = Site::new(folder.clone(), Some(order))?;
+    let ended = member::run(&mut site, folder.record()?, step);
+    if ended.is_ok() && step.verb == Verb::Remove {
+        folder.remove()?;
+        site.say(&format!("its storage stays in {}", folder.storage().display()));
+    }
+    ended
+}
+
+/// Takes a member's lock. A step that the server has given up may still have it.
+fn wait_for(folder: &Folder, step: &ServiceStep) -> Result<File, String> {
+    let end = Instant::now() + step.manner.ready;
+    loop {
+        if let Some(lock) = lock::take(&folder.lock())? {
+            return Ok(lock);
+        }
+        if Instant::now() >= end {
+            return Err("another step is still changing this member: try again later".to_owned());
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// Checks the health of a member, and saves the verdict. It takes no lock, so it keeps no step waiting.
+pub(super) fn check(path: &Path) -> Result<(), Failure> {
+    // A terminal's Ctrl-C is for the agent alone.
+    let _ = rustix::process::setsid();
+    let folder = Folder::at(path.to_owned());
+    let (record, before) = (folder.record()?, folder.verdict());
+    let mut site = Site::new(folder.clone(), None)?;
+    let verdict = member::track(&mut site, &record, &before);
+    // A step that began meanwhile may have caused a failure.
+    if verdict != before && !lock::is_held(&folder.lock()) && folder.record()? == record {
+        site.conclude(&verdict);
+    }
+    Ok(())
+}

@@ -1,0 +1,165 @@
+//! A member on this machine, as its steps see it.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use control::services::member::{self, Record, Release, Verdict};
+
+use super::folder::Folder;
+use super::{detached, scripts, unit};
+use crate::tasks::machine::{self, Machine};
+use crate::tasks::steps::cannot;
+use crate::tasks::steps::component::list;
+use crate::tasks::steps::output::{Output, one_line};
+use crate::tasks::steps::shell::{Mode, Shell};
+
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+const SAFE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Time for the commands that start and stop a member, beside its own.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Number of the last lines of a member that has exited, which a step repeats.
+const LINES: usize = 10;
+
+pub(super) struct Site {
+    folder: Folder,
+    shell: Shell,
+    /// Folder of the step's order. The agent's own checks have none.
+    order: Option<PathBuf>,
+    begin: Instant,
+    /// True if the output of the last start was repeated.
+    has_quoted: bool,
+}
+
+/// The reason why `run.sh` is not running, and its output.
+pub(super) struct Exit {
+    pub(super) reason: String,
+    pub(super) output: String,
+}
+
+/// Makes all changes in a folder's file system durable.
+pub(super) fn sync(folder: &Path) -> Result<(), String> {
+    let opened = File::open(folder).map_err(cannot("open", folder))?;
+    rustix::fs::syncfs(opened).map_err(cannot("sync the file system of", folder))
+}
+
+impl Site {
+    pub(super) fn new(folder: Folder, order: Option<&Path>) -> Result<Self, String> {
+        let shell = Shell::new(folder.path(), Output::new(folder.state("scripts.log"), order.is_some()))?;
+        Ok(Self { folder, shell, order: order.map(Path::to_owned), begin: Instant::now(), has_quoted: false })
+    }
+
+    /// Runs `install.sh`, if the role has it.
+    pub(super) fn install(&mut self, new: &Release, old: Option<&Release>, limit: Duration) -> Result<(), String> {
+        // A missing file of secrets must fail here, before anything stops.
+        scripts::variables(&self.folder, new)?;
+        if let Some(mut command) = scripts::command(&self.folder, new, "install.sh")? {
+            command.env("HEARSAY_PREVIOUS", old.map(|old| self.folder.scripts(old)).unwrap_or_default());
+            command.env("HEARSAY_PREVIOUS_VERSION", old.map_or("", |old| &old.stack_version));
+            self.shell.allow(limit);
+            self.shell.run("install.sh", &mut command)?;
+        }
+        scripts::hand_over(&self.folder, new)
+    }
+
+    /// Runs a script as the role's user, and returns its output. One that the role does not have succeeds.
+    fn run(&mut self, release: &Release, name: &str, limit: Duration, next: &Release) -> Result<String, String> {
+        let Some(mut command) = scripts::command(&self.folder, release, name)? else { return Ok(String::new()) };
+        command.env("HEARSAY_NEXT_CONFIG", self.folder.config(next));
+        let (shell, mode) = (&mut self.shell, if name == "init.sh" { Mode::Shown } else { Mode::Asked });
+        shell.allow(limit);
+        let run = |command: &mut _| shell.execute(name, command, mode)?.success(name);
+        let ended = scripts::as_user(scripts::user(&self.folder, release), &mut command, run);
+        // The words of a check that says what is wrong are enough.
+        let prefix = format!("{name} exited with code 1: ");
+        ended.map_err(|error| error.strip_prefix(&prefix).filter(|_| mode == Mode::Asked).unwrap_or(&error).to_owned())
+    }
+}
+
+impl member::Site for Site {
+    fn now(&self) -> Duration {
+        self.begin.elapsed()
+    }
+
+    fn sleep(&mut self, time: Duration) {
+        std::thread::sleep(time);
+    }
+
+    fn say(&mut self, line: &str) {
+        self.shell.say(line);
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.order.as_ref().is_some_and(|order| machine::Folder::new(&Machine, order.clone()).is_cancelled())
+    }
+
+    fn write(&mut self, record: &Record) -> Result<(), String> {
+        self.folder.write(record)
+    }
+
+    fn conclude(&mut self, verdict: &Verdict) {
+        if *verdict != self.folder.verdict()
+            && let Err(error) = self.folder.write_verdict(verdict)
+        {
+            self.say(&format!("warning: {error}"));
+        }
+    }
+
+    fn storage(&mut self, release: &Release) -> Result<(bool, bool), String> {
+        let storage = self.folder.storage();
+        let names = list(&storage).map_err(cannot("read", &storage))?;
+        // The storage may be a disk of its own.
+        let is_empty = names.iter().all(|name| name == "lost+found");
+        Ok((self.folder.scripts(release).join("init.sh").exists(), is_empty))
+    }
+
+    fn init(&mut self, release: &Release, limit: Duration) -> Result<(), String> {
+        self.say("running init.sh");
+        self.run(release, "init.sh", limit, release).and_then(|_| sync(&self.folder.storage()))
+    }
+
+    fn start(&mut self, release: &Release) -> Result<(), String> {
+        self.has_quoted = false;
+        self.shell.allow(COMMAND_TIMEOUT);
+        scripts::hand_over(&self.folder, release)?;
+        if unit::is_available(&self.folder) {
+            unit::start(&mut self.shell, &self.folder, release)
+        } else {
+            detached::start(&self.folder, release)
+        }
+    }
+
+    fn stop(&mut self) -> Result<(), String> {
+        self.shell.allow(super::STOP_TIMEOUT + COMMAND_TIMEOUT);
+        unit::stop(&mut self.shell, &self.folder)?;
+        detached::stop(&self.folder)
+    }
+
+    fn process(&mut self) -> Result<(), String> {
+        self.shell.allow(CHECK_TIMEOUT);
+        let exit = if unit::is_available(&self.folder) {
+            unit::exit(&mut self.shell, &self.folder)?
+        } else {
+            detached::exit(&self.folder)
+        };
+        let Some(Exit { reason, output }) = exit else { return Ok(()) };
+        let lines: Vec<String> = output.lines().map(one_line).filter(|line| !line.is_empty()).collect();
+        let Some(last) = lines.last() else { return Err(reason) };
+        if self.order.is_some() && !std::mem::replace(&mut self.has_quoted, true) {
+            self.say("last output of run.sh:");
+            lines[lines.len().saturating_sub(LINES)..].iter().for_each(|line| self.say(&format!("  {line}")));
+        }
+        Err(format!("{reason}: {last}"))
+    }
+
+    fn check(&mut self, release: &Release) -> Result<String, String> {
+        let output = self.run(release, "check.sh", CHECK_TIMEOUT, release)?;
+        Ok(one_line(output.lines().next().unwrap_or_default()))
+    }
+
+    fn safe(&mut self, release: &Release, next: &Release) -> Result<(), String> {
+        self.run(release, "safe.sh", SAFE_TIMEOUT, next).map(drop)
+    }
+}

@@ -1,0 +1,269 @@
+//! The routes that begin an operation: draft it, render it, and hand it to the fleet.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::{self, FromRequest as _, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{MethodRouter, post, put};
+use axum::{Extension, Json};
+use control::engine::{Answer, Refusal};
+use control::fleet::Begin;
+use control::model::account::Role;
+use control::model::digest::Digest;
+use control::model::duration;
+use control::model::select::Select;
+use control::services::draft::{Draft, Request};
+use control::services::member::Bundle;
+use control::services::stack::Settings;
+use control::services::{Changes, Deployment, Kind, member_key};
+use gossip_node::http::{Body, Parameters, Problem};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::{Name, Rows};
+use crate::api::access::Account;
+use crate::api::jobs::{Options, request_key};
+use crate::api::{App, Shares, broken, problem};
+use crate::driver::{Message, services, wall};
+use crate::files::{blocking, disk_problem};
+use crate::secret;
+use crate::stacks::render::{Diff, compare};
+use crate::stacks::{builtin, digest};
+
+/// The keys of all these requests.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Fields {
+    name: Option<String>,
+    cluster: Option<String>,
+    stack: Option<String>,
+    on: Option<Select>,
+    roles: BTreeMap<String, Select>,
+    uses: Vec<String>,
+    settings: Settings,
+    package: Option<Digest>,
+    env_file: Option<String>,
+    version: Option<u32>,
+    #[serde(with = "duration::option")]
+    ready: Option<Duration>,
+    #[serde(with = "duration::option")]
+    soak: Option<Duration>,
+    #[serde(with = "duration::option")]
+    timeout: Option<Duration>,
+    force: bool,
+    skip_absent: bool,
+}
+
+/// What an operation would do.
+#[derive(Serialize)]
+struct Preview {
+    settings_version: u32,
+    changes: Changes,
+    members: Vec<Planned>,
+    diffs: Vec<Diff>,
+}
+
+#[derive(Serialize)]
+struct Planned {
+    host: String,
+    role: String,
+    /// True if it gets other files or other software than the service's deployment has for it.
+    changed: bool,
+}
+
+/// A request, and who sent it.
+struct Call {
+    app: Arc<App>,
+    account: Account,
+    is_dry: bool,
+    key: Option<(String, String)>,
+}
+
+/// `POST /api/services`
+pub(super) async fn add(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Parameters(Options { dry_run }): Parameters<Options>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, Problem> {
+    account.need_somewhere(Role::Operator)?;
+    Call::new(app, account, dry_run, &headers, ("add", &body))?.run(Kind::Add, None, body).await
+}
+
+/// Returns the route of an operation of an existing service.
+pub(super) fn route(kind: Kind) -> MethodRouter<Arc<App>> {
+    let handler = async move |State(app): Shares,
+                              Extension(account): Extension<Account>,
+                              name: Name,
+                              Parameters(Options { dry_run }): Parameters<Options>,
+                              headers: HeaderMap,
+                              body: Bytes| {
+        let route = format!("{} {}/{}", kind.name(), name.0, name.1);
+        Call::new(app, account, dry_run, &headers, (&route, &body))?.run(kind, Some(name), body).await
+    };
+    if kind == Kind::Set { put(handler) } else { post(handler) }
+}
+
+impl Fields {
+    /// Reads a body, which may be empty. A key of another kind of operation is an error.
+    async fn read(kind: Kind, body: Bytes) -> Result<Self, Problem> {
+        if body.trim_ascii().is_empty() {
+            return Ok(Self::default());
+        }
+        let request = || extract::Request::new(body.clone().into());
+        let Body(keys) = Body::<Map<String, Value>>::from_request(request(), &()).await?;
+        let own: &[&str] = match kind {
+            Kind::Add => &["name", "cluster", "stack", "on", "roles", "uses", "settings", "package", "env_file"],
+            Kind::Set => &["stack", "settings", "package", "env_file"],
+            Kind::Revert => &["version"],
+            Kind::Grow => &["roles"],
+            _ => &[],
+        };
+        let known = [own, &["ready", "soak", "timeout", "force", "skip_absent"]].concat();
+        if let Some(key) = keys.keys().find(|key| !known.contains(&key.as_str())) {
+            let detail = format!("`{}` has no field {key:?}, only {}", kind.name(), known.join(", "));
+            return Err(Problem::new(400, "not valid", detail).at(key));
+        }
+        Body::from_request(request(), &()).await.map(|Body(fields)| fields)
+    }
+}
+
+impl Call {
+    fn new(
+        app: Arc<App>,
+        account: Account,
+        is_dry: bool,
+        headers: &HeaderMap,
+        (route, body): (&str, &[u8]),
+    ) -> Result<Self, Problem> {
+        let hash = || secret::hash(&format!("{route} {}", String::from_utf8_lossy(body)));
+        let key = request_key(headers)?.filter(|_| !is_dry).map(|key| (key.to_owned(), hash()));
+        Ok(Self { app, account, is_dry, key })
+    }
+
+    async fn run(self, kind: Kind, name: Option<Name>, body: Bytes) -> Result<Response, Problem> {
+        let fields = Fields::read(kind, body).await?;
+        if let Some(response) = self.replay().await? {
+            return Ok(response);
+        }
+        let draft = self.draft(kind, name, fields).await?;
+        self.account.need(Role::Operator, &draft.cluster)?;
+        if self.is_dry {
+            return Ok(Json(self.preview(draft).await?).into_response());
+        }
+        let (draft, deployment) = match draft.kept.clone() {
+            Some(kept) => (draft, kept),
+            None => self.deploy(draft).await?,
+        };
+        let ticket = u128::from_le_bytes(secret::draw().map_err(broken)?) as u64;
+        let mut begin = Box::new(Begin::new(draft, deployment, ticket.into()));
+        begin.key = self.key;
+        let Answer::Job(id) = self.app.ask(|reply| Message::Service(services::Request::Begin(begin), reply)).await?
+        else {
+            return Err(broken("the operation has no number"));
+        };
+        Ok((StatusCode::ACCEPTED, Json(self.app.operation(&self.account, id).await?)).into_response())
+    }
+
+    /// Responds to a repeated request, which may no longer fit the service that it has changed.
+    async fn replay(&self) -> Result<Option<Response>, Problem> {
+        let Some((key, hash)) = self.key.clone() else { return Ok(None) };
+        let author = self.account.name.clone();
+        let Some((id, known)) = self.app.read(move |store| store.request(&author, &key)).await? else {
+            return Ok(None);
+        };
+        if known != hash {
+            let detail = format!("the key belongs to job {id}, which is another one: use a new key");
+            return Err(Problem::new(409, "conflict", detail).at("Idempotency-Key"));
+        }
+        let mut operation = self.app.operation(&self.account, id).await?;
+        operation.replayed = true;
+        Ok(Some((StatusCode::ACCEPTED, Json(operation)).into_response()))
+    }
+
+    async fn draft(&self, kind: Kind, name: Option<Name>, fields: Fields) -> Result<Draft, Problem> {
+        let Self { app, account, .. } = self;
+        let missing = |field| Problem::new(400, "not valid", format!("`{field}` is missing")).at(field);
+        let mut rows = Rows::read(app, account).await?;
+        let mut request = Request::default();
+        (request.author, request.at) = (account.name.clone(), wall());
+        (request.package, request.env_file) = (fields.package, fields.env_file);
+        (request.settings, request.uses) = (fields.settings, fields.uses);
+        (request.placement.on, request.placement.roles) = (fields.on, fields.roles);
+        let manner = &mut request.manner;
+        (manner.force, manner.skip_absent) = (fields.force, fields.skip_absent);
+        manner.ready = fields.ready.unwrap_or(manner.ready);
+        manner.soak = fields.soak.unwrap_or(manner.soak);
+        manner.timeout = fields.timeout.unwrap_or(manner.timeout);
+        if let Some(stack) = &fields.stack {
+            request.stack = Some(app.stack(stack).await?);
+        }
+        if let Some(package) = &request.package {
+            app.check_artifact(account, package, "package").await?;
+        }
+        let Some(name) = name else {
+            rows.hosts.retain(|host| fields.cluster.as_ref().is_none_or(|cluster| host.cluster == *cluster));
+            let name = fields.name.ok_or_else(|| missing("name"))?;
+            return Draft::add(&name, &request, &rows.hosts, &rows.services).map_err(refused);
+        };
+        let service = rows.find(&name)?;
+        account.need(Role::Operator, &service.cluster)?;
+        if kind == Kind::Revert {
+            let number = fields.version.ok_or_else(|| missing("version"))?;
+            request.earlier = Some(app.version(service, number).await?.recipe);
+        }
+        Draft::change(kind, service, &request, &rows.hosts, &rows.services).map_err(refused)
+    }
+
+    async fn render(&self, draft: Draft) -> Result<(Draft, Bundle), Problem> {
+        let (_, templates) = self.app.open_stack(&draft.version.recipe.stack.artifact, "stack").await?;
+        let render = move || Ok(templates.render(&draft).map(|bundle| (draft, bundle)));
+        let rendered = blocking(render).await.map_err(|error| disk_problem(&error))?;
+        rendered.map_err(|detail| Problem::new(400, "not valid", detail).at("stack"))
+    }
+
+    /// Renders the files, and stores all that hosts will fetch.
+    async fn deploy(&self, draft: Draft) -> Result<(Draft, Deployment), Problem> {
+        let (draft, bundle) = self.render(draft).await?;
+        let stack = &draft.version.recipe.stack.artifact;
+        if let Some(archive) = builtin::archive(stack) {
+            self.app.keep_artifact(stack.clone(), archive.to_vec()).await?;
+        }
+        let content = serde_json::to_vec(&bundle).map_err(broken)?;
+        let config = digest(&content);
+        self.app.keep_artifact(config.clone(), content).await?;
+        let members = bundle.members.iter();
+        let fingerprints = members.map(|it| (member_key(&it.host, &it.role), it.release.fingerprint.to_string()));
+        let deployment = draft.deployment(config, fingerprints.collect());
+        Ok((draft, deployment))
+    }
+
+    async fn preview(&self, draft: Draft) -> Result<Preview, Problem> {
+        let path = draft.based_on.as_ref().map(|service| self.app.artifacts.path(&service.deployment.config));
+        let read = move || path.map_or(Ok(Bundle::default()), |it| Ok(serde_json::from_slice(&std::fs::read(it)?)?));
+        let old = blocking(read).await.map_err(|error| disk_problem(&error))?;
+        let (draft, new) = if draft.kept.is_some() { (draft, old.clone()) } else { self.render(draft).await? };
+        let known = draft.based_on.as_ref().map(|service| &service.deployment.fingerprints);
+        let members = new.members.iter().map(|member| {
+            let before = known.and_then(|known| known.get(&member_key(&member.host, &member.role)));
+            let changed = before.is_none_or(|before| before != member.release.fingerprint.as_str());
+            Planned { host: member.host.clone(), role: member.role.clone(), changed }
+        });
+        let members = members.collect();
+        let diffs = blocking(move || Ok(compare(&old, &new))).await.map_err(|error| disk_problem(&error))?;
+        Ok(Preview { settings_version: draft.version.number, changes: draft.changes(), members, diffs })
+    }
+}
+
+/// Returns the response to a draft's refusal, whose text may begin with the name of a field.
+fn refused(mut refusal: Refusal) -> Problem {
+    let field = refusal.detail.strip_prefix('`').and_then(|rest| rest.split_once('`')).map(|(it, _)| it.to_owned());
+    let Some(field) = field else { return problem(refusal) };
+    refusal.detail = refusal.detail.trim_start_matches(&format!("`{field}`: ")).to_owned();
+    problem(refusal).at(field)
+}

@@ -1,0 +1,75 @@
+//! Stacks and services: `stacks` has the routes of the former, `view` those that read the latter, and `change` those
+//! that begin an operation.
+
+mod change;
+mod stacks;
+mod view;
+
+use std::sync::Arc;
+
+use axum::extract::rejection::PathRejection;
+use axum::extract::{FromRequestParts, Path};
+use axum::http::request::Parts;
+use axum::routing::get;
+use control::model::account::Role;
+use control::model::host::Host;
+use control::services::{Kind, Service};
+use gossip_node::http::Problem;
+
+use super::access::Account;
+use super::{App, Routes};
+use crate::store::readers::Lane;
+pub(super) use view::add_metrics;
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/api/service-operations/{id}", get(view::operation)),
+        ("/api/services", get(view::list).post(change::add)),
+        ("/api/services/{cluster}/{name}", get(view::show)),
+        ("/api/services/{cluster}/{name}/grow", change::route(Kind::Grow)),
+        ("/api/services/{cluster}/{name}/history", get(view::history)),
+        ("/api/services/{cluster}/{name}/remove", change::route(Kind::Remove)),
+        ("/api/services/{cluster}/{name}/restart", change::route(Kind::Restart)),
+        ("/api/services/{cluster}/{name}/revert", change::route(Kind::Revert)),
+        ("/api/services/{cluster}/{name}/settings", change::route(Kind::Set).get(view::settings)),
+        ("/api/services/{cluster}/{name}/start", change::route(Kind::Start)),
+        ("/api/services/{cluster}/{name}/stop", change::route(Kind::Stop)),
+        ("/api/stacks", get(stacks::list).post(stacks::add)),
+    ]
+}
+
+/// The cluster and the name of a service in a path.
+struct Name(String, String);
+
+impl<S: Send + Sync> FromRequestParts<S> for Name {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let path = Path::from_request_parts(parts, state).await;
+        let invalid = |error: PathRejection| Problem::new(400, "not valid", error.body_text());
+        path.map(|Path((cluster, name))| Self(cluster, name)).map_err(invalid)
+    }
+}
+
+/// The services and hosts that an account sees.
+struct Rows {
+    services: Vec<Service>,
+    hosts: Vec<Host>,
+}
+
+impl Rows {
+    async fn read(app: &Arc<App>, account: &Account) -> Result<Self, Problem> {
+        let (mut services, mut hosts) =
+            app.read_in(Lane::List, |store| Ok((store.services()?, store.hosts()?))).await?;
+        services.retain(|service| account.need(Role::Viewer, &service.cluster).is_ok());
+        hosts.retain(|host| account.sees(host));
+        Ok(Self { services, hosts })
+    }
+
+    fn find(&self, Name(cluster, name): &Name) -> Result<&Service, Problem> {
+        self.services.iter().find(|service| service.cluster == *cluster && service.name == *name).ok_or_else(|| {
+            let detail = format!("{cluster} has no service {name}: `hearsay service ls` lists the services");
+            Problem::new(404, "not found", detail)
+        })
+    }
+}

@@ -1,0 +1,122 @@
+//! The stacks that are built in or were added.
+
+use std::fs::File;
+use std::io::BufReader;
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use control::model::account::{ALL, Role};
+use control::model::digest::Digest;
+use control::services::stack::{Manifest, Stack};
+use gossip_node::http::{Body, Problem};
+use serde::{Deserialize, Serialize};
+use tracing::info;
+
+use crate::api::access::Account;
+use crate::api::{App, Shares};
+use crate::driver::Message;
+use crate::driver::services::Request;
+use crate::files::{blocking, disk_problem};
+use crate::stacks::builtin;
+use crate::stacks::folder::Folder;
+use crate::stacks::render::Templates;
+use crate::store::Store;
+
+#[derive(Serialize)]
+pub(super) struct View {
+    #[serde(flatten)]
+    manifest: Manifest,
+    artifact: Digest,
+    builtin: bool,
+    /// True if its name without a version means this one.
+    latest: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewStack {
+    artifact: Digest,
+}
+
+impl App {
+    /// Returns all stacks by name. The versions of one are in the order in which they came.
+    async fn stacks(self: &Arc<Self>) -> Result<Vec<View>, Problem> {
+        let added = self.read(Store::stacks).await?;
+        let is_taken = |manifest: &Manifest| added.iter().any(|stack| is_same_version(&stack.manifest, manifest));
+        let builtin = builtin::all().iter().filter(|(stack, _)| !is_taken(&stack.manifest));
+        let all = builtin.map(|(stack, _)| (stack, true)).chain(added.iter().map(|stack| (stack, false)));
+        let view = |(stack, builtin): (&Stack, bool)| View {
+            manifest: stack.manifest.clone(),
+            artifact: stack.artifact.clone(),
+            builtin,
+            latest: false,
+        };
+        let mut views: Vec<View> = all.map(view).collect();
+        views.sort_by(|a, b| a.manifest.name.cmp(&b.manifest.name));
+        for versions in views.chunk_by_mut(|a, b| a.manifest.name == b.manifest.name) {
+            versions.last_mut().into_iter().for_each(|last| last.latest = true);
+        }
+        Ok(views)
+    }
+
+    /// Finds `NAME` or `NAME=VERSION`.
+    pub(super) async fn stack(self: &Arc<Self>, text: &str) -> Result<Stack, Problem> {
+        let (name, version) = text.split_once('=').map_or((text, None), |(name, version)| (name, Some(version)));
+        let fits = |it: &View| it.manifest.name == name && version.map_or(it.latest, |own| it.manifest.version == own);
+        let found = self.stacks().await?.into_iter().find(fits).map(|view| Stack::new(view.manifest, view.artifact));
+        let detail = format!("there is no stack {text:?}: `hearsay stack ls` lists the stacks");
+        found.ok_or_else(|| Problem::new(400, "not valid", detail).at("stack"))
+    }
+
+    /// Reads a stack's artifact, and compiles its templates.
+    pub(super) async fn open_stack(&self, artifact: &Digest, field: &str) -> Result<(Manifest, Templates), Problem> {
+        let (path, builtin) = (self.artifacts.path(artifact), builtin::archive(artifact));
+        let read = move || {
+            let folder = match builtin {
+                Some(archive) => Folder::read(archive),
+                None => Folder::read(BufReader::new(File::open(path)?)),
+            };
+            Ok(folder.and_then(|folder| Templates::new(&folder).map(|templates| (folder.manifest, templates))))
+        };
+        let opened = blocking(read).await.map_err(|error| disk_problem(&error))?;
+        opened.map_err(|detail| Problem::new(400, "not valid", detail).at(field))
+    }
+}
+
+fn is_same_version(a: &Manifest, b: &Manifest) -> bool {
+    a.name == b.name && a.version == b.version
+}
+
+/// `GET /api/stacks`
+pub(super) async fn list(State(app): Shares) -> Result<Json<Vec<View>>, Problem> {
+    app.stacks().await.map(Json)
+}
+
+/// `POST /api/stacks`. Its scripts will run as root in any cluster.
+pub(super) async fn add(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Body(NewStack { artifact }): Body<NewStack>,
+) -> Result<(StatusCode, Json<View>), Problem> {
+    account.need(Role::Admin, ALL)?;
+    app.check_artifact(&account, &artifact, "artifact").await?;
+    let (manifest, _) = app.open_stack(&artifact, "artifact").await?;
+    let find = async || {
+        Ok::<_, Problem>(app.stacks().await?.into_iter().find(|view| is_same_version(&view.manifest, &manifest)))
+    };
+    let is_new = find().await?.is_none();
+    if is_new {
+        let stack = Box::new(Stack::new(manifest.clone(), artifact.clone()));
+        app.ask(|reply| Message::Service(Request::AddStack(stack), reply)).await?;
+    }
+    let Manifest { name, version, .. } = &manifest;
+    // Another request may have come first.
+    let Some(view) = find().await?.filter(|view| view.artifact == artifact) else {
+        let detail = format!("{name} {version} exists with other content: raise `version` in stack.toml");
+        return Err(Problem::new(409, "conflict", detail));
+    };
+    info!(account = account.name, stack = name, version, "added a stack");
+    Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(view)))
+}

@@ -1,0 +1,274 @@
+//! Services as the API shows them.
+
+use std::sync::{Arc, PoisonError};
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use control::model::account::Role;
+use control::model::digest::Digest;
+use control::model::job::JobId;
+use control::model::time::Time;
+use control::model::update;
+use control::services::stack::Settings;
+use control::services::{self, Changes, Debt, Kind, Manner, Member, Operation, Report, Service, Version, Wanted};
+use gossip_node::http::{Parameters, Problem, Segment, gauge};
+use serde::{Deserialize, Serialize};
+
+use super::{Name, Rows};
+use crate::api::access::Account;
+use crate::api::{App, Shares, limit};
+use crate::store::Store;
+use crate::store::readers::Lane;
+
+#[derive(Serialize)]
+pub(super) struct Status {
+    name: String,
+    cluster: String,
+    stack: String,
+    stack_version: String,
+    untested: bool,
+    wanted: Wanted,
+    settings_version: u32,
+    /// True if a restart would change the files of a member.
+    stale: bool,
+    /// False until all members have been healthy once.
+    established: bool,
+    uses: Vec<String>,
+    members: Vec<MemberView>,
+    /// The latest operation.
+    operation: Option<OperationView>,
+}
+
+#[derive(Serialize)]
+struct MemberView {
+    host: String,
+    role: String,
+    id: u32,
+    address: String,
+    state: services::State,
+    detail: String,
+    settings_version: Option<u32>,
+    stale: bool,
+}
+
+#[derive(Serialize)]
+pub(super) struct OperationView {
+    id: JobId,
+    cluster: String,
+    service: String,
+    kind: Kind,
+    state: update::State,
+    reason: Option<String>,
+    author: String,
+    settings_version: u32,
+    changes: Changes,
+    #[serde(flatten)]
+    manner: Manner,
+    skipped: Vec<String>,
+    /// The members that are not rolled back.
+    unrestored: Vec<Debt>,
+    deferred: bool,
+    /// Its own job, and its latest rollback jobs.
+    jobs: Vec<JobId>,
+    created_at: Time,
+    ended_at: Option<Time>,
+    /// True in the response to a request whose key had this operation already.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) replayed: bool,
+}
+
+#[derive(Serialize)]
+pub(super) struct SettingsView {
+    version: u32,
+    stack: String,
+    stack_version: String,
+    package: Option<Digest>,
+    env_file: Option<String>,
+    settings: Settings,
+    defaults: Settings,
+    author: String,
+    created_at: Time,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Choice {
+    version: Option<u32>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Page {
+    after: Option<u64>,
+    limit: Option<u64>,
+}
+
+impl From<Operation> for OperationView {
+    fn from(row: Operation) -> Self {
+        let Operation { id, cluster, service, kind, state, reason, author, manner, skipped, deferred, .. } = row;
+        Self {
+            id,
+            cluster,
+            service,
+            kind,
+            state,
+            reason,
+            author,
+            settings_version: row.target.version.number,
+            changes: row.changes,
+            manner,
+            skipped,
+            unrestored: if state == update::State::Running { Vec::new() } else { row.debts },
+            deferred,
+            jobs: [id].into_iter().chain(row.rollbacks).collect(),
+            created_at: row.created_at,
+            ended_at: row.ended_at,
+            replayed: false,
+        }
+    }
+}
+
+impl From<&Version> for SettingsView {
+    fn from(Version { number, recipe, author, created_at, .. }: &Version) -> Self {
+        Self {
+            version: *number,
+            stack: recipe.stack.manifest.name.clone(),
+            stack_version: recipe.stack.manifest.version.clone(),
+            package: recipe.package.clone(),
+            env_file: recipe.env_file.clone(),
+            settings: recipe.settings(),
+            defaults: recipe.stack.manifest.settings.clone(),
+            author: author.clone(),
+            created_at: *created_at,
+        }
+    }
+}
+
+impl Rows {
+    fn member(&self, app: &App, service: &Service, member: &Member) -> MemberView {
+        let Member { host, role, id, address, .. } = member.clone();
+        let row = self.hosts.iter().find(|row| row.name == host && row.cluster == service.cluster);
+        let is_connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).contains(&host);
+        let report = Report::of(row, is_connected, &service.name, &role);
+        let stale = row.is_some() && service.differs(member, &report);
+        // A member that a version leaves unchanged has that version, too.
+        let settings_version = match report.settings_version {
+            Some(_) if !stale => Some(service.version().number),
+            own => own,
+        };
+        MemberView { host, role, id, address, state: report.state, detail: report.detail, settings_version, stale }
+    }
+
+    async fn status(&self, app: &Arc<App>, service: &Service) -> Result<Status, Problem> {
+        let (id, manifest) = (service.operation, &service.version().recipe.stack.manifest);
+        let operation = app.read(move |store| store.operation(id)).await?;
+        let mut members: Vec<MemberView> = service.members.iter().map(|it| self.member(app, service, it)).collect();
+        if operation.as_ref().is_some_and(|operation| !operation.is_settled()) {
+            members.iter_mut().for_each(|member| member.stale = false);
+        }
+        let is_behind = service.wanted == Wanted::Running && self.services.iter().any(|used| service.is_behind(used));
+        Ok(Status {
+            name: service.name.clone(),
+            cluster: service.cluster.clone(),
+            stack: manifest.name.clone(),
+            stack_version: manifest.version.clone(),
+            untested: manifest.untested,
+            wanted: service.wanted,
+            settings_version: service.version().number,
+            stale: is_behind || members.iter().any(|member| member.stale),
+            established: service.established,
+            uses: service.uses.values().cloned().collect(),
+            members,
+            operation: operation.map(OperationView::from),
+        })
+    }
+}
+
+impl App {
+    /// Returns an operation. One in a cluster that the account does not see is not there.
+    pub(super) async fn operation(self: &Arc<Self>, account: &Account, id: JobId) -> Result<OperationView, Problem> {
+        let row = self.read(move |store| store.operation(id)).await?;
+        let row = row.filter(|row| account.need(Role::Viewer, &row.cluster).is_ok());
+        let detail = format!("job {id} is no operation of a service: `hearsay service history NAME` lists them");
+        row.map(OperationView::from).ok_or_else(|| Problem::new(404, "not found", detail))
+    }
+
+    /// Returns a settings version of a service.
+    pub(super) async fn version(self: &Arc<Self>, service: &Service, number: u32) -> Result<Version, Problem> {
+        let (cluster, name) = (service.cluster.clone(), service.name.clone());
+        let detail = format!("{name} has the settings versions 1 to {}, and no {number}", service.last_version);
+        let versions = self.read(move |store| store.versions(&cluster, &name)).await?;
+        let found = versions.into_iter().find(|version| version.number == number);
+        found.ok_or_else(|| Problem::new(404, "not found", detail).at("version"))
+    }
+}
+
+/// `GET /api/services`
+pub(super) async fn list(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+) -> Result<Json<Vec<Status>>, Problem> {
+    let (rows, mut all) = (Rows::read(&app, &account).await?, Vec::new());
+    for service in &rows.services {
+        all.push(rows.status(&app, service).await?);
+    }
+    Ok(Json(all))
+}
+
+/// `GET /api/services/{cluster}/{name}`
+pub(super) async fn show(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    name: Name,
+) -> Result<Json<Status>, Problem> {
+    let rows = Rows::read(&app, &account).await?;
+    rows.status(&app, rows.find(&name)?).await.map(Json)
+}
+
+/// `GET /api/services/{cluster}/{name}/settings`
+pub(super) async fn settings(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    name: Name,
+    Parameters(Choice { version }): Parameters<Choice>,
+) -> Result<Json<SettingsView>, Problem> {
+    let rows = Rows::read(&app, &account).await?;
+    let service = rows.find(&name)?;
+    Ok(Json((&app.version(service, version.unwrap_or(service.version().number)).await?).into()))
+}
+
+/// `GET /api/services/{cluster}/{name}/history`
+pub(super) async fn history(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    name: Name,
+    Parameters(page): Parameters<Page>,
+) -> Result<Json<Vec<OperationView>>, Problem> {
+    Rows::read(&app, &account).await?.find(&name)?;
+    let read = move |store: &Store| store.operations((&name.0, &name.1), page.after, limit(page.limit));
+    Ok(Json(app.read_in(Lane::List, read).await?.into_iter().map(OperationView::from).collect()))
+}
+
+/// `GET /api/service-operations/{id}`
+pub(super) async fn operation(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+) -> Result<Json<OperationView>, Problem> {
+    app.operation(&account, crate::api::jobs::job_id(&id)?).await.map(Json)
+}
+
+/// Appends the health of the members of running services.
+pub(in crate::api) async fn add_metrics(app: &Arc<App>, account: &Account, text: &mut String) -> Result<(), Problem> {
+    let rows = Rows::read(app, account).await?;
+    let running = rows.services.iter().filter(|service| service.wanted == Wanted::Running);
+    // None of these names has a character that a label must escape.
+    let health = running.flat_map(|it| it.members.iter().map(move |member| (it, member))).map(|(service, member)| {
+        let MemberView { host, role, state, .. } = rows.member(app, service, member);
+        let Service { cluster, name, .. } = service;
+        let labels = format!(r#"cluster="{cluster}",service="{name}",role="{role}",host="{host}""#);
+        (labels, usize::from(state == services::State::Healthy))
+    });
+    gauge(text, "service_member_healthy", "1 if the host is connected and reports the member healthy.", health);
+    Ok(())
+}

@@ -1,0 +1,38 @@
+//! Requests about stacks and services.
+
+use control::engine::Answer;
+use control::fleet::Begin;
+use control::services::stack::Stack;
+
+use super::{Driver, Reply, Waiting};
+use crate::store::services::Change;
+use crate::store::{self, Write};
+
+pub(crate) enum Request {
+    /// Begins an operation.
+    Begin(Box<Begin>),
+    /// Adds a stack, unless its version is there.
+    AddStack(Box<Stack>),
+}
+
+impl Driver {
+    pub(super) fn request_service(&mut self, request: Request, reply: Reply<Answer>) -> store::Result<()> {
+        match request {
+            Request::AddStack(stack) => self.writes.push((Write::Service(Change::Stack(stack)), reply)),
+            Request::Begin(mut begin) => {
+                if let Some((key, _)) = &begin.key {
+                    begin.former = self.store.request(&begin.draft.author, key)?;
+                }
+                self.last += 1;
+                self.waiting.insert(self.last, Waiting::Reply(reply));
+                self.fleet.begin_operation(self.now(), self.last, *begin);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the fleet's changes of services.
+    pub(super) fn service_writes(&mut self) -> impl Iterator<Item = Write> {
+        std::iter::from_fn(|| self.fleet.poll_service_change()).map(|change| Write::Service(Change::Fleet(change)))
+    }
+}

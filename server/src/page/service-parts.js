@@ -1,0 +1,87 @@
+// Parts that the views of services share.
+import { computed } from './vendor/vue.js'
+import { clean } from './terminal.js'
+import { counted } from './texts.js'
+
+// States of members in the order of their display, each with the state of a task that lends it colour and sign.
+export const TONES = {
+  inconsistent: 'DOUBTFUL', unhealthy: 'FAILED', unknown: 'PENDING', stopped: 'CANCELED', healthy: 'SUCCESSFUL',
+}
+
+export const pathOf = ({ cluster, name }) => `services/${encodeURIComponent(cluster)}/${encodeURIComponent(name)}`
+
+export const concernsServices = event => /^(service|host)\./.test(event.what) || event.what === 'task.ended'
+
+// Returns the fields of a request from the form of `Options`.
+export const manner = ({ ready, soak, force, skip_absent }) =>
+  ({ ready: ready || null, soak: soak || null, force, skip_absent })
+
+export const MemberCounts = {
+  props: { members: Array },
+  setup(props) {
+    const count = state => props.members.filter(member => member.state === state).length
+    return { counts: computed(() => Object.keys(TONES).map(state => [state, count(state)]).filter(it => it[1])), TONES }
+  },
+  template: `
+    <span class="line counts">
+      <span v-for="[state, count] in counts" :class="['state', TONES[state]]">{{ count + ' ' + state }}</span>
+    </span>`,
+}
+
+export const Changes = {
+  props: { changes: Object },
+  setup: () => ({ shown: value => clean(value === null ? 'none' : JSON.stringify(value)) }),
+  template: `
+    <div v-for="([from, to], name) in changes"><code>{{ name }}</code> {{ shown(from) }} → <b>{{ shown(to) }}</b></div>`,
+}
+
+// A field for each setting. The server reads numbers from texts, and names the setting that it cannot read.
+export const SettingFields = {
+  props: { values: Object, defaults: Object },
+  setup: () => ({ clean }),
+  template: `
+    <div class="fields grid">
+      <label v-for="(usual, name) in defaults" :key="name">{{ name }}
+        <select v-if="typeof usual === 'boolean'" v-model="values[name]" :name="name">
+          <option>true</option><option>false</option>
+        </select>
+        <input v-else v-model="values[name]" :name="name" autocapitalize="off" autocomplete="off" spellcheck="false">
+        <small v-if="values[name] !== String(usual)">Default: {{ clean(String(usual)) || 'empty' }}</small>
+      </label>
+    </div>`,
+}
+
+export const asTexts = settings => Object.fromEntries(Object.entries(settings).map(([name, it]) => [name, String(it)]))
+
+export const Options = {
+  props: { form: Object },
+  template: `
+    <details>
+      <summary>Options</summary>
+      <div class="fields">
+        <label>Ready within <input v-model.trim="form.ready" name="ready" placeholder="1m">
+          <small>A member must be healthy, or safe to stop, within this time.</small></label>
+        <label>Soak <input v-model.trim="form.soak" name="soak" placeholder="10s">
+          <small>A changed member must stay healthy this long.</small></label>
+      </div>
+      <label class="switch"><input v-model="form.skip_absent" name="skip_absent" type="checkbox">
+        Leave out hosts that are not connected</label>
+      <label class="switch"><input v-model="form.force" name="force" type="checkbox">
+        Force: ignore the quorum and a waiting rollback. A start initialises empty storage again.</label>
+    </details>`,
+}
+
+// The response to a dry run.
+export const Plan = {
+  components: { Changes },
+  props: { plan: Object },
+  setup: () => ({ clean, counted, tone: line => ({ '+': 'good', '-': 'bad', '@': 'quiet' })[line[0]] }),
+  template: `
+    <h2>Settings version {{ plan.settings_version }} changes {{ plan.members.filter(it => it.changed).length }}
+      of {{ counted(plan.members.length, 'member') }}</h2>
+    <changes :changes="plan.changes"></changes>
+    <details v-for="({ role, file, hosts, diff }, i) in plan.diffs" :open="i < 1 || !diff.startsWith('@@ -0,0') && i < 6">
+      <summary>{{ clean(file) }} of {{ role }} on {{ hosts.join(', ') }}</summary>
+      <pre class="text"><span v-for="line in diff.trimEnd().split('\\n')" :class="tone(line)">{{ clean(line) }}</span></pre>
+    </details>`,
+}

@@ -1,0 +1,78 @@
+// The list of services, and that of the stacks.
+import { computed, onUnmounted, ref, shallowRef } from './vendor/vue.js'
+import { attempt, get, live, send } from './api.js'
+import { operator } from './roles.js'
+import { UpdateState } from './rollout.js'
+import { MemberCounts, concernsServices, pathOf } from './service-parts.js'
+import { clean } from './terminal.js'
+import { upload } from './upload.js'
+
+const Stacks = {
+  setup() {
+    const [stacks, added, uploading] = [shallowRef([]), ref(''), new AbortController()]
+    const { problem, refresh } = live(async () => { stacks.value = await get('api/stacks') }, () => false)
+    onUnmounted(() => uploading.abort())
+    const { failure, isBusy, act } = attempt()
+    const add = ({ target }) => act(async () => {
+      const [file] = target.files
+      ;[target.value, added.value] = ['', '']
+      const stack = await send('POST', 'api/stacks', { artifact: await upload(file, uploading.signal, () => {}) })
+      added.value = `${stack.name} ${stack.version} is ready for use.`
+      refresh()
+    })
+    const latest = computed(() => stacks.value.filter(stack => stack.latest))
+    return { latest, problem, failure, isBusy, added, add, operates: operator(), clean }
+  },
+  template: `
+    <section>
+      <h2>Stacks</h2>
+      <table class="rows">
+        <thead><tr><th>Stack</th><th>Roles</th><th>Description</th></tr></thead>
+        <tbody>
+          <tr v-for="stack in latest" :key="stack.name">
+            <td class="name">{{ stack.name }} {{ stack.version }}
+              <span v-if="stack.untested" class="label warning">untested</span></td>
+            <td>{{ stack.role.map(role => role.name).join(', ') }}</td>
+            <td class="detail">{{ clean(stack.description) }}</td>
+          </tr>
+        </tbody>
+      </table>
+      <form v-if="operates()" class="run search" @submit.prevent>
+        <label>Add a stack <input type="file" name="stack" :disabled="isBusy" @change="add">
+          <small>A tar archive of its folder. This needs an admin of all clusters.</small></label>
+      </form>
+      <p v-if="added" role="status" class="good">{{ added }}</p>
+      <p v-if="problem || failure" class="problem" role="alert">{{ problem || failure }}</p>
+    </section>`,
+}
+
+export const Services = {
+  components: { MemberCounts, Stacks, UpdateState },
+  setup() {
+    const services = shallowRef()
+    const { problem } = live(async () => { services.value = await get('api/services') }, concernsServices)
+    return { services, problem, operates: operator(), pathOf }
+  },
+  template: `
+    <div class="title">
+      <h1>Services</h1> <a v-if="operates()" class="button" href="#/services/new">New service</a>
+    </div>
+    <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
+    <table v-if="services?.length" class="rows">
+      <thead><tr><th>Service</th><th>Cluster</th><th>Members</th><th>Stack</th><th>Last operation</th></tr></thead>
+      <tbody>
+        <tr v-for="service in services" :key="pathOf(service)">
+          <td class="name"><a :href="'#/' + pathOf(service)">{{ service.name }}</a>
+            <span v-if="service.stale" class="label warning">stale</span></td>
+          <td class="quiet">{{ service.cluster }}</td>
+          <td><member-counts :members="service.members"></member-counts></td>
+          <td>{{ service.stack }} {{ service.stack_version }}
+            <span v-if="service.untested" class="label warning">untested</span></td>
+          <td class="detail"><template v-if="service.operation">{{ service.operation.kind }}
+            <update-state :state="service.operation.state"></update-state></template></td>
+        </tr>
+      </tbody>
+    </table>
+    <p v-else-if="services" class="empty">There is no service. A service runs a stack on some hosts.</p>
+    <stacks></stacks>`,
+}

@@ -1,0 +1,70 @@
+//! The stacks in the folder `stacks/`, which are part of the program.
+
+use std::sync::LazyLock;
+
+use control::model::digest::Digest;
+use control::services::stack::Stack;
+use tar::{Builder, Header};
+
+use super::digest;
+use super::folder::Folder;
+
+/// Paths with their content.
+type Files = &'static [(&'static str, &'static str)];
+
+macro_rules! files {
+    ($stack:literal: $($path:literal),*) => {
+        &[$(($path, include_str!(concat!("../../stacks/", $stack, "/", $path)))),*]
+    };
+}
+
+/// A test compares this list with the folder.
+pub(super) const STACKS: [Files; 5] = [
+    files!("hdfs": "datanode/check.sh", "datanode/install.sh", "datanode/run.sh", "datanode/safe.sh", "lib.sh",
+        "namenode/check.sh", "namenode/init.sh", "namenode/install.sh", "namenode/run.sh", "stack.toml",
+        "templates/core-site.xml.j2", "templates/env.j2", "templates/hdfs-site.xml.j2",
+        "templates/log4j.properties.j2"),
+    files!("kafka": "broker/check.sh", "broker/init.sh", "broker/install.sh", "broker/run.sh", "broker/safe.sh",
+        "controller/check.sh", "controller/init.sh", "controller/install.sh", "controller/run.sh",
+        "controller/safe.sh", "kafka.sh", "lib.sh", "stack.toml", "templates/env.j2",
+        "templates/server.properties.j2"),
+    files!("redis": "lib.sh", "primary/check.sh", "primary/install.sh", "primary/run.sh", "primary/safe.sh",
+        "redis.sh", "replica/check.sh", "replica/install.sh", "replica/run.sh", "stack.toml", "templates/env.j2",
+        "templates/redis.conf.j2"),
+    files!("yarn": "lib.sh", "nodemanager/check.sh", "nodemanager/install.sh", "nodemanager/run.sh",
+        "nodemanager/safe.sh", "resourcemanager/check.sh", "resourcemanager/install.sh", "resourcemanager/run.sh",
+        "resourcemanager/templates/capacity-scheduler.xml.j2", "stack.toml", "templates/core-site.xml.j2",
+        "templates/env.j2", "templates/log4j.properties.j2", "templates/yarn-site.xml.j2"),
+    files!("zookeeper": "lib.sh", "server/check.sh", "server/install.sh", "server/run.sh", "server/safe.sh",
+        "server/templates/env.j2", "server/templates/zoo.cfg.j2", "stack.toml"),
+];
+
+/// Returns the stacks with their archives.
+pub(crate) fn all() -> &'static [(Stack, Vec<u8>)] {
+    static ALL: LazyLock<Vec<(Stack, Vec<u8>)>> = LazyLock::new(|| {
+        let load = |archive: Vec<u8>| {
+            let folder = Folder::read(archive.as_slice()).expect("a test reads the built-in stacks");
+            (Stack::new(folder.manifest, digest(&archive)), archive)
+        };
+        STACKS.into_iter().map(pack).map(load).collect()
+    });
+    &ALL
+}
+
+/// Returns the archive with this name, if it is that of a built-in stack.
+pub(crate) fn archive(artifact: &Digest) -> Option<&'static [u8]> {
+    all().iter().find(|(stack, _)| stack.artifact == *artifact).map(|(_, archive)| archive.as_slice())
+}
+
+/// Equal files give equal archives.
+pub(super) fn pack(files: &[(&str, &str)]) -> Vec<u8> {
+    let mut archive = Builder::new(Vec::new());
+    for (path, content) in files {
+        let mut header = Header::new_gnu();
+        header.set_mode(0o644);
+        header.set_size(content.len() as u64);
+        header.set_mtime(0);
+        archive.append_data(&mut header, path, content.as_bytes()).expect("memory takes any relative path");
+    }
+    archive.into_inner().expect("memory takes the end")
+}

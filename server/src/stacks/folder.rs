@@ -1,0 +1,138 @@
+//! Reads and checks the folder of a stack, from its tar archive.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, Read};
+use std::path::Component;
+
+use control::services::stack::Manifest;
+use flate2::bufread::MultiGzDecoder;
+use tar::{Archive, EntryType};
+
+/// Most bytes of an unpacked stack. The software itself belongs in a package.
+pub(crate) const BYTES_MAX: u64 = 16 << 20;
+
+const MANIFEST: &str = "stack.toml";
+
+/// The scripts of a role. The first two are required.
+const SCRIPTS: [&str; 5] = ["run.sh", "check.sh", "install.sh", "init.sh", "safe.sh"];
+
+/// The files of a stack.
+#[derive(Debug)]
+pub(crate) struct Folder {
+    pub(crate) manifest: Manifest,
+    /// Content by path. A link has none.
+    files: BTreeMap<String, Option<Vec<u8>>>,
+}
+
+/// A template of a role.
+pub(super) struct Template<'a> {
+    /// Its path in the stack.
+    pub(super) path: &'a str,
+    /// The path of the rendered file.
+    pub(super) target: &'a str,
+    pub(super) source: String,
+}
+
+impl Folder {
+    /// Reads a plain or gzipped archive, and checks all but the templates' content.
+    pub(crate) fn read(archive: impl BufRead) -> Result<Self, String> {
+        let files = unpack(archive).map_err(|error| format!("cannot read the stack's archive: {error}"))?;
+        if !files.contains_key(MANIFEST) {
+            return Err(missing(&files, MANIFEST));
+        }
+        let source = text(MANIFEST, files[MANIFEST].as_deref())?;
+        let manifest: Manifest = toml::from_str(&source).map_err(|error: toml::de::Error| {
+            let line = error.span().map_or(1, |span| source[..span.start].matches('\n').count() + 1);
+            format!("{MANIFEST}:{line}: {}", error.message())
+        })?;
+        manifest.check().map_err(|detail| format!("{MANIFEST}: {detail}"))?;
+        for role in &manifest.roles {
+            for (i, script) in SCRIPTS.iter().enumerate() {
+                let path = format!("{}/{script}", role.name);
+                let is_misspelled = || files.keys().any(|other| other.eq_ignore_ascii_case(&path));
+                if !files.contains_key(&path) && (i < 2 || is_misspelled()) {
+                    return Err(missing(&files, &path));
+                }
+            }
+        }
+        for (path, content) in files.iter().filter(|(path, _)| path.ends_with(".sh")) {
+            check_script(path, content.as_deref().unwrap_or_default())?;
+        }
+        Ok(Self { manifest, files })
+    }
+
+    /// Returns the templates of a role: its own, and those that all roles share.
+    pub(super) fn templates(&self, role: &str) -> Result<Vec<Template<'_>>, String> {
+        let mut templates = BTreeMap::new();
+        for folder in ["templates/".to_owned(), format!("{role}/templates/")] {
+            for (path, content) in &self.files {
+                // Editors and file managers leave hidden files and backups.
+                let is_litter = |name: &str| name.starts_with('.') && !name.ends_with(".j2") || name.ends_with('~');
+                let Some(name) = path.strip_prefix(&folder).filter(|name| !is_litter(name)) else { continue };
+                let target = name.strip_suffix(".j2").filter(|target| !target.is_empty() && !target.ends_with('/'));
+                let target = target.ok_or_else(|| format!("{path} is no template: name it {name}.j2, or move it"))?;
+                templates.insert(target, Template { path, target, source: text(path, content.as_deref())? });
+            }
+        }
+        Ok(templates.into_values().collect())
+    }
+}
+
+fn unpack(mut archive: impl BufRead) -> io::Result<BTreeMap<String, Option<Vec<u8>>>> {
+    let is_gzip = archive.fill_buf()?.starts_with(b"\x1f\x8b");
+    let source: Box<dyn Read> = if is_gzip { Box::new(MultiGzDecoder::new(archive)) } else { Box::new(archive) };
+    let mut bytes = Vec::new();
+    if source.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
+        let limit = BYTES_MAX >> 20;
+        return Err(io::Error::other(format!("it has more than {limit} MiB. Give the software as a package")));
+    }
+    let mut files = BTreeMap::new();
+    let foreign = |_| io::Error::other("it is no tar archive. Pack it with `tar -czf FILE -C FOLDER .`");
+    for entry in Archive::new(bytes.as_slice()).entries()? {
+        let mut entry = entry.map_err(foreign)?;
+        let path = entry.path()?.into_owned();
+        let parts = path.components().filter(|&part| part != Component::CurDir).map(|part| match part {
+            Component::Normal(name) => Ok(name.to_string_lossy().into_owned()),
+            _ => Err(io::Error::other(format!("{} leads out of the folder", path.display()))),
+        });
+        let name = parts.collect::<io::Result<Vec<_>>>()?.join("/");
+        match entry.header().entry_type() {
+            EntryType::Regular => {
+                let mut content = Vec::new();
+                entry.read_to_end(&mut content)?;
+                files.insert(name, Some(content));
+            }
+            EntryType::Symlink | EntryType::Link => drop(files.insert(name, None)),
+            _ => {}
+        }
+    }
+    Ok(files)
+}
+
+/// Returns the content of a text file, as Windows saves it too.
+fn text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
+    let content = content.ok_or_else(|| format!("{path} is a link: replace it by a copy"))?;
+    let text = str::from_utf8(content).ok().filter(|text| !text.contains('\0'));
+    let text = text.ok_or_else(|| format!("{path} is not UTF-8: save it as UTF-8"))?;
+    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+}
+
+fn check_script(path: &str, content: &[u8]) -> Result<(), String> {
+    if [&b"\xef\xbb\xbf"[..], b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| content.starts_with(mark)) {
+        return Err(format!("{path} begins with a byte order mark: save it as UTF-8 without one"));
+    }
+    if content.split(|&byte| byte == b'\n').next().is_some_and(|line| line.ends_with(b"\r")) {
+        return Err(format!("{path} has Windows line endings (CRLF): convert it with `dos2unix`"));
+    }
+    Ok(())
+}
+
+/// Explains a missing file, with the usual mistakes.
+fn missing(files: &BTreeMap<String, Option<Vec<u8>>>, path: &str) -> String {
+    let nested = files.keys().find(|other| other.ends_with(&format!("/{path}")));
+    match (files.keys().find(|other| other.eq_ignore_ascii_case(path)), nested) {
+        (Some(other), _) => format!("the stack has {other}, but no {path}: rename it"),
+        (None, Some(other)) => format!("the stack has {other}, but no {path}: name the folder that has {MANIFEST}"),
+        (None, None) => format!("the stack has no {path}: it needs {MANIFEST}, and run.sh and check.sh for each role"),
+    }
+}

@@ -1,0 +1,161 @@
+//! Renders the templates of a stack for the members of a service.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use control::services::draft::Draft;
+use control::services::member::{Bundle, FORMAT, Rendered};
+use control::services::member_key;
+use minijinja::syntax::SyntaxConfig;
+use minijinja::value::{Serde, ValueKind};
+use minijinja::{AutoEscape, Environment, ErrorKind, UndefinedBehavior, Value};
+use serde::Serialize;
+use similar::TextDiff;
+
+use super::digest;
+use super::folder::Folder;
+
+/// Most instructions for one file.
+const FUEL: u64 = 1_000_000;
+
+/// Most bytes of one rendered file, and of those of all members.
+const FILE_MAX: usize = 1 << 20;
+const BUNDLE_MAX: usize = 64 << 20;
+
+/// The change of one file of some members.
+#[derive(Debug, Serialize)]
+pub(crate) struct Diff {
+    role: String,
+    file: String,
+    hosts: Vec<String>,
+    /// In the unified format.
+    diff: String,
+}
+
+/// A rendered file, within its limit.
+#[derive(Default)]
+struct Output(Vec<u8>);
+
+impl io::Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.0.len() + bytes.len() > FILE_MAX {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        self.0.extend(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The templates of a stack, ready for use.
+pub(crate) struct Templates {
+    environment: Environment<'static>,
+    /// By role: the path of each template, and that of its file.
+    roles: BTreeMap<String, Vec<(String, String)>>,
+}
+
+impl Templates {
+    /// Compiles all templates.
+    pub(crate) fn new(folder: &Folder) -> Result<Self, String> {
+        let mut environment = Environment::new();
+        let syntax = SyntaxConfig::builder().keep_trailing_newline(true).trim_blocks(true).lstrip_blocks(true).build();
+        environment.set_syntax(syntax.map_err(|error| error.to_string())?);
+        environment.set_undefined_behavior(UndefinedBehavior::Strict);
+        environment.set_auto_escape_callback(|_| AutoEscape::None);
+        environment.set_fuel(Some(FUEL));
+        environment.set_debug(true);
+        // Configuration files spell booleans in lower case.
+        environment.set_formatter(|out, state, value| match value.kind() {
+            ValueKind::Bool => Ok(out.write_str(if value.is_true() { "true" } else { "false" })?),
+            _ => minijinja::escape_formatter(out, state, value),
+        });
+        environment
+            .add_filter("quote", |value: Value| plain(&value).map(|it| format!("'{}'", it.replace('\'', r"'\''"))));
+        environment.add_filter("xml", |value: Value| {
+            let escape = |it: String| it.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+            plain(&value).map(|text| escape(text).replace('"', "&quot;"))
+        });
+        let mut roles = BTreeMap::<_, Vec<_>>::new();
+        for role in &folder.manifest.roles {
+            let paths = roles.entry(role.name.clone()).or_default();
+            for template in folder.templates(&role.name)? {
+                paths.push((template.path.to_owned(), template.target.to_owned()));
+                environment.add_template_owned(template.path.to_owned(), template.source).map_err(|it| explain(&it))?;
+            }
+        }
+        Ok(Self { environment, roles })
+    }
+
+    /// Renders the files of all members.
+    pub(crate) fn render(mut self, draft: &Draft) -> Result<Bundle, String> {
+        let mut variables = draft.shared_variables();
+        // It stays the same when the service is added again, on the storage that was kept.
+        variables["service"]["id"] = digest(member_key(&draft.cluster, &draft.name).as_bytes()).as_str()[..32].into();
+        for (name, value) in variables.as_object().into_iter().flatten() {
+            self.environment.add_global(name.clone(), Value::from(Serde(value)));
+        }
+        let (mut bundle, mut bytes) = (Bundle::default(), 0);
+        bundle.format = FORMAT;
+        for (member, host) in draft.member_variables() {
+            let (context, mut files) = (Value::from(Serde(&serde_json::json!({ "host": host }))), BTreeMap::new());
+            for (path, target) in self.roles.get(&member.role).into_iter().flatten() {
+                let mut output = Output::default();
+                let template = self.environment.get_template(path).map_err(|error| explain(&error))?;
+                template.render_captured_to(context.clone(), &mut output).map_err(|error| match error.kind() {
+                    ErrorKind::WriteFailure => format!("{path} renders more than {} MiB: shorten it", FILE_MAX >> 20),
+                    _ => format!("{} (for {})", explain(&error), member.host),
+                })?;
+                bytes += output.0.len();
+                if bytes > BUNDLE_MAX {
+                    return Err(format!("all members' files have more than {} MiB: shorten them", BUNDLE_MAX >> 20));
+                }
+                files.insert(target.clone(), String::from_utf8_lossy(&output.0).into_owned());
+            }
+            bundle.members.push(Rendered::new((&member.host, &member.role), &draft.version, files, digest));
+        }
+        Ok(bundle)
+    }
+}
+
+fn plain(value: &Value) -> Result<String, minijinja::Error> {
+    match value.kind() {
+        ValueKind::Undefined => Err(ErrorKind::UndefinedError.into()),
+        ValueKind::Bool => Ok(value.is_true().to_string()),
+        _ => Ok(value.to_string()),
+    }
+}
+
+/// Names the file, the line and the expression of an error.
+fn explain(error: &minijinja::Error) -> String {
+    let place = format!("{}:{}", error.name().unwrap_or("template"), error.line().unwrap_or(1));
+    let source = error.template_source().zip(error.range()).and_then(|(source, range)| source.get(range));
+    let source = source.filter(|source| source.len() < 100 && !source.trim().is_empty());
+    let detail = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
+    format!("{place}: {}{detail}{}", error.kind(), source.map(|it| format!(", at `{it}`")).unwrap_or_default())
+}
+
+/// Compares the files of two bundles. Members with the same change share an entry.
+pub(crate) fn compare(old: &Bundle, new: &Bundle) -> Vec<Diff> {
+    let olds: BTreeMap<_, _> = old.members.iter().map(|old| ((&old.host, &old.role), &old.files)).collect();
+    let mut diffs: Vec<Diff> = Vec::new();
+    for Rendered { host, role, files, .. } in &new.members {
+        let before = olds.get(&(host, role));
+        let gone = before.into_iter().flat_map(|files| files.keys()).filter(|file| !files.contains_key(*file));
+        for file in files.keys().chain(gone) {
+            let [from, to] = [before.and_then(|it| it.get(file)), files.get(file)].map(|it| it.map_or("", |it| it));
+            if from == to {
+                continue;
+            }
+            let lines = TextDiff::configure().timeout(std::time::Duration::from_millis(200)).diff_lines(from, to);
+            let diff = lines.unified_diff().context_radius(1).to_string();
+            match diffs.iter_mut().find(|same| (&same.role, &same.file, &same.diff) == (role, file, &diff)) {
+                Some(same) => same.hosts.push(host.clone()),
+                None => diffs.push(Diff { role: role.clone(), file: file.clone(), hosts: vec![host.clone()], diff }),
+            }
+        }
+    }
+    diffs
+}

@@ -1,0 +1,172 @@
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
+
+use control::model::host::Host;
+use control::model::time::Time;
+use control::services::Service;
+use control::services::draft::{Draft, Request};
+use control::services::member::Bundle;
+use control::services::stack::Stack;
+use serde_json::json;
+
+use super::builtin::{self, pack};
+use super::digest;
+use super::folder::Folder;
+use super::render::{Templates, compare};
+
+const MANIFEST: &str = "name = 'web'\nversion = '1'\n[settings]\nword = 'hi'\nloud = false\n[[role]]\nname = 'front'\n";
+
+/// h1 and h2 share an address.
+fn hosts() -> Vec<Host> {
+    let host = |(name, address): (&str, &str)| Host {
+        name: name.to_owned(),
+        cluster: "c".to_owned(),
+        machine: name.to_owned(),
+        key_hash: name.to_owned(),
+        labels: BTreeMap::new(),
+        facts: String::new(),
+        next_order: 1,
+        seen_order: 0,
+        gossip_address: format!("{address}:7400"),
+        enrolled_at: Time(0),
+        seen_at: Time(0),
+    };
+    [("h1", "192.0.2.1"), ("h2", "192.0.2.1"), ("h3", "[2001:db8::3]")].map(host).into()
+}
+
+fn render(archive: &[u8], settings: serde_json::Value, uses: &[Service]) -> Result<(Draft, Bundle), String> {
+    let folder = Folder::read(archive)?;
+    let mut request = Request::default();
+    request.stack = Some(Stack::new(folder.manifest.clone(), digest(archive)));
+    request.placement.on = Some("all".to_owned().try_into().unwrap());
+    (request.package, request.settings) = (Some(digest(b"")), serde_json::from_value(settings).unwrap());
+    request.uses = uses.iter().map(|service| service.name.clone()).collect();
+    let draft = Draft::add("s", &request, &hosts(), uses).map_err(|refusal| refusal.detail)?;
+    Templates::new(&folder)?.render(&draft).map(|bundle| (draft, bundle))
+}
+
+fn builtin(name: &str, uses: &[Service]) -> (Draft, Bundle) {
+    let (_, archive) = builtin::all().iter().find(|(stack, _)| stack.manifest.name == name).unwrap();
+    let (draft, bundle) = render(archive, json!({}), uses).unwrap();
+    for member in &bundle.members {
+        let output = Command::new("bash").args(["-euc", &member.files["env"]]).output().unwrap();
+        assert!(output.status.success() && output.stderr.is_empty(), "{name}: {output:?}");
+    }
+    (draft, bundle)
+}
+
+fn has(bundle: &Bundle, member: usize, file: &str, lines: &[&str]) {
+    let text = &bundle.members[member].files[file];
+    lines.iter().for_each(|line| assert!(text.lines().any(|found| found.trim() == *line), "{line}:\n{text}"));
+}
+
+fn property(name: &str, value: &str) -> String {
+    format!("<property><name>{name}</name><value>{value}</value></property>")
+}
+
+fn web(files: &[(&str, &str)]) -> Vec<u8> {
+    let usual = [("stack.toml", MANIFEST), ("front/run.sh", "true"), ("front/check.sh", "true")];
+    let all: BTreeMap<&str, &str> = usual.into_iter().chain(files.iter().copied()).collect();
+    pack(&Vec::from_iter(all.into_iter().filter(|(_, content)| *content != "MISSING")))
+}
+
+#[test]
+fn all_files_of_the_folder_are_built_in() {
+    for ((stack, _), files) in builtin::all().iter().zip(builtin::STACKS) {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("stacks").join(&stack.manifest.name);
+        let found = Command::new("find").args(["-L", ".", "-type", "f"]).current_dir(folder).output().unwrap().stdout;
+        let mut found: Vec<&str> = str::from_utf8(&found).unwrap().lines().map(|line| &line[2..]).collect();
+        found.sort_unstable();
+        assert_eq!(found, files.iter().map(|(path, _)| *path).collect::<Vec<_>>());
+    }
+    let untested = builtin::all().iter().filter(|(stack, _)| stack.manifest.untested);
+    assert_eq!(untested.map(|(stack, _)| &stack.manifest.name).collect::<Vec<_>>(), ["hdfs", "kafka", "yarn"]);
+}
+
+#[test]
+fn zookeeper_and_redis_get_ports_of_their_own() {
+    let (_, zookeeper) = builtin("zookeeper", &[]);
+    let servers = ["server.1=192.0.2.1:2888:3888", "server.2=192.0.2.1:2889:3889", "server.3=[2001:db8::3]:2888:3888"];
+    has(&zookeeper, 1, "zoo.cfg", &[&servers[..], &["clientPort=2182", "clientPortAddress=192.0.2.1"]].concat());
+    let (_, redis) = builtin("redis", &[]);
+    assert_eq!(redis.members.iter().map(|it| &it.role).collect::<Vec<_>>(), ["primary", "replica", "replica"]);
+    assert!(!redis.members[0].files["redis.conf"].contains("replicaof"));
+    has(&redis, 1, "redis.conf", &["port 6380", "replicaof 192.0.2.1 6379", "appendonly yes"]);
+}
+
+#[test]
+fn kafka_has_one_quorum_and_distinct_nodes() {
+    let (_, kafka) = builtin("kafka", &[]);
+    let voters = "controller.quorum.voters=1@192.0.2.1:9193,2@192.0.2.1:9194,3@[2001:db8::3]:9193";
+    has(&kafka, 0, "server.properties", &[voters, "process.roles=controller", "listeners=CONTROLLER://192.0.2.1:9193"]);
+    let broker = [voters, "node.id=4", "listeners=PLAINTEXT://192.0.2.1:9094", "min.insync.replicas=2"];
+    has(&kafka, 3, "server.properties", &broker);
+    let id = kafka.members[0].files["env"].lines().find_map(|line| line.strip_prefix("CLUSTER_ID=")).unwrap();
+    assert_eq!(base64::Engine::decode(&base64::engine::general_purpose::URL_SAFE_NO_PAD, id).unwrap().len(), 16);
+}
+
+#[test]
+fn yarn_finds_the_namenode_of_its_hdfs() {
+    let (draft, hdfs) = builtin("hdfs", &[]);
+    let default = property("fs.defaultFS", "hdfs://192.0.2.1:8020");
+    has(&hdfs, 1, "core-site.xml", &[&default]);
+    let own = [property("dfs.datanode.address", "192.0.2.1:9876"), property("dfs.replication", "2")];
+    has(&hdfs, 1, "hdfs-site.xml", &[&own[0], &own[1]]);
+    has(&hdfs, 0, "hdfs-site.xml", &[&property("dfs.namenode.datanode.registration.ip-hostname-check", "false")]);
+    let service = json!({
+        "cluster": "c", "name": "fs", "wanted": "running", "members": draft.members, "uses": {}, "last_version": 1,
+        "deployment": draft.deployment(digest(b""), BTreeMap::new()), "revision": 1, "operation": 1,
+        "established": true,
+    });
+    let (_, yarn) = builtin("yarn", &[serde_json::from_value(service).unwrap()]);
+    has(&yarn, 2, "core-site.xml", &[&default]);
+    let own = [
+        property("yarn.resourcemanager.resource-tracker.address", "192.0.2.1:8031"),
+        property("yarn.nodemanager.webapp.address", "[2001:db8::3]:8042"),
+    ];
+    has(&yarn, 2, "yarn-site.xml", &[&own[0], &own[1]]);
+}
+
+#[test]
+fn a_setting_stays_text() {
+    let template = "{{ settings.word | quote }} {{ settings.word | xml }} {{ settings.loud }}\n";
+    let archive = web(&[("templates/a.j2", template)]);
+    let (_, old) = render(&archive, json!({}), &[]).unwrap();
+    let (_, new) = render(&archive, json!({"word": "it's <{{ 1 }}>", "loud": "TRUE"}), &[]).unwrap();
+    assert_eq!(new.members[0].files["a"], "'it'\\''s <{{ 1 }}>' it's &lt;{{ 1 }}&gt; true\n");
+    let diffs = json!(compare(&old, &new));
+    assert_eq!((diffs.as_array().unwrap().len(), &diffs[0]["hosts"]), (1, &json!(["h1", "h2", "h3"])));
+    assert!(render(&archive, json!({"word": "a\nb=c"}), &[]).unwrap_err().contains("line break"));
+}
+
+#[test]
+fn files_from_windows_give_the_same_result() {
+    let windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let archive = web(&[("stack.toml", &windows(MANIFEST)), ("front/templates/a.j2", &windows("{{ host.id }}\n"))]);
+    assert_eq!(render(&archive, json!({}), &[]).unwrap().1.members[1].files["a"], "2\n");
+}
+
+#[test]
+fn each_mistake_is_named_with_its_place() {
+    let endless = "{% for a in range(9999) %}{% for b in range(9999) %}{% endfor %}{% endfor %}";
+    let (typo, list) = (MANIFEST.replace("[[role]]", "[[roles]]"), MANIFEST.replace("'hi'", "[1]"));
+    for (files, expected) in [
+        (&[("front/run.sh", "MISSING")][..], "has no front/run.sh"),
+        (&[("front/Safe.sh", "true")], "has front/Safe.sh, but no front/safe.sh"),
+        (&[("stack.toml", "MISSING"), ("web/stack.toml", MANIFEST)], "has web/stack.toml, but no stack.toml"),
+        (&[("front/run.sh", "#!/bin/sh\r\n")], "front/run.sh has Windows line endings"),
+        (&[("stack.toml", &typo)], "stack.toml:6: unknown field `roles`"),
+        (&[("stack.toml", &list)], "the setting word must be a string, a number or a boolean"),
+        (&[("front/templates/a.conf", "")], "name it a.conf.j2"),
+        (&[("front/templates/a.j2", "\n{% if %}")], "front/templates/a.j2:2: syntax error"),
+        (&[("front/templates/a.j2", "\n\n{{ settings.wrod }}")], "front/templates/a.j2:3: undefined value"),
+        (&[("front/templates/a.j2", "{{ settings.wrod | quote }}")], "front/templates/a.j2:1: undefined value"),
+        (&[("front/templates/a.j2", endless)], "fuel"),
+        (&[("front/templates/a.j2", "{{ 'x' * 2000000 }}")], "renders more than 1 MiB"),
+    ] {
+        let error = render(&web(files), json!({}), &[]).unwrap_err();
+        assert!(error.contains(expected), "{expected}: {error}");
+    }
+    assert!(Folder::read(&[b'x'; 1024][..]).unwrap_err().contains("no tar archive"));
+}

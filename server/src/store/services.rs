@@ -1,0 +1,101 @@
+//! Stacks, services, and their versions and operations.
+
+use control::fleet::ServiceChange;
+use control::model::digest::Digest;
+use control::model::job::JobId;
+use control::model::time::Time;
+use control::services::stack::Stack;
+use control::services::{Operation, Service, Version};
+
+use super::Store;
+use super::database::{Database, Failure, Result, params};
+use super::rows::{from_json, json, put, word};
+
+/// A change of these tables.
+pub(crate) enum Change {
+    Fleet(ServiceChange),
+    /// Adds a stack, unless its version is there.
+    Stack(Box<Stack>),
+}
+
+pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+    match change {
+        Change::Stack(stack) => {
+            let sql = "INSERT INTO stack VALUES (?1, ?2, (SELECT coalesce(max(number), 0) + 1 FROM stack), ?3, ?4)
+                       ON CONFLICT (name, version) DO NOTHING";
+            let (name, version) = (&stack.manifest.name, &stack.manifest.version);
+            database.execute(sql, params![name, version, stack.artifact.as_str(), json(stack)])
+        }
+        Change::Fleet(ServiceChange::Service(row)) => {
+            put(database, "service", 2, "cluster, name, content", params![row.cluster, row.name, json(row)])?;
+            hold(database, &row.cluster, &row.name, &row.deployment.config)
+        }
+        Change::Fleet(ServiceChange::Version((cluster, name), row)) => {
+            let values = params![cluster, name, row.number, json(row)];
+            put(database, "service_version", 3, "cluster, name, number, content", values)?;
+            let mut artifacts = row.recipe.package.iter().chain([&row.recipe.stack.artifact]);
+            artifacts.try_for_each(|sha256| hold(database, cluster, name, sha256))
+        }
+        Change::Fleet(ServiceChange::Operation(row)) => {
+            let ended_at = row.ended_at.map(|time| word(time.0));
+            let values = params![word(row.id), row.cluster, row.service, ended_at, json(row)];
+            put(database, "service_operation", 1, "id, cluster, name, ended_at, content", values)
+        }
+        Change::Fleet(ServiceChange::Remove((cluster, name))) => {
+            database.execute("DELETE FROM service WHERE cluster = ?1 AND name = ?2", params![cluster, name])
+        }
+        Change::Fleet(other) => Err(Failure(format!("there is no table for {other:?}"))),
+    }
+}
+
+fn hold(database: &Database, cluster: &str, name: &str, sha256: &Digest) -> Result<()> {
+    let sql = "INSERT INTO service_artifact VALUES (?1, ?2, ?3) ON CONFLICT (sha256, cluster, name) DO NOTHING";
+    database.execute(sql, params![cluster, name, sha256.as_str()])
+}
+
+/// Deletes the operations that ended before a time, unless their service still exists.
+pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
+    let sql = "DELETE FROM service_operation WHERE ended_at < ?1 AND NOT EXISTS (SELECT 1 FROM service
+                 WHERE service.cluster = service_operation.cluster AND service.name = service_operation.name)";
+    database.execute(sql, params![word(old.0)])
+}
+
+impl Store {
+    /// Returns the stacks that were added, the oldest first.
+    pub(crate) fn stacks(&self) -> Result<Vec<Stack>> {
+        self.all("SELECT content FROM stack ORDER BY number", &[], |row| from_json(row, 0))
+    }
+
+    pub(crate) fn services(&self) -> Result<Vec<Service>> {
+        self.all("SELECT content FROM service ORDER BY cluster, name", &[], |row| from_json(row, 0))
+    }
+
+    /// Returns the settings versions of a service, the oldest first.
+    pub(crate) fn versions(&self, cluster: &str, name: &str) -> Result<Vec<Version>> {
+        let sql = "SELECT content FROM service_version WHERE cluster = ?1 AND name = ?2 ORDER BY number";
+        self.all(sql, params![cluster, name], |row| from_json(row, 0))
+    }
+
+    pub(crate) fn operation(&self, id: JobId) -> Result<Option<Operation>> {
+        self.one("SELECT content FROM service_operation WHERE id = ?1", params![word(id)], |row| from_json(row, 0))
+    }
+
+    /// Returns the operations of a service with a lower number than `after`, the newest first.
+    pub(crate) fn operations(&self, key: (&str, &str), after: Option<u64>, limit: u64) -> Result<Vec<Operation>> {
+        let sql = "SELECT content FROM service_operation WHERE cluster = ?1 AND name = ?2 AND id < ?3
+                   ORDER BY id DESC LIMIT ?4";
+        self.all(sql, params![key.0, key.1, after.map_or(i64::MAX, word), word(limit)], |row| from_json(row, 0))
+    }
+
+    pub(super) fn open_operations(&self) -> Result<Vec<Operation>> {
+        let sql = "SELECT content FROM service_operation WHERE ended_at IS NULL ORDER BY id";
+        self.all(sql, &[], |row| from_json(row, 0))
+    }
+
+    /// Names a stack or a service that needs an artifact.
+    pub(super) fn holder(&self, sha256: &Digest) -> Result<Option<String>> {
+        let sql = "SELECT 'the stack ' || name FROM stack WHERE sha256 = ?1
+                   UNION ALL SELECT 'the service ' || name FROM service_artifact WHERE sha256 = ?1 LIMIT 1";
+        self.one(sql, params![sha256.as_str()], |row| row.get(0))
+    }
+}

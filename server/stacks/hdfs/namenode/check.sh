@@ -1,0 +1,7 @@
+#!/bin/bash
+# Healthy: it is active. It stays in safe mode until the datanodes, which start later, have reported.
+# shellcheck source=/dev/null
+. "$HEARSAY_STACK/lib.sh" && . "$HEARSAY_CONFIG/env"
+state=$(jmx "${NAMENODE[@]}" service=NameNode,name=NameNodeStatus State)
+[ "$state" = active ] || fail "not active: ${state:-no response}"
+if [ -n "$(jmx "${NAMENODE[@]}" service=NameNode,name=NameNodeInfo Safemode)" ]; then echo 'safe mode'; else echo active; fi

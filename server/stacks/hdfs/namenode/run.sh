@@ -1,0 +1,6 @@
+#!/bin/bash
+# Runs the namenode.
+# shellcheck source=/dev/null
+. "$HEARSAY_STACK/lib.sh" && . "$HEARSAY_CONFIG/env"
+use_hadoop
+exec "$HADOOP_HOME/bin/hdfs" namenode

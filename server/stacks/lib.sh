@@ -1,0 +1,64 @@
+# shellcheck shell=bash
+# Functions for the scripts of the built-in stacks.
+set -euo pipefail
+
+fail() {
+    echo "$*" >&2
+    exit 1
+}
+
+# Installs a distribution package. A demo installs nothing: install_package DEBIAN_NAME [RPM_NAME]
+install_package() {
+    [ -z "$HEARSAY_DEMO" ] || fail "the package $1 is missing, and a demo installs nothing: install it yourself"
+    [ "$(id -u)" = 0 ] || fail "the package $1 is missing, and the agent is not root: install it yourself"
+    if command -v apt-get >/dev/null; then
+        apt-get -q update || true
+        DEBIAN_FRONTEND=noninteractive apt-get -qy -o DPkg::Lock::Timeout=300 --no-install-recommends install "$1"
+    elif [ $# -gt 1 ] && command -v dnf >/dev/null; then
+        dnf -y install "$2"
+    else
+        fail "the package $1 is missing, and this stack cannot install it on this system: install it yourself"
+    fi
+}
+
+need_java() {
+    command -v java >/dev/null || install_package default-jre-headless java-17-openjdk-headless
+}
+
+# Creates the user of the role. HEARSAY_USER is empty if the agent cannot switch to one.
+need_user() {
+    [ -z "$HEARSAY_USER" ] || id "$HEARSAY_USER" >/dev/null 2>&1 ||
+        useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin "$HEARSAY_USER"
+}
+
+# Prints the folder of the package that has a program, at its top or one level down: find_home bin/hdfs
+find_home() {
+    local home
+    for home in "$HEARSAY_PACKAGE" "$HEARSAY_PACKAGE"/*; do
+        if [ -x "$home/$1" ]; then
+            echo "$home"
+            return
+        fi
+    done
+    fail "the package has no $1: use Apache's binary release, not the source"
+}
+
+# Sends a request over TCP, and prints the response: ask ADDRESS PORT TEXT
+ask() {
+    # shellcheck disable=SC2016
+    timeout 4 bash -c 'exec 3<>"/dev/tcp/$1/$2" && printf %b "$3" >&3 && cat <&3' _ "$@" 2>/dev/null
+}
+
+# Sets the variables of Hadoop's scripts.
+use_hadoop() {
+    HADOOP_HOME=$(find_home bin/hadoop)
+    JAVA_HOME=${JAVA_HOME:-$(dirname "$(dirname "$(readlink -f "$(command -v java)")")")}
+    export HADOOP_HOME JAVA_HOME HADOOP_CONF_DIR=$HEARSAY_CONFIG HADOOP_LOG_DIR=$HEARSAY_ROOT/logs
+    export HADOOP_PID_DIR=$HEARSAY_ROOT HADOOP_OPTS="-Dhearsay.storage=$HEARSAY_STORAGE -Dhearsay.root=$HEARSAY_ROOT"
+}
+
+# Prints an attribute of one of Hadoop's JMX beans: jmx ADDRESS PORT BEAN ATTRIBUTE
+jmx() {
+    { ask "$1" "$2" "GET /jmx?get=Hadoop:$3::$4 HTTP/1.0\r\n\r\n" || true; } |
+        sed -n "s/^ *\"$4\" *: *\(.*\)/\1/p" | sed 's/,$//; s/^"//; s/"$//'
+}

@@ -1,0 +1,5 @@
+#!/bin/bash
+# Runs the server.
+# shellcheck source=/dev/null
+. "$HEARSAY_STACK/lib.sh" && . "$HEARSAY_CONFIG/env" && . "$HEARSAY_STACK/redis.sh"
+run

@@ -1,0 +1,16 @@
+#!/bin/bash
+# Safe: the other servers form a quorum.
+# shellcheck source=/dev/null
+. "$HEARSAY_STACK/lib.sh" && . "$HEARSAY_CONFIG/env"
+needed=$((SIZE / 2 + 1))
+[ "$SIZE" -gt "$needed" ] || fail "a quorum needs all $SIZE servers"
+# While the client port changes, the others have the old one or the new one.
+# shellcheck disable=SC2016
+others=$(for config in "$HEARSAY_CONFIG" "$HEARSAY_NEXT_CONFIG"; do
+    bash -c '. "$1/env" && printf "%s\n" "${OTHERS[@]}"' _ "$config"
+done | sort -u)
+serving=$(while read -r id address port; do
+    grep -Eq '^Mode: (leader|follower)$' <<<"$(ask "$address" "$port" srvr)" || continue
+    if grep -qx "serverId=$id" <<<"$(ask "$address" "$port" conf)"; then echo "$id"; fi
+done <<<"$others" | sort -u | wc -l)
+[ "$serving" -ge "$needed" ] || fail "a quorum needs $needed servers, and $serving of the others serve requests"
