@@ -118,6 +118,13 @@ impl Fleet {
         self.settle(now);
     }
 
+    /// Adds a line of history whose kind [`What`] cannot express, and returns its number.
+    pub fn note(&mut self, now: Now, who: &str, what: &str, job: Option<JobId>, detail: String) -> u64 {
+        let (id, who, what) = (self.engine.next_event(), who.to_owned(), what.to_owned());
+        self.changes.push_back(Change::Event(Event { id, at: now.wall, who, what, job, host: None, detail }));
+        id
+    }
+
     /// Like [`Engine::poll_effect`].
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.seen = self.seen.saturating_sub(1);

@@ -18,7 +18,7 @@ mod job_list;
 mod job_log;
 mod job_show;
 mod label;
-mod login;
+pub(crate) mod login;
 mod pages;
 mod put;
 mod reboot;

@@ -42,6 +42,13 @@ const MIGRATIONS: [&str; 4] = [
 /// Finds the schema version. There is no such row before the first migration.
 const VERSION_QUERY: &str = "SELECT value FROM meta WHERE name = 'schema'";
 
+/// The condition for events that release 5318529 can parse.
+const RELEASED_KINDS: &str =
+    "AND what IN ('job.submitted', 'job.started', 'job.cancelled', 'job.ended', 'task.started',
+    'task.ended', 'task.late', 'order.unknown', 'host.enrolled', 'host.removed', 'host.labelled', 'host.connected',
+    'host.disconnected', 'host.alive', 'host.dead', 'account.added', 'account.changed', 'account.removed',
+    'token.added', 'token.removed')";
+
 /// Most jobs that are deleted at once.
 pub(crate) const JOBS_MAX: usize = 100;
 
@@ -377,7 +384,7 @@ impl Store {
         // With `IS NULL OR` the database would not use its index.
         let of_job = if job.is_some() { "job_id = ?2" } else { "(?2 IS NULL OR job_id = ?2)" };
         let of_host = if host.is_some() { "host = ?3" } else { "(?3 IS NULL OR host = ?3)" };
-        let of_kind = filter.kinds.map_or("AND what NOT LIKE 'update.%' AND what NOT LIKE 'component.%'", |_| "");
+        let of_kind = filter.kinds.map_or(RELEASED_KINDS, |_| "");
         let sql = format!(
             "SELECT {EVENT} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host} {of_kind}
              AND (?4 IS NULL OR who = ?4) AND {} ORDER BY id {order} LIMIT ?5",
