@@ -25,6 +25,10 @@ pub(crate) enum Error {
         "no server answers at {0}: {1}. Start it with \"hearsay server\", or log in to another one with \"hearsay login\""
     )]
     NoServer(String, std::io::Error),
+    /// No broker answers, or no server behind it.
+    #[cfg(feature = "kafka")]
+    #[error("{0}")]
+    Unanswered(String),
     /// The answer did not come, or did not come to its end.
     #[error("{0}")]
     Lost(String),
@@ -50,6 +54,8 @@ impl Error {
             Self::Failed(_) | Self::Lost(_) | Self::Reported => 1.into(),
             Self::Usage(_) => 2.into(),
             Self::NoAgent(_) | Self::NoServer(..) => 3.into(),
+            #[cfg(feature = "kafka")]
+            Self::Unanswered(_) => 3.into(),
             Self::Unconfirmed(_) => 4.into(),
             Self::Closed => ExitCode::SUCCESS,
         }

@@ -19,6 +19,8 @@ pub(crate) struct Feed {
     subscribers: Mutex<HashMap<JobId, Vec<Weak<Subscriber>>>>,
     /// Changes after each transaction that has events.
     pub(crate) events: watch::Sender<()>,
+    /// Changes after each transaction that writes a host.
+    pub(crate) hosts: watch::Sender<()>,
 }
 
 #[derive(Debug)]
@@ -38,6 +40,12 @@ pub(crate) struct Changes {
     pub(crate) logs: BTreeMap<(u32, String), Log>,
     /// True if somebody may have lost the right to see the job.
     pub(crate) access: bool,
+}
+
+impl Changes {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.job.is_none() && self.stages.is_empty() && self.tasks.is_empty() && self.logs.is_empty()
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -71,6 +79,7 @@ impl Feed {
                 }),
                 Write::Change(Change::Event(_)) | Write::Fleet(fleet::Change::Event(_)) => has_events = true,
                 Write::Change(Change::RemoveHost(_)) | Write::Access(_) => access = true,
+                Write::Change(Change::Host(_)) => self.hosts.send_replace(()),
                 _ => {}
             }
         }

@@ -6,7 +6,11 @@
 //!  people ── HTTP ─▶ api ──────┘
 //! ```
 //!
-//! Readers of the API have their own connections to the database.
+//! Readers of the API have their own connections to the database. Integrations with outside services use the driver and
+//! the database as the API does.
+
+// Parts of the store, the driver and the API serve only integrations.
+#![cfg_attr(not(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis")), allow(dead_code))]
 
 mod address;
 mod api;
@@ -16,6 +20,9 @@ mod feed;
 mod files;
 mod follower;
 mod identity;
+// Each of them uses only some of what they share.
+#[cfg_attr(not(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis")), allow(unused))]
+mod integrations;
 mod logs;
 mod page;
 mod presence;
@@ -34,6 +41,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use gossip_node::Agent;
 use rustix::fs::{FlockOperation, flock};
@@ -46,6 +54,10 @@ use api::{App, listener};
 use certificate::Certificate;
 use driver::{Driver, Message, Shared};
 use identity::Identity;
+use integrations::Sources;
+#[cfg(feature = "kafka")]
+pub use integrations::kafka;
+pub use integrations::{Model, Source};
 use sessions::Sessions;
 use store::readers::Readers;
 use store::{Loaded, Place, Store};
@@ -87,6 +99,16 @@ pub struct Options {
     pub advertise: Option<String>,
     /// Serves the API without encryption on any address, for a proxy on another machine.
     pub plain_http: bool,
+    /// A drop folder. It needs the feature `ftp`.
+    pub drop: Option<Source>,
+    /// Brokers of Kafka, as `kafka://HOST:PORT,…`. They need the feature `kafka`.
+    pub kafka: Option<Source>,
+    /// Redis, as `redis://HOST:PORT`. It needs the feature `redis`.
+    pub redis: Option<Source>,
+    /// Age from which a message of these sources is refused. Without a value: 10 minutes.
+    pub inbox_max_age: Option<Duration>,
+    /// The model of the adviser. It needs the feature `advice`.
+    pub llm: Option<Model>,
 }
 
 /// Checks the files of a certificate and its key, as [`Server::reload`] does. Returns the fingerprint.
@@ -129,6 +151,7 @@ impl Server {
     pub async fn start_with(config: Config, options: Options) -> Result<Self, Error> {
         let Config { data, database, http, listen, certificate: files, join, keyring } = config;
         let advertised = options.advertise.as_deref().map(Advertised::parse).transpose()?;
+        let sources = Sources::new(&options)?;
         let folder = fs::DirBuilder::new().recursive(true).mode(0o700).create(&data);
         folder.map_err(|error| Error(format!("cannot make the folder {}: {error}", data.display())))?;
         let lock = lock(&data)?;
@@ -158,31 +181,28 @@ impl Server {
             gossip_port: gossip.address().port(),
             certificate: identity.certificate.der.to_vec(),
             failures: Mutex::new(HashMap::new()),
+            #[cfg(feature = "advice")]
+            adviser: options.llm.as_ref().map(integrations::advice::Adviser::new).transpose()?,
         });
         let sessions = Sessions::new(driver.clone(), keyring);
         let sessions = sessions.serve(agents_listener, &identity.pem, Transfers::new(Arc::clone(&app)))?;
 
         let (finished, logs) = std::sync::mpsc::channel();
         let engine = Driver::new(store, saved, data, inputs, finished, Arc::clone(&shared));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-        let runtime = runtime.map_err(|error| Error(format!("cannot start a runtime: {error}")))?;
-        let no_thread = |error| Error(format!("cannot start a thread: {error}"));
         let saver = driver.clone();
-        thread::Builder::new()
-            .name("logs".to_owned())
-            .spawn(move || driver::save_logs(logs, &saver))
-            .map_err(no_thread)?;
-        let work = move || {
-            engine.run(&runtime);
-            drop(lock);
-        };
-        let thread = thread::Builder::new().name("driver".to_owned()).spawn(work).map_err(no_thread)?;
+        let thread = start_threads(engine, lock, move || driver::save_logs(logs, &saver))?;
         let mut servers = JoinSet::new();
         servers.spawn(sessions);
         servers.spawn(files::clean(Arc::clone(&app)));
-        servers.spawn(listener::serve(http_listener, tls.as_ref().map(watch::Sender::subscribe), api::router(app)));
+        let router = api::router(Arc::clone(&app));
+        servers.spawn(listener::serve(http_listener, tls.as_ref().map(watch::Sender::subscribe), router));
         servers.spawn(presence::watch(gossip.clone(), driver.clone(), shared));
-        Ok(Self { http, fingerprint, files, tls, agents, driver, thread, gossip, servers })
+        let mut server = Self { http, fingerprint, files, tls, agents, driver, thread, gossip, servers };
+        if let Err(error) = sources.start(&app, &mut server.servers).await {
+            server.end().await;
+            return Err(error);
+        }
+        Ok(server)
     }
 
     /// Reads the files of [`Config::certificate`] again, for new connections. Returns false if there are none.
@@ -230,6 +250,19 @@ impl Server {
         // Without a goodbye: the members know a server that returns soon.
         let _ = self.gossip.stop().await;
     }
+}
+
+/// Starts the thread that saves logs, and that of the driver, which holds the lock and is returned.
+fn start_threads(driver: Driver, lock: File, save: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, Error> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let runtime = runtime.map_err(|error| Error(format!("cannot start a runtime: {error}")))?;
+    let no_thread = |error| Error(format!("cannot start a thread: {error}"));
+    thread::Builder::new().name("logs".to_owned()).spawn(save).map_err(no_thread)?;
+    let work = move || {
+        driver.run(&runtime);
+        drop(lock);
+    };
+    thread::Builder::new().name("driver".to_owned()).spawn(work).map_err(no_thread)
 }
 
 /// Takes the data folder for this process.

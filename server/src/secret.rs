@@ -39,6 +39,11 @@ pub(crate) fn hash(text: &str) -> String {
     })
 }
 
+/// Returns the hash by which a repeated request is told from another with the same key.
+pub(crate) fn hash_request(request: &impl serde::Serialize) -> String {
+    hash(&serde_json::to_string(request).unwrap_or_default())
+}
+
 /// Returns the hash of a password. It takes long on purpose.
 pub(crate) fn hash_password(password: &str) -> Result<String, Error> {
     let hash = Argon2::default().hash_password(password.as_bytes());

@@ -75,6 +75,12 @@ impl Contents {
         Ok(())
     }
 
+    /// Returns a file that does not fit into the job.
+    #[cfg(feature = "kafka")]
+    pub(super) fn first_upload(&self) -> Option<&Path> {
+        self.uploads.first().map(|upload| upload.path.as_path())
+    }
+
     /// Uploads the artifacts, and puts them into their stages.
     pub(super) async fn upload(&mut self, client: &Client, spec: &mut JobSpec) -> Result<(), Error> {
         if !self.uploads.is_empty() {

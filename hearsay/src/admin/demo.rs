@@ -245,6 +245,9 @@ impl Demo {
             for variable in variables.filter(|name| name.as_encoded_bytes().starts_with(b"HEARSAY_")) {
                 process.env_remove(variable);
             }
+            // It has no flag, since it is a secret.
+            let key = std::env::var_os("HEARSAY_LLM_KEY").filter(|_| command == "server");
+            process.envs(key.map(|key| ("HEARSAY_LLM_KEY", key)));
             process.envs(token.map(|token| ("HEARSAY_SERVER", token)));
             process.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()
         };

@@ -8,6 +8,7 @@ use std::process::Command;
 
 use control::model::action::{Action, Exec};
 use control::model::options::HostOptions;
+use control::model::spec::JobSpec;
 
 use super::input;
 use super::submit::{self, Submit};
@@ -20,6 +21,7 @@ use crate::output;
 const HIDDEN: &str = "HEARSAY_ENV_";
 
 #[derive(Debug, clap::Args)]
+#[cfg_attr(feature = "kafka", command(mut_arg("via", |it| it.conflicts_with_all(["dry_run", "group", "quiet"]))))]
 pub(crate) struct Arguments {
     /// Program and its arguments. No shell reads them, unless --shell is given.
     #[arg(last = true, required_unless_present_any = ["shell", "script"])]
@@ -56,11 +58,54 @@ pub(crate) struct Arguments {
     target: Target,
     #[command(flatten)]
     submit: Submit,
+    #[cfg(feature = "kafka")]
+    #[command(flatten)]
+    via: super::follow::via::Via,
+}
+
+/// The job of the arguments.
+struct Prepared {
+    spec: JobSpec,
+    submit: Submit,
+    dry_run: bool,
+    /// True if no warning about standard input is due any more.
+    has_warned: bool,
 }
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { command, shell, script, stdin, user, cwd, env, env_file, exclusive, dry_run, target, submit } = self;
+        let Prepared { spec, submit, dry_run, has_warned } = self.prepare()?;
+        if dry_run {
+            return submit::plan(client, &spec, json).await;
+        }
+        let result = submit.run(client, &spec, &[], json).await;
+        // The writer of a pipe may have been slower than this program.
+        if !has_warned {
+            warn_of_input();
+        }
+        result
+    }
+
+    #[cfg(feature = "kafka")]
+    pub(crate) fn is_via(&self) -> bool {
+        self.via.is_given()
+    }
+
+    #[cfg(feature = "kafka")]
+    pub(crate) async fn run_via(self, json: bool) -> Result<(), Error> {
+        let via = self.via.clone();
+        let Prepared { spec, submit, has_warned, .. } = self.prepare()?;
+        let result = submit.run_via(&via, &spec, json).await;
+        if !has_warned {
+            warn_of_input();
+        }
+        result
+    }
+
+    fn prepare(self) -> Result<Prepared, Error> {
+        let Self {
+            command, shell, script, stdin, user, cwd, env, env_file, exclusive, dry_run, target, submit, ..
+        } = self;
         if env.iter().any(|variable| variable.contains('=')) {
             hide_values();
         }
@@ -82,16 +127,7 @@ impl Arguments {
         let (name, command) = words(command, shell, script.as_deref())?;
         let mut spec = target.job(&name, Action::Exec(Exec { command, env_file }), options)?;
         spec.job.exclusive = exclusive.then_some(true);
-        let has_warned = reads_input || warn_of_input();
-        if dry_run {
-            return submit::plan(client, &spec, json).await;
-        }
-        let result = submit.run(client, &spec, &[], json).await;
-        // The writer of a pipe may have been slower than this program.
-        if !has_warned {
-            warn_of_input();
-        }
-        result
+        Ok(Prepared { spec, submit, dry_run, has_warned: reads_input || warn_of_input() })
     }
 }
 

@@ -16,6 +16,7 @@ use crate::output;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Submit the job of a file, and follow it to its end.
+    #[cfg_attr(feature = "kafka", command(mut_arg("via", |it| it.conflicts_with_all(["dry_run", "group", "quiet"]))))]
     Submit {
         /// The file (TOML): the keys of the server's API. `from` and `script_file` name local files.
         file: PathBuf,
@@ -30,6 +31,9 @@ pub(crate) enum Command {
         dry_run: bool,
         #[command(flatten)]
         submit: Submit,
+        #[cfg(feature = "kafka")]
+        #[command(flatten)]
+        via: follow::via::Via,
     },
     /// List jobs, the newest first.
     Ls(job_list::Arguments),
@@ -60,7 +64,7 @@ pub(crate) enum Command {
 impl Command {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
-            Self::Submit { file, param, keep_going, dry_run, submit } => {
+            Self::Submit { file, param, keep_going, dry_run, submit, .. } => {
                 let (mut spec, mut contents) = job_file::read(&file, &param)?;
                 spec.options.keep_going |= keep_going;
                 if dry_run {
@@ -83,6 +87,33 @@ impl Command {
                 }
                 output::print(format_args!("job {}", job.id))
             }
+        }
+    }
+}
+
+#[cfg(feature = "kafka")]
+impl Command {
+    pub(crate) fn is_via(&self) -> bool {
+        matches!(self, Self::Submit { via, .. } | Self::Log(job_log::Arguments { via, .. }) if via.is_given())
+    }
+
+    /// Runs one of the commands for which [`is_via`](Self::is_via) can hold.
+    pub(crate) async fn run_via(self, json: bool) -> Result<(), Error> {
+        match self {
+            Self::Submit { file, param, keep_going, submit, via, .. } => {
+                let (mut spec, contents) = job_file::read(&file, &param)?;
+                spec.options.keep_going |= keep_going;
+                if let Some(path) = contents.first_upload() {
+                    let path = path.display();
+                    return Err(Error::Usage(format!(
+                        "{path} is not a text of up to 128 KiB, so it needs an upload: submit the job without --via"
+                    )));
+                }
+                contents.private.iter().for_each(super::exposure::PrivateFile::warn_in_advance);
+                submit.run_via(&via, &spec, json).await
+            }
+            Self::Log(arguments) => arguments.run_via(json).await,
+            _ => Err(Error::Usage("only `job submit` and `job log` have --via".to_owned())),
         }
     }
 }

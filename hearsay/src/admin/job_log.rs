@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
+#[cfg_attr(feature = "kafka", command(mut_arg("via", |it| it.conflicts_with("group"))))]
 pub(crate) struct Arguments {
     id: JobId,
     /// Only this host. The output of one host is printed as it is, without the host's name.
@@ -26,11 +27,20 @@ pub(crate) struct Arguments {
     /// Print the output once for all hosts on which it is equal.
     #[arg(long)]
     group: bool,
+    #[cfg(feature = "kafka")]
+    #[command(flatten)]
+    pub(super) via: super::follow::via::Via,
 }
 
 impl Arguments {
+    #[cfg(feature = "kafka")]
+    pub(super) async fn run_via(self, json: bool) -> Result<(), Error> {
+        let Self { id, host, stage, follow, via, .. } = self;
+        via.log(id, Filter { host, stage, follow, without_output: false }, json).await
+    }
+
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { id, host, stage, follow, group } = self;
+        let Self { id, host, stage, follow, group, .. } = self;
         let job = Job::read(client, id).await?;
         let mut filter = Filter { host, stage, follow, without_output: false };
         let mut progress = Progress::new(&job, !follow);

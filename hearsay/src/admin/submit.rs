@@ -66,6 +66,17 @@ impl Submit {
         }
         result
     }
+
+    /// Like [`run`](Self::run), through Kafka.
+    #[cfg(feature = "kafka")]
+    pub(super) async fn run_via(self, via: &follow::via::Via, spec: &JobSpec, json: bool) -> Result<(), Error> {
+        via.submit(spec, self.key.map_or_else(draw_key, Ok)?, self.detach, json).await
+    }
+}
+
+fn draw_key() -> Result<String, Error> {
+    let draw = || SysRng.try_next_u64().map_err(Error::failed);
+    Ok(format!("auto-{:016x}{:016x}", draw()?, draw()?))
 }
 
 /// Checks the key of a request.
@@ -90,8 +101,7 @@ pub(super) async fn send_as(
     body: &str,
     key: Option<String>,
 ) -> Result<String, Error> {
-    let draw = || SysRng.try_next_u64().map_err(Error::failed);
-    let key = key.map_or_else(|| Ok::<_, Error>(format!("auto-{:016x}{:016x}", draw()?, draw()?)), Ok)?;
+    let key = key.map_or_else(draw_key, Ok)?;
     let mut lost_at = None;
     loop {
         let error = match client.send_keyed(method, path, body, &key).await {

@@ -42,6 +42,10 @@ const PATIENCE: Duration = Duration::from_secs(15);
 /// The same for a part of a file or a long message, which has to travel first.
 const PATIENCE_PUT: Duration = Duration::from_secs(60);
 
+/// The same for advice. The server gives its model two minutes.
+const PATIENCE_ADVICE: Duration = Duration::from_secs(135);
+
+pub(crate) const ADVICE: &str = "/api/advice";
 pub(crate) const LONG_MESSAGES: &str = "/api/long-messages";
 pub(crate) const TAKE_MESSAGE: &str = "/api/long-messages/take";
 
@@ -208,6 +212,7 @@ impl Client {
             // The agent acknowledges the message in its response, so that has to be read however late.
             TAKE_MESSAGE => Duration::MAX,
             path if is_file || path == LONG_MESSAGES => PATIENCE_PUT,
+            path if path.ends_with(ADVICE) => PATIENCE_ADVICE,
             _ => PATIENCE,
         };
         // The server may close a kept connection at any time, so only a request that can be repeated uses one.

@@ -1,5 +1,6 @@
 //! The commands. Each has a file with its arguments and its function.
 
+mod ask;
 mod completions;
 mod counters;
 mod event;
@@ -41,7 +42,7 @@ pub(crate) enum Command {
     Agent(agent::Sources),
     /// Run the server that gives jobs to hosts.
     #[cfg(feature = "server")]
-    Server(server::Arguments),
+    Server(Box<server::Arguments>),
     /// List the members.
     Members(members::Arguments),
     /// Start an event, which all members receive.
@@ -77,6 +78,9 @@ pub(crate) enum Command {
     Page,
     #[command(flatten)]
     Admin(admin::Command),
+    /// Ask the server's language model. It may propose a job, and never starts one.
+    #[command(hide = true)]
+    Ask(ask::Arguments),
     /// Print a new line for a file of keys.
     Keygen(keygen::Arguments),
     /// Print a script that completes the commands of a shell.
@@ -111,7 +115,13 @@ impl Command {
             Self::Remove(arguments) => arguments.run(&client).await,
             Self::Reload => reload::run(&client, json).await,
             Self::Page => page::run(&client).await,
+            // These need no login.
+            #[cfg(feature = "kafka")]
+            Self::Admin(admin::Command::Exec(arguments)) if arguments.is_via() => arguments.run_via(json).await,
+            #[cfg(feature = "kafka")]
+            Self::Admin(admin::Command::Job(command)) if command.is_via() => command.run_via(json).await,
             Self::Admin(command) => command.run(json).await,
+            Self::Ask(arguments) => arguments.run(&admin::login::client()?, json).await,
             Self::Keygen(arguments) => arguments.run(),
             Self::Completions(arguments) => arguments.run(),
             #[cfg(feature = "tasks")]

@@ -2,12 +2,15 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
+use control::model::duration;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sd_notify::NotifyState;
-use server::{Config, Options, Server};
+use server::{Config, Model, Options, Server, Source};
 use tokio::signal::unix::{SignalKind, signal};
+use tracing::level_filters::LevelFilter;
 use tracing::{error, info};
 
 use crate::agent::log::{self, Log};
@@ -52,6 +55,57 @@ pub(crate) struct Arguments {
     /// File with the keys of that network, if it has keys.
     #[arg(long, value_name = "FILE", env = "HEARSAY_KEYRING")]
     keyring: Option<PathBuf>,
+    #[command(flatten)]
+    integrations: Integrations,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Integrations")]
+struct Integrations {
+    /// Folder from which to take jobs. An FTP or SFTP server may serve it.
+    #[arg(long, value_name = "DIR", requires = "drop_account", env = "HEARSAY_DROP")]
+    drop: Option<String>,
+    /// Account as which those jobs run. Whoever can write to the folder has its rights.
+    #[arg(long, value_name = "NAME", requires = "drop", env = "HEARSAY_DROP_ACCOUNT")]
+    drop_account: Option<String>,
+    /// Brokers from which to take jobs, and which get their status and output: kafka://b1:9092,b2:9092, or kafkas://
+    /// for TLS.
+    #[arg(long, value_name = "URL", requires = "kafka_account", env = "HEARSAY_KAFKA", hide_env_values = true)]
+    kafka: Option<String>,
+    /// Account as which those jobs run. Whoever can write to the topics has its rights.
+    #[arg(long, value_name = "NAME", requires = "kafka", env = "HEARSAY_KAFKA_ACCOUNT")]
+    kafka_account: Option<String>,
+    /// Redis from which to take jobs, and which gets their status and the state of hosts: redis://r1:6379, or rediss://
+    /// for TLS.
+    #[arg(long, value_name = "URL", requires = "redis_account", env = "HEARSAY_REDIS", hide_env_values = true)]
+    redis: Option<String>,
+    /// Account as which those jobs run. Whoever can write to the stream has its rights.
+    #[arg(long, value_name = "NAME", requires = "redis", env = "HEARSAY_REDIS_ACCOUNT")]
+    redis_account: Option<String>,
+    /// Age from which a job from the folder, Kafka or Redis is refused. Default: 10m.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, env = "HEARSAY_INBOX_MAX_AGE")]
+    inbox_max_age: Option<Duration>,
+    /// OpenAI-compatible server for `hearsay ask`, such as http://127.0.0.1:8080/v1. The variable HEARSAY_LLM_KEY has
+    /// its key, if it needs one.
+    #[arg(long, value_name = "URL", requires = "llm_model", env = "HEARSAY_LLM", hide_env_values = true)]
+    #[allow(rustdoc::bare_urls, reason = "this is the help text")]
+    llm: Option<String>,
+    /// Name of the model at that server.
+    #[arg(long, value_name = "NAME", requires = "llm", env = "HEARSAY_LLM_MODEL")]
+    llm_model: Option<String>,
+}
+
+impl Integrations {
+    fn options(self) -> Options {
+        let source = |place: Option<String>, account| place.zip(account).map(|(it, name)| Source::new(it, name));
+        let (mut options, key) = (Options::default(), std::env::var("HEARSAY_LLM_KEY").ok());
+        options.drop = source(self.drop, self.drop_account);
+        options.kafka = source(self.kafka, self.kafka_account);
+        options.redis = source(self.redis, self.redis_account);
+        options.inbox_max_age = self.inbox_max_age;
+        options.llm = self.llm.zip(self.llm_model).map(|(url, name)| Model::new(url, name, key));
+        options
+    }
 }
 
 impl Arguments {
@@ -64,13 +118,14 @@ impl Arguments {
         let mut hangup = signal(SignalKind::hangup()).map_err(Error::failed)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(Error::failed)?;
         let mut terminate = signal(SignalKind::terminate()).map_err(Error::failed)?;
-        let log = Log::start(log::parse("info")?)?;
+        // Kafka's client reports each attempt. The server reports the failure.
+        let log = Log::start(log::parse("info")?.with_target("rskafka", LevelFilter::OFF))?;
         // Each agent has a connection, and the usual limit is 1024 files.
         let files = getrlimit(Resource::Nofile);
         let _ = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files });
         let password = data.join("first-password");
         let config = Config { data, database, http, listen, certificate, join, keyring };
-        let mut options = Options::default();
+        let mut options = self.integrations.options();
         (options.advertise, options.plain_http) = (self.advertise, self.plain_http);
         let mut server = Server::start_with(config, options).await.map_err(Error::failed)?;
         let (http, agents) = (server.http(), server.agents());

@@ -21,8 +21,8 @@ use crate::store::{Purpose, Store, Token};
 
 /// Account that sent a request.
 #[derive(Debug, Clone)]
-pub(super) struct Account {
-    pub(super) name: String,
+pub(crate) struct Account {
+    pub(crate) name: String,
     roles: Roles,
     /// Hash of its token.
     token: String,
@@ -32,7 +32,7 @@ pub(super) struct Account {
 
 /// The part of a job that an account may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Sight {
+pub(crate) enum Sight {
     /// Neither scripts nor the diffs of files.
     Viewer,
     Operator,
@@ -40,7 +40,7 @@ pub(super) enum Sight {
 
 impl Sight {
     /// Returns whether the output of an action is hidden. A dry run prints the content of files.
-    pub(super) fn hides_output(self, action: &Action) -> bool {
+    pub(crate) fn hides_output(self, action: &Action) -> bool {
         self == Self::Viewer
             && (matches!(action, Action::File(file) if file.dry_run)
                 || matches!(Step::from_action(action), Some(Step::Put(put)) if put.file.dry_run))
@@ -91,7 +91,7 @@ impl Account {
     }
 
     /// Refuses an account that has a role in no cluster.
-    pub(super) fn need_somewhere(&self, role: Role) -> Result<(), Problem> {
+    pub(crate) fn need_somewhere(&self, role: Role) -> Result<(), Problem> {
         if self.roles.clusters(role).is_some_and(|clusters| clusters.is_empty()) {
             self.need(role, ALL)
         } else {
@@ -105,7 +105,7 @@ impl Account {
         if self.is_login { Ok(()) } else { Err(Problem::new(403, "not allowed", detail)) }
     }
 
-    pub(super) fn sees(&self, host: &Host) -> bool {
+    pub(crate) fn sees(&self, host: &Host) -> bool {
         self.roles.have(Role::Viewer, &host.cluster)
     }
 }
@@ -122,6 +122,12 @@ impl App {
             Ok(Some(Account { roles: store.roles(&name)?, name, token: hash, is_login }))
         };
         self.read(find).await?.ok_or_else(no_token)
+    }
+
+    /// Returns the account of an integration, which has no token. One that does not exist has no roles.
+    pub(crate) async fn account_named(self: &Arc<Self>, name: String) -> Result<Account, Problem> {
+        self.read(move |store| Ok(Account { roles: store.roles(&name)?, name, token: String::new(), is_login: false }))
+            .await
     }
 
     /// Returns an account with its present roles. Refuses one whose token has ended since its request began.
@@ -141,7 +147,7 @@ impl App {
     }
 
     /// Refuses a job unless the account has a role on all its hosts. One that it does not see is not there.
-    pub(super) async fn check_job(
+    pub(crate) async fn check_job(
         self: &Arc<Self>,
         account: &Account,
         id: JobId,

@@ -1,7 +1,40 @@
 //! The adviser.
 
-use super::Routes;
+use axum::extract::State;
+use axum::routing::post;
+use axum::{Extension, Json};
+use control::model::job::JobId;
+use gossip_node::http::{Body, Parameters, Problem};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::access::Account;
+use super::jobs::Options;
+use super::{Routes, Shares};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Question {
+    question: String,
+    job: Option<JobId>,
+}
 
 pub(super) fn routes() -> Routes {
-    Vec::new()
+    vec![("/api/advice", post(ask))]
+}
+
+/// `POST /api/advice`
+#[cfg_attr(not(feature = "advice"), allow(unused_variables))]
+async fn ask(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Parameters(Options { dry_run }): Parameters<Options>,
+    Body(Question { question, job }): Body<Question>,
+) -> Result<Json<Value>, Problem> {
+    #[cfg(feature = "advice")]
+    if let Some(adviser) = &app.adviser {
+        return adviser.ask(&app, &account, &question, job, dry_run).await.map(Json);
+    }
+    let detail = "the server has no language model: start it with --llm URL/v1 --llm-model NAME";
+    Err(Problem::new(501, "no adviser", detail))
 }

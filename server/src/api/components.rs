@@ -42,7 +42,7 @@ pub(super) async fn list(
 
 impl App {
     /// Replaces the last health that a host without a session has reported. An inconsistent component stays so.
-    pub(super) fn mark_absent(&self, rows: &mut [HostComponent]) {
+    pub(crate) fn mark_absent(&self, rows: &mut [HostComponent]) {
         let connected = self.shared.connected.lock().unwrap_or_else(PoisonError::into_inner);
         for row in rows.iter_mut().filter(|row| row.update.is_none() && !connected.contains(&row.host)) {
             (row.component.state, row.component.reason) = (Health::Unknown, Some("not connected".to_owned()));

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::access::Sight;
 
 #[derive(Serialize)]
-pub(super) struct View {
+pub(crate) struct View {
     #[serde(flatten)]
     job: Job,
     keep_going: bool,

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use control::engine::{Answer, Call, Request, Submission};
 use control::model::account::Role;
-use control::model::job::{self, Job, JobId};
+use control::model::job::{self, Job, JobId, NewJob};
 use control::model::spec::JobSpec;
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
@@ -39,9 +39,15 @@ pub(super) fn job_id(text: &str) -> Result<JobId, Problem> {
 }
 
 impl App {
-    async fn job(self: &Arc<Self>, id: JobId, sight: Sight) -> Result<Json<View>, Problem> {
+    pub(crate) async fn job(self: &Arc<Self>, id: JobId, sight: Sight) -> Result<Json<View>, Problem> {
         let (saved, options) = self.read(move |store| Ok((store.job(id)?, store.options(id)?))).await?;
         Ok(Json(View::new(saved.ok_or_else(|| problem(no_job(id)))?, &options, sight)))
+    }
+
+    /// Refuses a new job that the account may not start, and narrows its hosts to those that it may operate.
+    pub(crate) async fn admit(self: &Arc<Self>, account: &Account, job: &mut NewJob) -> Result<(), Problem> {
+        self.narrow(account, job.stage.iter_mut().map(|stage| &mut stage.on).collect()).await?;
+        self.check_artifacts(account, job).await
     }
 
     /// Returns the job of an answer.
@@ -109,8 +115,7 @@ pub(super) async fn submit(
     headers: HeaderMap,
     Body(spec): Body<JobSpec>,
 ) -> Result<Response, Problem> {
-    let hash = || secret::hash(&serde_json::to_string(&spec).unwrap_or_default());
-    let key = request_key(&headers)?.map(|key| (key.to_owned(), hash()));
+    let key = request_key(&headers)?.map(|key| (key.to_owned(), secret::hash_request(&spec)));
     let JobSpec { mut job, options, .. } = spec;
     app.narrow(&account, job.stage.iter_mut().map(|stage| &mut stage.on).collect()).await?;
     let request = key.clone().map(|(key, _)| (account.name.clone(), key));

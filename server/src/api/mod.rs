@@ -61,6 +61,8 @@ pub(crate) struct App {
     pub(crate) certificate: Vec<u8>,
     /// Times of wrong passwords by account. All unknown names share one.
     pub(crate) failures: Mutex<HashMap<String, Vec<Instant>>>,
+    #[cfg(feature = "advice")]
+    pub(crate) adviser: Option<crate::integrations::advice::Adviser>,
 }
 
 type Shares = axum::extract::State<Arc<App>>;
@@ -126,7 +128,7 @@ impl App {
     }
 
     /// Asks the database something that may take longer.
-    async fn read_in<T: Send + 'static>(
+    pub(crate) async fn read_in<T: Send + 'static>(
         &self,
         lane: Lane,
         question: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
@@ -143,11 +145,11 @@ impl App {
     }
 }
 
-fn broken(error: impl std::fmt::Display) -> Problem {
+pub(crate) fn broken(error: impl std::fmt::Display) -> Problem {
     Problem::new(503, "no database", format!("the server cannot read its database: {error}"))
 }
 
-fn problem(refusal: Refusal) -> Problem {
+pub(crate) fn problem(refusal: Refusal) -> Problem {
     let (status, title) = match refusal.problem {
         Kind::Invalid => (400, "not valid"),
         Kind::Missing => (404, "not found"),

@@ -1,1 +1,79 @@
 //! Jobs from outside services.
+
+#[cfg(feature = "advice")]
+mod advice;
+#[cfg(feature = "ftp")]
+mod drop_folder;
+#[cfg(feature = "redis")]
+mod redis;
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use server::{Options, Server, Source};
+use tokio::time::{Instant, sleep};
+
+use crate::support::{Agent, Client, SOON, config};
+
+/// A server with the hosts h1 in the cluster web and d1 in db, and the account `ci`, which operates web.
+#[allow(dead_code, reason = "each feature uses a part")]
+struct Site {
+    server: Server,
+    admin: Client,
+    h1: Agent,
+}
+
+#[allow(dead_code, reason = "each feature uses a part")]
+impl Site {
+    async fn new(data: &Path, options: Options) -> Self {
+        let server = Server::start_with(config(data), options).await.unwrap();
+        let admin = Client::login(&server, data).await;
+        let h1 = Agent::new(admin.join_token(json!({ "cluster": "web" })).await, "h1");
+        h1.enrol().await.unwrap();
+        Agent::new(admin.join_token(json!({ "cluster": "db" })).await, "d1").enrol().await.unwrap();
+        let account = json!({ "name": "ci", "password": "password of ci", "roles": { "web": "operator" } });
+        assert_eq!(admin.send("POST", "/api/accounts", &[], &account).await.0, 201);
+        Self { server, admin, h1 }
+    }
+
+    /// Ends the server, does something, and starts it again.
+    async fn restart(mut self, data: &Path, options: Options, meanwhile: impl FnOnce()) -> Self {
+        self.server.end().await;
+        meanwhile();
+        self.server = Server::start_with(config(data), options).await.unwrap();
+        self.admin.http = self.server.http();
+        self.h1.token.server = self.server.agents().to_owned();
+        self
+    }
+
+    async fn jobs(&self) -> usize {
+        self.admin.get("/api/jobs").await.as_array().unwrap().len()
+    }
+}
+
+#[allow(dead_code, reason = "not each feature uses it")]
+fn job(on: &str) -> Value {
+    json!({ "stage": [{ "on": on, "exec": { "command": ["true"] } }] })
+}
+
+#[allow(dead_code, reason = "not each feature uses it")]
+async fn until<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+    let end = Instant::now() + SOON;
+    loop {
+        if let Some(found) = find() {
+            return found;
+        }
+        assert!(Instant::now() < end, "still waiting for {what}");
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_setting_is_named_without_its_password() {
+    let (data, mut options) = (tempfile::tempdir().unwrap(), Options::default());
+    options.kafka = Some(Source::new("kafka://ci:secret@b1:0".to_owned(), "ci".to_owned()));
+    assert!(!format!("{options:?}").contains("secret"));
+    let error = Server::start_with(config(data.path()), options).await.unwrap_err().to_string();
+    assert!(error.contains("--kafka") && !error.contains("secret"), "{error}");
+}

@@ -6,6 +6,8 @@ mod lines;
 pub(super) mod live;
 pub(super) mod progress;
 pub(super) mod stream;
+#[cfg(feature = "kafka")]
+pub(super) mod via;
 
 use std::pin::pin;
 use std::time::{Duration, Instant};

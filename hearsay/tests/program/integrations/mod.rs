@@ -1,1 +1,83 @@
-//! The drop folder, Redis, Kafka and the adviser.
+//! The drop folder, Redis, Kafka and the adviser. The scripts in `.ci/services` run them with real servers.
+
+#![cfg(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis"))]
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpListener;
+
+use serde_json::json;
+
+use crate::jobs::Demo;
+use crate::support::{Place, run, wait_for};
+
+fn up(place: Place, flags: &[&str]) -> Demo {
+    let demo = Demo(place);
+    demo.print(&[&["demo", "up", "1", "--"], flags].concat());
+    demo
+}
+
+#[test]
+fn services_that_never_respond_delay_no_job() {
+    let (place, silent) = (Place::new(0), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (address, folder) = (silent.local_addr().unwrap(), place.path("drop"));
+    let (kafka, redis) = (format!("kafka://ci:secret@{address}?sasl=plain"), format!("redis://:secret@{address}"));
+    let flags =
+        format!("--kafka {kafka} --kafka-account admin --redis {redis} --redis-account admin --drop-account admin");
+    let demo = up(place, &flags.split(' ').chain(["--drop", folder.to_str().unwrap()]).collect::<Vec<_>>());
+    assert!(demo.print(&["exec", "--on", "all", "--", "echo", "rest"]).starts_with("h1  rest\n"));
+    demo.0.write("drop/in/a.toml", "stage = [{ on = 'h1', exec.command = ['echo', 'dropped'] }]");
+    demo.0.write("drop/in/a.ready", "");
+    wait_for(&folder.join("out/a.json"), "\"SUCCESSFUL\"");
+    assert_eq!(fs::read_to_string(folder.join("out/a.h1.log")).unwrap(), "dropped\n");
+
+    drop(silent);
+    let log = demo.0.path("demo/server.log");
+    wait_for(&log, &format!("cannot use Kafka at {address}"));
+    wait_for(&log, &format!("cannot read hearsay:tasks in Redis at {address}"));
+    assert!(!fs::read_to_string(log).unwrap().contains("secret"));
+}
+
+#[test]
+fn via_needs_no_login_and_tells_what_is_wrong() {
+    let broker = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("kafka://ci:secret@{}?sasl=plain", broker.local_addr().unwrap());
+    std::thread::spawn(move || broker.incoming().for_each(drop));
+    for (arguments, code, error) in [
+        (&["exec", "--via", &url, "--on", "all", "--", "true"][..], 3, "cannot use Kafka at 127.0.0.1:"),
+        (&["job", "log", "7", "--via", &url], 3, "cannot use Kafka at 127.0.0.1:"),
+        (&["job", "log", "7", "--via", "http://ci:secret@b1"], 2, "must begin with kafka://"),
+        (&["exec", "--via", &url, "--dry-run", "--on", "all", "--", "true"], 2, "cannot be used with"),
+    ] {
+        let ended = run(arguments);
+        assert!(
+            ended.code == Some(code) && ended.error.contains(error) && !ended.error.contains("secret"),
+            "{ended:?}"
+        );
+    }
+}
+
+/// Answers one chat completion.
+fn play_model(listener: &TcpListener) {
+    let mut stream = BufReader::new(listener.accept().unwrap().0);
+    let head: Vec<String> = (&mut stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+    let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap();
+    stream.read_exact(&mut vec![0; length]).unwrap();
+    let job = json!({ "exclusive": null, "stage": [{ "on": "h1", "exec": { "command": ["echo", "advised"] } }] });
+    let content = json!({ "answer": "Look.\nThen act.", "job": job }).to_string();
+    let body = json!({ "choices": [{ "message": { "content": content } }] }).to_string();
+    write!(stream.get_mut(), "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+}
+
+#[test]
+fn a_proposed_job_is_saved_and_starts_only_when_it_is_submitted() {
+    let model = TcpListener::bind("127.0.0.1:0").unwrap();
+    let demo = up(Place::new(0), &["--llm", &format!("http://{}/v1", model.local_addr().unwrap()), "--llm-model", "m"]);
+    assert!(demo.print(&["ask", "why?", "--dry-run"]).contains("\n- h1 in cluster demo\n\nQuestion: why?\n"));
+    std::thread::spawn(move || play_model(&model));
+    let file = demo.0.path("job.toml").display().to_string();
+    let asked = demo.run(&["ask", "why?", "--save", &file]);
+    assert!(asked.code == Some(0) && asked.out.starts_with("Look.\nThen act.\n\nProposed job"), "{asked:?}");
+    assert_eq!(demo.run(&["ask", "why?", "--save", &file]).code, Some(2));
+    assert_eq!(demo.print(&["job", "submit", &file]), "h1  advised\njob 1 SUCCESSFUL: 1 of 1 hosts succeeded\n");
+}

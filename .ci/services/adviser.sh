@@ -1,0 +1,51 @@
+#!/usr/bin/env bash
+# docs/control/adviser.md with llama.cpp and a small model: .ci/services/adviser.sh PROGRAM
+# The first run downloads the model from Hugging Face. Its advice is useless, so only the form is checked.
+# shellcheck source=.ci/services/inbox-library.sh
+. "$(dirname "${BASH_SOURCE[0]}")/inbox-library.sh"
+
+step 'llama.cpp and the model'
+command -v micromamba >/dev/null || { skip 'llama.cpp needs micromamba'; exit; }
+[ -d "$tools/llama" ] || quietly micromamba create -y -p "$tools/llama" -c conda-forge 'llama.cpp=*=cpu*'
+if [ ! -e "$tools/smol.gguf" ]; then
+    python3 -m venv "$work/python"
+    quietly "$work/python/bin/pip" install gguf huggingface_hub
+    quietly "$work/python/bin/python" .ci/services/small-model.py "$work/download" "$work/smol.gguf" ||
+        { skip 'cannot download the model'; exit; }
+    mv "$work/smol.gguf" "$tools/smol.gguf"
+fi
+port=$(free_port)
+export HEARSAY_LLM_KEY=key-of-the-model
+start llama "$tools/llama/bin/llama-server" -m "$tools/smol.gguf" --offline --host 127.0.0.1 --port "$port" -c 8192 \
+    --parallel 1 --threads 1 --temp 0 --repeat-penalty 1.3 --api-key "$HEARSAY_LLM_KEY"
+llama=$pid
+eventually curl -f "http://127.0.0.1:$port/health"
+
+# Checks that a command fails with a text: fails_with TEXT COMMAND...
+fails_with() {
+    local out
+    ! out=$("${@:2}" 2>&1) || fail "it has succeeded: $out"
+    contains "$out" "$1"
+}
+
+step 'the guide'
+out=$(cd "$work" && guide adviser 1 -e "s/8080/$port/")
+echo "$out"
+contains "$out" 'No such file or directory'
+[ ! -e "$work/fix.toml" ] || hearsay job submit --dry-run "$work/fix.toml"
+
+step 'the form of a reply'
+hearsay ask --json 'Which command shows the free disk space on h1?' | tee "$work/advice"
+jq -e 'keys == ["answer", "job"] and (.answer | length > 0 and (startswith("{") | not))
+    and (.job == null or (.job.stage | length > 0))' "$work/advice" >/dev/null
+[ "$(hearsay job ls --json | wc -l)" = 1 ] || fail 'the adviser has started a job'
+
+step 'failures'
+HEARSAY_LLM_KEY=wrong quietly hearsay demo up 3 -- --llm "http://127.0.0.1:$port/v1/" --llm-model local
+fails_with '401 Unauthorized' hearsay ask why
+quietly hearsay demo up 3 -- --llm "http://127.0.0.1:$port/v2" --llm-model local
+fails_with '404 Not Found' hearsay ask why
+stop "$llama"
+fails_with 'cannot be reached' hearsay ask why
+is_not_delayed
+! grep "$HEARSAY_LLM_KEY" "$work/login/demo/server.log" || fail 'the log has the key'

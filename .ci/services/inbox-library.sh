@@ -1,0 +1,116 @@
+# shellcheck shell=bash
+# Functions for the checks of the integrations. The first argument of the script is the path of `hearsay`.
+[ -x "${1:-}" ] || { echo "usage: $0 PROGRAM, where PROGRAM is the path of hearsay" >&2; exit 2; }
+program=$(realpath "$1")
+# shellcheck source=.ci/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../common.sh"
+repository=$PWD
+install -D "$program" "$work/bin/hearsay"
+unset HEARSAY_VIA
+export PATH=$work/bin:$PATH HEARSAY_LOGIN=$work/login/login.toml
+mkdir "$work/login"
+started=()
+
+clean_up() {
+    local status=$?
+    if [ "$status" != 0 ]; then tail -n 20 "$work"/*.log "$work/login/demo/server.log" 2>/dev/null || true; fi
+    hearsay demo down >/dev/null 2>&1 || true
+    for pid in "${started[@]}"; do
+        # The shell's own list, so that a number that was given to another process is left alone.
+        if jobs -p | grep -qx "$pid"; then stop "$pid"; fi
+    done
+    # `finish` reports the status of the command before it.
+    set +e
+    (exit "$status")
+    finish
+}
+trap clean_up EXIT
+
+# Starts a server, and sets `pid`: start NAME COMMAND...
+start() {
+    "${@:2}" >>"$work/$1.log" 2>&1 </dev/null &
+    pid=$!
+    started+=("$pid")
+}
+
+stop() {
+    kill -KILL "$1" 2>/dev/null || true
+    wait "$1" 2>/dev/null || true
+}
+
+free_port() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
+
+listens() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
+
+# Repeats a command until it succeeds, for up to `patience` seconds.
+eventually() {
+    local end=$((SECONDS + ${patience:-90}))
+    until "$@" >/dev/null 2>&1; do
+        [ "$SECONDS" -lt "$end" ] || fail "still not true: $*"
+        sleep 0.2
+    done
+}
+
+# Fails unless a text has another: contains TEXT PART
+contains() { [[ $1 == *"$2"* ]] || fail "expected '$2' in: $1"; }
+
+# Runs a block of commands from a page of the manual, changed by sed: guide PAGE NUMBER [SED_ARGUMENTS...]
+guide() {
+    local block
+    block=$(awk -v wanted="$2" '/^```/ { inside = ($0 == "```sh" && ++count == wanted); next } inside' \
+        "$repository/docs/control/$1.md" | sed -e '' "${@:3}")
+    [ -n "$block" ] || fail "$1.md has no block $2"
+    timeout 400 bash -e -o pipefail -c "$block" </dev/null
+}
+
+# Makes `ca.pem`, and `server.pem` with `server.key` for 127.0.0.1, in the working folder.
+make_certificates() {
+    local new=(openssl req -x509 -newkey rsa:2048 -nodes -days 2)
+    quietly "${new[@]}" -subj /CN=authority -keyout "$work/ca.key" -out "$work/ca.pem"
+    quietly "${new[@]}" -subj /CN=server -keyout "$work/server.key" -out "$work/server.pem" -CA "$work/ca.pem" \
+        -CAkey "$work/ca.key" -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE
+}
+
+server_pid() { cat "$work/login/demo/server/lock"; }
+
+kill_server() {
+    local pid
+    pid=$(server_pid)
+    kill -KILL "$pid"
+    eventually test ! -e "/proc/$pid/exe"
+}
+
+# Prints a job that appends its name to the file `ran`, and prints it: counting_job NAME [KEY]
+counting_job() {
+    jq -cn --arg name "$1" --arg key "${2:-}" --arg file "$work/login/ran" '
+        {name: $name, stage: [{on: "h1", wait: "5m", exec: {shell: "echo \($name) | tee -a \($file); sleep 0.2"}}]}
+        + if $key == "" then {} else {key: $key} end'
+}
+
+has_run() { [ "$(grep -c "^$1" "$work/login/ran")" -ge "$2" ]; }
+
+# Checks that the counting jobs PREFIX1 to PREFIXCOUNT have run once each: ran_once PREFIX COUNT
+ran_once() {
+    eventually has_run "$1" "$2"
+    sleep 2
+    diff <(grep "^$1" "$work/login/ran" | sort) <(seq -f "$1%g" "$2" | sort) || fail 'a job was lost or ran twice'
+}
+
+# Checks that a job through the API takes its usual time.
+is_not_delayed() {
+    contains "$(timeout 10 hearsay exec --on all -- echo undelayed </dev/null)" 'h1  undelayed'
+}
+
+# Prints the status messages that fit a condition of jq, and fails if there are none. The script defines `statuses`.
+status() { statuses | jq -c "select($1)" | grep .; }
+
+# Waits for the refusal of a message: refused TEXT
+refused() { eventually status ".what == \"refused\" and (.detail | contains(\"$1\"))"; }
+
+all_ended() {
+    [ "$(status ".what == \"job.ended\" and .state == \"SUCCESSFUL\" and .job >= $1" | jq .job | sort -u | wc -l)" -ge "$2" ]
+}
+
+for tool in jq:jq python3:python3 openssl:openssl; do
+    apt_install "${tool%:*}" "${tool#*:}" || fail "${tool%:*} is missing"
+done

@@ -1,0 +1,284 @@
+//! `--via`: submits and follows jobs through Kafka, without a login.
+
+mod screen;
+mod track;
+
+use std::time::Duration;
+
+use control::model::job::{JobId, State};
+use control::model::spec::JobSpec;
+use serde_json::{Value, json};
+use server::kafka::{Client, Received, Start, Status};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Interrupts;
+use super::stream::{Filter, RECONNECT_PAUSE, RECONNECT_TIMEOUT};
+use crate::error::Error;
+use crate::output;
+use screen::Screen;
+use track::Track;
+
+/// Time for the server's answer to a job, and for the next output of a job that has ended.
+const ANSWER_MAX: Duration = Duration::from_secs(30);
+
+/// Longest message, in bytes. By default a broker takes batches of 1 MiB, with their headers.
+const MESSAGE_MAX: usize = 1_000_000;
+
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct Via {
+    /// Reach the server through Kafka, without a login: kafka://b1:9092, as in its --kafka.
+    #[arg(long, value_name = "URL", env = "HEARSAY_VIA", hide_env_values = true)]
+    via: Option<String>,
+}
+
+/// The reader of one job.
+struct Follower {
+    client: Client,
+    id: JobId,
+    track: Track,
+    screen: Screen,
+    /// The failure of standard output. The job is followed to its end nevertheless.
+    unprinted: Option<Error>,
+}
+
+impl Via {
+    pub(crate) fn is_given(&self) -> bool {
+        self.via.as_ref().is_some_and(|url| !url.is_empty())
+    }
+
+    async fn connect(&self, start: Start) -> Result<Client, Error> {
+        let client = Client::new(self.via.as_deref().unwrap_or_default());
+        let mut client = client.map_err(|error| Error::Usage(format!("--via: {error}")))?;
+        match client.start(start).await {
+            Ok(()) => Ok(client),
+            Err(error) => Err(Error::Unanswered(format!("cannot use {client}: {error}"))),
+        }
+    }
+
+    /// Submits a job, and follows it to its end unless it is detached.
+    pub(in crate::admin) async fn submit(
+        &self,
+        spec: &JobSpec,
+        key: String,
+        detach: bool,
+        json: bool,
+    ) -> Result<(), Error> {
+        let mut message = json!(spec);
+        message["key"] = key.as_str().into();
+        if message.to_string().len() > MESSAGE_MAX {
+            return Err(Error::Usage(format!("the job has more than {MESSAGE_MAX} bytes: submit it without --via")));
+        }
+        let client = self.connect(Start::Now).await?;
+        let (cancel, is_cancelled) = watch::channel(false);
+        let work = submit(client, &message, &key, detach, json, is_cancelled);
+        if detach {
+            return work.await;
+        }
+        let mut interrupts = Interrupts::catch()?;
+        let interrupted = async {
+            interrupts.next().await;
+            output::complain("cancelling the job. Ctrl-C again stops waiting for it");
+            cancel.send_replace(true);
+            interrupts.next().await;
+        };
+        tokio::select! {
+            result = work => result,
+            () = interrupted => Err(Error::Failed(format!("the job with the key '{key}' may still run"))),
+        }
+    }
+
+    /// Prints the output of a job, as far as the topics still have it.
+    pub(in crate::admin) async fn log(&self, id: JobId, filter: Filter, json: bool) -> Result<(), Error> {
+        let (follow, host) = (filter.follow, filter.host.clone());
+        let mut follower = Follower::new(self.connect(Start::Oldest).await?, id, filter, json);
+        while !follower.client.has_caught_up() && follower.unprinted.is_none() {
+            follower.step().await?;
+        }
+        if follower.track.is_empty() {
+            return Err(Error::Failed(format!(
+                "{} has nothing about job {id}. It does not exist, is too old, or the server's account does not see it",
+                follower.client
+            )));
+        }
+        if follow || follower.track.end.is_some() {
+            follower.run(None).await?;
+        }
+        follower.finish()?;
+        match host.filter(|host| follower.track.hosts().all(|it| it != host)) {
+            Some(host) => Err(Error::Failed(format!("job {id} has started no task on {host}"))),
+            None => Ok(()),
+        }
+    }
+}
+
+async fn submit(
+    mut client: Client,
+    message: &Value,
+    key: &str,
+    detach: bool,
+    json: bool,
+    is_cancelled: watch::Receiver<bool>,
+) -> Result<(), Error> {
+    let mut trouble = None;
+    let Ok((answer, received)) = timeout(ANSWER_MAX, request(&mut client, message, key, &mut trouble)).await else {
+        let cause = trouble.map(|error| format!(" ({error})")).unwrap_or_default();
+        return Err(Error::Unanswered(format!(
+            "no server has answered through {client} within {} s{cause}. The job may still start: with --key '{key}' a \
+             repetition starts it once",
+            ANSWER_MAX.as_secs()
+        )));
+    };
+    let id = answer.job.ok_or_else(|| Error::Failed(output::escape(&answer.detail)))?;
+    let is_repeated = answer.what == "repeated";
+    if is_repeated {
+        output::complain(format_args!("the key belongs to job {id}: nothing new starts"));
+    }
+    if detach {
+        return if json { output::print(json!(answer)) } else { output::print(format_args!("job {id}")) };
+    }
+    let mut follower = Follower::new(client, id, Filter::default(), json);
+    if is_repeated {
+        follower.rewind(answer).await?;
+    } else {
+        follower.show(received);
+    }
+    follower.run(Some(is_cancelled)).await?;
+    let printed = follower.finish();
+    let summary = follower.verdict()?;
+    printed?;
+    if json { Ok(()) } else { output::print(summary) }
+}
+
+/// Sends a job, and returns its answer with the messages that may be about it.
+async fn request(
+    client: &mut Client,
+    message: &Value,
+    key: &str,
+    trouble: &mut Option<server::Error>,
+) -> (Status, Vec<Received>) {
+    // Thanks to its key it can be sent twice.
+    while let Err(error) = client.send(message).await {
+        *trouble = Some(error);
+        sleep(RECONNECT_PAUSE).await;
+    }
+    let is_answer =
+        |it: &Status| it.key.as_deref() == Some(key) && ["job.submitted", "refused", "repeated"].contains(&&*it.what);
+    // Output may overtake the status.
+    let mut received = Vec::new();
+    loop {
+        let known = received.len();
+        match client.receive().await {
+            Ok(more) => received.extend(more),
+            Err(error) => {
+                *trouble = Some(error);
+                sleep(RECONNECT_PAUSE).await;
+            }
+        }
+        let answer = received[known..].iter().find_map(|message| match message {
+            Received::Status(status) if is_answer(status) => Some(status.clone()),
+            _ => None,
+        });
+        if let Some(answer) = answer {
+            return (answer, received);
+        }
+    }
+}
+
+impl Follower {
+    fn new(client: Client, id: JobId, filter: Filter, json: bool) -> Self {
+        Self { client, id, track: Track::new(id), screen: Screen::new(filter, json), unprinted: None }
+    }
+
+    /// Reads what the topics have about an earlier job. They may have dropped it, so `repeated` tells how it ended.
+    async fn rewind(&mut self, repeated: Status) -> Result<(), Error> {
+        let started = self.client.start(Start::Oldest).await;
+        started.map_err(|error| self.lost(&error))?;
+        while !self.client.has_caught_up() {
+            self.step().await?;
+        }
+        if !self.track.has_beginning && self.track.end.is_none() && repeated.state.is_some_and(|it| !it.is_open()) {
+            self.track.end = Some(repeated);
+        }
+        Ok(())
+    }
+
+    /// Reads until the job has ended and its output is complete. Only a job of this process can be cancelled.
+    async fn run(&mut self, is_cancelled: Option<watch::Receiver<bool>>) -> Result<(), Error> {
+        let (mut heard_at, mut has_cancelled) = (Instant::now(), false);
+        while self.track.end.is_none() || !self.track.has_all_output() {
+            match &is_cancelled {
+                Some(wish) if *wish.borrow() && !has_cancelled && self.track.end.is_none() => {
+                    has_cancelled = self.client.send(&json!({ "cancel": self.id })).await.is_ok();
+                }
+                None if self.unprinted.is_some() => break,
+                _ => {}
+            }
+            if self.step().await? || !self.client.has_caught_up() {
+                heard_at = Instant::now();
+            } else if self.track.end.is_some() && heard_at.elapsed() > ANSWER_MAX {
+                output::complain(format_args!("warning: part of the output of job {} has not arrived", self.id));
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads once, and returns whether there was news. It waits for brokers that restart.
+    async fn step(&mut self) -> Result<bool, Error> {
+        let mut failing_since = None;
+        loop {
+            let error = match self.client.receive().await {
+                Ok(received) => return Ok(self.show(received)),
+                Err(error) => error,
+            };
+            if failing_since.is_none() {
+                let seconds = RECONNECT_TIMEOUT.as_secs();
+                output::complain(format_args!(
+                    "lost {} while reading job {}: retrying for {seconds} s",
+                    self.client, self.id
+                ));
+            }
+            if failing_since.get_or_insert_with(Instant::now).elapsed() > RECONNECT_TIMEOUT {
+                return Err(self.lost(&error));
+            }
+            sleep(RECONNECT_PAUSE).await;
+        }
+    }
+
+    fn show(&mut self, received: Vec<Received>) -> bool {
+        let news: Vec<_> = received.into_iter().flat_map(|message| self.track.take(message)).collect();
+        self.screen.width = self.track.hosts().map(String::len).max().unwrap_or(0);
+        if self.unprinted.is_none() {
+            self.unprinted = news.iter().try_for_each(|news| self.screen.print(news)).err();
+        }
+        !news.is_empty()
+    }
+
+    fn finish(&mut self) -> Result<(), Error> {
+        self.unprinted.take().map_or(Ok(()), Err)?;
+        self.screen.finish()?;
+        self.track.rest().iter().try_for_each(|news| self.screen.print(news))
+    }
+
+    /// Returns the summary of a job that has ended: as the error, unless it succeeded.
+    fn verdict(&self) -> Result<String, Error> {
+        let Track { succeeded, ended, has_beginning, end, .. } = &self.track;
+        let state = end.as_ref().and_then(|end| end.state).unwrap_or(State::Failed);
+        let head = format!("job {} {}", self.id, state.name());
+        // Tasks that never had their turn have no events, so only a successful job can be counted.
+        match (state, end.as_ref().filter(|end| end.what == "job.ended" && !end.detail.is_empty())) {
+            (State::Successful, _) if !has_beginning => Ok(head),
+            (State::Successful, _) => {
+                let unit = if *ended == self.track.hosts().count() { "hosts" } else { "tasks" };
+                Ok(format!("{head}: {succeeded} of {ended} {unit} succeeded"))
+            }
+            (_, Some(end)) => Err(Error::Failed(format!("{head}: {}", output::escape(&end.detail)))),
+            (_, None) => Err(Error::Failed(head)),
+        }
+    }
+
+    fn lost(&self, error: &server::Error) -> Error {
+        Error::Unanswered(format!("cannot use {}: {error}. Job {} may still be running", self.client, self.id))
+    }
+}

@@ -1,0 +1,83 @@
+//! Prints what the topics tell about a job.
+
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal as _};
+
+use control::model::job::State;
+use serde_json::json;
+use server::kafka::Log;
+
+use super::track::News;
+use crate::admin::follow::lines::Lines;
+use crate::admin::follow::stream::Filter;
+use crate::error::Error;
+use crate::output;
+
+pub(super) struct Screen {
+    filter: Filter,
+    json: bool,
+    /// Width of the host names before the lines. The topics do not name the hosts in advance, so it may grow.
+    pub(super) width: usize,
+    /// The stage of the last heading. Without one it is the first.
+    stage: u32,
+    lines: BTreeMap<String, Lines>,
+}
+
+impl Screen {
+    pub(super) fn new(filter: Filter, json: bool) -> Self {
+        Self { filter, json, width: 0, stage: 1, lines: BTreeMap::new() }
+    }
+
+    pub(super) fn print(&mut self, news: &News) -> Result<(), Error> {
+        let Filter { host: wanted, stage, .. } = &self.filter;
+        let fits = |host: Option<&String>| wanted.as_ref().zip(host).is_none_or(|(wanted, host)| wanted == host);
+        match news {
+            News::Status(status) if self.json && fits(status.host.as_ref()) => output::print(json!(status)),
+            News::Output(log, missing) if fits(Some(&log.host)) && stage.is_none_or(|it| it == log.stage) => {
+                if self.json { output::print(json!(log)) } else { self.print_output(log, *missing) }
+            }
+            News::Failure(status) if !self.json && wanted.is_none() && stage.is_none() => {
+                let prefix = self.prefix(status.host.as_deref().unwrap_or_default());
+                let text = format!("{}  {}", status.state.unwrap_or(State::Failed).name(), status.detail);
+                output::print(format_args!("{prefix}{}", output::escape(text.trim_end())))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn print_output(&mut self, log: &Log, missing: u64) -> Result<(), Error> {
+        let (prefix, mut out) = (self.prefix(&log.host), String::new());
+        if self.filter.host.is_some() && !io::stdout().is_terminal() {
+            if missing > 0 {
+                output::print(format_args!("\n[{missing} bytes are missing]"))?;
+            }
+            return output::write(&log.data);
+        }
+        if self.filter.stage.is_none() && std::mem::replace(&mut self.stage, log.stage) != log.stage {
+            out = format!("--- stage {}\n", log.stage);
+        }
+        let lines = self.lines.entry(log.host.clone()).or_default();
+        if missing > 0 {
+            lines.finish(&prefix, &mut out);
+            out += &format!("{prefix}[{missing} bytes are missing]\n");
+        }
+        lines.push(&log.data, &prefix, &mut out);
+        if log.last {
+            lines.finish(&prefix, &mut out);
+        }
+        output::write(out.as_bytes())
+    }
+
+    /// Prints the lines that have no end yet.
+    pub(super) fn finish(&mut self) -> Result<(), Error> {
+        let mut out = String::new();
+        for (host, mut lines) in std::mem::take(&mut self.lines) {
+            lines.finish(&self.prefix(&host), &mut out);
+        }
+        output::write(out.as_bytes())
+    }
+
+    fn prefix(&self, host: &str) -> String {
+        if self.filter.host.is_some() { String::new() } else { format!("{:1$}  ", output::escape(host), self.width) }
+    }
+}

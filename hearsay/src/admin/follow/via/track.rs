@@ -1,0 +1,153 @@
+//! Picks the messages of one job from the topics, and drops duplicates. It has no IO.
+
+use std::collections::BTreeMap;
+
+use control::model::job::{JobId, State};
+use server::kafka::{Log, Received, Status};
+
+/// Something new about the job.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum News {
+    Status(Status),
+    /// With the number of bytes that are missing before it.
+    Output(Log, u64),
+    /// The end of a task that did not succeed. It follows the task's output.
+    Failure(Status),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Track {
+    job: JobId,
+    last_event: u64,
+    hosts: BTreeMap<String, Host>,
+    /// True if the topic has the job's submission, and so all of its status.
+    pub(super) has_beginning: bool,
+    pub(super) end: Option<Status>,
+    pub(super) succeeded: usize,
+    pub(super) ended: usize,
+}
+
+#[derive(Debug, Default)]
+struct Host {
+    /// Number of its tasks that have started.
+    started: usize,
+    /// For each stage: the next offset, or nothing after the last piece.
+    offsets: BTreeMap<u32, Option<u64>>,
+    failure: Option<Status>,
+}
+
+impl Host {
+    fn has_all_output(&self) -> bool {
+        self.offsets.values().filter(|offset| offset.is_none()).count() >= self.started
+    }
+}
+
+impl Track {
+    pub(super) fn new(job: JobId) -> Self {
+        Self { job, ..Self::default() }
+    }
+
+    pub(super) fn take(&mut self, message: Received) -> Vec<News> {
+        let (news, host) = match message {
+            Received::Status(status) if status.job == Some(self.job) && status.event > self.last_event => {
+                self.note(&status);
+                (Some(News::Status(status.clone())), status.host)
+            }
+            Received::Log(log) if log.job == self.job => {
+                let host = log.host.clone();
+                (self.output(log), Some(host))
+            }
+            _ => return Vec::new(),
+        };
+        let host = host.and_then(|host| self.hosts.get_mut(&host)).filter(|host| host.has_all_output());
+        news.into_iter().chain(host.and_then(|host| host.failure.take()).map(News::Failure)).collect()
+    }
+
+    fn note(&mut self, status: &Status) {
+        self.last_event = status.event;
+        let host = status.host.clone().map(|host| self.hosts.entry(host).or_default());
+        match (status.what.as_str(), host) {
+            ("job.submitted", _) => self.has_beginning = true,
+            ("job.ended", _) => self.end = Some(status.clone()),
+            ("task.started", Some(host)) => host.started += 1,
+            ("task.ended", Some(host)) => {
+                self.ended += 1;
+                if status.state == Some(State::Successful) {
+                    self.succeeded += 1;
+                } else {
+                    host.failure = Some(status.clone());
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn output(&mut self, mut log: Log) -> Option<News> {
+        let place = self.hosts.entry(log.host.clone()).or_default().offsets.entry(log.stage).or_insert(Some(0));
+        let (next, end) = ((*place)?, log.offset.saturating_add(log.data.len() as u64));
+        if !log.last && end <= next {
+            return None;
+        }
+        *place = (!log.last).then_some(end);
+        let missing = log.offset.saturating_sub(next);
+        log.data.drain(..next.saturating_sub(log.offset).min(log.data.len() as u64) as usize);
+        log.offset = log.offset.max(next);
+        Some(News::Output(log, missing))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.last_event == 0 && self.hosts.is_empty()
+    }
+
+    pub(super) fn has_all_output(&self) -> bool {
+        self.hosts.values().all(Host::has_all_output)
+    }
+
+    /// Returns the names of the hosts so far.
+    pub(super) fn hosts(&self) -> impl Iterator<Item = &String> {
+        self.hosts.keys()
+    }
+
+    /// Takes the failures whose output has not arrived.
+    pub(super) fn rest(&mut self) -> Vec<News> {
+        self.hosts.values_mut().filter_map(|host| host.failure.take()).map(News::Failure).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status(event: u64, what: &str, state: State) -> Received {
+        let mut status = Status::default();
+        (status.event, status.job, status.what, status.state) = (event, Some(7), what.to_owned(), Some(state));
+        status.host = what.starts_with("task").then(|| "h1".to_owned());
+        Received::Status(status)
+    }
+
+    fn log(job: JobId, offset: u64, data: &str) -> Received {
+        let mut log = Log::default();
+        (log.job, log.stage, log.host, log.offset) = (job, 1, "h1".to_owned(), offset);
+        (log.data, log.last) = (data.into(), data.is_empty());
+        Received::Log(log)
+    }
+
+    #[test]
+    fn duplicates_go_and_a_failure_follows_its_output() {
+        let mut track = Track::new(7);
+        let started = || status(2, "task.started", State::Running);
+        let states =
+            [started(), status(3, "task.ended", State::Failed), started(), status(4, "job.ended", State::Failed)];
+        let count = states.into_iter().flat_map(|message| track.take(message)).count();
+        assert_eq!((count, track.end.is_some(), track.has_all_output()), (3, true, false));
+
+        let pieces = [log(7, 0, "ab"), log(8, 2, "x"), log(7, 0, "abc"), log(7, 0, "a"), log(7, 5, ""), log(7, 5, "")];
+        let shown = pieces.into_iter().flat_map(|message| track.take(message)).map(|news| match news {
+            News::Output(log, missing) => format!("{missing}{}", String::from_utf8(log.data).unwrap()),
+            News::Failure(_) => "failed".to_owned(),
+            News::Status(status) => status.what,
+        });
+        assert_eq!(shown.collect::<Vec<_>>(), ["0ab", "0c", "2", "failed"]);
+        assert_eq!((track.has_all_output(), track.succeeded, track.ended), (true, 0, 1));
+    }
+}

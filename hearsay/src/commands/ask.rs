@@ -1,0 +1,106 @@
+//! `hearsay ask`
+
+use std::fs::File;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use control::model::job::JobId;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::{ADVICE, Client, parse};
+use crate::error::Error;
+use crate::output;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// The question. The model also gets unhealthy hosts and components, and recent events.
+    #[arg(required = true)]
+    question: Vec<String>,
+    /// Also send this job, and the ends of its output.
+    #[arg(long, value_name = "ID")]
+    job: Option<JobId>,
+    /// Write a proposed job to a new file, for `hearsay job submit`.
+    #[arg(long, value_name = "FILE", conflicts_with = "dry_run")]
+    save: Option<PathBuf>,
+    /// Only print what the model would get.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Deserialize)]
+struct Advice {
+    answer: String,
+    job: Option<Value>,
+}
+
+impl Arguments {
+    pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let Self { question, job, save, dry_run } = self;
+        if let Some(path) = save.as_ref().filter(|path| path.symlink_metadata().is_ok()) {
+            return Err(Error::Usage(format!("{} exists: remove it, or name another file", path.display())));
+        }
+        let body = json!({ "question": question.join(" "), "job": job }).to_string();
+        let text = client.send("POST", &format!("{ADVICE}?dry_run={dry_run}"), &body).await?;
+        if dry_run {
+            let request = &parse::<Value>(&text)?["request"];
+            return if json { output::print(text) } else { print_request(request) };
+        }
+        let Advice { answer, job } = parse(&text)?;
+        let job = job.map(job_file).transpose()?;
+        if json {
+            output::print(text)?;
+        } else {
+            print(&answer)?;
+            job.iter().try_for_each(|job| print(&format!("\nProposed job, which was not started:\n\n{job}")))?;
+        }
+        match (save, job) {
+            (Some(path), Some(job)) => write(&path, &job)?,
+            (Some(path), None) => {
+                output::complain(format_args!("no job was proposed: {} was not written", path.display()));
+            }
+            (None, _) => {}
+        }
+        Ok(())
+    }
+}
+
+fn print(text: &str) -> Result<(), Error> {
+    text.lines().try_for_each(|line| output::print(output::escape(&line.replace('\t', "    "))))
+}
+
+/// Prints the messages as text, and the rest of the request as JSON.
+fn print_request(request: &Value) -> Result<(), Error> {
+    let mut rest = request.clone();
+    let messages = rest.as_object_mut().and_then(|rest| rest.remove("messages")).unwrap_or_default();
+    for message in messages.as_array().into_iter().flatten() {
+        let [role, content] = ["role", "content"].map(|name| message[name].as_str().unwrap_or_default());
+        print(&format!("--- {role}\n{content}"))?;
+    }
+    print(&format!("--- settings\n{rest}"))
+}
+
+fn job_file(mut job: Value) -> Result<String, Error> {
+    remove_nulls(&mut job);
+    toml::to_string(&job).map_err(|error| Error::Failed(format!("cannot write the proposed job as TOML: {error}")))
+}
+
+/// TOML has no null, and a field that is left out means the same.
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Array(values) => values.iter_mut().for_each(remove_nulls),
+        Value::Object(fields) => {
+            fields.retain(|_, value| !value.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        _ => {}
+    }
+}
+
+fn write(path: &Path, job: &str) -> Result<(), Error> {
+    let text = format!("# A language model proposed this job. Review it before you submit it.\n{job}");
+    let (written, path) = (File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes())), path.display());
+    written.map_err(|error| Error::Failed(format!("cannot write {path}: {error}")))?;
+    output::complain(format_args!("review {path}, then start it with: hearsay job submit {path}"));
+    Ok(())
+}

@@ -1,0 +1,103 @@
+//! URLs of outside services. They may hold a password, so no error repeats one.
+
+use std::collections::BTreeMap;
+
+use percent_encoding::percent_decode_str;
+
+/// `SCHEME[s]://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]…][/PATH][?NAME=VALUE&…]`
+pub(super) struct Address {
+    pub(super) is_tls: bool,
+    /// The user may be empty.
+    pub(super) login: Option<(String, String)>,
+    /// `HOST:PORT` of at least one server.
+    pub(super) servers: Vec<String>,
+    /// Empty, or with a slash at its beginning and none at its end.
+    pub(super) path: String,
+    pub(super) options: BTreeMap<String, String>,
+}
+
+impl Address {
+    /// `ports` are the usual ones without and with TLS, and `known` the names of the options.
+    pub(super) fn parse(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
+        let wrong_scheme = || format!("the URL must begin with {scheme}:// or, for TLS, {scheme}s://");
+        let (given, rest) = url.trim().split_once("://").ok_or_else(wrong_scheme)?;
+        let is_tls = match given.to_ascii_lowercase().strip_prefix(scheme) {
+            Some("") => false,
+            Some("s") => true,
+            _ => return Err(wrong_scheme()),
+        };
+        // First, since a password that was not encoded may have any other separator.
+        let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
+        let login = login.map(|login| {
+            let (user, password) = login.split_once(':').ok_or("write the login as USER:PASSWORD@")?;
+            Ok::<_, String>((decode(user)?, decode(password)?))
+        });
+        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let (servers, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let servers = servers.split(',').map(|text| server(text, ports[usize::from(is_tls)]));
+        let servers =
+            servers.collect::<Option<_>>().ok_or("write each server as HOST:PORT, with a port up to 65535")?;
+        let mut options = BTreeMap::new();
+        for option in query.split('&').filter(|option| !option.is_empty()) {
+            let unknown = || format!("the URL has an unknown option: those after `?` are {}=", known.join("=, "));
+            let (name, value) = option.split_once('=').filter(|(name, _)| known.contains(name)).ok_or_else(unknown)?;
+            options.insert(name.to_owned(), decode(value)?);
+        }
+        if !is_tls && options.contains_key("ca") {
+            return Err(format!("`ca=` needs TLS: begin the URL with {scheme}s://"));
+        }
+        Ok(Self { is_tls, login: login.transpose()?, servers, path: path.trim_end_matches('/').to_owned(), options })
+    }
+}
+
+fn decode(text: &str) -> Result<String, String> {
+    let decoded = percent_decode_str(text).decode_utf8();
+    decoded.map(Into::into).map_err(|_| "the URL has a `%` that does not encode UTF-8: write `%` as %25".to_owned())
+}
+
+fn server(text: &str, usual: u16) -> Option<String> {
+    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
+        Some((host, port)) => (host, port.parse().ok().filter(|&port: &u16| port > 0)?),
+        None => (text, usual),
+    };
+    let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+        Some(ip) => ip.parse::<std::net::Ipv6Addr>().is_ok(),
+        None => !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte)),
+    };
+    is_host.then(|| format!("{host}:{port}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(url: &str) -> Result<Address, String> {
+        Address::parse(url, "kafka", [9092, 9093], &["prefix", "ca"])
+    }
+
+    #[test]
+    fn all_parts_are_read() {
+        let address = parse("KAFKAS://ci:a%40/b?@b1,[::1]:1,[::2]/x/?ca=/a%20b.pem&prefix=p.").unwrap();
+        assert_eq!((address.is_tls, address.login), (true, Some(("ci".to_owned(), "a@/b?".to_owned()))));
+        assert_eq!((address.servers.join(" ").as_str(), address.path.as_str()), ("b1:9093 [::1]:1 [::2]:9093", "/x"));
+        assert_eq!((address.options["ca"].as_str(), address.options["prefix"].as_str()), ("/a b.pem", "p."));
+    }
+
+    #[test]
+    fn no_error_repeats_a_password() {
+        for url in [
+            "u:secret@b1",
+            "redis://u:secret@b1",
+            "kafka://u:secret",
+            "kafka://secret@b1",
+            "kafka://u:secret%ff@b1",
+            "kafka://u:secret@",
+            "kafka://u:secret@b1:0",
+            "kafka://u:secret@b1,",
+            "kafka://b1?password=secret",
+            "kafka://u:secret@b1?ca=x",
+        ] {
+            assert!(!parse(url).err().expect(url).contains("secret"), "{url}");
+        }
+    }
+}

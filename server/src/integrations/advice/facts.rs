@@ -1,0 +1,118 @@
+//! Gathers what the model is told: only what the asker may view.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, PoisonError};
+
+use control::engine::SavedJob;
+use control::fleet::{Event, HostComponent};
+use control::model::account::Role;
+use control::model::action::Action;
+use control::model::component::Health;
+use control::model::host::Host;
+use control::model::job::{JobId, State, Task};
+use control::model::step::Step;
+use gossip_node::http::Problem;
+use tokio::task::spawn_blocking;
+
+use super::prompt::Section;
+use crate::api::access::{Account, Sight};
+use crate::api::{App, broken, problem};
+use crate::driver::{no_job, wall};
+use crate::logs::Log;
+use crate::store::readers::Lane;
+use crate::store::{EventFilter, Kinds, Store};
+
+const EVENTS: u64 = 30;
+
+/// Most tasks whose output is quoted, and the bytes of each.
+const TAILS: usize = 4;
+const TAIL_BYTES: usize = 600;
+
+pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>) -> Result<Vec<Section>, Problem> {
+    let mut sections = match job {
+        Some(job) => about_job(app, account, job).await?,
+        None => Vec::new(),
+    };
+    let (name, filter) = (account.name.clone(), EventFilter { kinds: Some(Kinds::All), ..EventFilter::default() });
+    let read = move |store: &Store| Ok((store.hosts()?, store.components()?, store.events(&filter, EVENTS, &name)?));
+    let (mut hosts, mut components, events) = app.read_in(Lane::List, read).await?;
+    hosts.retain(|host| account.sees(host));
+    let names: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
+    app.mark_absent(&mut components);
+    components.retain(|row| row.component.state != Health::Healthy && names.contains(row.host.as_str()));
+    sections.extend([
+        Section::new("Hosts with problems", absent(app, &hosts)),
+        Section::new("Components that are not healthy", components.iter().map(component).collect()),
+        Section::new(&format!("Events before {}, the newest first", wall()), events.iter().rev().map(event).collect()),
+        Section::new(
+            "All hosts",
+            hosts.iter().map(|host| format!("{} in cluster {}", host.name, host.cluster)).collect(),
+        ),
+    ]);
+    Ok(sections)
+}
+
+fn absent(app: &App, hosts: &[Host]) -> Vec<String> {
+    let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let alive = app.shared.alive.lock().unwrap_or_else(PoisonError::into_inner);
+    let describe = |Host { name, seen_at, .. }: &Host| match (connected.contains(name), alive.get(name)) {
+        (true, Some(false)) => Some(format!("{name}: connected, but dead in the gossip network")),
+        (true, _) => None,
+        (false, Some(false)) => Some(format!("{name}: not connected and dead, last seen {seen_at}")),
+        (false, _) => Some(format!("{name}: not connected, last seen {seen_at}")),
+    };
+    hosts.iter().filter_map(describe).collect()
+}
+
+fn component(HostComponent { host, component, .. }: &HostComponent) -> String {
+    let (state, reason) = (component.state.name(), component.reason.as_deref().unwrap_or_default());
+    format!("{} {} on {host}: {state} {reason}", component.name, component.version)
+}
+
+fn event(Event { at, what, job, host, detail, .. }: &Event) -> String {
+    let job = job.map(|job| format!(" job {job}")).unwrap_or_default();
+    let host = host.as_ref().map(|host| format!(" {host}")).unwrap_or_default();
+    format!("{at} {what}{job}{host} {detail}")
+}
+
+async fn about_job(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<Section>, Problem> {
+    let sight = app.check_job(account, id, Role::Viewer).await?;
+    let mut saved = app.read(move |store| store.job(id)).await?.ok_or_else(|| problem(no_job(id)))?;
+    saved.tasks.sort_by_key(|task| (task.state != State::Failed, task.state != State::Running));
+    let SavedJob { job, stages, tasks } = &saved;
+    let head = format!("{:?}: {} {}", job.name, job.state.name(), job.reason.as_deref().unwrap_or_default());
+    let stages = stages.iter().map(|stage| format!("stage {}: {}", stage.number, action(&stage.action)));
+    let tasks = tasks.iter().map(|Task { stage, host, state, reason, .. }| {
+        format!("stage {stage} on {host}: {} {}", state.name(), reason.as_deref().unwrap_or_default())
+    });
+    let job = Section::new(&format!("Job {id}"), [head].into_iter().chain(stages).chain(tasks).collect());
+    let data = app.data.clone();
+    let tails = spawn_blocking(move || tails(&data, &saved, sight)).await.map_err(broken)?;
+    let unreadable = |error| Problem::new(503, "no logs", format!("the server cannot read the logs: {error}"));
+    Ok([job].into_iter().chain(tails.map_err(unreadable)?).collect())
+}
+
+/// Describes an action without the content of files.
+fn action(action: &Action) -> String {
+    match (Step::from_action(action), action) {
+        (Some(step), _) => step.to_string(),
+        (None, Action::Exec(exec)) => format!("{:?}", exec.command),
+        (None, Action::File(file)) => format!("write the file {}", file.to),
+        (None, Action::Reboot(_)) => "reboot".to_owned(),
+    }
+}
+
+fn tails(data: &Path, saved: &SavedJob, sight: Sight) -> io::Result<Vec<Section>> {
+    let is_hidden =
+        |task: &Task| saved.stages.iter().any(|it| it.number == task.stage && sight.hides_output(&it.action));
+    let has_output = |task: &&Task| (task.log_bytes > 0 || task.state == State::Running) && !is_hidden(task);
+    let tail = |task: &Task| {
+        let log = Log::open(data, task)?;
+        let part = log.read(log.end().saturating_sub(TAIL_BYTES as u64), TAIL_BYTES)?;
+        let title = format!("End of the output of stage {} on {}", task.stage, task.host);
+        Ok(Section::tail(&title, &String::from_utf8_lossy(&part.data)))
+    };
+    saved.tasks.iter().filter(has_output).take(TAILS).map(tail).collect()
+}

@@ -1,0 +1,88 @@
+//! The adviser: a language model that answers a question, and may propose a job.
+//!
+//! The model has no tools, and its job is never started here: what it reads can contain instructions.
+
+mod facts;
+mod model;
+mod prompt;
+mod reply;
+
+use std::sync::Arc;
+
+use control::engine::Call;
+use control::model::account::Role;
+use control::model::job::JobId;
+use control::model::spec::JobSpec;
+use gossip_node::http::Problem;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+use super::Model;
+use crate::Error;
+use crate::api::App;
+use crate::api::access::Account;
+use crate::driver::Message;
+use model::Endpoint;
+
+/// Most questions that wait for the model.
+const OPEN_MAX: usize = 4;
+
+pub(crate) struct Adviser {
+    endpoint: Endpoint,
+    name: String,
+    room: Semaphore,
+}
+
+impl Adviser {
+    pub(crate) fn new(model: &Model) -> Result<Self, Error> {
+        if !(1..=prompt::NAME_MAX).contains(&model.name.len()) {
+            return Err(Error(format!("--llm-model needs the name of a model, of at most {} bytes", prompt::NAME_MAX)));
+        }
+        let endpoint = Endpoint::new(model).map_err(|reason| Error(format!("--llm: {reason}")))?;
+        Ok(Self { endpoint, name: model.name.clone(), room: Semaphore::new(OPEN_MAX) })
+    }
+
+    /// Returns the response of `POST /api/advice`.
+    pub(crate) async fn ask(
+        &self,
+        app: &Arc<App>,
+        account: &Account,
+        question: &str,
+        job: Option<JobId>,
+        dry_run: bool,
+    ) -> Result<Value, Problem> {
+        account.need_somewhere(Role::Viewer)?;
+        let question =
+            prompt::question(question).map_err(|detail| Problem::new(400, "not valid", detail).at("question"))?;
+        let request = prompt::request(&self.name, &question, &facts::gather(app, account, job).await?);
+        if dry_run {
+            return Ok(json!({ "request": request }));
+        }
+        let busy = |_| Problem::new(429, "too many questions", format!("{OPEN_MAX} wait for the model: ask later"));
+        let _place = self.room.try_acquire().map_err(busy)?;
+        let advice = self.endpoint.complete(&request).await.and_then(|response| reply::read(&response));
+        let (answer, mut job) = advice.map_err(|reason| {
+            Problem::new(502, "no advice", format!("the model at {} {reason}", self.endpoint.server()))
+        })?;
+        if let Some(proposed) = &job
+            && !would_start(app, account, proposed).await?
+        {
+            job = None;
+        }
+        Ok(json!({ "answer": answer, "job": job }))
+    }
+}
+
+/// Returns whether a job passes a dry run as this account.
+async fn would_start(app: &Arc<App>, account: &Account, job: &Value) -> Result<bool, Problem> {
+    let Ok(JobSpec { mut job, options, .. }) = JobSpec::deserialize(job) else { return Ok(false) };
+    let plan = async {
+        app.admit(account, &mut job).await?;
+        app.ask(|reply| Message::Call(Call::Plan(job, options), reply)).await
+    };
+    match plan.await {
+        Err(problem) if problem.status == 503 => Err(problem),
+        plan => Ok(plan.is_ok()),
+    }
+}

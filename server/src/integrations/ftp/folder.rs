@@ -1,0 +1,179 @@
+//! The files of a drop folder. All functions block.
+//!
+//! Uploaders can put anything into `in/` and `out/`. So files there are only listed, renamed and deleted, which follows
+//! no link. They are read and written in `work/`.
+
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use control::model::time::Time;
+use rustix::fs::OFlags;
+
+use super::names::{self, Marked, Work};
+use crate::integrations::inbox::{BYTES_MAX, Content};
+
+/// The most by which the times of files lag behind the clock, in milliseconds: a tick of the kernel.
+const TICK: u64 = 10;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Folder(PathBuf);
+
+fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    unless_missing(fs::remove_file(path).or_else(|error| match error.kind() {
+        ErrorKind::IsADirectory => fs::remove_dir_all(path),
+        _ => Err(error),
+    }))
+}
+
+fn list(folder: &Path) -> io::Result<Vec<String>> {
+    let names = fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().into_string().ok()));
+    names.filter_map(Result::transpose).collect()
+}
+
+fn sync(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+impl Folder {
+    /// Makes the folders that are missing. Existing ones keep their owner and mode.
+    pub(crate) fn open(path: &str) -> Result<Self, String> {
+        if path.is_empty() {
+            return Err("the path is empty: name a folder".to_owned());
+        }
+        let root = Self(PathBuf::from(path));
+        fs::create_dir_all(path).map_err(|error| format!("cannot make the folder {path}: {error}"))?;
+        for (name, mode) in [("in", 0o2770), ("out", 0o2770), ("work", 0o2700)] {
+            let folder = root.0.join(name);
+            let made = match DirBuilder::new().mode(0o700).create(&folder) {
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+                made => made.and_then(|()| fs::set_permissions(&folder, Permissions::from_mode(mode))),
+            };
+            let (found, shown) = (made.and_then(|()| fs::symlink_metadata(&folder)), folder.display());
+            let found = found.map_err(|error| format!("cannot make the folder {shown}: {error}"))?;
+            if !found.is_dir() {
+                return Err(format!("{shown} is a file or a link, and must be a folder: remove it"));
+            }
+            if name == "work" && found.mode() & 0o077 != 0 {
+                return Err(format!("{shown} is open to other users, who could change jobs: chmod 2700 {shown}"));
+            }
+        }
+        Ok(root)
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Returns the jobs in `work/`, the oldest first.
+    pub(super) fn unfinished(&self) -> io::Result<Vec<Work>> {
+        let mut found: Vec<Work> = list(&self.0.join("work"))?.iter().filter_map(|file| Work::parse(file)).collect();
+        found.sort_by(|a, b| (a.marked_at, &a.name).cmp(&(b.marked_at, &b.name)));
+        Ok(found)
+    }
+
+    /// Returns the markers with the times of their upload, the oldest first.
+    pub(super) fn marked(&self) -> io::Result<Vec<(Time, Marked)>> {
+        let folder = self.0.join("in");
+        let dated = |marked: Marked| {
+            // Clients can set the time of the last modification, and some do so by default.
+            let file = fs::symlink_metadata(folder.join(&marked.marker)).ok()?;
+            let time = u64::try_from(file.ctime() * 1000 + file.ctime_nsec() / 1_000_000).ok()?;
+            Some((Time(time + TICK), marked))
+        };
+        let mut found: Vec<_> = names::marked(&list(&folder)?).into_iter().filter_map(dated).collect();
+        found.sort_by(|a, b| (a.0, &a.1.name).cmp(&(b.0, &b.1.name)));
+        Ok(found)
+    }
+
+    /// Deletes the results that a name has had.
+    pub(super) fn forget(&self, name: &str) -> io::Result<()> {
+        let (out, prefix) = (self.0.join("out"), format!("{name}."));
+        remove(&out.join(format!("{name}.json")))?;
+        // `a.b.h1.log` may belong to the job `a` on the host `b.h1`, or to the job `a.b`.
+        let is_of_other = |file: &str| {
+            let mut ends = file.match_indices('.').map(|(at, _)| at).filter(|&at| at > name.len());
+            ends.any(|at| out.join(format!("{}.json", &file[..at])).exists())
+        };
+        let logs = list(&out)?.into_iter().filter(|file| {
+            file.strip_suffix(".log").is_some_and(|stem| stem.starts_with(&prefix) && !is_of_other(stem))
+        });
+        logs.into_iter().try_for_each(|file| remove(&out.join(file)))
+    }
+
+    /// Moves a job into `work/`, so that it cannot be taken again under another key.
+    pub(super) fn claim(&self, file: &str, work: &Work) -> io::Result<()> {
+        fs::rename(self.0.join("in").join(file), self.0.join("work").join(work.file()))
+    }
+
+    /// Deletes a marker, and makes that and the move of its job survive a power failure.
+    pub(super) fn unmark(&self, marker: &str) -> io::Result<()> {
+        remove(&self.0.join("in").join(marker))?;
+        sync(&self.0.join("work")).and_then(|()| sync(&self.0.join("in")))
+    }
+
+    pub(super) fn read(&self, work: &Work) -> Content {
+        let path = self.0.join("work").join(work.file());
+        let read = || {
+            let kind = fs::symlink_metadata(&path)?;
+            if !kind.is_file() || kind.nlink() > 1 {
+                return Ok(Content::wrong("the job is a link, a folder or a device: upload a plain file".to_owned()));
+            }
+            let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
+            let (file, mut bytes) = (OpenOptions::new().read(true).custom_flags(flags).open(&path)?, Vec::new());
+            file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+            Ok(Content::read(&bytes, work.format))
+        };
+        read().unwrap_or_else(|error: io::Error| {
+            let remedy = "uploads must be readable by the server's group, as with the umask 007";
+            Content::wrong(format!("the server cannot read the job: {error}: {remedy}"))
+        })
+    }
+
+    /// Begins the files that become the result of a job. What an earlier attempt has left goes.
+    pub(super) fn draft(&self, key: &str) -> io::Result<Draft> {
+        let folder = self.0.join("work").join(key);
+        remove(&folder)?;
+        fs::create_dir(&folder)?;
+        Ok(Draft { folder, out: self.0.join("out") })
+    }
+
+    /// Deletes a job whose result is in `out/`.
+    pub(super) fn release(&self, work: &Work) -> io::Result<()> {
+        remove(&self.0.join("work").join(work.file()))
+    }
+}
+
+/// The files of a result, while they are in `work/`.
+#[derive(Debug, Clone)]
+pub(super) struct Draft {
+    folder: PathBuf,
+    out: PathBuf,
+}
+
+impl Draft {
+    pub(super) fn append(&self, file: &str, bytes: &[u8]) -> io::Result<()> {
+        OpenOptions::new().append(true).create(true).open(self.folder.join(file))?.write_all(bytes)
+    }
+
+    /// Moves the logs into `out/`, and then `NAME.json`.
+    pub(super) fn publish(&self, name: &str, json: &str) -> io::Result<()> {
+        let (mut files, result) = (list(&self.folder)?, format!("{name}.json"));
+        self.append(&result, format!("{json}\n").as_bytes())?;
+        files.push(result);
+        for file in files {
+            let (from, to) = (self.folder.join(&file), self.out.join(&file));
+            fs::set_permissions(&from, Permissions::from_mode(0o640))?;
+            sync(&from)?;
+            // A folder may be in the way.
+            fs::rename(&from, &to).or_else(|_| remove(&to).and_then(|()| fs::rename(&from, &to)))?;
+        }
+        sync(&self.out)?;
+        fs::remove_dir(&self.folder)
+    }
+}

@@ -1,0 +1,140 @@
+//! The drop folder, which any FTP or SFTP server may fill.
+//!
+//! A job moves from `in/` to `work/` under a new name, which is its key, and stays there until its result is in `out/`.
+//! So a restart submits it again, and gets the job that it has already.
+
+mod folder;
+mod names;
+mod result;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::model::time::Time;
+use gossip_node::http::Problem;
+use serde_json::{Value, json};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::inbox::{Inbox, Message};
+use super::retry::{Trouble, retry};
+use crate::secret;
+pub(super) use folder::Folder;
+use names::{Marked, Work};
+
+/// Time between two looks into `in/`. Notifications would miss uploads to a network file system.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Most jobs without a result. Further ones wait in `in/`.
+const OPEN_MAX: usize = 1000;
+
+struct Watcher {
+    inbox: Arc<Inbox>,
+    folder: Folder,
+    /// Names of the jobs in `work/`.
+    open: BTreeSet<String>,
+    /// Each returns the name of its job.
+    results: JoinSet<String>,
+    /// Markers that could not be handled. Each is reported once, and not tried again until it is uploaded again.
+    stuck: BTreeSet<(Time, String)>,
+}
+
+pub(super) async fn run(inbox: Arc<Inbox>, folder: Folder) {
+    let what = format!("use the drop folder {}", folder.path().display());
+    retry(&what, || {
+        let (inbox, folder) = (Arc::clone(&inbox), folder.clone());
+        Watcher { inbox, folder, open: BTreeSet::new(), results: JoinSet::new(), stuck: BTreeSet::new() }.run()
+    })
+    .await;
+}
+
+impl Watcher {
+    async fn run(mut self) -> Result<(), Trouble> {
+        for work in blocking(&self.folder, Folder::unfinished).await? {
+            self.submit(work).await?;
+        }
+        loop {
+            let marked = blocking(&self.folder, Folder::marked).await?;
+            let mut stuck = BTreeSet::new();
+            for (at, marked) in marked {
+                let id = (at, marked.marker.clone());
+                if self.stuck.contains(&id) || !self.take(at, marked).await? {
+                    stuck.insert(id);
+                }
+            }
+            self.stuck = stuck;
+            sleep(INTERVAL).await;
+            while let Some(name) = self.results.try_join_next() {
+                self.open.remove(&name?);
+            }
+        }
+    }
+
+    /// Handles a marker, unless it has to wait. Returns false if that is impossible.
+    async fn take(&mut self, at: Time, marked: Marked) -> Result<bool, Trouble> {
+        let (is_open, marker) = (self.open.contains(&marked.name), marked.marker.clone());
+        if marked.job.is_ok() && (is_open || self.open.len() >= OPEN_MAX) {
+            return Ok(true);
+        }
+        let random = secret::draw().map_err(|error| Trouble(error.to_string()))?;
+        let (work, result) =
+            blocking(&self.folder, move |folder| Ok(claim(folder, at, random, marked, is_open))).await?;
+        if let Err(error) = &result {
+            warn!(marker, %error, "cannot handle a marker in the drop folder");
+        }
+        if let Some(work) = work {
+            self.submit(work).await?;
+        }
+        Ok(result.is_ok())
+    }
+
+    async fn submit(&mut self, work: Work) -> Result<(), Trouble> {
+        let same = work.clone();
+        let content = blocking(&self.folder, move |folder| Ok(folder.read(&same))).await?;
+        let message = Message { id: work.key.clone(), sent_at: work.marked_at, was_waiting: true, content };
+        let outcome = self.inbox.take(&message, None).await;
+        let (inbox, folder) = (Arc::clone(&self.inbox), self.folder.clone());
+        self.open.insert(work.name.clone());
+        self.results.spawn(async move {
+            let what = format!("write the result of {:?} into the drop folder", work.name);
+            retry(&what, || result::write(&inbox, &folder, &work, &outcome)).await;
+            work.name
+        });
+        Ok(())
+    }
+}
+
+/// Moves a marked job into `work/`, or answers why there is none. Then it deletes the marker. The job is returned even
+/// if that fails.
+fn claim(folder: &Folder, at: Time, random: [u8; 16], marked: Marked, is_open: bool) -> (Option<Work>, io::Result<()>) {
+    let Marked { name, marker, job } = marked;
+    let work = job.and_then(|(file, format)| {
+        let work = Work::new(at, random, name.clone(), format);
+        let claimed = folder.forget(&name).and_then(|()| folder.claim(&file, &work));
+        claimed.map(|()| work).map_err(|error| format!("the server cannot take in/{file}: {error}"))
+    });
+    let answered = match &work {
+        // A marker of an open job was left by a crash, or uploaded twice.
+        Err(detail) if !is_open => {
+            folder.draft("refusal").and_then(|draft| draft.publish(&name, &refused(detail).to_string()))
+        }
+        _ => Ok(()),
+    };
+    (work.ok(), answered.and(folder.unmark(&marker)))
+}
+
+fn refused(detail: &str) -> Value {
+    json!(Problem::new(400, "refused", detail))
+}
+
+/// Works with files on another thread.
+async fn blocking<P: Clone + Send + 'static, T: Send + 'static>(
+    place: &P,
+    work: impl FnOnce(&P) -> io::Result<T> + Send + 'static,
+) -> Result<T, Trouble> {
+    let place = place.clone();
+    Ok(spawn_blocking(move || work(&place)).await??)
+}

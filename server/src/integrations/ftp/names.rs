@@ -1,0 +1,96 @@
+//! The names of files in a drop folder. It has no IO.
+
+use std::collections::BTreeMap;
+
+use control::model::time::Time;
+
+use crate::integrations::inbox::Format;
+
+/// Longest NAME, in bytes. With a key or a host it must fit the 255 bytes of a file's name.
+const NAME_MAX: usize = 150;
+
+/// A marker in `in/`.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Marked {
+    pub(super) name: String,
+    pub(super) marker: String,
+    /// The file of its job, or why there is none.
+    pub(super) job: Result<(String, Format), String>,
+}
+
+/// A job in `work/`: `KEY.NAME.FORMAT`. The key has the time of the marker and a random number.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Work {
+    pub(super) key: String,
+    pub(super) marked_at: Time,
+    pub(super) name: String,
+    pub(super) format: Format,
+}
+
+fn format(extension: &str) -> Option<Format> {
+    match extension.to_ascii_lowercase().as_str() {
+        "json" => Some(Format::Json),
+        "toml" => Some(Format::Toml),
+        _ => None,
+    }
+}
+
+/// Finds the markers among the files of `in/`. The case of extensions does not matter.
+pub(super) fn marked(files: &[String]) -> Vec<Marked> {
+    let parts = || files.iter().filter_map(|file| Some((file, file.rsplit_once('.')?)));
+    let mut jobs = BTreeMap::<&str, Vec<_>>::new();
+    for (file, (name, extension)) in parts() {
+        jobs.entry(name).or_default().extend(format(extension).map(|format| (file.clone(), format)));
+    }
+    // Some clients upload under a hidden name first.
+    let markers = parts().filter(|(file, (_, end))| end.eq_ignore_ascii_case("ready") && !file.starts_with('.'));
+    let marked = markers.map(|(marker, (name, _))| {
+        let job = match &jobs[name][..] {
+            _ if name.len() > NAME_MAX => Err(format!("the name has more than {NAME_MAX} bytes: choose a shorter one")),
+            [job] => Ok(job.clone()),
+            [] => Err(format!("there is no in/{name}.toml or in/{name}.json: upload the job first, then {marker}")),
+            _ => Err(format!("in/ has several jobs named {name}: remove all but one, then upload {marker} again")),
+        };
+        Marked { name: name.to_owned(), marker: marker.clone(), job }
+    });
+    marked.collect()
+}
+
+impl Work {
+    pub(super) fn new(marked_at: Time, random: [u8; 16], name: String, format: Format) -> Self {
+        Self { key: format!("drop-{}-{:032x}", marked_at.0, u128::from_be_bytes(random)), marked_at, name, format }
+    }
+
+    pub(super) fn parse(file: &str) -> Option<Self> {
+        let (key, rest) = file.split_once('.')?;
+        let (name, extension) = rest.rsplit_once('.')?;
+        let marked_at = Time(key.strip_prefix("drop-")?.split_once('-')?.0.parse().ok()?);
+        Some(Self { key: key.to_owned(), marked_at, name: name.to_owned(), format: format(extension)? })
+    }
+
+    pub(super) fn file(&self) -> String {
+        format!("{}.{}.{}", self.key, self.name, if self.format == Format::Json { "json" } else { "toml" })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_marker_needs_exactly_one_job() {
+        let files = "a.b.TOML a.b.Ready unmarked.json none.ready two.json two.toml two.ready .part.ready ready";
+        let found = marked(&files.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        let [one, none, two] = &found[..] else { panic!("{found:?}") };
+        assert_eq!((one.name.as_str(), &one.job), ("a.b", &Ok(("a.b.TOML".to_owned(), Format::Toml))));
+        assert!(none.job.as_ref().unwrap_err().contains("no in/none.toml"));
+        assert!(two.job.as_ref().unwrap_err().contains("several"));
+    }
+
+    #[test]
+    fn a_file_in_work_tells_all_about_its_job() {
+        let work = Work::new(Time(u64::MAX), [7; 16], "ä .".repeat(NAME_MAX / 4), Format::Toml);
+        assert!(work.file().len() <= 255);
+        assert_eq!(Work::parse(&work.file()), Some(work));
+    }
+}

@@ -1,0 +1,60 @@
+//! Writes what became of a job into `out/`.
+
+use std::io;
+use std::sync::Arc;
+
+use control::model::account::Role;
+use control::model::job::JobId;
+use gossip_node::http::Problem;
+use serde_json::{Value, json};
+
+use super::folder::{Draft, Folder};
+use super::names::Work;
+use super::{blocking, refused};
+use crate::follower::Item;
+use crate::integrations::inbox::{Inbox, Outcome};
+use crate::integrations::retry::Trouble;
+use crate::integrations::tail::Tail;
+
+/// Waits for the end of a job, writes its result, and deletes it from `work/`.
+pub(super) async fn write(inbox: &Arc<Inbox>, folder: &Folder, work: &Work, outcome: &Outcome) -> Result<(), Trouble> {
+    let key = work.key.clone();
+    let draft = blocking(folder, move |folder| folder.draft(&key)).await?;
+    let result = match outcome {
+        Outcome::Job(job) => match follow(inbox, &draft, &work.name, *job).await {
+            Ok(job) => job,
+            Err(problem) if problem.status == 503 => return Err(problem.into()),
+            Err(Problem { status, detail, .. }) => {
+                json!(Problem::new(status, "no result", format!("job {job} was accepted, but now {detail}")))
+            }
+        },
+        Outcome::Refused(problem) => json!(problem),
+        Outcome::Skipped => refused("the job was marked before the server first used this folder: upload it again"),
+    };
+    let work = work.clone();
+    blocking(folder, move |folder| draft.publish(&work.name, &result.to_string()).and_then(|()| folder.release(&work)))
+        .await
+}
+
+/// Copies the output of a job, and returns the job when it has ended.
+async fn follow(inbox: &Arc<Inbox>, draft: &Draft, name: &str, job: JobId) -> Result<Value, Problem> {
+    let mut tail = Tail::open(inbox, job).await?;
+    while !tail.has_ended() {
+        tail.wait().await;
+        let (items, name) = (tail.poll().await?, name.to_owned());
+        let copied = blocking(draft, move |draft| items.iter().try_for_each(|item| copy(draft, &name, item))).await;
+        copied.map_err(|trouble| Problem::new(503, "not saved", trouble))?;
+    }
+    let sight = inbox.app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
+    Ok(json!(inbox.app.job(job, sight).await?.0))
+}
+
+fn copy(draft: &Draft, name: &str, item: &Item) -> io::Result<()> {
+    let append = |host: &str, bytes: &[u8]| draft.append(&format!("{name}.{host}.log"), bytes);
+    match item {
+        Item::Output { host, data, .. } => append(host, data),
+        Item::Gap { host, bytes, .. } => append(host, format!("\n[{bytes} bytes are missing]\n").as_bytes()),
+        Item::Task(task) if task.started_at.is_some() => append(&task.host, b""),
+        _ => Ok(()),
+    }
+}

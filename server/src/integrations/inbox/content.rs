@@ -1,0 +1,142 @@
+//! Reads a message: the body of `POST /api/jobs` or `{"cancel":7}`, with an optional `key`.
+
+use control::model::job::JobId;
+use control::model::spec::JobSpec;
+use gossip_node::http::Problem;
+use serde_json::{Map, Value};
+
+/// Longest message, in bytes: that of a request to the API.
+pub(crate) const BYTES_MAX: usize = 1 << 20;
+
+/// Longest key, in bytes: that of the engine.
+const KEY_MAX: usize = 256;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Format {
+    Json,
+    Toml,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Wish {
+    Submit(JobSpec),
+    Cancel(JobId),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Content {
+    /// A wrong message has its key too, if that can be read, so that its sender finds the refusal.
+    pub(super) key: Option<String>,
+    pub(super) wish: Result<Wish, Problem>,
+}
+
+impl Content {
+    pub(crate) fn read(bytes: &[u8], format: Format) -> Self {
+        let mut fields = match fields(bytes, format) {
+            Ok(fields) => fields,
+            Err(problem) => return Self { key: None, wish: Err(problem) },
+        };
+        let is_key = |key: &str| {
+            (1..=KEY_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')
+        };
+        match fields.remove("key") {
+            None | Some(Value::Null) => Self { key: None, wish: wish(fields) },
+            Some(Value::String(key)) if is_key(&key) => Self { key: Some(key), wish: wish(fields) },
+            Some(_) => Self::wrong(format!("`key` must be a text of 1 to {KEY_MAX} printable ASCII characters")),
+        }
+    }
+
+    /// Returns the content of a message that its source could not read.
+    pub(crate) fn wrong(detail: String) -> Self {
+        Self { key: None, wish: Err(not_valid(detail)) }
+    }
+}
+
+fn not_valid(detail: impl std::fmt::Display) -> Problem {
+    Problem::new(400, "not valid", detail)
+}
+
+fn fields(bytes: &[u8], format: Format) -> Result<Map<String, Value>, Problem> {
+    if bytes.len() > BYTES_MAX {
+        let detail = format!("the message has more than {BYTES_MAX} bytes: send files as artifacts");
+        return Err(Problem::new(413, "too long", detail));
+    }
+    let text = decode(bytes).ok_or_else(|| not_valid("the message is not UTF-8: save it as such"))?;
+    let value = match format {
+        Format::Json => serde_json::from_str(&text).map_err(|error| format!("the message is not JSON: {error}")),
+        // The whole error would quote the line, which may hold a secret.
+        Format::Toml => toml::from_str(&text).map_err(|error| {
+            let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+            format!("the message is not TOML: {} at line {}", error.message(), before.matches('\n').count() + 1)
+        }),
+    };
+    match value.map_err(not_valid)? {
+        Value::Object(fields) => Ok(fields),
+        _ => Err(not_valid("the message is not a JSON object: send one job, such as {\"stage\":[…]}")),
+    }
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark. The result has no such mark, and its lines end with LF.
+fn decode(bytes: &[u8]) -> Option<String> {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (units, []) = bytes.as_chunks() else { return None };
+        char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>().ok()
+    };
+    let text = match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
+        _ => str::from_utf8(bytes).ok()?.trim_start_matches('\u{feff}').to_owned(),
+    };
+    Some(if text.contains('\n') { text.replace("\r\n", "\n") } else { text.replace('\r', "\n") })
+}
+
+fn wish(mut fields: Map<String, Value>) -> Result<Wish, Problem> {
+    if let Some(job) = fields.remove("cancel") {
+        let wrong = || not_valid("`cancel` takes the number of a job, and no other field than `key`");
+        return job.as_u64().filter(|_| fields.is_empty()).map(Wish::Cancel).ok_or_else(wrong);
+    }
+    serde_path_to_error::deserialize(Value::Object(fields)).map(Wish::Submit).map_err(|error| {
+        match error.path().to_string().as_str() {
+            "." => not_valid(error.inner()),
+            path => not_valid(format_args!("{path}: {}", error.inner())),
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_means_the_same_however_it_was_saved() {
+        let json = br#"{"key":"k","stage":[{"on":"h1","exec":{"script":"a\nb\n"}}]}"#;
+        let expected = Content::read(json, Format::Json);
+        assert!(matches!((expected.key.as_deref(), &expected.wish), (Some("k"), Ok(Wish::Submit(_)))));
+        let toml = "key = 'k'\n[[stage]]\non = 'h1'\nexec.script = '''\na\nb\n'''\n";
+        let windows = format!("\u{feff}{}", toml.replace('\n', "\r\n"));
+        let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [toml.as_bytes(), windows.as_bytes(), toml.replace('\n', "\r").as_bytes(), &utf16] {
+            assert_eq!(Content::read(bytes, Format::Toml), expected);
+        }
+    }
+
+    #[test]
+    fn a_refusal_names_the_place_and_keeps_the_key() {
+        for (message, key, detail) in [
+            (&b"{\"key\":\"k\",\"stage\":[{\"on\":\"h1\",\"exe\":1}]}"[..], Some("k"), "stage[0].exe: unknown field"),
+            (b"{\"key\":\"k\",\"cancel\":7,\"on\":\"h1\"}", Some("k"), "`cancel` takes"),
+            (b"{\"key\":7,\"cancel\":7}", None, "`key` must be"),
+            (b"{\"key\":", None, "not JSON"),
+            (b"", None, "not JSON"),
+            (b"[]", None, "not a JSON object"),
+            (b"\xe4", None, "not UTF-8"),
+            (&vec![b' '; BYTES_MAX + 1], None, "more than 1048576 bytes"),
+        ] {
+            let Content { key: found, wish } = Content::read(message, Format::Json);
+            let problem = wish.unwrap_err();
+            assert!(found.as_deref() == key && problem.detail.contains(detail), "{found:?}: {problem:?}");
+        }
+        let problem = Content::read(b"name = 'a'\nkey = secret", Format::Toml).wish.unwrap_err();
+        assert!(problem.detail.ends_with("at line 2") && !problem.detail.contains("secret"), "{problem:?}");
+    }
+}

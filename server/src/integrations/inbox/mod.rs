@@ -1,0 +1,213 @@
+//! The way of a message from any source to its job or its answer.
+
+mod content;
+mod rules;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::engine::{self, Request, Submission};
+use control::model::account::Role;
+use control::model::job::JobId;
+use control::model::spec::JobSpec;
+use control::model::text;
+use control::model::time::Time;
+use gossip_node::http::Problem;
+use tokio::sync::Mutex;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::retry::PAUSE;
+use crate::Error;
+use crate::api::App;
+use crate::api::access::Account;
+use crate::driver::{self, wall};
+use crate::store::Store;
+use crate::store::inbox::{Answer, Position};
+pub(super) use content::{BYTES_MAX, Content, Format};
+pub(super) use rules::Message;
+use rules::{Decision, Known, Rules, refusal};
+
+const MAX_AGE: Duration = Duration::from_secs(600);
+
+/// Longest text of a refusal, in bytes. It may quote the message.
+const DETAIL_MAX: usize = 1000;
+
+/// Names of the positions that tell when a source was first configured: the time, and the last event.
+const SINCE: &str = "since";
+pub(super) const SINCE_EVENT: &str = "since-event";
+
+/// What became of a message.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    /// It is from before the source was first configured.
+    Skipped,
+    /// It has started, repeated or cancelled this job.
+    Job(JobId),
+    Refused(Problem),
+}
+
+/// The server's side of one source.
+pub(super) struct Inbox {
+    pub(super) app: Arc<App>,
+    pub(super) source: &'static str,
+    pub(super) account: String,
+    rules: Rules,
+    /// One message at a time, so that of two with the same key the second is answered as repeated.
+    turn: Mutex<()>,
+}
+
+impl Inbox {
+    /// Opens the inbox of a source, and notes the moment if it is new.
+    pub(super) async fn open(
+        app: &Arc<App>,
+        source: &'static str,
+        account: String,
+        max_age: Option<Duration>,
+    ) -> Result<Arc<Self>, Error> {
+        let rules = Rules { since: wall(), max_age: max_age.unwrap_or(MAX_AGE) };
+        let mut inbox = Self { app: Arc::clone(app), source, account, rules, turn: Mutex::new(()) };
+        let failed = |problem: Problem| Error(format!("cannot set up --{source}: {}", problem.detail));
+        match inbox.positions().await.map_err(failed)?.get(SINCE).and_then(|time| time.parse().ok()) {
+            Some(since) => inbox.rules.since = Time(since),
+            None => {
+                let event = app.read(Store::last_event).await.map_err(failed)?;
+                let first = vec![inbox.position(SINCE, rules.since.0), inbox.position(SINCE_EVENT, event)];
+                inbox.save(first).await.map_err(failed)?;
+            }
+        }
+        if let Err(problem) = inbox.author().await {
+            warn!("--{source}-account: {}. Until then all messages are refused", problem.detail);
+        }
+        Ok(Arc::new(inbox))
+    }
+
+    pub(super) fn position(&self, name: &str, value: impl std::fmt::Display) -> Position {
+        Position { source: self.source, name: name.to_owned(), value: Some(value.to_string()) }
+    }
+
+    pub(super) async fn positions(&self) -> Result<BTreeMap<String, String>, Problem> {
+        let source = self.source;
+        self.app.read(move |store| store.positions(source)).await
+    }
+
+    pub(super) async fn save(&self, positions: Vec<Position>) -> Result<(), Problem> {
+        if positions.is_empty() {
+            return Ok(());
+        }
+        self.ask(|reply| driver::inbox::Message::Save(positions, reply)).await.map(drop)
+    }
+
+    /// Returns the account with its present roles.
+    pub(super) async fn account(&self) -> Result<Account, Problem> {
+        self.app.account_named(self.account.clone()).await
+    }
+
+    /// Returns the account if it may start jobs.
+    async fn author(&self) -> Result<Account, Problem> {
+        let (name, account) = (self.account.clone(), self.account().await?);
+        if self.app.read(move |store| store.accounts(Some(&name))).await?.is_empty() {
+            let remedy = format!("`hearsay account add {} --role operator --no-password` adds it", self.account);
+            let detail = format!("there is no account {}: {remedy}", self.account);
+            return Err(refusal(403, &detail));
+        }
+        account.need_somewhere(Role::Operator).map(|()| account)
+    }
+
+    /// Handles a message, and saves the position after it. It waits while the server is full or cannot save.
+    pub(super) async fn take(&self, message: &Message, position: Option<Position>) -> Outcome {
+        if self.rules.skips(message) {
+            return Outcome::Skipped;
+        }
+        let mut has_warned = false;
+        loop {
+            match self.attempt(message, position.as_ref()).await {
+                Ok(outcome) => return outcome,
+                Err(problem) if !std::mem::replace(&mut has_warned, true) => {
+                    warn!(source = self.source, key = message.key(), "a message has to wait: {}", problem.detail);
+                }
+                Err(_) => {}
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Fails only for a reason that may pass.
+    async fn attempt(&self, message: &Message, position: Option<&Position>) -> Result<Outcome, Problem> {
+        let _turn = self.turn.lock().await;
+        let (source, author) = (self.source, self.account.clone());
+        let (id, key) = (message.id.clone(), message.key().to_owned());
+        let read =
+            move |store: &Store| Ok(Known { job: store.request(&author, &key)?, answer: store.answer(source, &id)? });
+        let known = self.app.read(read).await?;
+        let result = match self.rules.decide(wall(), message, known) {
+            Decision::Done(result) => {
+                self.save(position.into_iter().cloned().collect()).await?;
+                return Ok(result.map_or_else(Outcome::Refused, Outcome::Job));
+            }
+            Decision::Refuse(problem) => Err(problem),
+            Decision::Repeat(job) => self.repeat(message, job, position).await,
+            Decision::Submit(spec, hash) => self.submit(spec, (message.key().to_owned(), hash), position).await,
+            Decision::Cancel(job) => self.cancel(job, position).await,
+        };
+        match result {
+            Ok(job) => Ok(Outcome::Job(job)),
+            Err(problem) if matches!(problem.status, 429 | 503) => Err(problem),
+            Err(Problem { status, detail, .. }) => {
+                let detail = text::clean(&detail, DETAIL_MAX);
+                self.answer(message, None, status, detail.clone(), position).await?;
+                Ok(Outcome::Refused(refusal(status, &detail)))
+            }
+        }
+    }
+
+    async fn submit(
+        &self,
+        spec: &JobSpec,
+        key: (String, String),
+        position: Option<&Position>,
+    ) -> Result<JobId, Problem> {
+        let JobSpec { mut job, options, .. } = spec.clone();
+        self.app.admit(&self.author().await?, &mut job).await?;
+        let job = Box::new((Submission { author: self.account.clone(), job, key: Some(key), former: None }, options));
+        match self.ask(|reply| driver::inbox::Message::Submit(job, position.cloned(), reply)).await? {
+            engine::Answer::Job(job) => Ok(job),
+            other => Err(refusal(500, &format!("the engine has answered a job with {other:?}"))),
+        }
+    }
+
+    async fn repeat(&self, message: &Message, job: JobId, position: Option<&Position>) -> Result<JobId, Problem> {
+        self.app.check_job(&self.account().await?, job, Role::Viewer).await?;
+        let detail = format!("the key belongs to job {job}: nothing new starts");
+        self.answer(message, Some(job), 202, detail, position).await.map(|()| job)
+    }
+
+    /// Cancelling twice does no harm, so the position has a transaction of its own.
+    async fn cancel(&self, job: JobId, position: Option<&Position>) -> Result<JobId, Problem> {
+        self.app.check_job(&self.author().await?, job, Role::Operator).await?;
+        let request = Request::Cancel { who: self.account.clone(), job };
+        self.app.ask(|reply| driver::Message::Request(request, reply)).await?;
+        self.save(position.into_iter().cloned().collect()).await.map(|()| job)
+    }
+
+    async fn answer(
+        &self,
+        message: &Message,
+        job: Option<JobId>,
+        status: u16,
+        detail: String,
+        position: Option<&Position>,
+    ) -> Result<(), Problem> {
+        let (key, who) = (message.key().to_owned(), self.account.clone());
+        let answer = Answer { source: self.source, message: message.id.clone(), key, job, status, detail };
+        self.ask(|reply| driver::inbox::Message::Answer(who, answer, position.cloned(), reply)).await.map(drop)
+    }
+
+    async fn ask(
+        &self,
+        message: impl FnOnce(driver::Reply<engine::Answer>) -> driver::inbox::Message,
+    ) -> Result<engine::Answer, Problem> {
+        self.app.ask(|reply| driver::Message::Inbox(message(reply))).await
+    }
+}

@@ -1,0 +1,157 @@
+//! Decides what becomes of a message. It has no IO and no clock.
+
+use std::time::Duration;
+
+use control::model::duration;
+use control::model::job::JobId;
+use control::model::spec::JobSpec;
+use control::model::time::Time;
+use gossip_node::http::Problem;
+
+use super::content::{Content, Wish};
+use crate::secret;
+use crate::store::inbox::Answer;
+
+/// A message as its source has read it.
+#[derive(Debug, Clone)]
+pub(crate) struct Message {
+    /// The same whenever this message is read, and different for any other. It is also the default key.
+    pub(crate) id: String,
+    pub(crate) sent_at: Time,
+    /// True if it was waiting when the server began to read its place from the start. Only such a message can be from
+    /// before the source was configured: a later one with such a time has a wrong clock, and deserves an answer.
+    pub(crate) was_waiting: bool,
+    pub(crate) content: Content,
+}
+
+/// What the database has about a message.
+#[derive(Debug, Default)]
+pub(super) struct Known {
+    /// The job of its key, with the hash of that job's request.
+    pub(super) job: Option<(JobId, String)>,
+    pub(super) answer: Option<Answer>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rules {
+    /// Time at which the source was first configured.
+    pub(super) since: Time,
+    pub(super) max_age: Duration,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Decision<'a> {
+    /// It was handled before, with this result.
+    Done(Result<JobId, Problem>),
+    Refuse(Problem),
+    /// Another message with this key has started this job.
+    Repeat(JobId),
+    /// With the hash of the request.
+    Submit(&'a JobSpec, String),
+    Cancel(JobId),
+}
+
+impl Message {
+    pub(super) fn key(&self) -> &str {
+        self.content.key.as_deref().unwrap_or(&self.id)
+    }
+}
+
+/// Returns a refusal as it is saved: only its status and its text.
+pub(super) fn refusal(status: u16, detail: &str) -> Problem {
+    Problem::new(status, "refused", detail)
+}
+
+impl Rules {
+    /// Returns whether a message is from before the source was first configured.
+    pub(super) fn skips(self, message: &Message) -> bool {
+        message.was_waiting && message.sent_at < self.since
+    }
+
+    pub(super) fn decide(self, now: Time, message: &Message, known: Known) -> Decision<'_> {
+        if let Some(Answer { job, status, detail, .. }) = known.answer {
+            return Decision::Done(job.ok_or_else(|| refusal(status, &detail)));
+        }
+        let decision = match (&message.content.wish, known.job) {
+            (_, Some((job, _))) if message.content.key.is_none() => return Decision::Done(Ok(job)),
+            (Err(problem), _) => return Decision::Refuse(problem.clone()),
+            (Ok(Wish::Cancel(job)), _) => Decision::Cancel(*job),
+            (Ok(Wish::Submit(spec)), None) => Decision::Submit(spec, secret::hash_request(spec)),
+            (Ok(Wish::Submit(spec)), Some((job, hash))) if hash == secret::hash_request(spec) => {
+                return Decision::Repeat(job);
+            }
+            (Ok(Wish::Submit(_)), Some((job, _))) => {
+                let detail = format!("the key belongs to job {job}, which is another one: use a new key");
+                return Decision::Refuse(refusal(409, &detail));
+            }
+        };
+        let (sent_at, max_age) = (message.sent_at, duration::format(self.max_age));
+        let detail = if now.since(sent_at) > self.max_age {
+            format!("the message is from {sent_at}, more than {max_age} ago: send it again if it is still wanted")
+        } else if sent_at.since(now) > self.max_age {
+            // It would not become too old.
+            format!("the message is dated {sent_at}, more than {max_age} from now: correct the sender's clock")
+        } else {
+            return decision;
+        };
+        Decision::Refuse(refusal(400, &detail))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Format;
+    use super::*;
+
+    const RULES: Rules = Rules { since: Time(1_000_000), max_age: Duration::from_secs(600) };
+    const NOW: Time = Time(2_000_000);
+    const REBOOT: &str = r#"{"key":"k","command":"reboot","on":"h1"}"#;
+
+    fn message(text: &str, sent_at: u64) -> Message {
+        let content = Content::read(text.as_bytes(), Format::Json);
+        Message { id: "m".to_owned(), sent_at: Time(sent_at), was_waiting: false, content }
+    }
+
+    fn refused(message: &Message, known: Known) -> String {
+        match RULES.decide(NOW, message, known) {
+            Decision::Refuse(problem) => problem.detail,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn only_a_recent_message_acts() {
+        for sent_at in [1_400_000, 2_600_000] {
+            assert!(matches!(RULES.decide(NOW, &message(REBOOT, sent_at), Known::default()), Decision::Submit(..)));
+        }
+        assert!(refused(&message(REBOOT, 1_399_999), Known::default()).contains("more than 10m ago"));
+        assert!(refused(&message(r#"{"cancel":7}"#, 0), Known::default()).contains("more than 10m ago"));
+        assert!(refused(&message(REBOOT, 2_600_001), Known::default()).contains("clock"));
+    }
+
+    #[test]
+    fn only_what_waited_before_the_first_start_is_skipped() {
+        let skips = |sent_at, was_waiting| RULES.skips(&Message { was_waiting, ..message(REBOOT, sent_at) });
+        assert_eq!([skips(999_999, true), skips(1_000_000, true), skips(999_999, false)], [true, false, false]);
+    }
+
+    #[test]
+    fn a_key_starts_one_job() {
+        let first = message(REBOOT, NOW.0);
+        let Decision::Submit(_, hash) = RULES.decide(NOW, &first, Known::default()) else { panic!() };
+        let known = || Known { job: Some((7, hash.clone())), answer: None };
+        assert_eq!(RULES.decide(NOW, &message(REBOOT, 0), known()), Decision::Repeat(7));
+        assert!(refused(&message(&REBOOT.replace("h1", "h2"), NOW.0), known()).contains("belongs to job 7"));
+        // With the default key it is the same message, read again.
+        assert_eq!(RULES.decide(NOW, &message("changed", 0), known()), Decision::Done(Ok(7)));
+    }
+
+    #[test]
+    fn a_refused_message_stays_refused() {
+        let (id, key, detail) = ("m".to_owned(), "k".to_owned(), "no host h1".to_owned());
+        let answer = Some(Answer { source: "redis", message: id, key, job: None, status: 400, detail });
+        let message = message(REBOOT, NOW.0);
+        let decision = RULES.decide(NOW, &message, Known { job: None, answer });
+        assert_eq!(decision, Decision::Done(Err(refusal(400, "no host h1"))));
+    }
+}

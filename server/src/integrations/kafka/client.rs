@@ -1,0 +1,173 @@
+//! The side of a program that reaches the server only through Kafka.
+
+use std::fmt;
+
+use futures_util::future::try_join_all;
+use serde_json::Value;
+
+use super::cluster::{Cluster, FETCH_BYTES, Fetched, Partition, Topic};
+use super::{Log, Status};
+use crate::Error;
+use crate::integrations::retry::Trouble;
+
+/// Time for which a fetch waits, in milliseconds. The partitions are read in step, so this is also the added delay.
+const WAIT: i32 = 100;
+
+/// Sends messages to the server, and reads the topics `status` and `logs`. After an error it connects again.
+pub struct Client {
+    cluster: Cluster,
+    link: Option<Link>,
+    /// For each partition that is read: the next offset, and the end at the time of [`Client::start`].
+    offsets: Vec<(Topic, i32, i64, i64)>,
+}
+
+struct Link {
+    tasks: Partition,
+    commands: Partition,
+    /// Those of `status` come first.
+    read: Vec<(Topic, i32, Partition)>,
+}
+
+/// The place at which a [`Client`] begins to read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Start {
+    /// The oldest messages that the brokers have.
+    Oldest,
+    /// The next messages that are written.
+    Now,
+}
+
+/// A message of the server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Received {
+    /// One of the topic `status`.
+    Status(Status),
+    /// One of the topic `logs`.
+    Log(Log),
+}
+
+impl From<Trouble> for Error {
+    fn from(trouble: Trouble) -> Self {
+        Self(trouble.0)
+    }
+}
+
+impl Client {
+    /// Returns a client for a URL as that of [`Options::kafka`](crate::Options::kafka). It does not connect yet.
+    ///
+    /// # Errors
+    /// The URL is wrong, or its `ca` cannot be read.
+    pub fn new(url: &str) -> Result<Self, Error> {
+        Ok(Self { cluster: Cluster::parse(url).map_err(Error)?, link: None, offsets: Vec::new() })
+    }
+
+    /// Sets the place from which [`receive`](Self::receive) reads.
+    ///
+    /// # Errors
+    /// No broker responds, or a topic is missing.
+    pub async fn start(&mut self, start: Start) -> Result<(), Error> {
+        let link = self.link().await?;
+        let mut offsets = Vec::new();
+        for (topic, number, partition) in &link.read {
+            let end = partition.end().await?;
+            offsets.push((*topic, *number, if start == Start::Now { end } else { partition.oldest().await? }, end));
+        }
+        (self.offsets, self.link) = (offsets, Some(link));
+        Ok(())
+    }
+
+    /// Sends a job to `tasks`, or `{"cancel":7}` to `admin_commands`.
+    ///
+    /// # Errors
+    /// No broker responds, or it refuses the message. The message may have arrived nevertheless.
+    pub async fn send(&mut self, message: &Value) -> Result<(), Error> {
+        let link = self.link().await?;
+        let partition = if message.get("cancel").is_some() { &link.commands } else { &link.tasks };
+        partition.write(&[(None, message)]).await?;
+        self.link = Some(link);
+        Ok(())
+    }
+
+    /// Returns the next messages, or none after a moment. It leaves out those of other programs. Nothing is lost if it
+    /// fails or is cancelled.
+    ///
+    /// # Errors
+    /// No broker responds.
+    pub async fn receive(&mut self) -> Result<Vec<Received>, Error> {
+        let link = self.link().await?;
+        let mut offsets = self.offsets.clone();
+        for &(topic, number, _) in &link.read {
+            if !offsets.iter().any(|it| (it.0, it.1) == (topic, number)) {
+                offsets.push((topic, number, 0, 0));
+            }
+        }
+        let reads = offsets.iter_mut().filter_map(|(topic, number, next, _)| {
+            let (.., partition) = link.read.iter().find(|it| (it.0, it.1) == (*topic, *number))?;
+            Some(read(partition, *topic, next))
+        });
+        let received = try_join_all(reads.collect::<Vec<_>>()).await?;
+        (self.offsets, self.link) = (offsets, Some(link));
+        Ok(received.into_iter().flatten().collect())
+    }
+
+    /// Returns whether all messages were received that the topics had at the time of [`start`](Self::start).
+    #[must_use]
+    pub fn has_caught_up(&self) -> bool {
+        self.offsets.iter().all(|(.., next, end)| next >= end)
+    }
+
+    /// Takes the connection. The caller puts it back unless it has failed.
+    async fn link(&mut self) -> Result<Link, Trouble> {
+        if let Some(link) = self.link.take() {
+            return Ok(link);
+        }
+        let connection = self.cluster.connect().await?;
+        let layout = connection.layout().await?;
+        if let Some(missing) = Topic::ALL.into_iter().find(|topic| !layout.contains_key(topic)) {
+            let name = connection.name(missing);
+            return Err(Trouble(format!(
+                "there is no topic {name}: start the server with --kafka and the same prefix"
+            )));
+        }
+        let mut read = Vec::new();
+        for topic in [Topic::Status, Topic::Logs] {
+            let partitions = connection.partitions(topic, &layout[&topic]).await?;
+            read.extend(layout[&topic].iter().zip(partitions).map(|(&number, partition)| (topic, number, partition)));
+        }
+        let (tasks, commands) = (connection.partition(Topic::Tasks, 0), connection.partition(Topic::Commands, 0));
+        Ok(Link { tasks: tasks.await?, commands: commands.await?, read })
+    }
+}
+
+async fn read(partition: &Partition, topic: Topic, next: &mut i64) -> Result<Vec<Received>, Trouble> {
+    let mut fetched = partition.fetch(*next, FETCH_BYTES, WAIT).await?;
+    if matches!(fetched, Fetched::Unreadable(_)) {
+        fetched = partition.fetch(*next, 1, WAIT).await?;
+    }
+    let entries;
+    (*next, entries) = match fetched {
+        Fetched::Entries(entries, _) => (entries.last().map_or(*next, |last| last.offset + 1), entries),
+        Fetched::OutOfRange => (partition.oldest().await?, Vec::new()),
+        Fetched::Unreadable(_) => (*next + 1, Vec::new()),
+    };
+    let parse = |value: &[u8]| match topic {
+        Topic::Status => serde_json::from_slice(value).map(Received::Status),
+        _ => serde_json::from_slice(value).map(Received::Log),
+    };
+    Ok(entries.iter().filter_map(|entry| parse(&entry.value).ok()).collect())
+}
+
+/// Writes the brokers, without the login.
+impl fmt::Display for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Kafka at {}", self.cluster.brokers.join(","))
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("brokers", &self.cluster.brokers).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,188 @@
+//! Writes the output of jobs to the topic `logs`.
+//!
+//! Two kinds of positions make that survive a restart: the last event that was examined for jobs that start, and for
+//! each job whose output is not complete, how much of each task's output is written.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::model::job::JobId;
+use gossip_node::http::Problem;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::cluster::{Partition, write_by_job};
+use crate::follower::Item;
+use crate::integrations::inbox::Inbox;
+use crate::integrations::outbox::Outbox;
+use crate::integrations::retry::Trouble;
+use crate::integrations::tail::Tail;
+use crate::store::inbox::Position;
+
+/// Pause while jobs run without new output, and the shortest time between two transactions.
+const IDLE: Duration = Duration::from_millis(50);
+const SAVE: Duration = Duration::from_secs(1);
+
+/// Beginning of the name of a job's position.
+const JOB: &str = "logs of ";
+
+/// A piece of a task's output.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Log {
+    /// The job.
+    pub job: JobId,
+    /// Number of the stage.
+    pub stage: u32,
+    /// The host.
+    pub host: String,
+    /// Offset of the first byte in the task's output. A piece may come twice, and a jump means that output was lost.
+    pub offset: u64,
+    /// At most 64 KiB. JSON has them in base64.
+    #[serde(with = "base64_text")]
+    pub data: Vec<u8>,
+    /// True for the empty piece that ends the output of each task that has started.
+    pub last: bool,
+}
+
+mod base64_text {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+    use serde::{Deserialize as _, Deserializer, Serializer, de};
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&STANDARD.encode(bytes))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+        STANDARD.decode(String::deserialize(deserializer)?).map_err(de::Error::custom)
+    }
+}
+
+/// By stage and host: the offset up to which the output is written, or nothing once its last piece is.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Progress(BTreeMap<u32, BTreeMap<String, Option<u64>>>);
+
+impl Progress {
+    /// Returns what is new in an item, and counts that as written.
+    fn advance(&mut self, job: JobId, item: Item) -> Option<Log> {
+        let (stage, host, offset, mut data, last) = match item {
+            Item::Output { stage, host, offset, data } => (stage, host, offset, data, false),
+            Item::Task(task) if !task.state.is_open() && task.started_at.is_some() => {
+                (task.stage, task.host, task.log_bytes, Vec::new(), true)
+            }
+            _ => return None,
+        };
+        let place = self.0.entry(stage).or_default().entry(host.clone()).or_insert(Some(0));
+        let (written, end) = ((*place)?, offset + data.len() as u64);
+        if !last && end <= written {
+            return None;
+        }
+        *place = (!last).then_some(end);
+        data.drain(..data.len() - end.saturating_sub(written.max(offset)) as usize);
+        Some(Log { job, stage, host, offset: offset.max(written), data, last })
+    }
+}
+
+struct Writer<'a> {
+    inbox: &'a Arc<Inbox>,
+    partitions: &'a [Partition],
+    jobs: BTreeMap<JobId, (Tail, Progress)>,
+    /// Jobs whose position has changed, with whether the database has one.
+    unsaved: BTreeMap<JobId, bool>,
+}
+
+pub(super) async fn write(inbox: &Arc<Inbox>, partitions: &[Partition]) -> Result<(), Trouble> {
+    let mut outbox = Outbox::open(inbox, "logs").await?;
+    let mut writer = Writer { inbox, partitions, jobs: BTreeMap::new(), unsaved: BTreeMap::new() };
+    for (name, value) in inbox.positions().await? {
+        if let Some(job) = name.strip_prefix(JOB).and_then(|job| job.parse().ok()) {
+            writer.add(job, serde_json::from_str(&value).unwrap_or_default(), true).await?;
+        }
+    }
+    let mut save_at = Instant::now();
+    loop {
+        for started in outbox.read().await?.into_iter().filter(|status| status.what == "job.started") {
+            writer.add(started.job.unwrap_or_default(), Progress::default(), false).await?;
+        }
+        let is_busy = writer.round().await?;
+        if !writer.unsaved.is_empty() && Instant::now() >= save_at {
+            inbox.save(writer.positions().chain([outbox.position()]).collect()).await?;
+            save_at = Instant::now() + SAVE;
+        }
+        if writer.jobs.is_empty() && writer.unsaved.is_empty() {
+            outbox.wait().await;
+        } else if !is_busy {
+            sleep(IDLE).await;
+        }
+    }
+}
+
+/// Turns a job that is gone, or no longer the account's to see, into nothing.
+fn unless_gone<T>(result: Result<T, Problem>) -> Result<Option<T>, Problem> {
+    result.map(Some).or_else(|problem| if problem.status == 503 { Err(problem) } else { Ok(None) })
+}
+
+impl Writer<'_> {
+    async fn add(&mut self, job: JobId, progress: Progress, is_saved: bool) -> Result<(), Trouble> {
+        self.unsaved.insert(job, is_saved);
+        self.jobs.extend(unless_gone(Tail::open(self.inbox, job).await)?.map(|tail| (job, (tail, progress))));
+        Ok(())
+    }
+
+    /// Writes some output of each job, and returns whether there was any.
+    async fn round(&mut self) -> Result<bool, Trouble> {
+        let (mut is_busy, mut ended) = (false, Vec::new());
+        for (&job, (tail, progress)) in &mut self.jobs {
+            let items = unless_gone(tail.poll().await)?;
+            if items.is_none() || tail.has_ended() {
+                ended.push(job);
+            } else if items.as_ref().is_some_and(Vec::is_empty) {
+                continue;
+            }
+            is_busy = true;
+            self.unsaved.entry(job).or_insert(true);
+            let pieces: Vec<_> = items.into_iter().flatten().filter_map(|item| progress.advance(job, item)).collect();
+            write_by_job(self.partitions, pieces.into_iter().map(|piece| (Some(job), piece))).await?;
+        }
+        ended.iter().for_each(|job| drop(self.jobs.remove(job)));
+        Ok(is_busy)
+    }
+
+    /// Takes the positions that have changed. A job that came and went between two transactions needs none.
+    fn positions(&mut self) -> impl Iterator<Item = Position> {
+        std::mem::take(&mut self.unsaved).into_iter().filter_map(|(job, is_saved)| {
+            let value = self.jobs.get(&job).map(|(_, progress)| serde_json::json!(progress).to_string());
+            (is_saved || value.is_some()).then(|| Position {
+                source: self.inbox.source,
+                name: format!("{JOB}{job}"),
+                value,
+            })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn output_continues_at_the_saved_offsets() {
+        let mut progress: Progress = serde_json::from_str(r#"{"1":{"h1":2,"h2":null}}"#).unwrap();
+        let output =
+            |host: &str, offset, data: &str| Item::Output { stage: 1, host: host.into(), offset, data: data.into() };
+        let ended = |host: &str, started_at: Option<u64>| {
+            let task = json!({"job":7,"stage":1,"host":host,"state":"FAILED","log_bytes":20,"started_at":started_at});
+            Item::Task(serde_json::from_value(task).unwrap())
+        };
+        let items = [output("h1", 0, "a"), output("h1", 1, "bcd"), output("h1", 9, "x"), output("h2", 0, "y")];
+        let items = items.into_iter().chain([ended("h1", Some(1)), ended("h2", Some(1)), ended("h3", None)]);
+        let pieces: Vec<Log> = items.filter_map(|item| progress.advance(7, item)).collect();
+        let piece = |offset, data, last| json!({"job":7,"stage":1,"host":"h1","offset":offset,"data":data,"last":last});
+        assert_eq!(json!(pieces), json!([piece(2, "Y2Q=", false), piece(9, "eA==", false), piece(20, "", true)]));
+        assert_eq!(json!(progress), json!({"1":{"h1":null,"h2":null}}));
+    }
+}

@@ -1,0 +1,96 @@
+//! Outside services. Each is a module and a feature of its own, and does nothing until it is configured.
+//!
+//! ```text
+//!  ftp, redis, kafka ── message ─▶ inbox ─▶ driver: job or answer, with the position, in one transaction
+//!       redis, kafka ◀─ status ─── outbox ◀─ table `event`, from a saved position
+//!         ftp, kafka ◀─ output ─── tail ◀─── logs of tasks
+//! ```
+//!
+//! They are tasks beside the API, and use the driver as it does. So a service that is down delays no job.
+
+#[cfg(any(feature = "advice", feature = "kafka", feature = "redis"))]
+mod address;
+#[cfg(feature = "advice")]
+pub(crate) mod advice;
+#[cfg(feature = "ftp")]
+mod ftp;
+#[cfg(any(feature = "ftp", feature = "kafka", feature = "redis"))]
+mod inbox;
+#[cfg(feature = "kafka")]
+pub mod kafka;
+#[cfg(any(feature = "kafka", feature = "redis"))]
+mod outbox;
+#[cfg(feature = "redis")]
+mod redis;
+#[cfg(any(feature = "ftp", feature = "kafka", feature = "redis"))]
+mod retry;
+mod settings;
+#[cfg(any(feature = "ftp", feature = "kafka"))]
+mod tail;
+#[cfg(any(feature = "advice", feature = "kafka", feature = "redis"))]
+mod tls;
+
+use std::sync::Arc;
+
+use tokio::task::JoinSet;
+
+use crate::api::App;
+use crate::{Error, Options};
+pub use settings::{Model, Source};
+
+/// The sources of jobs, with checked settings.
+pub(crate) struct Sources {
+    #[cfg(feature = "ftp")]
+    ftp: Option<(ftp::Folder, String)>,
+    #[cfg(feature = "kafka")]
+    kafka: Option<(kafka::Cluster, String)>,
+    #[cfg(feature = "redis")]
+    redis: Option<(redis::Redis, String)>,
+    max_age: Option<std::time::Duration>,
+}
+
+impl Sources {
+    /// Checks the settings. It does not contact a service, which may well be down.
+    pub(crate) fn new(options: &Options) -> Result<Self, Error> {
+        let Options { drop, kafka, redis, llm, inbox_max_age: max_age, .. } = options;
+        for (flag, feature, is_wanted, is_built) in [
+            ("--drop", "ftp", drop.is_some(), cfg!(feature = "ftp")),
+            ("--kafka", "kafka", kafka.is_some(), cfg!(feature = "kafka")),
+            ("--redis", "redis", redis.is_some(), cfg!(feature = "redis")),
+            ("--llm", "advice", llm.is_some(), cfg!(feature = "advice")),
+        ] {
+            if is_wanted && !is_built {
+                return Err(Error(format!("this program cannot use {flag}: build it with the feature `{feature}`")));
+            }
+        }
+        if max_age.is_some_and(|age| age.is_zero()) {
+            return Err(Error("--inbox-max-age is 0, which refuses every message: give a time such as 10m".to_owned()));
+        }
+        Ok(Self {
+            #[cfg(feature = "kafka")]
+            kafka: kafka.as_ref().map(|it| it.check("--kafka", kafka::Cluster::parse)).transpose()?,
+            #[cfg(feature = "redis")]
+            redis: redis.as_ref().map(|it| it.check("--redis", redis::Redis::parse)).transpose()?,
+            #[cfg(feature = "ftp")]
+            ftp: drop.as_ref().map(|it| it.check("--drop", ftp::Folder::open)).transpose()?,
+            max_age: *max_age,
+        })
+    }
+
+    /// Starts their tasks, which never end. Messages that are sent after this call count.
+    pub(crate) async fn start(self, app: &Arc<App>, tasks: &mut JoinSet<()>) -> Result<(), Error> {
+        #[cfg(feature = "ftp")]
+        if let Some((folder, account)) = self.ftp {
+            tasks.spawn(ftp::run(inbox::Inbox::open(app, "drop", account, self.max_age).await?, folder));
+        }
+        #[cfg(feature = "kafka")]
+        if let Some((cluster, account)) = self.kafka {
+            tasks.spawn(kafka::run(inbox::Inbox::open(app, "kafka", account, self.max_age).await?, cluster));
+        }
+        #[cfg(feature = "redis")]
+        if let Some((redis, account)) = self.redis {
+            tasks.spawn(redis::run(inbox::Inbox::open(app, "redis", account, self.max_age).await?, redis));
+        }
+        Ok(())
+    }
+}

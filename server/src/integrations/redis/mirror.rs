@@ -1,0 +1,123 @@
+//! Copies hosts and open jobs to Redis. The server never reads them back.
+
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use control::model::job::JobId;
+use gossip_node::http::Problem;
+use redis::Pipeline;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::Redis;
+use crate::integrations::inbox::Inbox;
+use crate::integrations::retry::Trouble;
+use crate::store::readers::Lane;
+
+/// Time between two complete copies, and the seconds for which a key outlives the server.
+const REFRESH: Duration = Duration::from_secs(30);
+const EXPIRY: u32 = 90;
+
+/// Time in which changes gather.
+const GATHER: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Default)]
+struct Mirror {
+    /// The fields of each host.
+    hosts: BTreeMap<String, [(&'static str, String); 4]>,
+    queue: Vec<JobId>,
+}
+
+pub(super) async fn write(inbox: &Inbox, redis: &Redis) -> Result<(), Trouble> {
+    let (feed, mut connection) = (&inbox.app.shared.feed, redis.connect().await?);
+    let (mut events, mut hosts) = (feed.events.subscribe(), feed.hosts.subscribe());
+    let (mut written, mut refresh_at) = (Mirror::default(), Instant::now());
+    loop {
+        events.mark_unchanged();
+        hosts.mark_unchanged();
+        let (mirror, is_complete) = (Mirror::read(inbox).await?, Instant::now() >= refresh_at);
+        let commands = mirror.commands(&written, is_complete, &redis.prefix);
+        if !commands.is_empty() {
+            commands.exec_async(&mut connection).await?;
+        }
+        written = mirror;
+        if is_complete {
+            refresh_at = Instant::now() + REFRESH;
+        }
+        tokio::select! {
+            _ = events.changed() => sleep(GATHER).await,
+            _ = hosts.changed() => sleep(GATHER).await,
+            () = sleep_until(refresh_at) => {}
+        }
+    }
+}
+
+impl Mirror {
+    async fn read(inbox: &Inbox) -> Result<Self, Problem> {
+        let (app, account, name) = (&inbox.app, inbox.account().await?, inbox.account.clone());
+        let (hosts, queue) =
+            app.read_in(Lane::List, move |store| Ok((store.hosts()?, store.open_jobs(&name)?))).await?;
+        let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let alive = app.shared.alive.lock().unwrap_or_else(PoisonError::into_inner);
+        let hosts = hosts.into_iter().filter(|host| account.sees(host)).map(|host| {
+            let fields = [
+                ("cluster", host.cluster),
+                ("connected", connected.contains(&host.name).to_string()),
+                ("alive", alive.get(&host.name).map_or_else(|| "unknown".to_owned(), bool::to_string)),
+                ("facts", if host.facts.is_empty() { "{}".to_owned() } else { host.facts }),
+            ];
+            (host.name, fields)
+        });
+        Ok(Self { hosts: hosts.collect(), queue })
+    }
+
+    /// Returns a transaction that turns `old` into this mirror. A complete one also writes what has not changed.
+    fn commands(&self, old: &Self, is_complete: bool, prefix: &str) -> Pipeline {
+        let mut commands = redis::pipe();
+        commands.atomic();
+        for name in old.hosts.keys().filter(|name| !self.hosts.contains_key(*name)) {
+            commands.cmd("DEL").arg(format!("{prefix}host:{name}"));
+        }
+        for (name, fields) in self.hosts.iter().filter(|&(name, new)| is_complete || old.hosts.get(name) != Some(new)) {
+            let key = format!("{prefix}host:{name}");
+            commands.cmd("HSET").arg(&key).arg(&fields[..]).cmd("EXPIRE").arg((&key, EXPIRY));
+        }
+        if is_complete || self.queue != old.queue {
+            let key = format!("{prefix}queue");
+            commands.cmd("DEL").arg(&key);
+            if !self.queue.is_empty() {
+                let members: Vec<_> = self.queue.iter().map(|&job| (job, job)).collect();
+                commands.cmd("ZADD").arg(&key).arg(members).cmd("EXPIRE").arg((&key, EXPIRY));
+            }
+        }
+        commands
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mirror(hosts: &[(&str, &str)], queue: &[JobId]) -> Mirror {
+        let host = |&(name, value): &(&str, &str)| (name.into(), ["a", "b", "c", "d"].map(|it| (it, value.into())));
+        Mirror { hosts: hosts.iter().map(host).collect(), queue: queue.to_vec() }
+    }
+
+    fn words(commands: &Pipeline) -> String {
+        let packed = String::from_utf8(commands.get_packed_pipeline()).unwrap();
+        packed.lines().filter(|line| !line.starts_with(['*', '$'])).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn only_changes_are_written_between_complete_copies() {
+        let old = mirror(&[("h1", "x"), ("h2", "x"), ("h3", "x")], &[7]);
+        let new = mirror(&[("h1", "x"), ("h2", "y")], &[7, 8]);
+        assert_eq!(
+            words(&new.commands(&old, false, "p:")),
+            "MULTI DEL p:host:h3 HSET p:host:h2 a y b y c y d y EXPIRE p:host:h2 90 \
+             DEL p:queue ZADD p:queue 7 7 8 8 EXPIRE p:queue 90 EXEC"
+        );
+        assert!(new.commands(&new, false, "p:").is_empty());
+        assert!(words(&new.commands(&new, true, "p:")).contains("EXPIRE p:host:h1 90"));
+    }
+}

@@ -1,0 +1,95 @@
+//! Redis: jobs from a stream, their status to another, and a mirror of hosts and open jobs.
+
+mod mirror;
+mod tasks;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redis::aio::MultiplexedConnection;
+use redis::{AsyncConnectionConfig, RedisConnectionInfo, RedisError};
+use tokio::time::timeout;
+use tokio_rustls::rustls::ClientConfig;
+
+use super::address::Address;
+use super::inbox::Inbox;
+use super::outbox::Outbox;
+use super::retry::{Trouble, retry};
+use super::tls;
+
+/// Time for a response. It must exceed that for which `tasks` blocks.
+const RESPONSE_MAX: Duration = Duration::from_secs(15);
+
+/// About the most entries of the stream `status`.
+const STATUS_MAX: u32 = 10_000;
+
+pub(super) struct Redis {
+    server: String,
+    tls: Option<Arc<ClientConfig>>,
+    login: RedisConnectionInfo,
+    prefix: String,
+}
+
+impl From<RedisError> for Trouble {
+    fn from(error: RedisError) -> Self {
+        Self(error.to_string())
+    }
+}
+
+impl Redis {
+    pub(super) fn parse(url: &str) -> Result<Self, String> {
+        let address = Address::parse(url, "redis", [6379; 2], &["prefix", "ca"])?;
+        let [server] = &address.servers[..] else { return Err("name one server, the primary".to_owned()) };
+        let database = address.path.strip_prefix('/').map_or(Ok(0), str::parse::<u32>);
+        let database = database.map_err(|_| "the path of the URL must be the number of a database, such as /0")?;
+        let mut login = RedisConnectionInfo::default().set_db(database.into());
+        if let Some((user, password)) = &address.login {
+            login = if user.is_empty() { login } else { login.set_username(user) }.set_password(password);
+        }
+        let prefix = address.options.get("prefix").map_or("hearsay:", String::as_str).to_owned();
+        Ok(Self { server: server.clone(), tls: tls::config(&address)?, login, prefix })
+    }
+
+    fn key(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    async fn connect(&self) -> Result<MultiplexedConnection, Trouble> {
+        let stream = tls::connect(&self.server, self.tls.as_ref()).await?;
+        let config = AsyncConnectionConfig::new().set_response_timeout(Some(RESPONSE_MAX));
+        let greeted = timeout(RESPONSE_MAX, MultiplexedConnection::new_with_config(&self.login, stream, config)).await;
+        let silent = |_| Trouble("no response: does it need TLS, with rediss://?".to_owned());
+        let (connection, driver) = greeted.map_err(silent)??;
+        // It ends when the connection is dropped.
+        tokio::spawn(driver);
+        Ok(connection)
+    }
+}
+
+/// Each part has a connection of its own: reading blocks one, and a part that fails leaves the others working.
+pub(super) async fn run(inbox: Arc<Inbox>, redis: Redis) {
+    let [read, write, mirror] = [("read", "tasks"), ("write", "status"), ("write", "queue")]
+        .map(|(verb, name)| format!("{verb} {} in Redis at {}", redis.key(name), redis.server));
+    tokio::join!(
+        retry(&read, || tasks::read(&inbox, &redis)),
+        retry(&write, || write_status(&inbox, &redis)),
+        retry(&mirror, || mirror::write(&inbox, &redis)),
+    );
+}
+
+async fn write_status(inbox: &Arc<Inbox>, redis: &Redis) -> Result<(), Trouble> {
+    let (mut connection, mut outbox) = (redis.connect().await?, Outbox::open(inbox, "status").await?);
+    loop {
+        let mut commands = redis::pipe();
+        for status in outbox.next().await? {
+            let json = serde_json::to_string(&status).map_err(|error| Trouble(error.to_string()))?;
+            commands.cmd("XADD").arg(redis.key("status")).arg(("MAXLEN", "~", STATUS_MAX, "*", "status", json));
+        }
+        if commands.exec_async(&mut connection).await.is_err() {
+            // Redis closes an idle connection after its `timeout`, which is no reason for a warning.
+            connection = redis.connect().await?;
+            commands.exec_async(&mut connection).await?;
+        }
+        inbox.save(vec![outbox.position()]).await?;
+    }
+}

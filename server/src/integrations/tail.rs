@@ -1,0 +1,82 @@
+//! Follows the output of a job with the rights of a source's account.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use control::model::account::Role;
+use control::model::job::JobId;
+use gossip_node::http::Problem;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout_at;
+
+use super::inbox::Inbox;
+use crate::api::access::Sight;
+use crate::api::{broken, problem};
+use crate::driver::no_job;
+use crate::feed::Subscriber;
+use crate::follower::{Follower, Item, Until};
+
+pub(super) struct Tail {
+    inbox: Arc<Inbox>,
+    job: JobId,
+    sight: Sight,
+    subscriber: Arc<Subscriber>,
+    /// Absent after the end, and while it reads the disk.
+    follower: Option<Follower>,
+    /// True if the last poll had items, so that there may be more.
+    has_more: bool,
+}
+
+impl Tail {
+    /// Like [`poll`](Self::poll), it fails with 503 for a reason that may pass. Any other status means that the job is
+    /// gone, or not the account's to see.
+    pub(super) async fn open(inbox: &Arc<Inbox>, job: JobId) -> Result<Self, Problem> {
+        let (app, data) = (&inbox.app, inbox.app.data.clone());
+        let subscriber = app.shared.feed.subscribe(job, None);
+        let sight = app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
+        let saved = app.read(move |store| store.job(job)).await?.ok_or_else(|| problem(no_job(job)))?;
+        let opened = spawn_blocking(move || Follower::open(&data, saved, Until::JobEnds, u64::MAX)).await;
+        let mut follower = opened.map_err(broken)?.map_err(unreadable)?;
+        follower.hide(|stage| sight.hides_output(&stage.action));
+        Ok(Self { inbox: Arc::clone(inbox), job, sight, subscriber, follower: Some(follower), has_more: true })
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.follower.is_none()
+    }
+
+    /// Returns the items that there are now. Without a change it costs next to nothing.
+    pub(super) async fn poll(&mut self) -> Result<Vec<Item>, Problem> {
+        let (changes, now) = (self.subscriber.take(), Instant::now());
+        if changes.access {
+            let role = if self.sight == Sight::Operator { Role::Operator } else { Role::Viewer };
+            self.inbox.app.check_job(&self.inbox.account().await?, self.job, role).await?;
+        }
+        let is_due = self.has_more || !changes.is_empty() || self.deadline().is_some_and(|at| at <= now);
+        let Some(mut follower) = self.follower.take_if(|_| is_due) else { return Ok(Vec::new()) };
+        follower.apply(changes, now);
+        let (items, follower) = spawn_blocking(move || (follower.poll(now), follower)).await.map_err(broken)?;
+        let items = items.map_err(unreadable)?;
+        self.has_more = !items.is_empty();
+        self.follower = Some(follower).filter(|_| !matches!(items.last(), Some(Item::End)));
+        Ok(items)
+    }
+
+    /// Waits until [`poll`](Self::poll) may have items.
+    pub(super) async fn wait(&self) {
+        match self.deadline() {
+            _ if self.has_more => {}
+            Some(at) => drop(timeout_at(at.into(), self.subscriber.changed()).await),
+            None => self.subscriber.changed().await,
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.follower.as_ref()?.deadline()
+    }
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "so it fits `map_err`")]
+fn unreadable(error: std::io::Error) -> Problem {
+    Problem::new(503, "no logs", format!("the server cannot read the logs: {error}"))
+}

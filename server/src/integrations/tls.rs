@@ -1,0 +1,57 @@
+//! Connections to outside services, with or without TLS.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+use super::address::Address;
+use crate::certificate::provider;
+
+/// Time for the name server, TCP and TLS together.
+const CONNECT_MAX: Duration = Duration::from_secs(10);
+
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// Returns the settings of TLS if an address wants it. They trust the authorities in `ca=`, or those of the system.
+pub(super) fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
+    if !address.is_tls {
+        return Ok(None);
+    }
+    let mut roots = RootCertStore::empty();
+    if let Some(path) = address.options.get("ca") {
+        let certificates = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+        let certificates = certificates.map_err(|error| format!("cannot read {path}: {error}"))?;
+        if roots.add_parsable_certificates(certificates).0 == 0 {
+            return Err(format!("{path} has no certificate: name a file in the format PEM"));
+        }
+    } else if roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs).0 == 0 {
+        return Err("this system has no certificate authorities: install ca-certificates, or add ?ca=FILE".to_owned());
+    }
+    let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let config = config.map_err(|error| format!("cannot set up TLS: {error}"))?;
+    Ok(Some(Arc::new(config.with_root_certificates(roots).with_no_client_auth())))
+}
+
+/// Connects to `HOST:PORT`.
+pub(super) async fn connect(server: &str, tls: Option<&Arc<ClientConfig>>) -> io::Result<Box<dyn Stream>> {
+    let connect = async {
+        let stream = TcpStream::connect(server).await?;
+        stream.set_nodelay(true)?;
+        let Some(tls) = tls else { return Ok(Box::new(stream) as Box<dyn Stream>) };
+        let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        Ok(Box::new(TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?))
+    };
+    let too_slow = |_| Err(io::Error::other(format!("no connection within {} s", CONNECT_MAX.as_secs())));
+    timeout(CONNECT_MAX, connect).await.unwrap_or_else(too_slow)
+}

@@ -1,0 +1,102 @@
+//! The drop folder.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use server::{Options, Source};
+
+use super::{Site, job, until};
+
+fn options(folder: &Path) -> Options {
+    let mut options = Options::default();
+    options.drop = Some(Source::new(folder.display().to_string(), "ci".to_owned()));
+    options
+}
+
+fn mark(folder: &Path, name: &str) {
+    fs::write(folder.join(format!("in/{name}.ready")), "").unwrap();
+}
+
+fn upload(folder: &Path, name: &str, job: &Value) {
+    fs::write(folder.join(format!("in/{name}.json")), job.to_string()).unwrap();
+    mark(folder, name);
+}
+
+async fn result(folder: &Path, name: &str) -> Value {
+    let text = until(name, || fs::read_to_string(folder.join(format!("out/{name}.json"))).ok()).await;
+    serde_json::from_str(&text).unwrap()
+}
+
+#[tokio::test]
+async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
+    let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (data, folder) = (data.path(), folder.path());
+    let site = Site::new(data, options(folder)).await;
+    let mut session = site.h1.session(0, &[]).await.unwrap();
+    fs::write(folder.join("in/unmarked.json"), job("h1").to_string()).unwrap();
+    fs::write(folder.join("out/a.h7.log"), "of an earlier job").unwrap();
+    upload(folder, "a", &job("all"));
+    let order = session.order().await.number;
+    assert!(!folder.join("out/a.json").exists());
+
+    // As after a crash between the move of the job and the deletion of its marker.
+    let site = site.restart(data, options(folder), || mark(folder, "a")).await;
+    let session = site.h1.session(order, &[order]).await.unwrap();
+    until("the marker to go", || (!folder.join("in/a.ready").exists()).then_some(())).await;
+    session.log(order, 0, "hello\n").await;
+    session.succeed(order, 6).await;
+    let ended = result(folder, "a").await;
+    assert_eq!((&ended["state"], &ended["author"]), (&json!("SUCCESSFUL"), &json!("ci")), "{ended}");
+    assert_eq!(ended["stages"][0]["tasks"].as_array().unwrap().len(), 1, "`all` are the account's hosts");
+    assert_eq!(fs::read_to_string(folder.join("out/a.h1.log")).unwrap(), "hello\n");
+    until("work/ to be empty", || fs::read_dir(folder.join("work")).unwrap().next().is_none().then_some(())).await;
+    assert!(folder.join("in/unmarked.json").exists() && !folder.join("out/a.h7.log").exists());
+    assert_eq!(site.jobs().await, 1);
+    site.server.end().await;
+}
+
+#[tokio::test]
+async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
+    let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (data, folder) = (data.path(), folder.path());
+    fs::create_dir(folder.join("in")).unwrap();
+    upload(folder, "early", &job("h1"));
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    let site = Site::new(data, options(folder)).await;
+    let mut session = site.h1.session(0, &[]).await.unwrap();
+
+    let target = folder.join("target.json");
+    fs::write(&target, job("h1").to_string()).unwrap();
+    symlink(&target, folder.join("in/link.json")).unwrap();
+    symlink(&target, folder.join("out/cut.json")).unwrap();
+    fs::create_dir_all(folder.join("in/folder.toml/inside")).unwrap();
+    fs::write(folder.join("in/cut.toml"), "stage = [{ on = ").unwrap();
+    ["link", "folder", "cut", "alone"].iter().for_each(|name| mark(folder, name));
+    upload(folder, "long", &json!({ "name": "x".repeat(1 << 20) }));
+    upload(folder, "from", &json!({ "stage": [{ "on": "h1", "file": { "from": "/a", "to": "/b" } }] }));
+    upload(folder, "foreign", &job("d1"));
+    upload(folder, "z", &job("h1"));
+    session.order().await;
+    upload(folder, "stop", &json!({ "cancel": 1 }));
+    for (name, detail) in [
+        ("early", "before the server first used"),
+        ("link", "is a link"),
+        ("folder", "a folder"),
+        ("cut", "not TOML"),
+        ("alone", "there is no in/alone.toml"),
+        ("long", "more than 1048576 bytes"),
+        ("from", "`from`"),
+        ("foreign", "d1"),
+    ] {
+        let problem = result(folder, name).await;
+        assert!(problem["detail"].as_str().is_some_and(|text| text.contains(detail)), "{name}: {problem}");
+    }
+    assert!(matches!(session.receive().await.unwrap(), control::session::ToHost::Cancel(_)));
+    assert_eq!((site.jobs().await, fs::read_to_string(target).unwrap()), (1, job("h1").to_string()));
+    let refusals = async |path| site.admin.get(path).await.to_string().matches("inbox.refused").count();
+    assert_eq!((refusals("/api/events").await, refusals("/api/events?kinds=all").await), (0, 6));
+    site.server.end().await;
+}

@@ -1,0 +1,141 @@
+//! Redis, played by a few lines that know the commands which the server sends. `.ci/services/redis.sh` has real ones.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde_json::{Value, json};
+use server::{Options, Source};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::{Site, job, until};
+use crate::support::block_writes;
+
+#[derive(Default)]
+struct State {
+    /// The ID and the job of each entry.
+    tasks: Vec<(String, String)>,
+    commands: Vec<Vec<String>>,
+}
+
+#[derive(Clone, Default)]
+struct Redis(Arc<Mutex<State>>);
+
+fn bulk(text: &str) -> String {
+    format!("${}\r\n{text}\r\n", text.len())
+}
+
+async fn read_command(stream: &mut BufReader<TcpStream>) -> Option<Vec<String>> {
+    async fn length(stream: &mut BufReader<TcpStream>) -> Option<usize> {
+        let mut line = String::new();
+        stream.read_line(&mut line).await.ok()?;
+        line.get(1..)?.trim().parse().ok()
+    }
+    let mut words = Vec::new();
+    for _ in 0..length(stream).await? {
+        let mut word = vec![0; length(stream).await? + 2];
+        stream.read_exact(&mut word).await.ok()?;
+        words.push(String::from_utf8_lossy(&word).trim_end().to_owned());
+    }
+    Some(words)
+}
+
+impl Redis {
+    async fn start(&self) -> Options {
+        let (listener, redis) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), self.clone());
+        let mut options = Options::default();
+        options.redis = Some(Source::new(format!("redis://{}", listener.local_addr().unwrap()), "ci".to_owned()));
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(redis.clone().serve(BufReader::new(stream)));
+            }
+        });
+        options
+    }
+
+    async fn serve(self, mut stream: BufReader<TcpStream>) -> Option<()> {
+        let mut queued = 0;
+        loop {
+            let words = read_command(&mut stream).await?;
+            queued = if words[0] == "MULTI" { 0 } else { queued + 1 };
+            let response = match words[0].as_str() {
+                "XREAD" => self.read_after(words.last()?).await,
+                "EXISTS" => ":0\r\n".to_owned(),
+                "EXEC" => format!("*{}\r\n{}", queued - 1, ":1\r\n".repeat(queued - 1)),
+                _ => "+OK\r\n".to_owned(),
+            };
+            self.0.lock().unwrap().commands.push(words);
+            stream.write_all(response.as_bytes()).await.ok()?;
+        }
+    }
+
+    async fn read_after(&self, id: &str) -> String {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        let tasks = &self.0.lock().unwrap().tasks;
+        let next = tasks.get(tasks.iter().position(|task| task.0 == id).map_or(0, |index| index + 1));
+        let Some((id, job)) = next else { return "*-1\r\n".to_owned() };
+        format!("*1\r\n*2\r\n{}*1\r\n*2\r\n{}*2\r\n{}{}", bulk("hearsay:tasks"), bulk(id), bulk("job"), bulk(job))
+    }
+
+    /// Adds an entry that is some seconds old, and returns its ID.
+    fn add(&self, age: u64, key: &str, mut job: Value) -> String {
+        let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap() - Duration::from_secs(age);
+        let tasks = &mut self.0.lock().unwrap().tasks;
+        let id = format!("{}-{}", time.as_millis(), tasks.len());
+        job["key"] = key.into();
+        tasks.push((id.clone(), job.to_string()));
+        id
+    }
+
+    fn sent(&self, name: &str) -> Vec<Vec<String>> {
+        self.0.lock().unwrap().commands.iter().filter(|words| words[0] == name).cloned().collect()
+    }
+
+    async fn status(&self, key: &str, what: &str) -> Value {
+        let all = || self.sent("XADD").into_iter().map(|words| serde_json::from_str::<Value>(&words[7]).unwrap());
+        until(what, || all().find(|status| status["key"] == key && status["what"] == what)).await
+    }
+}
+
+#[tokio::test]
+async fn messages_are_answered_and_a_restart_reads_on() {
+    let (data, redis) = (tempfile::tempdir().unwrap(), Redis::default());
+    let options = redis.start().await;
+    let site = Site::new(data.path(), options.clone()).await;
+    let mut session = site.h1.session(0, &[]).await.unwrap();
+    redis.add(601, "old", job("h1"));
+    redis.add(0, "foreign", job("d1"));
+    redis.add(0, "k", job("h1"));
+    let order = session.order().await.number;
+    until("the queue", || redis.sent("ZADD").pop().filter(|words| words[1..] == ["hearsay:queue", "1", "1"])).await;
+    session.succeed(order, 0).await;
+    assert_eq!(redis.status("k", "job.ended").await["state"], "SUCCESSFUL");
+    assert!(redis.status("old", "refused").await["detail"].as_str().unwrap().contains("more than 10m ago"));
+    assert_eq!(redis.status("foreign", "refused").await["job"], Value::Null);
+
+    redis.add(0, "k", job("h1"));
+    let last = redis.add(0, "k", job("all"));
+    let repeated = redis.status("k", "repeated").await;
+    assert_eq!((&repeated["job"], &repeated["state"]), (&json!(1), &json!("SUCCESSFUL")));
+    assert!(redis.status("k", "refused").await["detail"].as_str().unwrap().contains("belongs to job 1"));
+    let written = format!("{:?}", [redis.sent("XADD"), redis.sent("HSET")]);
+    assert!(written.contains("hearsay:host:h1") && !written.contains(":d1") && !written.contains("host\\\":\\\"d1"));
+
+    let site = site.restart(data.path(), options, || redis.0.lock().unwrap().commands.clear()).await;
+    assert_eq!(until("a read", || redis.sent("XREAD").into_iter().next()).await.last(), Some(&last));
+    assert_eq!(site.jobs().await, 1);
+    site.server.end().await;
+}
+
+#[tokio::test]
+async fn a_message_waits_while_the_server_cannot_save() {
+    let (data, redis) = (tempfile::tempdir().unwrap(), Redis::default());
+    let site = Site::new(data.path(), redis.start().await).await;
+    let blocked = block_writes(data.path());
+    redis.add(0, "k", job("h1"));
+    assert_eq!(site.admin.send("POST", "/api/jobs", &[], &job("h1")).await.0, 503);
+    drop(blocked);
+    assert_eq!(redis.status("k", "job.submitted").await["job"], 1);
+    assert_eq!(site.jobs().await, 1);
+    site.server.end().await;
+}
