@@ -211,7 +211,7 @@ checks() {
     for check in "${wanted[@]}"; do
         [ -n "${texts[$check]:-}" ] || fail "there is no check $check, only: ${names[*]}"
     done
-    echo "ok ${#hosts[@]} hosts are enrolled and run commands ($SECONDS s)"
+    echo "ok the set-up ($SECONDS s)"
     for check in "${wanted[@]}"; do
         start=$SECONDS
         # shellcheck disable=SC2034 # The checks use it.

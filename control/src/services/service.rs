@@ -42,6 +42,8 @@ pub struct Service {
     pub last_version: u32,
     /// Number of the operation that last changed what other services see of it.
     pub revision: JobId,
+    /// Number of its first operation. Earlier ones belong to a removed service of the same name.
+    pub first_operation: JobId,
     /// Number of its latest operation.
     pub operation: JobId,
     /// True once all its members have been healthy.

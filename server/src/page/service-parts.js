@@ -37,7 +37,7 @@ export const Changes = {
 
 // A field for each setting. The server reads numbers from texts, and names the setting that it cannot read.
 export const SettingFields = {
-  props: { values: Object, defaults: Object },
+  props: { values: Object, defaults: Object, current: Object },
   setup: () => ({ clean }),
   template: `
     <div class="fields grid">
@@ -46,7 +46,9 @@ export const SettingFields = {
           <option>true</option><option>false</option>
         </select>
         <input v-else v-model="values[name]" :name="name" autocapitalize="off" autocomplete="off" spellcheck="false">
-        <small v-if="values[name] !== String(usual)">Default: {{ clean(String(usual)) || 'empty' }}</small>
+        <small v-if="current && values[name] !== String(current[name])" class="warning"
+          >In effect: {{ clean(String(current[name])) || 'empty' }}</small>
+        <small v-else-if="values[name] !== String(usual)">Default: {{ clean(String(usual)) || 'empty' }}</small>
       </label>
     </div>`,
 }

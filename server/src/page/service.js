@@ -70,23 +70,26 @@ export const Service = {
         throw error
       })
       stacks.value = (await get('api/stacks')).filter(stack => stack.name === found.stack)
-      operations.value = await get(`${path}/history?limit=${HISTORY}`)
+      const history = await get(`${path}/history?limit=${HISTORY}`)
       // What somebody is typing stays, unless the settings have changed below it.
       if (version.value?.version !== found.settings_version) {
         const { settings, stack_version: stack, env_file } = version.value = await get(`${path}/settings`)
         Object.assign(form, { settings: asTexts(settings), stack, env_file: env_file ?? '' })
       }
-      service.value = found
+      ;[service.value, operations.value] = [{ ...found, operation: history[0] }, history]
     }, concernsServices)
 
-    const request = requests([form, file], () => {
+    // Force is for one operation.
+    function onStart() {
+      form.force = false
       refresh()
       scrollTo(0, 0)
-    })
+    }
+    const request = requests([form, file], onStart)
     const order = (verb, url = `${path}/${verb}`, body = manner(form)) => request.act(async () => {
       if (QUESTIONS[verb] && !confirm(QUESTIONS[verb](props.name))) return
       await send('POST', url, body, { 'Idempotency-Key': newKey() })
-      refresh()
+      onStart()
     }).then(request.reveal)
     const cancel = () => order('cancel', `api/jobs/${service.value.operation.id}/cancel`, {})
     function set() {
@@ -164,7 +167,8 @@ export const Service = {
         <h2>Settings</h2>
         <form class="run" @submit.prevent="set">
           <fieldset :disabled="!mayAct">
-            <setting-fields :values="form.settings" :defaults="version.defaults"></setting-fields>
+            <setting-fields :values="form.settings" :defaults="version.defaults" :current="version.settings"
+              ></setting-fields>
             <div class="fields grid">
               <label v-if="stacks.some(it => it.version !== version.stack_version)">Version of the stack
                 <select v-model="form.stack" name="stack">

@@ -117,7 +117,7 @@ fn yarn_finds_the_namenode_of_its_hdfs() {
     let service = json!({
         "cluster": "c", "name": "fs", "wanted": "running", "members": draft.members, "uses": {}, "last_version": 1,
         "deployment": draft.deployment(digest(b""), BTreeMap::new()), "revision": 1, "operation": 1,
-        "established": true,
+        "first_operation": 1, "established": true,
     });
     let (_, yarn) = builtin("yarn", &[serde_json::from_value(service).unwrap()]);
     has(&yarn, 2, "core-site.xml", &[&default]);

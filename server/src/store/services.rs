@@ -81,10 +81,11 @@ impl Store {
     }
 
     /// Returns the operations of a service with a lower number than `after`, the newest first.
-    pub(crate) fn operations(&self, key: (&str, &str), after: Option<u64>, limit: u64) -> Result<Vec<Operation>> {
-        let sql = "SELECT content FROM service_operation WHERE cluster = ?1 AND name = ?2 AND id < ?3
+    pub(crate) fn operations(&self, service: &Service, after: Option<u64>, limit: u64) -> Result<Vec<Operation>> {
+        let sql = "SELECT content FROM service_operation WHERE cluster = ?1 AND name = ?2 AND id < ?3 AND id >= ?5
                    ORDER BY id DESC LIMIT ?4";
-        self.all(sql, params![key.0, key.1, after.map_or(i64::MAX, word), word(limit)], |row| from_json(row, 0))
+        let (after, first) = (after.map_or(i64::MAX, word), word(service.first_operation));
+        self.all(sql, params![service.cluster, service.name, after, word(limit), first], |row| from_json(row, 0))
     }
 
     pub(super) fn open_operations(&self) -> Result<Vec<Operation>> {

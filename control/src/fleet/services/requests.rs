@@ -78,6 +78,7 @@ impl Fleet {
             deployment: operation.target.clone(),
             last_version: 0,
             revision: operation.id,
+            first_operation: operation.id,
             operation: operation.id,
             established: false,
         };

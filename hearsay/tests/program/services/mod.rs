@@ -130,6 +130,7 @@ fn a_service_from_its_addition_to_its_removal() {
     cluster.ends(&["rm", "q"], 0, "remove q SUCCESSFUL");
     assert_eq!(fs::read_dir(cluster.path("demo/h1/services/q/node")).unwrap().count(), 1);
     cluster.ends(&add, 0, "add q SUCCESSFUL");
+    assert_eq!(cluster.0.print(&["service", "history", "q", "--json"]).lines().count(), 1);
     assert_eq!(
         (cluster.read("formats").lines().count(), cluster.read("demo/h1/services/q/node/storage/data")),
         (3, "data".into())

@@ -244,8 +244,8 @@ pub(super) async fn history(
     name: Name,
     Parameters(page): Parameters<Page>,
 ) -> Result<Json<Vec<OperationView>>, Problem> {
-    Rows::read(&app, &account).await?.find(&name)?;
-    let read = move |store: &Store| store.operations((&name.0, &name.1), page.after, limit(page.limit));
+    let service = Rows::read(&app, &account).await?.find(&name)?.clone();
+    let read = move |store: &Store| store.operations(&service, page.after, limit(page.limit));
     Ok(Json(app.read_in(Lane::List, read).await?.into_iter().map(OperationView::from).collect()))
 }
 

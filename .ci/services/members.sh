@@ -1,0 +1,61 @@
+# shellcheck shell=bash
+# The checks of ZooKeeper and Redis that stacks.sh and systemd.sh share, on the hosts h1, h2 and h3.
+# shellcheck source=.ci/updates/library.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../updates/library.sh"
+
+# Prints something of a service's status: status SERVICE FILTER
+status() { { hearsay service status "$1" --json 2>/dev/null || true; } | jq -r "$2"; }
+details() { status "$1" '[.members[] | "\(.state) \(.detail)"] | sort | join(", ")'; }
+quorum='healthy follower, healthy follower, healthy leader'
+
+# Runs an operation that must end in a state: operate STATE ARGUMENT...
+operate() {
+    hearsay service "${@:2}" --ready 3m >operation.log 2>&1 || [ "$1" != SUCCESSFUL ] || fail "${*:2}"
+    grep -q "^[a-z]* [a-z]* $1 (job" operation.log || fail "${*:2} did not end as $1"
+}
+
+# Starts a client that writes until `stop_writing`: start_writing zookeeper|redis ADDRESS:PORT...
+start_writing() {
+    [ -d python ] || { mkdir python && (cd python && unpack python3-kazoo python3-six); }
+    rm -f stop
+    PYTHONPATH=python/usr/lib/python3/dist-packages "${inside[@]}" python3 "$repository/.ci/services/writer.py" \
+        --until stop "$@" >writer.log 2>&1 &
+    writer=$!
+    await writing head -n 1 writer.log
+}
+
+stop_writing() {
+    touch stop
+    wait "$writer" || fail 'the client has lost writes'
+    tail -n 1 writer.log
+}
+
+# The service zk exists, and its first member has the client port 12181.
+zookeeper_under_load() {
+    local servers
+    is "$quorum" details zk
+    mapfile -t servers < <(status zk '.members | group_by(.address)[] | to_entries[]
+        | "\(.value.address):\(12181 + .key)"')
+    start_writing zookeeper "${servers[@]}"
+    operate SUCCESSFUL set zk tick_time=1000 --soak 2s
+    operate ROLLED_BACK set zk heap=wrong
+    # ZooKeeper starts with this one, but cannot join its quorum.
+    hearsay service set zk election_port=4888 --ready 15s >operation.log 2>&1 && fail 'a bad setting was accepted'
+    await ROLLED_BACK status zk .operation.state
+    stop_writing
+    await "$quorum" details zk
+    is '2 2 2 2' status zk '[.settings_version, .members[].settings_version] | join(" ")'
+}
+
+# The service cache exists, with the port 16379 for its primary.
+redis_under_load() {
+    local roles='healthy primary of 2, healthy replica, healthy replica' servers
+    await "$roles" details cache
+    mapfile -t servers < <(status cache '.members | group_by(.address)[] | to_entries[]
+        | "\(.value.address):\(16379 + .key)"')
+    start_writing redis "${servers[@]}"
+    operate SUCCESSFUL set cache maxmemory=100mb --soak 1s
+    operate ROLLED_BACK set cache maxmemory_policy=wrong
+    stop_writing
+    await "$roles" details cache
+}

@@ -1,0 +1,67 @@
+#!/usr/bin/env bash
+# Checks services in a demo, with Debian's ZooKeeper and Redis: stacks.sh PROGRAM [CHECK...]
+# shellcheck source=.ci/services/members.sh
+. "$(dirname "${BASH_SOURCE[0]}")/members.sh"
+
+remove_hosts() { [ ! -e demo ] || hearsay demo down; }
+after_check() { remove_hosts; }
+
+# Runs the commands below a heading, from the top of the repository: guide FILE TITLE
+guide() {
+    awk -v title="## $2" '/^## /{ours = $0 == title} /^```/{code = !code && /sh/; next} ours && code' \
+        "$repository/docs/control/$1" | sed -E 's/^(.*[^ ]) +# exits 1.*/if \1; then exit 1; fi/' >guide.sh
+    [ -s guide.sh ] || fail "$1 has no commands under \"$2\""
+    (cd "$repository" && PATH=$work:$PATH "${inside[@]}" bash -e "$work/guide.sh") >guide.log 2>&1 || fail "$1"
+}
+
+check_guides() {
+    guide services.md 'Three ZooKeepers'
+    is '2 1' echo "$(grep -c '^h. .* healthy  1 .*follower$' guide.log) $(grep -c '^h. .* healthy  1 .*leader$' guide.log)"
+    guide stacks.md 'Write one'
+    grep -qx 'Welcome from h3' guide.log || fail 'the example does not greet'
+}
+
+check_zookeeper() {
+    quietly hearsay demo up 3
+    operate SUCCESSFUL add zk --stack zookeeper --on all --set client_port=12181 --set heap=64m
+    zookeeper_under_load
+    operate SUCCESSFUL set zk client_port=13181 --soak 1s
+
+    # With one member down, the other two must stay.
+    kill -9 "$(pgrep -f "^java .*$work/demo/h3/")" "$(cat demo/h3/lock)"
+    await unknown status zk '.members[2].state'
+    hearsay service restart zk --skip-absent --ready 20s >operation.log 2>&1 && fail 'the quorum was given up'
+    grep -q 'not safe to stop: a quorum needs 2 servers' operation.log || fail 'the reason is not the quorum'
+    quietly hearsay demo up 3
+    operate SUCCESSFUL start zk
+    await "$quorum" details zk
+}
+
+check_redis() {
+    quietly hearsay demo up 3
+    if ! command -v redis-server >/dev/null; then
+        operate FAILED add cache --stack redis --role primary=h1
+        grep -q 'the package redis-server is missing, and a demo installs nothing' operation.log || fail 'no hint'
+        operate SUCCESSFUL rm cache
+    fi
+    # The package redis-server would start a daemon, and is only a link to a program of redis-tools.
+    need redis-cli redis-tools
+    mkdir -p redis && ln -sf "$(command -v redis-check-rdb)" redis/redis-server
+    export REDIS_PASSWORD="it's \"#1\" \\ \$x"
+    printf 'PATH=%s\nREDIS_PASSWORD=%s\n' "$work/redis:$PATH" "$REDIS_PASSWORD" >secrets
+    operate SUCCESSFUL add cache --stack redis --on h1,h2 --set port=16379 --env-file "$work/secrets"
+    operate SUCCESSFUL grow cache --role replica=h3
+    redis_under_load
+    hearsay demo down
+    is '' "${inside[@]}" ss -Htln
+}
+
+need jq jq
+need curl curl
+need java default-jre-headless
+[ -e /usr/share/java/zookeeper.jar ] || need zookeeper zookeeper
+isolate
+cp "$original" "$program"
+checks guides 'the commands of services.md and stacks.md' \
+    zookeeper 'a client loses no write during changes and rollbacks, and the quorum stays' \
+    redis 'a primary and its replicas, with a password, lose no write'

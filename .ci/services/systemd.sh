@@ -1,0 +1,66 @@
+#!/usr/bin/env bash
+# Checks ZooKeeper and Redis on three containers with systemd, which install them with apt: systemd.sh PROGRAM [CHECK...]
+# shellcheck source=.ci/services/members.sh
+. "$(dirname "${BASH_SOURCE[0]}")/members.sh"
+# shellcheck source=.ci/updates/containers.sh
+. "$repository/.ci/updates/containers.sh"
+
+# Fills the current folder with the packages that a new host lacks.
+download() {
+    mkdir partial
+    tar -xOf "$cache/$kind/root.tar" var/lib/dpkg/status >"$work/status"
+    quietly apt-get update || true
+    quietly apt-get -o "Dir::State::status=$work/status" -o "Dir::Cache::archives=$PWD" -o Debug::NoLocking=1 \
+        install -y --download-only --no-install-recommends zookeeper default-jre-headless redis-server
+    apt-ftparchive packages . >Packages
+}
+
+user_of() { on "$1" "ps -o user:20= -p \$(systemctl show -P MainPID hearsay-service-$2)"; }
+
+check_zookeeper() {
+    operate SUCCESSFUL add zk --stack zookeeper --on all --set client_port=12181 --set heap=64m
+    everywhere zookeeper user_of zk-server
+    zookeeper_under_load
+
+    run h1 'systemctl kill --signal KILL hearsay-service-zk-server'
+    await 1 on h1 'systemctl show -P NRestarts hearsay-service-zk-server'
+    await "$quorum" details zk
+    docker restart "$name-h2" >/dev/null
+    await zookeeper user_of h2 zk-server
+    all_connected
+    await "$quorum" details zk
+
+    operate SUCCESSFUL stop zk
+    docker restart "$name-h2" >/dev/null
+    await running on h2 'systemctl is-system-running'
+    all_connected
+    everywhere '' on 'pgrep java'
+    operate SUCCESSFUL start zk
+    operate SUCCESSFUL rm zk
+    everywhere storage on 'pgrep java; ls /var/lib/hearsay/agent/services/zk/server /etc/systemd/system | grep -E "^storage|zk"'
+}
+
+check_redis() {
+    operate FAILED add cache --stack redis --on all --set port=16379
+    grep -q 'needs a password' operation.log || fail 'Redis would be open to the network'
+    export REDIS_PASSWORD="it's \"#1\" \\ \$x %h"
+    echo "REDIS_PASSWORD=$REDIS_PASSWORD" >secrets
+    quietly hearsay put secrets /etc/hearsay/cache.env --on all --mode 600
+    operate SUCCESSFUL add cache --stack redis --on all --set port=16379 --env-file /etc/hearsay/cache.env
+    is redis user_of h1 cache-primary
+    everywhere 1 on 'pgrep -c redis'
+    redis_under_load
+    operate SUCCESSFUL rm cache
+}
+
+kind=services
+need apt-ftparchive apt-utils
+start procps
+cached services-packages download
+cp -a "$cache/services-packages/." public
+mkdir -p files/etc/apt
+echo "deb [trusted=yes] $url ./" >files/etc/apt/sources.list
+each enrol
+all_connected
+checks zookeeper 'a client loses no write; members run as their user, and return after a crash and a reboot' \
+    redis 'a primary and its replicas, with a password from a file, lose no write'

@@ -1,0 +1,1 @@
+../updates/webdriver.py
