@@ -79,7 +79,6 @@ pub(crate) enum Command {
     #[command(flatten)]
     Admin(admin::Command),
     /// Ask the server's language model. It may propose a job, and never starts one.
-    #[command(hide = true)]
     Ask(ask::Arguments),
     /// Print a new line for a file of keys.
     Keygen(keygen::Arguments),
