@@ -24,7 +24,8 @@ def model(stack: contextlib.ExitStack) -> int:
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             self.rfile.read(int(self.headers["content-length"]))
-            advice = {"answer": ANSWER, "job": {"on": "h2", "command": ["echo", "sockets"]}}
+            stage = {"on": "h2", "exec": {"command": ["echo", "sockets"]}}
+            advice = {"answer": ANSWER, "job": {"name": "look", "stage": [stage]}}
             body = json.dumps({"choices": [{"finish_reason": "stop", "message": {"content": json.dumps(advice)}}]})
             self.send_response(200)
             self.send_header("content-length", str(len(body)))

@@ -37,7 +37,7 @@ check_zookeeper() {
     everywhere '' on 'pgrep java'
     operate SUCCESSFUL start zk
     operate SUCCESSFUL rm zk
-    everywhere storage on 'pgrep java; ls /var/lib/hearsay/agent/services/zk/server /etc/systemd/system | grep -E "^storage|zk"'
+    everywhere storage on 'pgrep java; ls /var/lib/hearsay/agent/services/zk/server; ls /etc/systemd/system | grep zk'
 }
 
 check_redis() {

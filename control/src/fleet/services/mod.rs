@@ -104,6 +104,8 @@ impl Services {
         let before = open.row.clone();
         change(&mut open.row);
         if open.row != before {
+            // A stage changes the row once for each of its hosts, and the row grows with them.
+            self.changes.retain(|waiting| !matches!(waiting, ServiceChange::Operation(row) if row.id == id));
             self.changes.push_back(ServiceChange::Operation(Box::new(open.row.clone())));
         }
     }
