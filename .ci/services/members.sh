@@ -8,6 +8,9 @@ status() { { hearsay service status "$1" --json 2>/dev/null || true; } | jq -r "
 details() { status "$1" '[.members[] | "\(.state) \(.detail)"] | sort | join(", ")'; }
 quorum='healthy follower, healthy follower, healthy leader'
 
+# Prints ADDRESS:PORT of each member, in their order: endpoints SERVICE FIRST_PORT
+endpoints() { status "$1" '.members[].address' | awk -v port="$2" '{ print $0 ":" port + seen[$0]++ }'; }
+
 # Runs an operation that must end in a state: operate STATE ARGUMENT...
 operate() {
     hearsay service "${@:2}" --ready 3m >operation.log 2>&1 || [ "$1" != SUCCESSFUL ] || fail "${*:2}"
@@ -34,8 +37,7 @@ stop_writing() {
 zookeeper_under_load() {
     local servers
     is "$quorum" details zk
-    mapfile -t servers < <(status zk '.members | group_by(.address)[] | to_entries[]
-        | "\(.value.address):\(12181 + .key)"')
+    mapfile -t servers < <(endpoints zk 12181)
     start_writing zookeeper "${servers[@]}"
     operate SUCCESSFUL set zk tick_time=1000 --soak 2s
     operate ROLLED_BACK set zk heap=wrong
@@ -51,8 +53,7 @@ zookeeper_under_load() {
 redis_under_load() {
     local roles='healthy primary of 2, healthy replica, healthy replica' servers
     await "$roles" details cache
-    mapfile -t servers < <(status cache '.members | group_by(.address)[] | to_entries[]
-        | "\(.value.address):\(16379 + .key)"')
+    mapfile -t servers < <(endpoints cache 16379)
     start_writing redis "${servers[@]}"
     operate SUCCESSFUL set cache maxmemory=100mb --soak 1s
     operate ROLLED_BACK set cache maxmemory_policy=wrong
