@@ -12,6 +12,8 @@ next_job() { echo $(($(hearsay job ls --json | jq -s 'map(.id) | max') + 1)); }
 output_of_h1() { read_topic logs | jq -r 'select(.host == "h1") | .data | @base64d'; }
 has_logs() { [ "$(output_of_h1 | grep "^$1" | sort -u | wc -l)" = "$2" ]; }
 
+was_sent_twice() { [ "$(read_topic tasks | grep -c "$1")" = 2 ]; }
+
 check_guide() {
     local out
     out=$(guide kafka 1 -e "s/127.0.0.1:9092/$brokers/")
@@ -23,16 +25,17 @@ check_guide() {
     ! status '.what == "refused"' || fail 'a message from before the first start was answered'
 }
 
+# check_messages CODEC...
 check_messages() {
     local codec number=0
-    for codec in gzip snappy lz4 zstd; do
+    for codec in "$@"; do
         # librdkafka compresses only a batch that gets shorter.
         for _ in 1 2 3; do counting_job "z$((++number))" >>"$work/$codec"; done
         send -z "$codec" -X linger.ms=200 -p 0 -d msg -l "$work/$codec" 2>"$work/sent"
-        grep -q "Produce MessageSet.*$codec" "$work/sent" || echo "kcat has not compressed with $codec"
+        grep -q "Produce MessageSet.*$codec" "$work/sent" || fail "kcat has not compressed with $codec"
         rm "$work/$codec"
     done
-    ran_once z 12
+    ran_once z "$number"
     send <<<'{"stage":'
     head -c 1100000 /dev/zero | tr '\0' x | send -z gzip -X message.max.bytes=2000000
     send <<<'{"stage":[{"on":"h1","file":{"from":"/etc/hostname","to":"/tmp/never"}}]}'
@@ -55,6 +58,9 @@ check_via() {
     out=$(via exec --on h3 --detach -- cat "$work/bytes")
     eventually status ".job == ${out#job } and .what == \"job.ended\""
     via job log "${out#job }" --host h3 --follow | cmp - "$work/bytes"
+
+    out=$( (via exec --on h1 --shell 'while date; do sleep 0.1; done' | head -n 1) 2>&1) || true
+    contains "$out" CANCELED
 
     start interrupted env HEARSAY_VIA="kafka://$brokers" hearsay exec --on h1 --key long --shell 'echo begun; sleep 600'
     eventually grep -q begun "$work/interrupted.log"
@@ -92,9 +98,12 @@ check_no_server() {
     out=$(via exec --on h1 --key late --shell "echo late1 >>$work/login/ran" 2>&1) || code=$?
     [ "$code" = 3 ] || fail "exit code $code: $out"
     contains "$out" "may still start: with --key 'late'"
-    quietly hearsay demo up 3 -- --kafka "kafka://$brokers" --kafka-account admin --inbox-max-age 20s
-    refused 'more than 20s ago'
-    contains "$(via exec --on h1 --key late --shell "echo late1 >>$work/login/ran")" SUCCESSFUL
+    # The repetition must not take the refusal of the first message for its own.
+    start repeated via exec --on h1 --key late --shell "echo late1 >>$work/login/ran"
+    eventually was_sent_twice late1
+    quietly hearsay demo up 3 -- --kafka "kafka://$brokers" --kafka-account admin --inbox-max-age 29s
+    wait "$pid" || fail 'the repetition has failed'
+    refused 'more than 29s ago'
     ran_once late 1
 }
 
@@ -129,12 +138,32 @@ check_lost_position() {
 }
 
 start_tansu() {
-    start tansu env -C "$work" tansu broker --listener-url "tcp://$brokers" --advertised-listener-url "tcp://$brokers" \
-        --storage-engine sqlite://tansu.db
+    start tansu env -C "$work" tansu broker --listener-url "tcp://$brokers" --storage-engine sqlite://tansu.db \
+        --advertised-listener-url "tcp://${advertised:-$brokers}" "$@"
     broker=$pid
     eventually listens "${brokers#*:}"
 }
 kill_tansu() { stop "$broker"; }
+
+# tansu has no TLS of its own, so socat is in front of it.
+check_login() {
+    local port url
+    port=$(free_port)
+    url="kafkas://ci:se@cret@127.0.0.1:$port?ca=$work/ca.pem&prefix=ops.&sasl=scram-sha"
+    quietly tansu user create --broker "tcp://$brokers" --mechanism scram512 ci se@cret
+    quietly tansu user create --broker "tcp://$brokers" --mechanism scram256 ci se@cret
+    kill_tansu
+    advertised=127.0.0.1:$port start_tansu --authentication
+    make_certificates
+    start socat socat "OPENSSL-LISTEN:$port,bind=127.0.0.1,fork,verify=0,cert=$work/server.pem,key=$work/server.key" \
+        "TCP:$brokers"
+    quietly hearsay demo up 3 -- --kafka "$url-512" --kafka-account admin
+    eventually grep -q "connected to Kafka.*:$port" "$work/login/demo/server.log"
+    contains "$(via exec --via "$url-256" --on h1 -- echo encrypted)" 'h1  encrypted'
+    contains "$(via job log 1 --via "${url/cret/wrong}-256" 2>&1)" 'Sasl'
+    contains "$(via job log 1 --via "${url/ca=*pem/}-256" 2>&1)" UnknownIssuer
+    ! grep cret "$work/login/demo/server.log" || fail 'the log has the password'
+}
 
 run() {
     echo "$1 (${SECONDS}s)"
@@ -147,7 +176,7 @@ step "librdkafka's mock cluster"
 start_mock
 counting_job early | send
 run guide
-run messages
+run messages gzip snappy lz4 zstd
 run via
 run crashes freeze_mock thaw_mock
 run no_server
@@ -157,11 +186,19 @@ stop "$broker"
 rm "$work/login/ran"
 
 step tansu
+command -v micromamba >/dev/null || { skip 'tansu needs micromamba, for a newer librdkafka'; exit; }
+# librdkafka 2.0 cannot read tansu's list of API versions.
+[ -d "$tools/librdkafka" ] || quietly micromamba create -y -p "$tools/librdkafka" -c conda-forge librdkafka
+printf '#!/bin/sh\nLD_LIBRARY_PATH="%s" exec "%s" "$@"\n' "$tools/librdkafka/lib" "$(command -v kcat)" >"$work/kcat"
+install "$work/kcat" "$work/bin/kcat"
+hash -r
 command -v tansu >/dev/null || quietly cargo install --locked --debug --root "$tools" --target-dir "$work/install" \
     tansu@0.6.0 --features libsql --config profile.dev.debug=false --config 'profile.dev.package."*".opt-level=0'
 brokers=127.0.0.1:$(free_port)
 start_tansu
 run guide
-run messages
+# It cannot serve snappy.
+run messages gzip lz4 zstd
 run via
 run crashes kill_tansu start_tansu
+if apt_install socat socat; then run login; else skip 'TLS for Kafka needs socat'; fi

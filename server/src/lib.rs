@@ -152,6 +152,8 @@ impl Server {
         let Config { data, database, http, listen, certificate: files, join, keyring } = config;
         let advertised = options.advertise.as_deref().map(Advertised::parse).transpose()?;
         let sources = Sources::new(&options)?;
+        #[cfg(feature = "advice")]
+        let adviser = options.llm.as_ref().map(integrations::advice::Adviser::new).transpose()?;
         let folder = fs::DirBuilder::new().recursive(true).mode(0o700).create(&data);
         folder.map_err(|error| Error(format!("cannot make the folder {}: {error}", data.display())))?;
         let lock = lock(&data)?;
@@ -182,7 +184,7 @@ impl Server {
             certificate: identity.certificate.der.to_vec(),
             failures: Mutex::new(HashMap::new()),
             #[cfg(feature = "advice")]
-            adviser: options.llm.as_ref().map(integrations::advice::Adviser::new).transpose()?,
+            adviser,
         });
         let sessions = Sessions::new(driver.clone(), keyring);
         let sessions = sessions.serve(agents_listener, &identity.pem, Transfers::new(Arc::clone(&app)))?;

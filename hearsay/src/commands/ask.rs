@@ -14,7 +14,7 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The question. The model also gets unhealthy hosts and components, and recent events.
+    /// The question. The model also gets unhealthy hosts, services and components, and recent events.
     #[arg(required = true)]
     question: Vec<String>,
     /// Also send this job, and the ends of its output.

@@ -76,7 +76,7 @@ fn no_token() -> Problem {
 
 impl Account {
     /// Refuses an account that does not have a role in a cluster.
-    pub(super) fn need(&self, role: Role, cluster: &str) -> Result<(), Problem> {
+    pub(crate) fn need(&self, role: Role, cluster: &str) -> Result<(), Problem> {
         if self.roles.have(role, cluster) {
             return Ok(());
         }

@@ -38,11 +38,14 @@ pub struct Status {
     pub state: Option<State>,
     /// Explanation for people. May be empty.
     pub detail: String,
+    /// Only for `refused` and `repeated`: the position of the message that this answers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
 }
 
 impl Status {
     fn new(Outgoing { event, key, state, answer }: Outgoing) -> Self {
-        let detail = answer.unwrap_or(event.detail);
+        let (message, detail) = answer.map_or((None, event.detail), |(message, detail)| (Some(message), detail));
         let (what, state, detail) = match event.what.as_str() {
             REFUSED => ("refused", None, detail),
             REPEATED => ("repeated", state, detail),
@@ -57,7 +60,7 @@ impl Status {
             }
             what => (what, None, detail),
         };
-        Self { event: event.id, key, job: event.job, what: what.to_owned(), host: event.host, state, detail }
+        Self { event: event.id, key, job: event.job, what: what.to_owned(), host: event.host, state, detail, message }
     }
 }
 

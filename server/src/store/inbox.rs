@@ -54,8 +54,8 @@ pub(crate) struct Outgoing {
     pub(crate) key: Option<String>,
     /// The present state of its job.
     pub(crate) state: Option<State>,
-    /// The text of an [`Answer`].
-    pub(crate) answer: Option<String>,
+    /// The message and the text of an [`Answer`].
+    pub(crate) answer: Option<(String, String)>,
 }
 
 pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
@@ -107,16 +107,18 @@ impl Store {
         let answer = |column| format!("(SELECT {column} FROM inbox_answer WHERE event_id = event.id)");
         let sql = format!(
             "SELECT {EVENT}, coalesce({}, (SELECT request_key FROM job WHERE id = event.job_id AND author = ?2)),
-               (SELECT state FROM job WHERE id = event.job_id), {}
+               (SELECT state FROM job WHERE id = event.job_id), {}, {}
              FROM event WHERE id > ?3 AND id <= ?4 AND coalesce({} = ?1, {}) ORDER BY id",
             answer("request_key"),
+            answer("message"),
             answer("inbox_answer.detail"),
             answer("source"),
             sees_event("?2"),
         );
         let events = self.all(&sql, params![source, account, word(after), word(last)], |row| {
             let state = row.get::<Option<String>>(8)?.map(|_| from_name(row, 8)).transpose()?;
-            Ok(Outgoing { event: rows::event(row)?, key: row.get(7)?, state, answer: row.get(9)? })
+            let answer = row.get::<Option<String>>(9)?.zip(row.get(10)?);
+            Ok(Outgoing { event: rows::event(row)?, key: row.get(7)?, state, answer })
         })?;
         Ok((events, last))
     }

@@ -117,7 +117,9 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     let last = redis.add(0, "k", job("all"));
     let repeated = redis.status("k", "repeated").await;
     assert_eq!((&repeated["job"], &repeated["state"]), (&json!(1), &json!("SUCCESSFUL")));
-    assert!(redis.status("k", "refused").await["detail"].as_str().unwrap().contains("belongs to job 1"));
+    let refused = redis.status("k", "refused").await;
+    assert!(refused["detail"].as_str().unwrap().contains("belongs to job 1"));
+    assert_eq!(refused["message"], format!("redis-{last}"));
     let written = format!("{:?}", [redis.sent("XADD"), redis.sent("HSET")]);
     assert!(written.contains("hearsay:host:h1") && !written.contains(":d1") && !written.contains("host\\\":\\\"d1"));
 

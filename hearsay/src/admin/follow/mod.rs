@@ -172,8 +172,7 @@ async fn finish_unseen(client: &Client, job: &Job, is_own: bool) -> Result<Progr
     if let Ok(progress) = timeout(CLOSED_GRACE, &mut end).await {
         return progress;
     }
-    let is_plain = |action| matches!(action, &Action::Exec(_)) && Step::from_action(action).is_none();
-    let is_command = matches!(&job.stages[..], [it] if it.parallel == 0 && is_plain(&it.action));
+    let is_command = matches!(&job.stages[..], [it] if it.parallel == 0 && is_plain_command(&it.action));
     if is_own && is_command {
         output::complain(format_args!("standard output was closed: cancelling job {}", job.id));
         cancel(client, job.id).await?;
@@ -181,6 +180,10 @@ async fn finish_unseen(client: &Client, job: &Job, is_own: bool) -> Result<Progr
         output::complain(format_args!("standard output was closed: waiting for job {}, which continues", job.id));
     }
     end.await
+}
+
+fn is_plain_command(action: &Action) -> bool {
+    matches!(action, Action::Exec(_)) && Step::from_action(action).is_none()
 }
 
 /// Prints the output that a job has, in groups.

@@ -81,3 +81,16 @@ fn a_proposed_job_is_saved_and_starts_only_when_it_is_submitted() {
     assert_eq!(demo.run(&["ask", "why?", "--save", &file]).code, Some(2));
     assert_eq!(demo.print(&["job", "submit", &file]), "h1  advised\njob 1 SUCCESSFUL: 1 of 1 hosts succeeded\n");
 }
+
+#[test]
+fn the_model_is_told_why_a_service_is_down() {
+    let demo = up(Place::new(0), &["--llm", "http://127.0.0.1:1/v1", "--llm-model", "m"]);
+    fs::create_dir_all(demo.0.path("stack/node")).unwrap();
+    demo.0.write("stack/stack.toml", "name = 'broken'\nversion = '1'\n[[role]]\nname = 'node'\n");
+    demo.0.write("stack/node/run.sh", "exit 3\n");
+    demo.0.write("stack/node/check.sh", "false\n");
+    demo.print(&["stack", "add", demo.0.path("stack").to_str().unwrap()]);
+    assert_eq!(demo.run(&["service", "add", "zk", "--stack", "broken", "--on", "h1", "--ready", "1s"]).code, Some(1));
+    let told = demo.print(&["ask", "why is zk down?", "--dry-run"]);
+    assert!(told.contains("0 of 1 members healthy\n- zk, node on h1: "), "{told}");
+}

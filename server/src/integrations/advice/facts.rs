@@ -13,6 +13,7 @@ use control::model::component::Health;
 use control::model::host::Host;
 use control::model::job::{JobId, State, Task};
 use control::model::step::Step;
+use control::services::{self, Member, Report, Service, Wanted};
 use gossip_node::http::Problem;
 use tokio::task::spawn_blocking;
 
@@ -36,8 +37,11 @@ pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>
         None => Vec::new(),
     };
     let (name, filter) = (account.name.clone(), EventFilter { kinds: Some(Kinds::All), ..EventFilter::default() });
-    let read = move |store: &Store| Ok((store.hosts()?, store.components()?, store.events(&filter, EVENTS, &name)?));
-    let (mut hosts, mut components, events) = app.read_in(Lane::List, read).await?;
+    let read = move |store: &Store| {
+        Ok((store.hosts()?, store.components()?, store.services()?, store.events(&filter, EVENTS, &name)?))
+    };
+    let (mut hosts, mut components, mut services, events) = app.read_in(Lane::List, read).await?;
+    services.retain(|service| account.need(Role::Viewer, &service.cluster).is_ok());
     hosts.retain(|host| account.sees(host));
     let names: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
     app.mark_absent(&mut components);
@@ -45,6 +49,7 @@ pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>
     sections.extend([
         Section::new("Hosts with problems", absent(app, &hosts)),
         Section::new("Components that are not healthy", components.iter().map(component).collect()),
+        Section::new("Services", members(app, &services, &hosts)),
         Section::new(&format!("Events before {}, the newest first", wall()), events.iter().rev().map(event).collect()),
         Section::new(
             "All hosts",
@@ -64,6 +69,29 @@ fn absent(app: &App, hosts: &[Host]) -> Vec<String> {
         (false, _) => Some(format!("{name}: not connected, last seen {seen_at}")),
     };
     hosts.iter().filter_map(describe).collect()
+}
+
+/// Describes each service in a line, and each of its members that is not healthy. Those with problems come first.
+fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
+    let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let describe = |service: &Service| {
+        let Service { name, cluster, members, .. } = service;
+        let problems = members.iter().filter_map(|Member { host, role, .. }| {
+            let row = hosts.iter().find(|row| row.name == *host && row.cluster == *cluster);
+            let Report { state, detail, .. } = Report::of(row, connected.contains(host), name, role);
+            (state != services::State::Healthy).then(|| format!("{name}, {role} on {host}: {} {detail}", state.name()))
+        });
+        let mut lines: Vec<String> = problems.collect();
+        let (stack, count) = (&service.version().recipe.stack.manifest.name, members.len());
+        let wanted = if service.wanted == Wanted::Running { "should run" } else { "was stopped on purpose" };
+        let healthy = count - lines.len();
+        lines
+            .insert(0, format!("{name} ({stack}) in cluster {cluster} {wanted}: {healthy} of {count} members healthy"));
+        lines
+    };
+    let mut described: Vec<_> = services.iter().map(|it| (it.wanted == Wanted::Running, describe(it))).collect();
+    described.sort_by_key(|(should_run, lines)| !should_run || lines.len() == 1);
+    described.into_iter().flat_map(|(_, lines)| lines).collect()
 }
 
 fn component(HostComponent { host, component, .. }: &HostComponent) -> String {

@@ -5,7 +5,8 @@ use std::fmt;
 use futures_util::future::try_join_all;
 use serde_json::Value;
 
-use super::cluster::{Cluster, FETCH_BYTES, Fetched, Partition, Topic};
+use super::cluster::{Cluster, Fetched, Partition, Topic};
+use super::tasks::id_without_time;
 use super::{Log, Status};
 use crate::Error;
 use crate::integrations::retry::Trouble;
@@ -48,6 +49,18 @@ pub enum Received {
     Log(Log),
 }
 
+/// A message that the brokers have.
+#[derive(Debug, Clone)]
+pub struct Sent(String);
+
+impl Sent {
+    /// Returns whether a status refuses this very message, or calls it repeated. Others may have the same key.
+    #[must_use]
+    pub fn is_answered_by(&self, status: &Status) -> bool {
+        status.message.as_ref().is_some_and(|id| id.starts_with(&self.0))
+    }
+}
+
 impl From<Trouble> for Error {
     fn from(trouble: Trouble) -> Self {
         Self(trouble.0)
@@ -82,12 +95,15 @@ impl Client {
     ///
     /// # Errors
     /// No broker responds, or it refuses the message. The message may have arrived nevertheless.
-    pub async fn send(&mut self, message: &Value) -> Result<(), Error> {
+    pub async fn send(&mut self, message: &Value) -> Result<Sent, Error> {
         let link = self.link().await?;
-        let partition = if message.get("cancel").is_some() { &link.commands } else { &link.tasks };
-        partition.write(&[(None, message)]).await?;
+        let (topic, partition) = match message.get("cancel") {
+            Some(_) => (Topic::Commands, &link.commands),
+            None => (Topic::Tasks, &link.tasks),
+        };
+        let offset = partition.write(&[(None, message)]).await?;
         self.link = Some(link);
-        Ok(())
+        Ok(Sent(id_without_time(&self.cluster.name(topic), 0, offset)))
     }
 
     /// Returns the next messages, or none after a moment. It leaves out those of other programs. Nothing is lost if it
@@ -142,12 +158,8 @@ impl Client {
 }
 
 async fn read(partition: &Partition, topic: Topic, next: &mut i64) -> Result<Vec<Received>, Trouble> {
-    let mut fetched = partition.fetch(*next, FETCH_BYTES, WAIT).await?;
-    if matches!(fetched, Fetched::Unreadable(_)) {
-        fetched = partition.fetch(*next, 1, WAIT).await?;
-    }
     let entries;
-    (*next, entries) = match fetched {
+    (*next, entries) = match partition.fetch(*next, WAIT).await? {
         Fetched::Entries(entries, _) => (entries.last().map_or(*next, |last| last.offset + 1), entries),
         Fetched::OutOfRange => (partition.oldest().await?, Vec::new()),
         Fetched::Unreadable(_) => (*next + 1, Vec::new()),

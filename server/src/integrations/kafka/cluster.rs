@@ -25,8 +25,11 @@ use crate::integrations::tls;
 const CALL_MAX: Duration = Duration::from_secs(15);
 
 /// Bytes of one fetch, and of one batch that is written. A broker's default limit for a batch is 1 MiB.
-pub(super) const FETCH_BYTES: i32 = 1 << 20;
+const FETCH_BYTES: i32 = 1 << 20;
 const BATCH_BYTES: usize = 512 << 10;
+
+/// Bytes of a fetch for a message that does not fit a usual one.
+const FETCH_MAX: i32 = 64 << 20;
 
 /// Shortest time of a fetch that finds nothing. A broker responds at once if it has only the marker of a transaction.
 const FETCH_MIN: Duration = Duration::from_millis(50);
@@ -74,7 +77,7 @@ pub(super) enum Fetched {
     /// With the offset at which the partition ends.
     Entries(Vec<Entry>, i64),
     OutOfRange,
-    /// One of the batches cannot be decoded.
+    /// The batch at the offset cannot be decoded.
     Unreadable(String),
 }
 
@@ -179,16 +182,27 @@ impl Partition {
         call(self.0.get_offset(OffsetAt::Latest)).await
     }
 
-    /// Reads from an offset, and waits for a while if there is nothing. The first batch comes even if it is longer than
-    /// `bytes`.
-    pub(super) async fn fetch(&self, offset: i64, bytes: i32, wait_ms: i32) -> Result<Fetched, Trouble> {
+    /// Reads from an offset, and waits for a while if there is nothing.
+    pub(super) async fn fetch(&self, offset: i64, wait_ms: i32) -> Result<Fetched, Trouble> {
+        match self.fetch_up_to(offset, FETCH_BYTES, wait_ms).await? {
+            // The batch at fault may be a later one. The protocol has a broker send the first, however long it is.
+            Fetched::Unreadable(_) => self.fetch_up_to(offset, 1, wait_ms).await,
+            // tansu does not.
+            Fetched::Entries(entries, end) if entries.is_empty() && end > offset => {
+                self.fetch_up_to(offset, FETCH_MAX, wait_ms).await
+            }
+            fetched => Ok(fetched),
+        }
+    }
+
+    async fn fetch_up_to(&self, offset: i64, bytes: i32, wait_ms: i32) -> Result<Fetched, Trouble> {
         let soonest = Instant::now() + FETCH_MIN;
         let fetch = async {
             let (records, end) = match self.0.fetch_records(offset, 1..bytes + 1, wait_ms).await {
                 Err(Error::ServerError { protocol_error: ProtocolError::OffsetOutOfRange, .. }) => {
                     return Ok(Fetched::OutOfRange);
                 }
-                Err(Error::Request(error @ RequestError::ReadError(_))) => {
+                Err(Error::Request(error @ RequestError::ReadVersionedError(_))) => {
                     return Ok(Fetched::Unreadable(error.to_string()));
                 }
                 Err(Error::InvalidResponse(reason)) if reason.contains("imestamp") => {
@@ -209,7 +223,8 @@ impl Partition {
     }
 
     /// Writes messages as JSON, in order, with their job as the key. All replicas that are in sync have them then.
-    pub(super) async fn write(&self, messages: &[(Option<JobId>, impl Serialize)]) -> Result<(), Trouble> {
+    /// Returns the offset of the last one.
+    pub(super) async fn write(&self, messages: &[(Option<JobId>, impl Serialize)]) -> Result<i64, Trouble> {
         let timestamp = i64::try_from(wall().0).ok().and_then(DateTime::from_timestamp_millis).unwrap_or_default();
         let (mut batch, mut bytes) = (Vec::new(), 0);
         for (job, message) in messages {
@@ -222,7 +237,7 @@ impl Partition {
             let key = job.map(|job| job.to_string().into_bytes());
             batch.push(Record { key, value: Some(value), headers: BTreeMap::new(), timestamp });
         }
-        call(self.0.produce(batch, Compression::NoCompression)).await.map(drop)
+        Ok(call(self.0.produce(batch, Compression::NoCompression)).await?.pop().unwrap_or_default())
     }
 }
 

@@ -18,7 +18,7 @@ use super::inbox::Inbox;
 use super::outbox::Outbox;
 pub use super::outbox::Status;
 use super::retry::{Trouble, retry};
-pub use client::{Client, Received, Start};
+pub use client::{Client, Received, Sent, Start};
 pub(super) use cluster::Cluster;
 use cluster::{Connection, Layout, Topic, write_by_job};
 pub use logs::Log;

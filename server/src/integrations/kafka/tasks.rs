@@ -1,14 +1,20 @@
 //! Reads a partition of `tasks` or `admin_commands`.
 
+use std::time::Duration;
+
 use control::model::time::Time;
+use tokio::time::sleep;
 use tracing::warn;
 
-use super::cluster::{Entry, FETCH_BYTES, Fetched, Partition};
+use super::cluster::{Entry, Fetched, Partition};
 use crate::integrations::inbox::{Content, Format, Inbox, Message};
 use crate::integrations::retry::Trouble;
 
 /// Time for which a fetch waits, in milliseconds.
 const WAIT: i32 = 500;
+
+/// Pause after a lost position, in case the broker contradicts itself about the oldest one.
+const LOST_PAUSE: Duration = Duration::from_millis(500);
 
 /// The last message that was handled. Its time tells it from another at its offset, in a topic that was made anew.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +35,11 @@ impl Last {
     }
 }
 
+/// Returns the beginning of the ID of a message.
+pub(super) fn id_without_time(topic: &str, partition: i32, offset: i64) -> String {
+    format!("kafka-{topic}-{partition}-{offset}-")
+}
+
 pub(super) async fn read(inbox: &Inbox, partition: &Partition, topic: &str, number: i32) -> Result<(), Trouble> {
     let name = format!("read {topic}/{number}");
     let mut saved = inbox.positions().await?.get(&name).and_then(|text| Last::parse(text));
@@ -37,16 +48,13 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, topic: &str, numb
         None => (partition.oldest().await?, partition.end().await?),
     };
     loop {
-        let mut fetched = partition.fetch(next, FETCH_BYTES, WAIT).await?;
-        if matches!(fetched, Fetched::Unreadable(_)) {
-            // The batch at fault may be a later one.
-            fetched = partition.fetch(next, 1, WAIT).await?;
-        }
-        let last = saved.take();
+        let (fetched, last) = (partition.fetch(next, WAIT).await?, saved.take());
         let messages = match fetched {
             Fetched::Entries(entries, end) if end >= next && !last.is_some_and(|it| it.is_lost(&entries, end)) => {
                 entries.into_iter().map(|it| (it.offset, it.time, Content::read(&it.value, Format::Json))).collect()
             }
+            // Then the response is at fault, and no message.
+            Fetched::Unreadable(reason) if next >= partition.end().await? => return Err(Trouble(reason)),
             Fetched::Unreadable(reason) => {
                 vec![(next, Time(0), Content::wrong(format!("the batch of this message cannot be read: {reason}")))]
             }
@@ -57,14 +65,14 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, topic: &str, numb
                 if last.is_none_or(|last| next != last.offset + 1) {
                     warn!("the position {lost} in {topic}/{number} is gone: continuing from the oldest, {next}");
                 }
-                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+                sleep(LOST_PAUSE).await;
                 continue;
             }
         };
         for (offset, sent_at, content) in messages {
             next = offset + 1;
             if last.is_none_or(|last| offset > last.offset) {
-                let id = format!("kafka-{topic}-{number}-{offset}-{}", sent_at.0);
+                let id = format!("{}{}", id_without_time(topic, number, offset), sent_at.0);
                 let message = Message { id, sent_at, was_waiting: offset < waiting, content };
                 inbox.take(&message, Some(inbox.position(&name, format!("{offset} {}", sent_at.0)))).await;
             }

@@ -8,12 +8,12 @@ use std::time::Duration;
 use control::model::job::{JobId, State};
 use control::model::spec::JobSpec;
 use serde_json::{Value, json};
-use server::kafka::{Client, Received, Start, Status};
+use server::kafka::{Client, Received, Sent, Start, Status};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Interrupts;
 use super::stream::{Filter, RECONNECT_PAUSE, RECONNECT_TIMEOUT};
+use super::{CLOSED_GRACE, Interrupts, is_plain_command};
 use crate::error::Error;
 use crate::output;
 use screen::Screen;
@@ -40,6 +40,15 @@ struct Follower {
     screen: Screen,
     /// The failure of standard output. The job is followed to its end nevertheless.
     unprinted: Option<Error>,
+    /// The message that has asked for the job.
+    sent: Option<Sent>,
+}
+
+/// The reasons to cancel a job that this process has started.
+struct Own {
+    is_interrupted: watch::Receiver<bool>,
+    /// True if it is cancelled when nobody reads its output.
+    needs_reader: bool,
 }
 
 impl Via {
@@ -70,8 +79,10 @@ impl Via {
             return Err(Error::Usage(format!("the job has more than {MESSAGE_MAX} bytes: submit it without --via")));
         }
         let client = self.connect(Start::Now).await?;
-        let (cancel, is_cancelled) = watch::channel(false);
-        let work = submit(client, &message, &key, detach, json, is_cancelled);
+        let (cancel, is_interrupted) = watch::channel(false);
+        let needs_reader = matches!(&spec.job.stage[..], [it] if it.parallel == 0 && is_plain_command(&it.action))
+            && spec.options.stage(0).parallel_percent.is_none();
+        let work = submit(client, &message, &key, (!detach).then_some(Own { is_interrupted, needs_reader }), json);
         if detach {
             return work.await;
         }
@@ -112,16 +123,10 @@ impl Via {
     }
 }
 
-async fn submit(
-    mut client: Client,
-    message: &Value,
-    key: &str,
-    detach: bool,
-    json: bool,
-    is_cancelled: watch::Receiver<bool>,
-) -> Result<(), Error> {
+async fn submit(mut client: Client, message: &Value, key: &str, own: Option<Own>, json: bool) -> Result<(), Error> {
     let mut trouble = None;
-    let Ok((answer, received)) = timeout(ANSWER_MAX, request(&mut client, message, key, &mut trouble)).await else {
+    let answered = timeout(ANSWER_MAX, request(&mut client, message, key, &mut trouble)).await;
+    let Ok((sent, answer, received)) = answered else {
         let cause = trouble.map(|error| format!(" ({error})")).unwrap_or_default();
         return Err(Error::Unanswered(format!(
             "no server has answered through {client} within {} s{cause}. The job may still start: with --key '{key}' a \
@@ -134,16 +139,17 @@ async fn submit(
     if is_repeated {
         output::complain(format_args!("the key belongs to job {id}: nothing new starts"));
     }
-    if detach {
+    let Some(own) = own else {
         return if json { output::print(json!(answer)) } else { output::print(format_args!("job {id}")) };
-    }
+    };
     let mut follower = Follower::new(client, id, Filter::default(), json);
+    follower.sent = Some(sent);
     if is_repeated {
         follower.rewind(answer).await?;
     } else {
-        follower.show(received);
+        follower.show(received)?;
     }
-    follower.run(Some(is_cancelled)).await?;
+    follower.run(Some(own)).await?;
     let printed = follower.finish();
     let summary = follower.verdict()?;
     printed?;
@@ -156,14 +162,15 @@ async fn request(
     message: &Value,
     key: &str,
     trouble: &mut Option<server::Error>,
-) -> (Status, Vec<Received>) {
+) -> (Sent, Status, Vec<Received>) {
     // Thanks to its key it can be sent twice.
-    while let Err(error) = client.send(message).await {
-        *trouble = Some(error);
+    let sent = loop {
+        match client.send(message).await {
+            Ok(sent) => break sent,
+            Err(error) => *trouble = Some(error),
+        }
         sleep(RECONNECT_PAUSE).await;
-    }
-    let is_answer =
-        |it: &Status| it.key.as_deref() == Some(key) && ["job.submitted", "refused", "repeated"].contains(&&*it.what);
+    };
     // Output may overtake the status.
     let mut received = Vec::new();
     loop {
@@ -175,19 +182,22 @@ async fn request(
                 sleep(RECONNECT_PAUSE).await;
             }
         }
-        let answer = received[known..].iter().find_map(|message| match message {
-            Received::Status(status) if is_answer(status) => Some(status.clone()),
-            _ => None,
-        });
+        let is_its_job = |it: &&Status| it.what == "job.submitted" && it.key.as_deref() == Some(key);
+        let new = || statuses(&received[known..]);
+        let answer = new().find(|it| sent.is_answered_by(it)).or_else(|| new().find(is_its_job)).cloned();
         if let Some(answer) = answer {
-            return (answer, received);
+            return (sent, answer, received);
         }
     }
 }
 
+fn statuses(received: &[Received]) -> impl Iterator<Item = &Status> {
+    received.iter().filter_map(|message| if let Received::Status(status) = message { Some(status) } else { None })
+}
+
 impl Follower {
     fn new(client: Client, id: JobId, filter: Filter, json: bool) -> Self {
-        Self { client, id, track: Track::new(id), screen: Screen::new(filter, json), unprinted: None }
+        Self { client, id, track: Track::new(id), screen: Screen::new(filter, json), unprinted: None, sent: None }
     }
 
     /// Reads what the topics have about an earlier job. They may have dropped it, so `repeated` tells how it ended.
@@ -204,15 +214,20 @@ impl Follower {
     }
 
     /// Reads until the job has ended and its output is complete. Only a job of this process can be cancelled.
-    async fn run(&mut self, is_cancelled: Option<watch::Receiver<bool>>) -> Result<(), Error> {
-        let (mut heard_at, mut has_cancelled) = (Instant::now(), false);
+    async fn run(&mut self, own: Option<Own>) -> Result<(), Error> {
+        let (mut heard_at, mut closed_at, mut has_cancelled) = (Instant::now(), None, false);
         while self.track.end.is_none() || !self.track.has_all_output() {
-            match &is_cancelled {
-                Some(wish) if *wish.borrow() && !has_cancelled && self.track.end.is_none() => {
-                    has_cancelled = self.client.send(&json!({ "cancel": self.id })).await.is_ok();
-                }
-                None if self.unprinted.is_some() => break,
-                _ => {}
+            if self.unprinted.is_some() && closed_at.is_none() {
+                let Some(Own { needs_reader, .. }) = own else { break };
+                let doing = if needs_reader { "cancelling" } else { "waiting for" };
+                output::complain(format_args!("standard output was closed: {doing} job {}", self.id));
+                closed_at = Some(Instant::now());
+            }
+            let is_unread = closed_at.is_some_and(|at| at.elapsed() > CLOSED_GRACE);
+            let must_cancel =
+                own.as_ref().is_some_and(|it| *it.is_interrupted.borrow() || (it.needs_reader && is_unread));
+            if must_cancel && !has_cancelled && self.track.end.is_none() {
+                has_cancelled = self.client.send(&json!({ "cancel": self.id })).await.is_ok();
             }
             if self.step().await? || !self.client.has_caught_up() {
                 heard_at = Instant::now();
@@ -229,7 +244,7 @@ impl Follower {
         let mut failing_since = None;
         loop {
             let error = match self.client.receive().await {
-                Ok(received) => return Ok(self.show(received)),
+                Ok(received) => return self.show(received),
                 Err(error) => error,
             };
             if failing_since.is_none() {
@@ -246,13 +261,19 @@ impl Follower {
         }
     }
 
-    fn show(&mut self, received: Vec<Received>) -> bool {
+    fn show(&mut self, received: Vec<Received>) -> Result<bool, Error> {
+        // The job may be that of an earlier message with the same key.
+        let is_refusal =
+            |it: &&Status| it.job.is_none() && self.sent.as_ref().is_some_and(|sent| sent.is_answered_by(it));
+        if let Some(refusal) = statuses(&received).find(is_refusal) {
+            return Err(Error::Failed(output::escape(&refusal.detail)));
+        }
         let news: Vec<_> = received.into_iter().flat_map(|message| self.track.take(message)).collect();
         self.screen.width = self.track.hosts().map(String::len).max().unwrap_or(0);
         if self.unprinted.is_none() {
             self.unprinted = news.iter().try_for_each(|news| self.screen.print(news)).err();
         }
-        !news.is_empty()
+        Ok(!news.is_empty())
     }
 
     fn finish(&mut self) -> Result<(), Error> {
