@@ -1,6 +1,6 @@
 //! Server and hosts among random faults. `gossip-sim control seeds` runs many more of these worlds.
 
-use gossip_sim::control::{Tally, run, run_updates};
+use gossip_sim::control::{Tally, run, run_batches, run_updates};
 
 #[test]
 fn the_promises_hold_among_faults() {
@@ -18,6 +18,20 @@ fn updates_end_all_new_or_all_old_among_faults() {
         tally.add(&outcome.tally);
     }
     for kind in ["updates that succeeded", "updates that were rolled back", "agents restore by themselves"] {
+        assert!(tally.counts.contains_key(kind), "{kind}:\n{}", tally.report());
+    }
+}
+
+#[test]
+fn batches_keep_their_promises_among_faults() {
+    let mut tally = Tally::default();
+    for seed in 0..15 {
+        let outcome = run_batches(seed, None);
+        assert_eq!(outcome.violation, None, "gossip-sim batches replay {seed}");
+        tally.add(&outcome.tally);
+    }
+    for kind in ["batches that succeeded", "batches that failed", "batches that were cancelled", "items that ran again"]
+    {
         assert!(tally.counts.contains_key(kind), "{kind}:\n{}", tally.report());
     }
 }

@@ -45,6 +45,10 @@ enum Task {
     #[cfg(feature = "control")]
     #[command(subcommand)]
     Updates(commands::control::Task),
+    /// Runs batches among hosts that fail.
+    #[cfg(feature = "control")]
+    #[command(subcommand)]
+    Batches(commands::control::Task),
     /// Computes rounds of single strategies on the complete graph (older studies; see `rounds`).
     #[command(subcommand)]
     Kernel(commands::kernel::Task),
@@ -71,6 +75,8 @@ fn main() -> ExitCode {
         Task::Control(task) => commands::control::run(&task, "control replay", gossip_sim::control::run),
         #[cfg(feature = "control")]
         Task::Updates(task) => commands::control::run(&task, "updates replay", gossip_sim::control::run_updates),
+        #[cfg(feature = "control")]
+        Task::Batches(task) => commands::control::run(&task, "batches replay", gossip_sim::control::run_batches),
     };
     result.unwrap_or_else(|message| {
         // `eprintln` would panic if the terminal has gone.

@@ -10,6 +10,7 @@
 mod api;
 mod hosts;
 mod inside;
+mod items;
 mod jobs;
 mod load;
 mod sessions;
@@ -33,7 +34,7 @@ use crate::model::job::{self, JobId, Task};
 use crate::model::options::JobOptions;
 use crate::model::step::Step;
 use crate::model::time::Now;
-use crate::session::ToHost;
+use crate::session::{TaskResult, ToHost};
 use timers::{Timer, Timers};
 
 /// The engine.
@@ -63,6 +64,8 @@ pub struct Engine {
     ended: Vec<JobId>,
     /// The open exclusive jobs of each host.
     exclusive: BTreeMap<String, BTreeSet<JobId>>,
+    /// Those of `jobs` that run an item of a batch.
+    items: BTreeSet<JobId>,
     /// Jobs for which something has changed during this input.
     touched: BTreeSet<JobId>,
     open_tasks: usize,
@@ -92,6 +95,8 @@ struct Host {
 struct Session {
     /// Length of the logs that are still incomplete although their order has ended.
     incomplete: BTreeMap<u64, u64>,
+    /// Results of items that wait for the rest of their log.
+    held: BTreeMap<u64, TaskResult>,
 }
 
 #[derive(Debug)]
@@ -144,6 +149,7 @@ impl Engine {
             Input::Request { id, request } => self.on_request(now, id, request),
             Input::Closed { host } => self.on_closed(now, &host),
             Input::Log { host, order, saved } => self.on_log(now, &host, order, saved),
+            Input::Result { host, result, saved, .. } if self.hold_result(&host, &result, saved) => {}
             Input::Result { host, result, saved, former } => self.on_result(now, &host, &result, saved, former),
             Input::Facts { host, json } => self.on_facts(now, &host, json),
             Input::Membership { host, is_alive } => self.on_membership(now, &host, is_alive),
@@ -176,6 +182,7 @@ impl Engine {
             // The driver has saved all that came before.
             for job in std::mem::take(&mut self.ended) {
                 self.jobs.remove(&job);
+                self.items.remove(&job);
             }
         }
     }
@@ -196,7 +203,7 @@ impl Engine {
         let answer = match request {
             Request::Submit(submission) => self.submit(now, submission, JobOptions::default()),
             Request::Plan(job) => self.plan(now, job, &JobOptions::default()),
-            Request::Cancel { who, job } => self.cancel(now, &who, job),
+            Request::Cancel { who, job } => self.cancel_with_event(now, &who, job),
             Request::Retry { who, job } => self.retry(now, who, job, &JobOptions::default()),
             Request::Enrol(enrolment) => self.enrol(now, enrolment),
             Request::Remove { who, host } => self.remove(now, &who, &host),
@@ -246,6 +253,9 @@ impl Engine {
     }
 
     fn record(&mut self, now: Now, who: &str, what: What, job: Option<JobId>, host: Option<&str>, detail: String) {
+        if job.is_some_and(|job| self.items.contains(&job)) {
+            return;
+        }
         self.last_event += 1;
         let (who, host) = (who.to_owned(), host.map(str::to_owned));
         self.save(Change::Event(Event { id: self.last_event, at: now.wall, who, what, job, host, detail }));

@@ -152,6 +152,7 @@ impl Engine {
         if !self.hear(now, name, Some(order)) {
             return;
         }
+        self.release_result(now, name, order, saved);
         let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) else { return };
         if session.incomplete.get(&order).is_some_and(|&length| length <= saved) {
             session.incomplete.remove(&order);

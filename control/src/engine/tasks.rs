@@ -74,6 +74,9 @@ impl Engine {
 
     /// The time of a task is over: it found no session, or its host did not report its end.
     pub(super) fn on_deadline(&mut self, now: Now, place: Place) {
+        if self.release_overdue_result(now, place) {
+            return;
+        }
         let task = self.task(place);
         let Some(host) = self.hosts.get(&task.host) else { return };
         let (name, seen) = (&host.row.name, clock(now, host.row.seen_at));

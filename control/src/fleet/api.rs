@@ -75,6 +75,8 @@ pub enum Change {
     },
     /// Appends an event.
     Event(Event),
+    /// Changes a batch.
+    Batch(super::batches::Change),
 }
 
 /// A component on a host: one row of the table `component`.
@@ -109,7 +111,7 @@ pub struct Event {
     pub at: Time,
     /// Account or host that caused it, or `server`.
     pub who: String,
-    /// Kind. Those of the fleet begin with `update.` or `component.`.
+    /// Kind. Those of the fleet begin with `update.`, `component.` or `batch.`.
     pub what: String,
     /// Job or update to which it belongs.
     pub job: Option<JobId>,

@@ -1,4 +1,4 @@
-//! The fleet: the [engine], and the updates that run on it.
+//! The fleet: the [engine], and the updates and [batches] that run on it.
 //!
 //! An update is one exclusive job: prepare everywhere, install on the canaries, install on the rest, verify everywhere.
 //! The fleet reads what the engine saves. If the job fails, each host that was told to install *owes* a restore, and
@@ -7,6 +7,7 @@
 //! `tests/updates.rs` has a case for each rule.
 
 mod api;
+pub mod batches;
 mod components;
 mod requests;
 mod restores;
@@ -49,6 +50,7 @@ pub struct Fleet {
     /// By host and name.
     components: BTreeMap<String, BTreeMap<String, HostComponent>>,
     services: services::Services,
+    batches: batches::Batches,
     changes: VecDeque<Change>,
 }
 
@@ -88,6 +90,7 @@ impl Fleet {
                 self.engine.handle(now, input);
                 if is_ahead && was_absent && self.engine.absent_since(&host).is_none() {
                     self.on_old_database(now, &host);
+                    self.cancel_batches_for_old_database(now, &host);
                 }
             }
             Input::Facts { host, .. } => {
@@ -95,6 +98,7 @@ impl Fleet {
                 self.engine.handle(now, input);
                 self.on_facts(now, &host);
                 self.on_service_facts(now, &host);
+                self.batches.on_facts(&host);
             }
             _ => self.engine.handle(now, input),
         }
@@ -128,6 +132,7 @@ impl Fleet {
     /// Like [`Engine::poll_effect`].
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.seen = self.seen.saturating_sub(1);
+        self.batches.seen = self.batches.seen.saturating_sub(1);
         self.engine.poll_effect()
     }
 
@@ -136,16 +141,16 @@ impl Fleet {
         self.engine.poll_options()
     }
 
-    /// Returns the next change of updates and components.
+    /// Returns the next change of updates, components and batches.
     pub fn poll_change(&mut self) -> Option<Change> {
-        self.changes.pop_front()
+        self.changes.pop_front().or_else(|| self.batches.poll_change().map(Change::Batch))
     }
 
     /// Like [`Engine::poll_timeout`].
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
         let times = self.rollouts.values().filter_map(|rollout| rollout.wake_at).chain(self.services.poll_timeout());
-        times.chain(self.engine.poll_timeout()).min()
+        times.chain(self.batches.poll_timeout()).chain(self.engine.poll_timeout()).min()
     }
 
     /// Lets each update go on for which something has changed. That may give the engine more to save.
@@ -157,9 +162,10 @@ impl Fleet {
             if self.advance_services(now) {
                 continue;
             }
-            let Some(id) = self.touched.pop_first() else { return };
+            let Some(id) = self.touched.pop_first() else { break };
             self.advance(now, id);
         }
+        self.settle_batches(now);
     }
 
     fn read_effects(&mut self, now: Now) {

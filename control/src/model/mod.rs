@@ -2,6 +2,7 @@
 
 pub mod account;
 pub mod action;
+pub mod batch;
 pub mod command;
 pub mod component;
 pub mod digest;

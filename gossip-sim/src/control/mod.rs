@@ -7,6 +7,7 @@
 //! `faults` breaks all of them. The `checkers` hold what users rely on, one promise a file. A run depends only on its seed.
 
 mod base;
+mod batches;
 mod checkers;
 mod disk;
 mod faults;
@@ -20,6 +21,7 @@ mod updates;
 mod world;
 
 pub use base::{Tally, Trace};
+use world::Work;
 
 /// Result of a run.
 #[derive(Debug)]
@@ -32,10 +34,15 @@ pub struct Outcome {
 
 /// Runs the world of a seed.
 pub fn run(seed: u64, trace: Option<Trace>) -> Outcome {
-    world::World::new(seed, trace, false).run()
+    world::World::new(seed, trace, Work::Jobs).run()
 }
 
 /// Runs the world of a seed in which people start updates in place of jobs.
 pub fn run_updates(seed: u64, trace: Option<Trace>) -> Outcome {
-    world::World::new(seed, trace, true).run()
+    world::World::new(seed, trace, Work::Updates).run()
+}
+
+/// Runs the world of a seed in which people start batches beside jobs.
+pub fn run_batches(seed: u64, trace: Option<Trace>) -> Outcome {
+    world::World::new(seed, trace, Work::Batches).run()
 }

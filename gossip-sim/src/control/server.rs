@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use control::engine::{Answer, Call, Change, Effect, Engine, Enrolment, Input, Problem, Refusal, Request};
 use control::fleet::{self, Fleet};
-use control::model::job::State;
+use control::model::job::{State, Task};
 use control::session::{FromHost, Hello, Log, LogSaved, ToHost, Welcome};
 
 use super::base::Base;
+use super::batches;
 use super::checkers::{answer_is_saved, has_options, kept_going, message_is_saved};
 use super::network::{Down, Network, Refused};
 use super::store::Store;
@@ -41,8 +42,14 @@ pub(super) struct Server {
 /// Somebody who waits for an answer of the engine.
 enum Waiting {
     Person,
+    /// The answer is the number of a batch.
+    Batch,
     Enrolment(String),
-    Session { host: String, link: u64, logs: Vec<LogSaved> },
+    Session {
+        host: String,
+        link: u64,
+        logs: Vec<LogSaved>,
+    },
 }
 
 impl Server {
@@ -58,7 +65,10 @@ impl Server {
             }
             let engine = Engine::load_with(base.now, self.store.saved(), self.store.open_options());
             let (updates, components) = self.store.updates.saved();
-            self.engine = Some(Fleet::load(base.now, engine, updates, components));
+            let (batches, last) = self.store.batches.saved();
+            self.engine
+                .insert(Fleet::load(base.now, engine, updates, components))
+                .load_batches(base.now, batches, last);
         }
         for (link, host, key) in network.at_server() {
             let mut is_new = false;
@@ -117,6 +127,15 @@ impl Server {
             self.requests += 1;
             self.waiting.insert(self.requests, Waiting::Person);
             engine.request(base.now, self.requests, request);
+        }
+    }
+
+    /// A person asks for something about a batch.
+    pub(super) fn request_batch(&mut self, base: &Base, request: fleet::batches::Request) {
+        if let Some(engine) = &mut self.engine {
+            self.requests += 1;
+            self.waiting.insert(self.requests, Waiting::Batch);
+            engine.request_batch(base.now, self.requests, request);
         }
     }
 
@@ -191,6 +210,9 @@ impl Server {
     /// Saves all that the engine decided, and carries out the rest. The server may die at any moment of it.
     pub(super) fn flush(&mut self, base: &mut Base, network: &mut Network) {
         let Some(engine) = &mut self.engine else { return };
+        while let Some(wanted) = engine.poll_wanted() {
+            engine.supply(base.now, &wanted, self.store.batches.wanted(&wanted, base.draw.between(1, 5) as usize));
+        }
         let effects: Vec<Effect> = std::iter::from_fn(|| engine.poll_effect()).collect();
         if base.fault(3) {
             base.count("the server's database cannot write", "");
@@ -200,31 +222,7 @@ impl Server {
         let said: Vec<fleet::Change> = std::iter::from_fn(|| engine.poll_change()).collect();
         let (changes, others): (Vec<Effect>, _) =
             effects.into_iter().partition(|effect| matches!(effect, Effect::Save(_)));
-        let mut jobs = Vec::new();
-        for change in changes {
-            let Effect::Save(change) = change else { continue };
-            match &change {
-                Change::Job(job) => jobs.push(job.id),
-                Change::Task(task) if task.reported_at.is_some() => self.reported.push(self.store.name(task)),
-                _ => {}
-            }
-            self.store.apply(change, &mut self.births, &mut base.checkers);
-        }
-        for change in said {
-            base.say(|| format!("server: {change:?}"));
-            if let fleet::Change::Event(event) = &change {
-                self.store.last_event = self.store.last_event.max(event.id);
-            }
-            self.store.updates.apply(change.clone());
-            self.said.push(change);
-        }
-        // One may have ended and let another one start.
-        jobs.sort_by_key(|job| self.store.jobs[job].state == State::Running);
-        for job in jobs {
-            let verdict = base.checkers.exclusive.saved(&self.store, job);
-            base.checkers.note("exclusive", verdict);
-            base.checkers.note("keep_going", kept_going(&self.store.job(job)));
-        }
+        self.save(base, changes, said);
         let end = if base.fault(4) { base.draw.below(others.len() as u64 + 1) as usize } else { usize::MAX };
         for effect in others.into_iter().take(end) {
             self.carry_out(base, network, effect);
@@ -232,6 +230,48 @@ impl Server {
         if end != usize::MAX {
             base.count("the server dies between saving and sending", "");
             self.crash(base, network, Duration::from_secs(30));
+        }
+    }
+
+    /// Writes one transaction, and checks it.
+    fn save(&mut self, base: &mut Base, changes: Vec<Effect>, said: Vec<fleet::Change>) {
+        let (mut jobs, mut new_jobs, mut verdicts) = (Vec::new(), Vec::new(), Vec::new());
+        for change in changes {
+            let Effect::Save(change) = change else { continue };
+            if let Change::Task(task @ Task { state: State::Successful, .. }) = &change {
+                verdicts.push(batches::check_success(&mut self.store, task, base.now.steady));
+            }
+            match &change {
+                Change::Job(job) => {
+                    new_jobs.extend((!self.store.jobs.contains_key(&job.id)).then_some(job.id));
+                    jobs.push(job.id);
+                }
+                Change::Task(task) if task.reported_at.is_some() => self.reported.push(self.store.name(task)),
+                _ => {}
+            }
+            self.store.apply(change, &mut self.births, &mut base.checkers);
+        }
+        for change in said {
+            base.say(|| format!("server: {change:?}"));
+            match &change {
+                fleet::Change::Event(event) => self.store.last_event = self.store.last_event.max(event.id),
+                fleet::Change::Batch(change) => self.store.batches.apply(change.clone()),
+                _ => {}
+            }
+            self.store.updates.apply(change.clone());
+            self.said.push(change);
+        }
+        verdicts.extend(new_jobs.into_iter().map(|job| batches::check_start(&mut self.store, job, base.now.steady)));
+        verdicts.extend((!jobs.is_empty()).then(|| batches::check_counts(&self.store)));
+        for (property, violation) in verdicts.into_iter().filter_map(Result::err) {
+            base.checkers.note(property, Err(violation));
+        }
+        // One may have ended and let another one start.
+        jobs.sort_by_key(|job| self.store.jobs[job].state == State::Running);
+        for job in jobs {
+            let verdict = base.checkers.exclusive.saved(&self.store, job);
+            base.checkers.note("exclusive", verdict);
+            base.checkers.note("keep_going", kept_going(&self.store.job(job)));
         }
     }
 
@@ -258,6 +298,7 @@ impl Server {
                     network.leave_server(link, reason, base.now.steady);
                 }
                 (Some(Waiting::Enrolment(host)), Ok(Answer::Done)) => self.enrolled.push(host),
+                (Some(Waiting::Batch), Ok(_)) => {}
                 (_, Ok(answer)) => base.checkers.note("saved", answer_is_saved(&self.store, &answer)),
                 (_, Err(refusal)) => base.say(|| format!("server: {refusal}")),
             },

@@ -27,6 +27,7 @@ pub(super) struct Store {
     /// Tasks by host and order.
     orders: BTreeMap<(String, u64), Key>,
     pub(super) updates: Tables,
+    pub(super) batches: super::batches::Tables,
     pub(super) last_event: u64,
     /// A number for each job that no other has, also after an old database has come back.
     births: BTreeMap<JobId, u64>,

@@ -9,6 +9,7 @@ use control::model::options::{JobOptions, StageOptions};
 
 use super::Outcome;
 use super::base::{Base, Trace};
+use super::batches;
 use super::checkers::{KEEP_GOING, all_ended, all_work, host_options};
 use super::faults::Faults;
 use super::host::Host;
@@ -22,6 +23,14 @@ const STEPS: u32 = 500;
 /// Time in which all jobs must end after the last one was submitted, and hosts work after the last fault.
 const PATIENCE: Duration = Duration::from_secs(86_400);
 
+/// What people start.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Work {
+    Jobs,
+    Updates,
+    Batches,
+}
+
 /// Everything that there is.
 pub(super) struct World {
     pub(super) base: Base,
@@ -33,10 +42,12 @@ pub(super) struct World {
     pub(super) faults: Faults,
     /// Only where people start updates.
     updates: Option<Checker>,
+    work: Work,
 }
 
 impl World {
-    pub(super) fn new(seed: u64, trace: Option<Trace>, has_updates: bool) -> Self {
+    pub(super) fn new(seed: u64, trace: Option<Trace>, work: Work) -> Self {
+        let has_updates = work == Work::Updates;
         let mut base = Base::new(seed, trace);
         let hosts: Vec<Host> = (1..=base.draw.between(2, 5)).map(|i| Host::new(format!("h{i}"))).collect();
         let mut faults = Faults::draw(&mut base.draw);
@@ -45,7 +56,7 @@ impl World {
         }
         let updates = has_updates.then(Checker::default);
         let alive = vec![true; hosts.len()];
-        Self { base, network: Network::default(), server: Server::default(), hosts, alive, faults, updates }
+        Self { base, network: Network::default(), server: Server::default(), hosts, alive, faults, updates, work }
     }
 
     /// Runs until a promise is broken, or all is calm after the faults.
@@ -56,7 +67,13 @@ impl World {
             }
             self.step();
             self.strike();
-            if self.updates.is_some() { self.live_with_updates() } else { self.live() }
+            let work = self.work;
+            match work {
+                Work::Updates => self.live_with_updates(),
+                // Jobs are rarer here, or the exclusive ones would leave no slots.
+                Work::Batches if self.live_with_batches() || self.base.draw.chance(75) => {}
+                Work::Jobs | Work::Batches => self.live(),
+            }
         }
         self.calm_down();
         self.count_ends();
@@ -173,11 +190,13 @@ impl World {
         self.hosts.iter_mut().for_each(Host::calm_down);
         let away = self.base.draw.below(self.hosts.len() as u64) as usize;
         self.hosts[away].asleep_until = Duration::MAX;
+        self.wait("items", |world, _| batches::all_ended(&world.server.store, Some(&world.hosts[away].name)));
         self.wait("jobs", |world, time| all_ended(&world.server.store, time));
         self.hosts[away].asleep_until = Duration::ZERO;
         self.alive.fill(true);
         // All ends notice which links are broken.
         (0..20).for_each(|_| self.step());
+        self.wait("items", |world, _| batches::all_ended(&world.server.store, None));
         self.wait("recovery", |world, time| all_work(&world.server.store, None, world.hosts.iter(), time));
         self.wait("debt", |world, _| Checker::all_ended(&world.server.store));
         let job = NewJob { name: String::new(), exclusive: Some(true), stage: vec![stage("all")] };
@@ -212,7 +231,7 @@ impl World {
             self.base.tally.tasks += 1;
             *self.base.tally.counts.entry(task.state.name()).or_default() += 1;
         }
-        for kind in self.server.store.updates.ends() {
+        for kind in self.server.store.updates.ends().chain(self.server.store.batches.ends()) {
             *self.base.tally.counts.entry(kind).or_default() += 1;
         }
     }

@@ -6,8 +6,8 @@
 #   gossip-sim/tests/planted/run.sh --check                # only checks that all bugs can be planted
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
-# Those from number 100 on are in the control plane, and from 200 on in updates.
-bugs=("$PWD"/gossip-sim/tests/planted/{bugs,control,updates}.txt)
+# Those from number 100 on are in the control plane, from 200 on in updates, and from 300 on in batches.
+bugs=("$PWD"/gossip-sim/tests/planted/{bugs,control,updates,batches}.txt)
 target=${CARGO_TARGET_DIR:-$PWD/target}/planted
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -42,6 +42,7 @@ while read -r number what; do
     command=(seeds)
     [ "$number" -lt 100 ] || command=(control seeds)
     [ "$number" -lt 200 ] || command=(updates seeds)
+    [ "$number" -lt 300 ] || command=(batches seeds)
     out=$(PLANTED=$number timeout 600 "$target/release/gossip-sim" "${command[@]}" "$seeds" 2>/dev/null) || true
     line=$(grep -m1 FAILED <<<"$out" || true)
     if [ -z "$line" ]; then

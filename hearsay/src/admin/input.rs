@@ -37,7 +37,7 @@ pub(super) fn script(path: &Path) -> Result<String, Error> {
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark. The result has no such mark, and its lines end with LF.
-fn decode(bytes: &[u8], path: &Path) -> Result<String, Error> {
+pub(super) fn decode(bytes: &[u8], path: &Path) -> Result<String, Error> {
     let invalid = |line: String| Error::Usage(format!("{}{line}: this is not UTF-8: save it as such", path.display()));
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (units, []) = bytes.as_chunks() else { return Err(invalid(String::new())) };

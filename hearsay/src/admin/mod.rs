@@ -2,6 +2,7 @@
 
 mod account;
 mod artifact;
+mod batch;
 mod content;
 mod demo;
 mod exec;
@@ -44,6 +45,9 @@ pub(crate) enum Command {
     Host(host::Command),
     /// Run a command on hosts, and print its output. Ctrl-C cancels it.
     Exec(exec::Arguments),
+    /// Run a command for each of many items, on whichever host is free.
+    #[command(subcommand)]
+    Batch(batch::Command),
     /// Copy a file or folder to hosts.
     Put(put::Arguments),
     /// Copy a file from hosts.
@@ -87,6 +91,7 @@ impl Command {
             Self::Login(arguments) => arguments.run().await,
             Self::Host(command) => command.run(&login::client()?, json).await,
             Self::Exec(arguments) => arguments.run(&login::client()?, json).await,
+            Self::Batch(command) => command.run(&login::client()?, json).await,
             Self::Put(arguments) => arguments.run(&login::client()?, json).await,
             Self::Get(arguments) => arguments.run(&login::client()?, json).await,
             Self::Reboot(arguments) => arguments.run(&login::client()?, json).await,

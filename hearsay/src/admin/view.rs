@@ -85,12 +85,7 @@ impl Job {
 
     /// Returns the time from its start to its end.
     pub(super) fn took(&self) -> Option<String> {
-        let took = self.ended_at?.since(self.started_at?);
-        Some(match took.as_secs() {
-            ..60 => format!("{:.1}s", took.as_secs_f64()),
-            seconds @ ..3600 => format!("{}m{:02}s", seconds / 60, seconds % 60),
-            seconds => format!("{}h{:02}m", seconds / 3600, seconds / 60 % 60),
-        })
+        Some(length_of_time(self.ended_at?.since(self.started_at?)))
     }
 }
 
@@ -144,6 +139,14 @@ pub(super) fn is_plain_word(text: &str) -> bool {
     text.chars().all(|character| character.is_alphanumeric() || "_-.,:=@%+/".contains(character))
 }
 
-fn quote(word: &str) -> String {
+pub(super) fn length_of_time(time: std::time::Duration) -> String {
+    match time.as_secs() {
+        ..60 => format!("{:.1}s", time.as_secs_f64()),
+        seconds @ ..3600 => format!("{}m{:02}s", seconds / 60, seconds % 60),
+        seconds => format!("{}h{:02}m", seconds / 3600, seconds / 60 % 60),
+    }
+}
+
+pub(super) fn quote(word: &str) -> String {
     if !word.is_empty() && is_plain_word(word) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

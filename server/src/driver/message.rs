@@ -37,6 +37,8 @@ pub(crate) enum Message {
     RollBack(String, JobId, Reply<Answer>),
     /// Asks what an update would do.
     Preview(Box<NewUpdate>, Reply<Preview>),
+    /// Something about a batch.
+    Batch(super::batches::Message, Reply<Answer>),
     /// Changes accounts or tokens, for an account.
     Access(String, Change, Reply<Answer>),
     /// Changes the rows of artifacts.

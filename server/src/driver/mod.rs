@@ -1,5 +1,6 @@
 //! The thread that drives the engine: it saves what the engine decided, and only then lets anybody know.
 
+pub(crate) mod batches;
 mod enrolment;
 pub(crate) mod inbox;
 mod message;
@@ -158,6 +159,7 @@ impl Driver {
             Message::Service(request, reply) => self.request_service(request, reply)?,
             Message::RollBack(who, id, reply) => self.roll_back(who, id, reply)?,
             Message::Preview(update, reply) => drop(reply.send(self.fleet.preview(&update))),
+            Message::Batch(message, reply) => self.take_batch(message, reply)?,
             Message::Access(who, change, reply) => {
                 // An earlier change may forbid this one.
                 self.flush();
@@ -232,6 +234,10 @@ impl Driver {
     fn retry(&mut self, who: String, id: JobId, reply: Reply<Answer>) -> store::Result<()> {
         // The rows must be there in their last state.
         self.flush();
+        if let Some(refusal) = self.refuse_item_retry(id)? {
+            let _ = reply.send(Err(refusal));
+            return Ok(());
+        }
         let refusal = match (self.store.retry_of(id)?, self.store.job(id)?) {
             (None, Some(job)) => {
                 let options = self.store.options(id)?;
@@ -250,6 +256,9 @@ impl Driver {
 
     /// Saves all that the engine decided, and then carries it out.
     fn flush(&mut self) {
+        if let Err(error) = self.supply_items() {
+            return self.recover(&error);
+        }
         let (mut changes, mut others) = (Vec::new(), Vec::new());
         while let Some(effect) = self.fleet.poll_effect() {
             match effect {

@@ -1,4 +1,4 @@
-//! Deletes old jobs, events and logs.
+//! Deletes old jobs, batches, events and logs.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use tracing::warn;
 
 use super::{Driver, wall};
 use crate::logs;
-use crate::store::JOBS_MAX;
+use crate::store::{Failure, JOBS_MAX};
 
 /// Time for which ended jobs and events are kept, and between two clean-ups.
 const KEPT: Duration = Duration::from_secs(90 * 86_400);
@@ -23,15 +23,14 @@ impl Driver {
         // A late report about an old job may wait to be saved.
         self.flush();
         let now = wall();
-        let jobs = match self.store.clean(Time(now.0.saturating_sub(KEPT.as_millis() as u64)), now) {
-            Ok(jobs) => jobs,
-            Err(error) => {
-                warn!(%error, "cannot delete old jobs");
-                Vec::new()
-            }
-        };
-        // There may be more.
-        self.cleaned = (jobs.len() < JOBS_MAX).then(Instant::now);
+        let old = Time(now.0.saturating_sub(KEPT.as_millis() as u64));
+        let warn = |error: &Failure| warn!(%error, "cannot delete old jobs");
+        let (mut jobs, mut has_more) = self.store.clean_batches(old, now).inspect_err(warn).unwrap_or_default();
+        if !has_more {
+            jobs = self.store.clean(old, now).inspect_err(warn).unwrap_or_default();
+            has_more = jobs.len() >= JOBS_MAX;
+        }
+        self.cleaned = (!has_more).then(Instant::now);
         let data = self.data.clone();
         // The disk may be slow, and nobody writes these logs any more.
         thread::spawn(move || {

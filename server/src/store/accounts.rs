@@ -88,11 +88,11 @@ pub(super) fn sees_job(account: &str, job: &str) -> String {
     )
 }
 
-/// Returns a condition: the account sees the host of an event, or without a host its job.
+/// Returns a condition: the account sees the host of an event, or without a host its job or batch.
 pub(super) fn sees_event(account: &str) -> String {
     let (sees_all, sees_host) = (sees_all(account), sees_host(account, "event.host"));
-    let sees_job = sees_job(account, "event.job_id");
-    format!("({sees_all} OR event.host IS NOT NULL AND {sees_host} OR event.host IS NULL AND {sees_job})")
+    let (job, batch) = (sees_job(account, "event.job_id"), super::batches::sees_batch_event(account));
+    format!("({sees_all} OR event.host IS NOT NULL AND {sees_host} OR event.host IS NULL AND ({job} OR {batch}))")
 }
 
 impl Store {

@@ -2,6 +2,7 @@
 
 pub(crate) mod accounts;
 pub(crate) mod artifacts;
+pub(crate) mod batches;
 mod database;
 pub(crate) mod inbox;
 #[cfg(feature = "postgres")]
@@ -17,7 +18,9 @@ pub(crate) mod updates;
 use std::collections::BTreeMap;
 
 use control::engine::{Change, Engine, Former, Saved, SavedJob};
+use control::fleet::batches::SavedBatch;
 use control::fleet::{self, Event, Fleet, HostComponent};
+use control::model::batch::BatchId;
 use control::model::host::Host;
 use control::model::job::{Job, JobId, State, Task};
 use control::model::options::JobOptions;
@@ -59,7 +62,7 @@ pub(crate) struct Store(Database);
 pub(crate) enum Write {
     /// One that the engine decided.
     Change(Change),
-    /// One of updates or components.
+    /// One of updates, components or batches.
     Fleet(fleet::Change),
     /// One of stacks or services.
     Service(services::Change),
@@ -69,6 +72,8 @@ pub(crate) enum Write {
     Access(accounts::Change),
     /// One of artifacts.
     Artifact(artifacts::Change),
+    /// Items of a batch that is about to start.
+    List(Vec<batches::Chunk>, Time),
     /// One of the positions at which the server reads and writes outside services.
     Inbox(inbox::Change),
     /// Uses up the join token with this hash once.
@@ -82,12 +87,16 @@ pub(crate) struct Loaded {
     updates: Vec<SavedUpdate>,
     components: Vec<HostComponent>,
     services: (Vec<Service>, Vec<Operation>),
+    /// With the highest number that a batch ever had.
+    batches: (Vec<SavedBatch>, BatchId),
 }
 
 impl Loaded {
     pub(crate) fn into_fleet(self, now: Now) -> Fleet {
         let engine = Engine::load_with(now, self.saved, self.options);
-        Fleet::load_with_services(now, engine, self.updates, self.components, self.services)
+        let mut fleet = Fleet::load_with_services(now, engine, self.updates, self.components, self.services);
+        fleet.load_batches(now, self.batches.0, self.batches.1);
+        fleet
     }
 }
 
@@ -120,6 +129,8 @@ pub(crate) struct JobFilter {
     pub(crate) state: Option<State>,
     pub(crate) host: Option<String>,
     pub(crate) author: Option<String>,
+    /// Without it the jobs of batches are left out.
+    pub(crate) batch: Option<BatchId>,
     pub(crate) after: Option<u64>,
     pub(crate) limit: Option<u64>,
 }
@@ -220,6 +231,8 @@ impl Store {
         self.0.transaction(|| {
             writes.iter().try_for_each(|write| match write {
                 Write::Change(change) => rows::write(&self.0, change),
+                Write::Fleet(fleet::Change::Batch(change)) => batches::write(&self.0, change),
+                Write::List(chunks, at) => chunks.iter().try_for_each(|it| batches::write_chunk(&self.0, it, *at)),
                 Write::Fleet(change) => updates::write(&self.0, change),
                 Write::Service(change) => services::write(&self.0, change),
                 Write::Options(job, options) => rows::write_options(&self.0, *job, options),
@@ -237,7 +250,8 @@ impl Store {
     /// numbers of the jobs. The newest rows stay, since the engine counts on from them.
     pub(crate) fn clean(&mut self, old: Time, now: Time) -> Result<Vec<JobId>> {
         self.0.transaction(|| {
-            let sql = "SELECT id FROM job WHERE ended_at < ?1 AND id < (SELECT max(id) FROM job) ORDER BY id LIMIT ?2";
+            let sql = "SELECT id FROM job WHERE batch_id IS NULL AND ended_at < ?1 AND id < (SELECT max(id) FROM job)
+                       ORDER BY id LIMIT ?2";
             let jobs: Vec<JobId> = self.all(sql, params![word(old.0), word(JOBS_MAX as u64)], |row| number(row, 0))?;
             for &job in &jobs {
                 self.0.execute("DELETE FROM job WHERE id = ?1", params![word(job)])?;
@@ -268,7 +282,8 @@ impl Store {
         let (last_job, last_event) = (last("SELECT max(id) FROM job")?, last("SELECT max(id) FROM event")?);
         let saved = Saved { hosts: self.hosts()?, jobs, last_job, last_event };
         let services = (self.services()?, self.open_operations()?);
-        Ok(Loaded { saved, options, updates: self.open_updates()?, components: self.components()?, services })
+        let batches = self.open_batches()?;
+        Ok(Loaded { saved, options, updates: self.open_updates()?, components: self.components()?, services, batches })
     }
 
     pub(crate) fn hosts(&self) -> Result<Vec<Host>> {
@@ -313,15 +328,17 @@ impl Store {
 
     /// Returns jobs that an account sees, the newest first.
     pub(crate) fn jobs(&self, filter: &JobFilter, limit: u64, account: &str) -> Result<Vec<Job>> {
+        // Each of these has its index.
+        let of_batch = if filter.batch.is_some() { "batch_id = ?7" } else { "batch_id IS NULL AND ?7 IS NULL" };
         let sql = format!(
             "SELECT {JOB} FROM job WHERE id < ?1 AND (?2 IS NULL OR state = ?2) AND (?3 IS NULL OR author = ?3)
              AND (?4 IS NULL OR EXISTS (SELECT 1 FROM task WHERE task.host = ?4 AND task.job_id = job.id))
-             AND {} ORDER BY id DESC LIMIT ?5",
+             AND {of_batch} AND {} ORDER BY id DESC LIMIT ?5",
             accounts::sees_job("?6", "job.id")
         );
-        let JobFilter { state, host, author, after, limit: _ } = filter;
-        let after = after.map_or(i64::MAX, word);
-        self.all(&sql, params![after, state.map(State::name), author, host, word(limit), account], rows::job)
+        let JobFilter { state, host, author, batch, after, limit: _ } = filter;
+        let (after, batch) = (after.map_or(i64::MAX, word), batch.map(word));
+        self.all(&sql, params![after, state.map(State::name), author, host, word(limit), account, batch], rows::job)
     }
 
     /// Returns the job of a request, with the hash of its body.

@@ -60,9 +60,9 @@ impl Store {
         })
     }
 
-    /// Returns the number of jobs by state.
+    /// Returns the number of jobs by state, without those of batches.
     pub(crate) fn jobs_by_state(&self) -> Result<Vec<(String, u64)>> {
-        self.all("SELECT state, count(*) FROM job GROUP BY state", &[], by_state)
+        self.all("SELECT state, count(*) FROM job WHERE batch_id IS NULL GROUP BY state", &[], by_state)
     }
 
     /// Returns the number of tasks of open jobs by state.

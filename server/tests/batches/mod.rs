@@ -1,1 +1,182 @@
-//! Batches.
+//! Batches: their rows across restarts, rights, lists and clean-up.
+
+use std::path::Path;
+use std::time::Duration;
+
+use control::model::digest::Digest;
+use control::session::{Order, ToHost};
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::support::{Agent, Client, SOON, Session, start};
+
+const NONE: &Value = &Value::Null;
+
+async fn host(admin: &Client, name: &str, cluster: &str) -> Agent {
+    let agent = Agent::new(admin.join_token(json!({ "cluster": cluster })).await, name);
+    agent.enrol().await.unwrap();
+    agent
+}
+
+async fn account(admin: &Client, name: &str, roles: Value) -> Client {
+    let body = json!({ "name": name, "password": "a long password", "roles": roles });
+    assert_eq!(admin.send("POST", "/api/accounts", &[], &body).await.0, 201);
+    admin.log_in(name, "a long password").await
+}
+
+async fn upload(client: &Client, content: &[u8]) -> String {
+    let name = Digest::from(<[u8; 32]>::from(Sha256::digest(content))).to_string();
+    let (mut stream, mut answer) = (TcpStream::connect(client.http).await.unwrap(), String::new());
+    let head = format!("Authorization: Bearer {}\r\nContent-Length: {}", client.token, content.len());
+    let head = format!("PUT /api/artifacts/{name} HTTP/1.0\r\n{head}\r\n\r\n");
+    stream.write_all(&[head.as_bytes(), content].concat()).await.unwrap();
+    stream.read_to_string(&mut answer).await.unwrap();
+    assert!(answer.starts_with("HTTP/1.0 201"), "{answer}");
+    name
+}
+
+/// Returns the number and the item of the next order.
+async fn next_item(session: &mut Session) -> (u64, String) {
+    loop {
+        if let ToHost::Order(Order { number, action, .. }) = session.receive().await.unwrap() {
+            let action: Value = serde_json::from_str(&action).unwrap();
+            return (number, action["exec"]["command"][3].as_str().unwrap().to_owned());
+        }
+    }
+}
+
+async fn until(condition: impl AsyncFn() -> bool) {
+    let wait = async {
+        while !condition().await {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(SOON, wait).await.expect("the condition holds in time");
+}
+
+fn column(list: &Value, key: &str) -> Value {
+    list.as_array().unwrap().iter().map(|row| row[key].clone()).collect()
+}
+
+fn has_logs(data: &Path) -> bool {
+    data.join("logs").read_dir().unwrap().next().is_some()
+}
+
+#[tokio::test]
+async fn a_batch_outlives_a_restart_is_retried_and_removed() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start(data.path()).await;
+    let client = Client::login(&server, data.path()).await;
+    let mut agent = host(&client, "h1", "web").await;
+    let mut session = agent.session(0, &[]).await.unwrap();
+    let (body, key) =
+        (json!({"on": "all", "command": ["echo", "{}"], "items": ["a b", "c", "d"]}), ["Idempotency-Key: k"]);
+    let (status, batch) = client.send("POST", "/api/batches", &key, &body).await;
+    assert_eq!((status, &batch["id"], &batch["pending"], &batch["running"]), (202, &json!(1), &json!(2), &json!(1)));
+    assert_eq!(next_item(&mut session).await, (1, "a b".to_owned()));
+    session.fail(1, "no luck").await;
+    assert_eq!(next_item(&mut session).await, (2, "c".to_owned()));
+    server.end().await;
+
+    let server = start(data.path()).await;
+    let client = Client::login(&server, data.path()).await;
+    agent.token = client.join_token(json!({})).await;
+    let mut session = agent.session(2, &[2]).await.unwrap();
+    assert_eq!(client.send("POST", "/api/batches", &key, &body).await.1["replayed"], true);
+    session.succeed(2, 2).await;
+    session.log(2, 0, "C\n").await;
+    assert_eq!(next_item(&mut session).await, (3, "d".to_owned()));
+    let page = client.get("/api/batches/1/output").await;
+    assert_eq!((column(&page["parts"], "text"), &page["next"]["number"]), (json!(["", "C\n"]), &json!(2)));
+    session.log(3, 5, "D\n").await;
+    session.succeed(3, 7).await;
+    until(async || client.get("/api/batches/1").await["state"] == "FAILED").await;
+    assert_eq!(column(&client.get("/api/batches/1/items?state=failed").await, "reason"), json!(["no luck"]));
+    assert_eq!(client.send("POST", "/api/jobs/1/retry", &[], NONE).await.0, 409);
+
+    assert_eq!(client.send("POST", "/api/batches/1/retry", &[], NONE).await.0, 202);
+    assert_eq!(next_item(&mut session).await, (4, "a b".to_owned()));
+    assert_eq!(client.send("DELETE", "/api/batches/1", &[], NONE).await.0, 409);
+    session.succeed(4, 0).await;
+    until(async || client.get("/api/batches/1").await["state"] == "SUCCESSFUL").await;
+    let page = client.get("/api/batches/1/output?number=1&offset=1").await;
+    let parts = (column(&page["parts"], "text"), column(&page["parts"], "lost"), &page["next"]);
+    assert_eq!(parts, (json!(["\n", "D\n"]), json!([0, 5]), NONE));
+    assert_eq!(client.get("/api/jobs").await, json!([]));
+    assert_eq!(column(&client.get("/api/jobs?batch=1").await, "id"), json!([4, 3, 2, 1]));
+
+    assert_eq!(client.send("DELETE", "/api/batches/1", &[], NONE).await.0, 204);
+    assert_eq!(client.send("GET", "/api/batches/1", &[], NONE).await.0, 404);
+    until(async || column(&client.get("/api/jobs?batch=1").await, "id") == json!([4]) && !has_logs(data.path())).await;
+    assert_eq!(client.send("POST", "/api/batches", &key, &body).await.1["id"], 2);
+    server.end().await;
+}
+
+#[tokio::test]
+async fn accounts_have_only_the_batches_of_their_clusters() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start(data.path()).await;
+    let admin = Client::login(&server, data.path()).await;
+    host(&admin, "h1", "web").await;
+    host(&admin, "h2", "db").await;
+    let olga = account(&admin, "olga", json!({"web": "operator"})).await;
+    let vera = account(&admin, "vera", json!({"web": "viewer"})).await;
+    let body = json!({"on": "all", "command": ["true"], "count": 3});
+    assert_eq!(admin.send("POST", "/api/batches", &[], &body).await.1["hosts"], json!(["h1", "h2"]));
+    assert_eq!(olga.send("POST", "/api/batches", &[], &body).await.1["hosts"], json!(["h1"]));
+    assert_eq!(vera.send("POST", "/api/batches", &[], &body).await.0, 403);
+    assert_eq!(column(&vera.get("/api/batches").await, "id"), json!([2]));
+    assert_eq!(column(&admin.get("/api/batches").await, "id"), json!([2, 1]));
+    for (client, method, path, status) in [
+        (&olga, "GET", "1", 404),
+        (&olga, "GET", "1/items", 404),
+        (&olga, "GET", "1/output", 404),
+        (&olga, "POST", "1/cancel", 404),
+        (&vera, "GET", "2/output", 200),
+        (&vera, "POST", "2/cancel", 403),
+        (&olga, "POST", "2/cancel", 202),
+        (&vera, "POST", "2/retry", 403),
+        (&olga, "DELETE", "2", 403),
+        (&olga, "GET", "x", 404),
+    ] {
+        assert_eq!(client.send(method, &format!("/api/batches/{path}"), &[], NONE).await.0, status, "{method} {path}");
+    }
+    let events = column(&vera.get("/api/events?kinds=all").await, "what");
+    assert_eq!(events, json!(["host.enrolled", "batch.started", "batch.cancelled", "batch.ended"]));
+    assert!(!admin.get("/api/events").await.to_string().contains("batch."));
+    server.end().await;
+}
+
+#[tokio::test]
+async fn the_lines_of_an_artifact_are_items_and_a_bad_one_is_named() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start(data.path()).await;
+    let client = Client::login(&server, data.path()).await;
+    let mut session = host(&client, "h1", "web").await.session(0, &[]).await.unwrap();
+    let run = async |content: &[u8]| {
+        let body = json!({"on": "all", "command": ["echo", "{}"], "artifact": upload(&client, content).await});
+        client.send("POST", "/api/batches", &[], &body).await
+    };
+    for (content, expected) in [
+        (&b"a\n\xe4\n"[..], "line 2 of the list: this is not UTF-8"),
+        (b"\n\na\0", "line 3 of the list: the item has the character U+0000"),
+        (&[b'a'; 5000], "line 1 of the list: the item has more than 4096 bytes"),
+        (b" \r\n", "the list gives no item"),
+    ] {
+        let (status, problem) = run(content).await;
+        assert!(status == 400 && problem["detail"].as_str().unwrap().starts_with(expected), "{problem}");
+    }
+    // So long that they need several rows.
+    let items: Vec<String> = (0..20).map(|number| format!("{number:<4000}")).collect();
+    assert_eq!(run(format!("\u{feff}{}", items.join("\r\n\r\n")).as_bytes()).await.1["count"], 20);
+    for expected in items {
+        let (order, item) = next_item(&mut session).await;
+        assert_eq!(item, expected);
+        session.succeed(order, 0).await;
+    }
+    until(async || client.get("/api/batches/1").await["state"] == "SUCCESSFUL").await;
+    server.end().await;
+}

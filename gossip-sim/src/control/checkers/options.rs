@@ -2,7 +2,6 @@
 
 use control::model::action::Action;
 use control::model::options::{HostOptions, Work};
-use control::model::step::Step;
 use control::session::Order;
 
 use super::Verdict;
@@ -11,7 +10,7 @@ use super::Verdict;
 pub(in super::super) fn host_options(action: &Action) -> HostOptions {
     let mut options = HostOptions::default();
     if let Action::Exec(exec) = action
-        && let Some(mark) = exec.command.get(1).filter(|_| Step::from_action(action).is_none())
+        && let Some(mark) = exec.command.get(1).filter(|_| exec.command[0] == "true")
     {
         options.user = Some(format!("user{mark}"));
         options.env.insert("MARK".to_owned(), mark.clone());

@@ -1,0 +1,80 @@
+//! The jobs of a batch's items. They leave no events, and their tasks end only when the server has their output.
+
+use super::{Answer, Engine, Place, Refusal};
+use crate::model::job::{self, JobId, Task};
+use crate::model::time::Now;
+use crate::session::TaskResult;
+
+impl Engine {
+    /// Starts the job of an item on a host that has a session.
+    pub(crate) fn submit_item(&mut self, now: Now, author: &str, name: String, stage: job::Stage, host: &str) -> JobId {
+        self.items.insert(self.last_job + 1);
+        self.submit_steps(now, author, name, None, false, vec![(stage, vec![host.to_owned()])])
+    }
+
+    /// Marks a job that was loaded as that of an item.
+    pub(crate) fn make_item(&mut self, id: JobId) {
+        self.items.insert(id);
+    }
+
+    /// Cancels a job. History tells who did, also if it is that of an item.
+    pub(super) fn cancel_with_event(&mut self, now: Now, who: &str, id: JobId) -> Result<Answer, Refusal> {
+        let item = self.items.take(&id);
+        let answer = self.cancel(now, who, id);
+        self.items.extend(item);
+        answer
+    }
+
+    pub(crate) fn cancel_items(&mut self, now: Now, who: &str, jobs: &[JobId]) {
+        for &id in jobs {
+            // It may just have ended.
+            let _ = self.cancel(now, who, id);
+        }
+        self.settle(now);
+    }
+
+    /// Gives up the task of an item. Should its host come back with it, the command is cancelled.
+    pub(crate) fn abandon(&mut self, now: Now, id: JobId, reason: &str) {
+        if self.is_open(id) {
+            self.give_up(now, Place { job: id, stage: 0, task: 0 }, reason.to_owned());
+            self.settle(now);
+        }
+    }
+
+    pub(crate) fn has_exclusive_job(&self, host: &str) -> bool {
+        self.exclusive.contains_key(host)
+    }
+
+    pub(crate) fn last_event(&self) -> u64 {
+        self.last_event
+    }
+
+    /// Keeps back the result of an item whose output is still on its way, and returns whether it did. If the host dies
+    /// now, the item is lost and may run again, rather than successful without its output. If only the session ends,
+    /// the agent repeats the result.
+    pub(super) fn hold_result(&mut self, name: &str, result: &TaskResult, saved: u64) -> bool {
+        let Some(host) = self.hosts.get_mut(name).filter(|_| result.log_bytes > saved) else { return false };
+        let is_item = host.running.get(&result.order).is_some_and(|place| self.items.contains(&place.job));
+        let Some(session) = host.session.as_mut().filter(|_| is_item) else { return false };
+        session.held.insert(result.order, result.clone());
+        true
+    }
+
+    /// Processes a result that was kept back, if the output is complete now.
+    pub(super) fn release_result(&mut self, now: Now, name: &str, order: u64, saved: u64) {
+        let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) else { return };
+        if session.held.get(&order).is_some_and(|result| result.log_bytes <= saved)
+            && let Some(result) = session.held.remove(&order)
+        {
+            self.on_result(now, name, &result, saved, None);
+        }
+    }
+
+    /// Processes the result of a task whose time is over, if it was kept back. Returns whether it was.
+    pub(super) fn release_overdue_result(&mut self, now: Now, place: Place) -> bool {
+        let Task { host, order_number, .. } = self.task(place).clone();
+        let session = self.hosts.get_mut(&host).and_then(|host| host.session.as_mut());
+        let result = session.zip(order_number).and_then(|(session, order)| session.held.remove(&order));
+        result.inspect(|result| self.on_result(now, &host, result, 0, None)).is_some()
+    }
+}

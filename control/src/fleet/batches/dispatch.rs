@@ -1,0 +1,157 @@
+//! Which item starts on which host.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+
+use super::{Change, Fleet, Run};
+use crate::model::action::{Action, Exec};
+use crate::model::batch::{self, BatchId, Item};
+use crate::model::job::{self, State};
+use crate::model::time::Now;
+
+/// Most slots of a host.
+const SLOTS_MAX: u32 = 1024;
+
+/// Most items that run at once. The engine's other room is for jobs.
+const RUNNING_MAX: usize = 50_000;
+
+/// Number of items waiting for a further attempt from which on a batch starts no new one.
+const AGAIN_MAX: usize = 1000;
+
+/// The item that a batch has for a host.
+#[derive(Clone, Copy)]
+enum Choice {
+    /// The one at this index of those that wait for a further attempt.
+    Again(usize),
+    Next,
+}
+
+#[derive(Deserialize)]
+struct Facts {
+    processors: u32,
+}
+
+impl Fleet {
+    /// Fills free slots, always on the host that runs the fewest items.
+    pub(super) fn dispatch(&mut self, now: Now) {
+        let mut hosts = std::mem::take(&mut self.batches.freed);
+        if std::mem::take(&mut self.batches.is_stirred) {
+            let waiting = self.batches.open.values().filter(|run| run.progress.pending > 0);
+            hosts.extend(waiting.flat_map(|run| run.row.hosts.keys().cloned()));
+        }
+        let mut queue: BTreeSet<(usize, String)> = hosts.into_iter().map(|host| (self.items_on(&host), host)).collect();
+        while let Some((load, host)) = queue.pop_first() {
+            if self.batches.open.is_empty() || load >= self.slots(&host) as usize {
+                continue;
+            }
+            let Some((id, choice)) = self.choose(now, &host) else { continue };
+            if self.batches.running.len() >= RUNNING_MAX || self.engine.check_room(1).is_err() {
+                self.batches.is_full = true;
+                return;
+            }
+            if self.start_item(now, id, choice, &host) {
+                // A host that had to hold back may take a new item now.
+                let hosts = self.batches.open.get(&id).into_iter().flat_map(|run| run.row.hosts.keys());
+                queue.extend(hosts.filter(|other| **other != host).map(|other| (self.items_on(other), other.clone())));
+            }
+            queue.insert((load + 1, host));
+        }
+    }
+
+    fn items_on(&self, host: &str) -> usize {
+        self.batches.busy.get(host).map_or(0, BTreeSet::len)
+    }
+
+    fn labelled_slots(&self, host: &str) -> Option<u32> {
+        self.engine.host_row(host)?.labels.get("slots")?.parse().ok()
+    }
+
+    /// Returns the number of items that a host may run at once.
+    fn slots(&mut self, host: &str) -> u32 {
+        let slots = self.labelled_slots(host).or_else(|| self.batches.processors.get(host).copied());
+        let slots = slots.unwrap_or_else(|| {
+            let facts = self.engine.host_row(host).and_then(|row| serde_json::from_str(&row.facts).ok());
+            let processors = facts.map_or(1, |facts: Facts| facts.processors.max(1));
+            self.batches.processors.insert(host.to_owned(), processors);
+            processors
+        });
+        slots.min(SLOTS_MAX)
+    }
+
+    /// Returns whether a host belongs to a batch. One of the same name in another cluster does not.
+    pub(super) fn belongs(&self, run: &Run, host: &str) -> bool {
+        self.engine.host_row(host).is_some_and(|row| run.row.hosts.get(host) == Some(&row.cluster))
+    }
+
+    /// Returns whether a host would take an item of a batch if it had a free slot.
+    fn serves(&self, now: Now, run: &Run, host: &str) -> bool {
+        self.belongs(run, host)
+            && self.engine.absent_since(host).is_none()
+            && !self.engine.has_exclusive_job(host)
+            && self.labelled_slots(host) != Some(0)
+            && run.records.get(host).is_none_or(|record| record.rests_until <= now.steady)
+    }
+
+    /// Returns what a host would start: an item of the batch that has the fewest running.
+    fn choose(&self, now: Now, host: &str) -> Option<(BatchId, Choice)> {
+        let runs = self.batches.open.values().filter(|run| run.progress.pending > 0 && self.serves(now, run, host));
+        let offers = runs.filter_map(|run| Some((run, self.offer(now, run, host)?)));
+        offers.min_by_key(|(run, _)| run.progress.running).map(|(run, choice)| (run.row.id, choice))
+    }
+
+    /// An item returns to a host where it has failed only if it has failed on all that serve its batch.
+    fn offer(&self, now: Now, run: &Run, host: &str) -> Option<Choice> {
+        let has_tried = |item: &Item, host: &str| item.host == host || item.earlier_hosts.iter().any(|it| it == host);
+        let mut serving = None;
+        let fits = |item: &Item| {
+            let find = || run.row.hosts.keys().filter(|other| self.serves(now, run, other)).collect::<Vec<_>>();
+            !has_tried(item, host) || serving.get_or_insert_with(find).iter().all(|other| has_tried(item, other))
+        };
+        let has_next = !run.ahead.is_empty() || run.is_dry() && run.counts();
+        let next = (has_next && run.again.len() < AGAIN_MAX).then_some(Choice::Next);
+        run.again.iter().position(fits).map(Choice::Again).or(next)
+    }
+
+    /// Returns whether the batch may start new items again because of this start.
+    fn start_item(&mut self, now: Now, id: BatchId, choice: Choice, host: &str) -> bool {
+        let Some(run) = self.batches.change(id) else { return false };
+        let was_blocked = run.again.len() == AGAIN_MAX;
+        let (number, item, earlier_hosts) = run.take(choice);
+        let (progress, row) = (&mut run.progress, &run.row);
+        (progress.pending, progress.running) = (progress.pending - 1, progress.running + 1);
+        (progress.state, progress.reason) = (State::Running, None);
+        let stage = job::Stage {
+            job: 0,
+            number: 0,
+            state: State::Pending,
+            action: Action::Exec(Exec { command: batch::words(&row.command, &item), env_file: None }),
+            parallel: 0,
+            tolerate: 0,
+            wait: None,
+            timeout: row.timeout,
+        };
+        let job = self.engine.submit_item(now, &row.author, format!("batch {id} item {number}"), stage, host);
+        let item = Item { number, item, state: State::Running, reason: None, job, host: host.into(), earlier_hosts };
+        self.save_batch(Change::Item(id, item.clone()));
+        self.batches.add_running(id, item);
+        was_blocked
+    }
+}
+
+impl Run {
+    /// Takes an item. Returns its number, its text, and the hosts of its attempts so far.
+    fn take(&mut self, choice: Choice) -> (u32, String, Vec<String>) {
+        if let Choice::Again(index) = choice
+            && let Some(Item { number, item, host, mut earlier_hosts, .. }) = self.again.remove(index)
+        {
+            earlier_hosts.push(host);
+            return (number, item, earlier_hosts);
+        }
+        let (number, item) = self.ahead.pop_front().unwrap_or_else(|| (self.read, self.read.to_string()));
+        let next = number + 1;
+        (self.read, self.progress.next) = (self.read.max(next), next);
+        self.progress.fresh = self.progress.fresh.max(next);
+        (number, item, Vec::new())
+    }
+}

@@ -1,0 +1,151 @@
+//! The ends of attempts and of batches.
+
+use std::time::Duration;
+
+use super::{Change, Fleet, Run};
+use crate::model::batch::{BatchId, Item};
+use crate::model::job::{JobId, State, Task};
+use crate::model::time::Now;
+
+/// A host that fails so many items in a row while another one succeeds gets none of that batch for this time.
+const FAILURES_MAX: u32 = 5;
+const REST: Duration = Duration::from_secs(60);
+
+/// Time without a session after which a host's items run elsewhere, if they have attempts left. Membership does not
+/// know every host, so it may never call this one dead.
+const ABSENCE: Duration = Duration::from_secs(60);
+
+impl Run {
+    fn may_repeat(&self, item: &Item) -> bool {
+        item.earlier_hosts.len() < self.row.retries as usize && self.progress.cancelled_at.is_none()
+    }
+}
+
+impl Fleet {
+    pub(super) fn on_item_ended(&mut self, now: Now, task: &Task) {
+        let batches = &mut self.batches;
+        let Some((id, mut item)) = batches.running.remove(&task.job) else { return };
+        if batches.busy.get_mut(&task.host).is_some_and(|jobs| jobs.remove(&task.job) && jobs.is_empty()) {
+            batches.busy.remove(&task.host);
+        }
+        batches.freed.insert(task.host.clone());
+        let Some(run) = batches.change(id) else { return };
+        let is_repeated = task.state == State::Failed && run.may_repeat(&item);
+        (item.state, item.reason) = (if is_repeated { State::Pending } else { task.state }, task.reason.clone());
+        run.progress.running -= 1;
+        *match item.state {
+            State::Successful => &mut run.progress.successful,
+            State::Failed => &mut run.progress.failed,
+            State::Canceled => &mut run.progress.canceled,
+            State::Pending | State::Running => &mut run.progress.pending,
+        } += 1;
+        if is_repeated {
+            run.again.push_back(item.clone());
+            batches.is_stirred = true;
+        }
+        self.save_batch(Change::Item(id, item));
+        // A lost attempt says nothing about the command on that host.
+        if task.reported_at.is_some() && task.state != State::Canceled {
+            self.judge_host(now, id, &task.host, task.state == State::Successful);
+        }
+    }
+
+    /// Lets a host rest that keeps failing while another one succeeds. It would otherwise use up the items fastest.
+    fn judge_host(&mut self, now: Now, id: BatchId, host: &str, has_succeeded: bool) {
+        let Some(run) = self.batches.open.get_mut(&id) else { return };
+        let record = run.records.entry(host.to_owned()).or_default();
+        if record.rests_until > now.steady {
+            return;
+        }
+        (record.is_sound, record.failures) = (has_succeeded, if has_succeeded { 0 } else { record.failures + 1 });
+        let failures = record.failures;
+        let is_connected = |other: &str| self.engine.absent_since(other).is_none();
+        if failures < FAILURES_MAX || !run.records.iter().any(|(other, it)| it.is_sound && is_connected(other)) {
+            return;
+        }
+        let until = now.steady + REST;
+        run.records.entry(host.to_owned()).and_modify(|record| (record.failures, record.rests_until) = (0, until));
+        self.batches.alarms.insert((until, host.to_owned()));
+        self.batches.is_stirred = true;
+        let detail = format!("{host} failed {failures} items in a row, and gets none for {} s", REST.as_secs());
+        self.record_batch(now, "server", "batch.host_resting", id, Some(host), &detail);
+    }
+
+    pub(super) fn watch_absence(&mut self, host: &str) {
+        if let Some(since) = self.engine.absent_since(host).filter(|_| !self.batches.open.is_empty()) {
+            self.batches.alarms.insert((since + ABSENCE, host.to_owned()));
+        }
+    }
+
+    pub(super) fn give_up_absent(&mut self, now: Now, host: &str) {
+        if self.engine.absent_since(host).is_none_or(|since| since + ABSENCE > now.steady) {
+            return;
+        }
+        let may_repeat = |job: &JobId| {
+            let (id, item) = &self.batches.running[job];
+            self.batches.open.get(id).is_some_and(|run| run.may_repeat(item))
+        };
+        let jobs: Vec<JobId> = self.batches.busy.get(host).into_iter().flatten().copied().filter(may_repeat).collect();
+        for job in jobs {
+            self.engine.abandon(now, job, &format!("{host} has not been connected for {} s", ABSENCE.as_secs()));
+        }
+    }
+
+    /// Cancels the items that wait.
+    pub(super) fn drop_pending(&mut self, id: BatchId, reason: &str) {
+        let Some(run) = self.batches.change(id) else { return };
+        run.progress.canceled += std::mem::take(&mut run.progress.pending);
+        run.progress.reason = Some(reason.to_owned());
+        run.ahead.clear();
+        for item in std::mem::take(&mut run.again) {
+            self.save_batch(Change::Item(id, Item { state: State::Canceled, ..item }));
+        }
+    }
+
+    /// The database lacks items that wait.
+    pub(super) fn lose_items(&mut self, id: BatchId) {
+        self.drop_pending(id, "the database has lost its list of items");
+    }
+
+    /// Ends a batch that has no open item. Otherwise notes what it waits for.
+    pub(super) fn conclude_batch(&mut self, now: Now, id: BatchId) {
+        let Some(run) = self.batches.open.get(&id) else { return };
+        let progress = &run.progress;
+        if progress.pending > 0 {
+            let mut hosts = run.row.hosts.keys().filter(|host| self.belongs(run, host)).peekable();
+            let obstacle = if progress.running > 0 || run.is_dry() && !run.counts() {
+                None
+            } else if hosts.peek().is_none() {
+                return self.drop_pending(id, "all its hosts were removed");
+            } else if hosts.any(|host| self.engine.absent_since(host).is_none()) {
+                Some("waits for a free slot")
+            } else {
+                Some("waits for one of its hosts to connect")
+            };
+            if progress.reason.as_deref() != obstacle
+                && let Some(run) = self.batches.change(id)
+            {
+                run.progress.reason = obstacle.map(str::to_owned);
+            }
+        } else if progress.running == 0 {
+            self.end_batch(now, id);
+        }
+    }
+
+    fn end_batch(&mut self, now: Now, id: BatchId) {
+        let Some(Run { row, mut progress, .. }) = self.batches.open.remove(&id) else { return };
+        self.batches.unsaved.remove(&id);
+        let missing = row.count - progress.successful;
+        (progress.state, progress.reason) = match progress.reason.take() {
+            _ if missing == 0 => (State::Successful, None),
+            reason if progress.cancelled_at.is_some() => (State::Canceled, reason),
+            Some(reason) => (State::Failed, Some(reason)),
+            None => (State::Failed, Some(format!("{missing} of {} items did not succeed", row.count))),
+        };
+        progress.ended_at = Some(now.wall);
+        let reason = progress.reason.as_ref().map(|reason| format!(", {reason}")).unwrap_or_default();
+        let detail = format!("{}{reason}", progress.state.name());
+        self.save_batch(Change::Progress(id, progress));
+        self.record_batch(now, "server", "batch.ended", id, None, &detail);
+    }
+}

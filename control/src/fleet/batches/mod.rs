@@ -1,0 +1,228 @@
+//! Batches: each attempt of an item is a job with one task, which starts when a host has a free slot.
+//!
+//! Waiting items stay in the database. The fleet holds only the next few of each batch, those that run, and those that
+//! wait for a further attempt. The jobs of items leave no events, so a batch of any size is a few lines of history.
+//!
+//! # How to drive them
+//! Load them with [`Fleet::load_batches`]. Before each transaction, answer [`Fleet::poll_wanted`] with
+//! [`Fleet::supply`] until nothing is wanted.
+//!
+//! `tests/batches.rs` has a case for each rule.
+
+mod api;
+mod dispatch;
+mod ends;
+mod requests;
+
+pub use api::{Change, Request, SavedBatch, Start, Wanted};
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use super::Fleet;
+use crate::engine::{self, Effect};
+use crate::model::batch::{Batch, BatchId, Item, Progress};
+use crate::model::event::What;
+use crate::model::job::{JobId, State};
+use crate::model::time::Now;
+
+/// The open batches.
+#[derive(Debug, Default)]
+pub(super) struct Batches {
+    open: BTreeMap<BatchId, Run>,
+    /// The highest number of a batch that ever existed.
+    last: BatchId,
+    /// Number of the engine's waiting effects that were read.
+    pub(super) seen: usize,
+    /// Running items, by their job.
+    running: BTreeMap<JobId, (BatchId, Item)>,
+    /// The jobs of running items, by their host.
+    busy: BTreeMap<String, BTreeSet<JobId>>,
+    /// Processors of hosts, as far as their facts were read.
+    processors: BTreeMap<String, u32>,
+    /// Hosts that may have got a free slot.
+    freed: BTreeSet<String>,
+    /// True if any host may be able to start something.
+    is_stirred: bool,
+    /// True if an item could not start because too many tasks are open.
+    is_full: bool,
+    /// Times at which to look at a host again: its rest or the patience with its absence ends.
+    alarms: BTreeSet<(Duration, String)>,
+    /// Batches for which something has changed during this input.
+    touched: BTreeSet<BatchId>,
+    /// Batches whose progress the driver has not taken yet.
+    unsaved: BTreeSet<BatchId>,
+}
+
+/// An open batch.
+#[derive(Debug)]
+struct Run {
+    row: Batch,
+    progress: Progress,
+    /// The next items that have not had their turn.
+    ahead: VecDeque<(u32, String)>,
+    /// Number from which to read items when those are used up.
+    read: u32,
+    /// Items that wait for a further attempt.
+    again: VecDeque<Item>,
+    /// Recent results of its hosts. A restart forgets them.
+    records: BTreeMap<String, Record>,
+}
+
+#[derive(Debug, Default)]
+struct Record {
+    /// Number of items that the host has failed in a row.
+    failures: u32,
+    /// True if its last item succeeded.
+    is_sound: bool,
+    rests_until: Duration,
+}
+
+impl Batches {
+    pub(super) fn poll_change(&mut self) -> Option<Change> {
+        let id = self.unsaved.pop_first()?;
+        Some(Change::Progress(id, self.open.get(&id)?.progress.clone()))
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
+        self.alarms.first().map(|&(at, _)| at)
+    }
+
+    /// The facts of a host may have changed.
+    pub(super) fn on_facts(&mut self, host: &str) {
+        self.processors.remove(host);
+        self.freed.insert(host.to_owned());
+    }
+
+    /// Returns an open batch whose progress is about to change.
+    fn change(&mut self, id: BatchId) -> Option<&mut Run> {
+        let run = self.open.get_mut(&id)?;
+        self.touched.insert(id);
+        self.unsaved.insert(id);
+        Some(run)
+    }
+
+    fn add(&mut self, row: Batch, progress: Progress) {
+        let (ahead, again, records) = Default::default();
+        self.open.insert(row.id, Run { read: progress.next, row, progress, ahead, again, records });
+        self.is_stirred = true;
+    }
+
+    fn add_running(&mut self, batch: BatchId, item: Item) {
+        self.busy.entry(item.host.clone()).or_default().insert(item.job);
+        self.running.insert(item.job, (batch, item));
+    }
+}
+
+impl Run {
+    /// Returns whether it has items that wait in the database, and none at hand.
+    fn is_dry(&self) -> bool {
+        self.ahead.is_empty() && self.progress.pending as usize > self.again.len()
+    }
+
+    /// Returns whether the next items are numbers that never ran, which need no database.
+    fn counts(&self) -> bool {
+        self.row.list.is_none() && self.read >= self.progress.fresh
+    }
+}
+
+impl Fleet {
+    /// Goes on with the open batches that were saved. Call it right after [`load`](Self::load), with rows of the same
+    /// transaction. `last` is the highest number of a batch that ever existed.
+    pub fn load_batches(&mut self, now: Now, batches: Vec<SavedBatch>, last: BatchId) {
+        // Loading the engine may have ended tasks of items, so its effects are read again.
+        self.batches = Batches { last, ..Batches::default() };
+        for SavedBatch { batch, progress, open_items } in batches {
+            let id = batch.id;
+            self.batches.add(batch, progress);
+            for item in open_items {
+                if item.state == State::Running {
+                    self.engine.make_item(item.job);
+                    self.watch_absence(&item.host);
+                    self.batches.add_running(id, item);
+                } else if let Some(run) = self.batches.open.get_mut(&id) {
+                    run.again.push_back(item);
+                }
+            }
+        }
+        self.settle(now);
+    }
+
+    /// Returns items that the fleet needs. It asks for the same ones until it gets them.
+    #[must_use]
+    pub fn poll_wanted(&self) -> Option<Wanted> {
+        let run = self.batches.open.values().find(|run| run.is_dry() && !run.counts())?;
+        let list = run.row.list.clone().filter(|_| run.read >= run.progress.fresh);
+        Some(Wanted { batch: run.row.id, from: run.read, list })
+    }
+
+    /// Takes the items that were just wanted, with their numbers.
+    pub fn supply(&mut self, now: Now, wanted: &Wanted, items: Vec<(u32, String)>) {
+        let Some(run) = self.batches.open.get_mut(&wanted.batch).filter(|run| run.is_dry()) else { return };
+        run.ahead = items.into_iter().filter(|(number, _)| (wanted.from..run.row.count).contains(number)).collect();
+        match run.ahead.back() {
+            Some(&(last, _)) => run.read = last + 1,
+            None if run.read < run.progress.fresh => run.read = run.progress.fresh,
+            None => self.lose_items(wanted.batch),
+        }
+        self.batches.is_stirred = true;
+        self.settle(now);
+    }
+
+    /// Lets the batches go on after an input.
+    pub(super) fn settle_batches(&mut self, now: Now) {
+        while let Some((_, host)) = self.batches.alarms.first().filter(|(at, _)| *at <= now.steady).cloned() {
+            self.batches.alarms.pop_first();
+            self.batches.is_stirred = true;
+            self.give_up_absent(now, &host);
+        }
+        self.read_item_effects(now);
+        if self.batches.is_stirred {
+            self.batches.touched.extend(self.batches.open.keys());
+        }
+        self.dispatch(now);
+        self.read_item_effects(now);
+        while let Some(id) = self.batches.touched.pop_first() {
+            self.conclude_batch(now, id);
+        }
+    }
+
+    fn read_item_effects(&mut self, now: Now) {
+        while let Some(effect) = self.engine.effect(self.batches.seen) {
+            self.batches.seen += 1;
+            let Effect::Save(change) = effect else { continue };
+            match change {
+                engine::Change::Task(task) if !task.state.is_open() => {
+                    self.batches.is_stirred |= std::mem::take(&mut self.batches.is_full);
+                    if self.batches.running.contains_key(&task.job) {
+                        self.on_item_ended(now, &task.clone());
+                    }
+                }
+                engine::Change::Job(job) if job.exclusive => self.batches.is_stirred = true,
+                engine::Change::RemoveHost(host) => {
+                    self.batches.processors.remove(host);
+                    self.batches.is_stirred = true;
+                }
+                engine::Change::Event(event) => match (event.what, &event.host) {
+                    (What::HostConnected | What::HostLabelled, _) => self.batches.is_stirred = true,
+                    (What::HostDisconnected, Some(host)) => {
+                        self.batches.is_stirred = true;
+                        self.watch_absence(&host.clone());
+                    }
+                    _ => {}
+                },
+                _ => {}
+            }
+        }
+    }
+
+    fn save_batch(&mut self, change: Change) {
+        self.changes.push_back(super::Change::Batch(change));
+    }
+
+    fn record_batch(&mut self, now: Now, who: &str, what: &str, id: BatchId, host: Option<&str>, detail: &str) {
+        let separator = if detail.is_empty() { "" } else { ": " };
+        self.record(now, who, what, None, host, format!("batch {id}{separator}{detail}"));
+        self.save_batch(Change::Event(id, self.engine.last_event()));
+    }
+}

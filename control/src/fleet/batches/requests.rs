@@ -1,0 +1,130 @@
+//! Starting, cancelling, retrying and removing batches.
+
+use super::{Change, Fleet, Request, SavedBatch, Start};
+use crate::engine::{Answer, Problem, Refusal, refuse};
+use crate::model::batch::{self, Batch, BatchId, Progress};
+use crate::model::job::{JobId, State};
+use crate::model::text;
+use crate::model::time::Now;
+
+/// Most batches that may be open at once.
+const OPEN_MAX: usize = 100;
+
+/// Longest key of a request, and most of a command that history has, in bytes.
+const TEXT_MAX: usize = 256;
+
+impl Fleet {
+    /// Processes a request about a batch. [`Effect::Answer`](crate::engine::Effect::Answer) answers it once, with this
+    /// `id`.
+    pub fn request_batch(&mut self, now: Now, id: u64, request: Request) {
+        let batch = match request {
+            Request::Start(start) => self.start_batch(now, *start),
+            Request::Cancel { who, batch } => self.cancel_batch(now, &who, batch, &format!("cancelled by {who}")),
+            Request::Retry { who, batch } => self.retry_batch(now, &who, *batch),
+            Request::Remove { who, batch } => self.check_ended(batch).map(|()| {
+                self.save_batch(Change::Remove(batch));
+                self.record_batch(now, &who, "batch.removed", batch, None, "");
+                batch
+            }),
+        };
+        self.engine.answer(id, batch.map(Answer::Job));
+        self.settle(now);
+    }
+
+    fn start_batch(&mut self, now: Now, start: Start) -> Result<BatchId, Refusal> {
+        let Start { author, batch: new, list, key, former } = start;
+        let invalid = |detail| refuse(Problem::Invalid, detail);
+        if let Some((key, hash)) = &key {
+            text::check("the key of the request", key, TEXT_MAX).map_err(invalid)?;
+            if let Some((id, known)) = former {
+                let detail = format!("the key {key:?} belongs to batch {id}, which is another one: use a new key");
+                return if known == *hash { Ok(id) } else { Err(refuse(Problem::Conflict, detail)) };
+            }
+        }
+        let (list, length) = list.unzip();
+        let count = length.or(new.count).unwrap_or(0);
+        batch::check_count("the batch", count as usize).map_err(invalid)?;
+        new.check_command(list.is_some()).map_err(invalid)?;
+        let chosen = new.on.choose(self.engine.host_rows()).map_err(|detail| invalid(format!("`on`: {detail}")))?;
+        let rows = chosen.iter().filter_map(|host| self.engine.host_row(host));
+        let hosts = rows.map(|row| (row.name.clone(), row.cluster.clone())).collect();
+        self.check_batch_room()?;
+        self.batches.last += 1;
+        let (id, timeout, retries) = (self.batches.last, new.timeout(), new.retries);
+        let detail = format!("{count} × {}", text::clean(&new.command.join(" "), TEXT_MAX));
+        self.record_batch(now, &author, "batch.started", id, None, &detail);
+        let row =
+            Batch { id, author, command: new.command, hosts, count, list, retries, timeout, created_at: now.wall };
+        let progress = round(count, 0, 0);
+        self.save_batch(Change::Add(Box::new(SavedBatch::new(row.clone(), progress.clone())), key));
+        self.batches.add(row, progress);
+        Ok(id)
+    }
+
+    fn check_batch_room(&self) -> Result<(), Refusal> {
+        let detail = || format!("{OPEN_MAX} batches are open already: wait, or cancel one of `hearsay batch ls`");
+        if self.batches.open.len() < OPEN_MAX { Ok(()) } else { Err(refuse(Problem::Full, detail())) }
+    }
+
+    fn check_ended(&self, id: BatchId) -> Result<(), Refusal> {
+        let detail = || format!("batch {id} is still open: wait for its end, or cancel it");
+        if self.batches.open.contains_key(&id) { Err(refuse(Problem::Conflict, detail())) } else { Ok(()) }
+    }
+
+    fn cancel_batch(&mut self, now: Now, who: &str, id: BatchId, reason: &str) -> Result<BatchId, Refusal> {
+        let run = self.batches.change(id).ok_or_else(|| refuse(Problem::Conflict, format!("batch {id} has ended")))?;
+        if run.progress.cancelled_at.is_some() {
+            return Ok(id);
+        }
+        run.progress.cancelled_at = Some(now.wall);
+        self.drop_pending(id, reason);
+        self.record_batch(now, who, "batch.cancelled", id, None, "");
+        let running = self.batches.running.iter().filter(|(_, (batch, _))| *batch == id);
+        let jobs: Vec<JobId> = running.map(|(&job, _)| job).collect();
+        self.engine.cancel_items(now, who, &jobs);
+        Ok(id)
+    }
+
+    /// A host has had orders that the database does not know, so items that seem to wait may have run.
+    pub(in crate::fleet) fn cancel_batches_for_old_database(&mut self, now: Now, host: &str) {
+        let reason = format!("the server's database is older than the last order of {host}: more items may have run");
+        for id in self.batches.open.keys().copied().collect::<Vec<_>>() {
+            let _ = self.cancel_batch(now, "server", id, &reason);
+        }
+    }
+
+    fn retry_batch(&mut self, now: Now, who: &str, saved: SavedBatch) -> Result<BatchId, Refusal> {
+        let SavedBatch { batch: row, progress: old, .. } = saved;
+        let (id, left) = (row.id, row.count - old.successful);
+        self.check_ended(id)?;
+        if left == 0 {
+            return Err(refuse(Problem::Conflict, format!("batch {id} has nothing to retry: all its items succeeded")));
+        }
+        let is_there = |(host, cluster)| self.engine.host_row(host).is_some_and(|row| row.cluster == cluster);
+        if !row.hosts.iter().map(|(host, cluster)| (host.as_str(), cluster.as_str())).any(is_there) {
+            return Err(refuse(Problem::Conflict, format!("all hosts of batch {id} were removed: start a new one")));
+        }
+        self.check_batch_room()?;
+        self.record_batch(now, who, "batch.retried", id, None, &format!("{left} of {} items", row.count));
+        self.batches.add(row, round(left, old.successful, old.fresh));
+        self.batches.unsaved.insert(id);
+        Ok(id)
+    }
+}
+
+/// Returns the progress of a batch that begins at its first item.
+fn round(pending: u32, successful: u32, fresh: u32) -> Progress {
+    Progress {
+        state: State::Pending,
+        reason: None,
+        pending,
+        running: 0,
+        successful,
+        failed: 0,
+        canceled: 0,
+        next: 0,
+        fresh,
+        cancelled_at: None,
+        ended_at: None,
+    }
+}

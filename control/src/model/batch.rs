@@ -1,0 +1,308 @@
+//! Batches: one command for each of many items, on whichever host is free.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::action::{Action, Exec};
+use super::digest::Digest;
+use super::job::{JobId, NewStage, State};
+use super::select::Select;
+use super::text;
+use super::time::Time;
+
+/// Number of a batch. Batches are counted apart from jobs.
+pub type BatchId = u64;
+
+/// Most items of a batch.
+pub const ITEMS_MAX: u32 = 1_000_000;
+
+/// Longest item, in bytes.
+pub const ITEM_BYTES_MAX: usize = 4096;
+
+/// Most bytes of a list of items, with a line end for each.
+pub const LIST_BYTES_MAX: usize = 256 << 20;
+
+/// Most further attempts of an item.
+pub const RETRIES_MAX: u32 = 100;
+
+/// The text in an argument that stands for the item.
+pub const PLACEHOLDER: &str = "{}";
+
+/// Programs that run the word after `-c` as shell code.
+const SHELLS: [&str; 12] = ["ash", "bash", "csh", "dash", "fish", "flock", "ksh", "runuser", "sh", "su", "tcsh", "zsh"];
+
+/// A batch that a user asks for. It has one of `count`, `items` and `artifact`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct NewBatch {
+    /// The hosts.
+    pub on: Select,
+    /// Program and arguments.
+    pub command: Vec<String>,
+    /// The items are the numbers below this one, from 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub count: Option<u32>,
+    /// The items.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub items: Option<Vec<String>>,
+    /// A file with an item on each line.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub artifact: Option<Digest>,
+    /// Number of further attempts for an item that failed or was lost.
+    #[serde(default)]
+    pub retries: u32,
+    /// Time that one attempt may take. Without a value: [`NewStage::TIMEOUT`].
+    #[serde(default, with = "super::duration::option", skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Duration>,
+}
+
+/// The part of a batch that never changes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Batch {
+    /// Number. Later batches have higher ones.
+    pub id: BatchId,
+    /// Account that started it.
+    pub author: String,
+    /// Program and arguments, with their placeholders.
+    pub command: Vec<String>,
+    /// The hosts that were chosen at its start, each with its cluster at that time.
+    pub hosts: BTreeMap<String, String>,
+    /// Number of items.
+    pub count: u32,
+    /// Name of its list in the database. Without one the items are their own numbers.
+    pub list: Option<String>,
+    /// Number of further attempts for an item that failed or was lost.
+    pub retries: u32,
+    /// Time that one attempt may take.
+    #[serde(with = "super::duration")]
+    pub timeout: Duration,
+    /// Time at which it was submitted.
+    pub created_at: Time,
+}
+
+/// The state of a batch, and the number of its items in each state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Progress {
+    /// State. A batch is successful only if all its items are.
+    pub state: State,
+    /// What it waits for, or why it did not succeed.
+    pub reason: Option<String>,
+    /// Items that wait for their first or a further attempt.
+    pub pending: u32,
+    /// Items that run.
+    pub running: u32,
+    /// Items that succeeded.
+    pub successful: u32,
+    /// Items whose last attempt failed.
+    pub failed: u32,
+    /// Items that were cancelled, before or after their start.
+    pub canceled: u32,
+    /// Items from this number on have not had their turn since the batch was started or retried.
+    pub next: u32,
+    /// Items from this number on have never started, and so have no row.
+    pub fresh: u32,
+    /// Time at which it was cancelled.
+    pub cancelled_at: Option<Time>,
+    /// Time at which it ended.
+    pub ended_at: Option<Time>,
+}
+
+/// An item that has started at least once.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Item {
+    /// Place in the batch, from 0.
+    pub number: u32,
+    /// The argument.
+    pub item: String,
+    /// State. See [`Progress::state_of`].
+    pub state: State,
+    /// Why its last attempt did not succeed.
+    pub reason: Option<String>,
+    /// Job of its last attempt.
+    pub job: JobId,
+    /// Host of its last attempt.
+    pub host: String,
+    /// Hosts of its earlier attempts since the batch was started or retried, in order.
+    pub earlier_hosts: Vec<String>,
+}
+
+impl NewBatch {
+    /// Returns a batch that has no items yet.
+    #[must_use]
+    pub fn new(on: Select, command: Vec<String>) -> Self {
+        Self { on, command, count: None, items: None, artifact: None, retries: 0, timeout: None }
+    }
+
+    /// Checks a batch that somebody sent.
+    ///
+    /// # Errors
+    /// It is incomplete or exceeds a limit. The first name in backquotes is that of the field.
+    pub fn check(&self) -> Result<(), String> {
+        match (self.count, &self.items, &self.artifact) {
+            (Some(count), None, None) => check_count("`count`", count as usize)?,
+            (None, Some(items), None) => {
+                check_count("`items`", items.len())?;
+                let check = |(i, item): (usize, &String)| check_item(item).map_err(|it| format!("`items[{i}]`: {it}"));
+                items.iter().enumerate().try_for_each(check)?;
+            }
+            (None, None, Some(_)) => {}
+            _ => return Err("a batch needs exactly one of `count`, `items` and `artifact`".to_owned()),
+        }
+        self.check_command(self.count.is_none())
+    }
+
+    /// Checks all but the items. `has_list` is false if they are numbers.
+    pub(crate) fn check_command(&self, has_list: bool) -> Result<(), String> {
+        Action::Exec(Exec { command: self.command.clone(), env_file: None }).check()?;
+        if self.command[0].contains(PLACEHOLDER) || self.command[0].contains('=') {
+            return Err("`command` must begin with the name of a program, without `{}` or `=`. To set variables, \
+                        begin with: env NAME=VALUE"
+                .to_owned());
+        }
+        if has_list && shell_code(&self.command).any(|code| code.contains(PLACEHOLDER)) {
+            return Err("`command` has `{}` in shell code, where an item could run as a command: write \
+                        \"$HEARSAY_ITEM\" there"
+                .to_owned());
+        }
+        let uses = 1 + self.command.iter().map(|word| word.matches(PLACEHOLDER).count()).sum::<usize>();
+        let length: usize = words(&self.command, "").iter().map(String::len).sum();
+        if length + uses * ITEM_BYTES_MAX > Action::BYTES_MAX {
+            return Err(format!(
+                "`command` could exceed {} bytes with an item: shorten it, or use `{{}}` less often",
+                Action::BYTES_MAX
+            ));
+        }
+        if self.retries > RETRIES_MAX {
+            return Err(format!("`retries` is {}, and may be at most {RETRIES_MAX}", self.retries));
+        }
+        if self.timeout.is_some_and(|timeout| timeout.is_zero()) {
+            return Err("`timeout` is 0: leave it out, or give an item some time".to_owned());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(NewStage::TIMEOUT)
+    }
+}
+
+/// Checks the number of items that `what` has.
+///
+/// # Errors
+/// There are none, or too many.
+pub fn check_count(what: &str, count: usize) -> Result<(), String> {
+    match count {
+        0 => Err(format!("{what} gives no item: a batch needs at least one")),
+        _ if count > ITEMS_MAX as usize => Err(format!("{what} gives more than {ITEMS_MAX} items: split the batch")),
+        _ => Ok(()),
+    }
+}
+
+/// Checks an item.
+///
+/// # Errors
+/// It cannot be an argument, or is too long.
+pub fn check_item(item: &str) -> Result<(), String> {
+    text::check("the item", item, ITEM_BYTES_MAX)
+}
+
+/// Returns the item on a line of a list. A blank line has none.
+#[must_use]
+pub fn item_of_line(line: &str) -> Option<&str> {
+    let line = line.strip_suffix('\n').unwrap_or(line);
+    let line = line.strip_suffix('\r').unwrap_or(line).trim_start_matches('\u{feff}');
+    (!line.trim().is_empty()).then_some(line)
+}
+
+/// Returns the words of a command that a shell in it would run as code.
+fn shell_code(command: &[String]) -> impl Iterator<Item = &String> {
+    let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or(word));
+    let is_flag_c = |word: &&String| {
+        *word == "--command" || word.strip_prefix('-').is_some_and(|it| !it.starts_with('-') && it.contains('c'))
+    };
+    let starts = (0..command.len()).filter(move |&i| is_shell(&command[i]));
+    starts.filter_map(move |i| {
+        command[i..].iter().skip_while(|word| !is_flag_c(word)).find(|word| !word.starts_with(['-', '+']))
+    })
+}
+
+/// Returns the command of an item. `env` sets the variable, so agents of every version can run it.
+pub(crate) fn words(command: &[String], item: &str) -> Vec<String> {
+    let prefix = ["env".to_owned(), format!("HEARSAY_ITEM={item}")];
+    prefix.into_iter().chain(command.iter().map(|word| word.replace(PLACEHOLDER, item))).collect()
+}
+
+impl Progress {
+    /// Returns the state of an item, given that of its row. Cancelling and retrying a batch write no rows for the items
+    /// that have not had their turn.
+    #[must_use]
+    pub fn state_of(&self, number: u32, row: Option<State>) -> State {
+        match row {
+            Some(state) if number < self.next || state == State::Successful => state,
+            _ if self.pending > 0 => State::Pending,
+            _ => State::Canceled,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn check(fields: &Value) -> Result<(), String> {
+        let mut batch = json!({"on": "all", "command": ["gzip", "{}"]});
+        batch.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        serde_json::from_value::<NewBatch>(batch).unwrap().check()
+    }
+
+    #[test]
+    fn an_item_is_put_in_once_and_stays_one_argument() {
+        let command = ["cp", "{}", "out/{}.{}"].map(str::to_owned);
+        assert_eq!(words(&command, "a {};"), ["env", "HEARSAY_ITEM=a {};", "cp", "a {};", "out/a {};.a {};"]);
+    }
+
+    #[test]
+    fn listed_items_never_become_shell_code_or_programs() {
+        for command in [
+            json!(["sh", "-c", "echo {}"]),
+            json!(["nice", "/bin/bash", "-euo", "pipefail", "-xc", "--", "{}"]),
+            json!(["su", "olga", "--command", "cat '{}'"]),
+        ] {
+            assert!(check(&json!({"items": ["a"], "command": command})).unwrap_err().contains("$HEARSAY_ITEM"));
+            assert_eq!(check(&json!({"count": 3, "command": command})), Ok(()));
+        }
+        for command in [json!(["sh", "-c", "cat \"$1\"", "sh", "{}"]), json!(["wc", "-c", "{}"])] {
+            assert_eq!(check(&json!({"items": ["a"], "command": command})), Ok(()));
+        }
+        for command in [json!(["{}"]), json!(["A=1", "{}"])] {
+            assert!(check(&json!({"count": 1, "command": command})).unwrap_err().contains("name of a program"));
+        }
+    }
+
+    #[test]
+    fn limits_are_named() {
+        for (fields, expected) in [
+            (json!({}), "exactly one of"),
+            (json!({"count": 1, "items": ["a"]}), "exactly one of"),
+            (json!({"count": 0}), "`count` gives no item"),
+            (json!({"count": 1_000_001}), "more than 1000000"),
+            (json!({"items": ["a", "b\0"]}), "`items[1]`: the item has the character U+0000"),
+            (json!({"items": ["a".repeat(4097)]}), "may have 4096"),
+            (json!({"count": 1, "command": []}), "`command` is empty"),
+            (json!({"count": 1, "command": ["echo", "{}".repeat(40)]}), "could exceed"),
+            (json!({"count": 1, "retries": 101}), "at most 100"),
+            (json!({"count": 1, "timeout": "0s"}), "`timeout` is 0"),
+        ] {
+            let error = check(&fields).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

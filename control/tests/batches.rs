@@ -1,0 +1,306 @@
+//! The rules of batches, one case each. Restarts are among the faults of `faults.rs`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use control::engine::{self, Answer, Effect, Enrolment, Input, Problem, Refusal, Submission};
+use control::fleet::batches::{Change, Request, SavedBatch, Start};
+use control::fleet::{self, Fleet};
+use control::model::batch::{BatchId, Progress};
+use control::model::job::State;
+use control::model::time::{Now, Time};
+use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
+use serde_json::{Value, json};
+
+#[derive(Default)]
+struct Server {
+    fleet: Fleet,
+    seconds: u64,
+    batches: BTreeMap<BatchId, SavedBatch>,
+    /// The last word of each order that has not ended, by host and number.
+    orders: BTreeMap<(String, u64), String>,
+    last_orders: BTreeMap<String, u64>,
+    cancelled: usize,
+    events: Vec<String>,
+}
+
+impl Server {
+    /// Has the hosts h1, h2 and so on, with these numbers of processors.
+    fn new(processors: &[u32]) -> Self {
+        let mut server = Self::default();
+        for (i, processors) in processors.iter().enumerate() {
+            let host = format!("h{}", i + 1);
+            server.enrol(&host, "web");
+            server.connect(&host, 0);
+            server.handle(Input::Facts { host, json: json!({ "processors": processors }).to_string() }).unwrap();
+        }
+        server.events.clear();
+        server
+    }
+
+    fn now(&self) -> Now {
+        Now { wall: Time(self.seconds * 1000), steady: Duration::from_secs(self.seconds) }
+    }
+
+    /// Saves all changes, and returns the last answer. The database has lost all lists.
+    fn flush(&mut self) -> Result<Answer, Refusal> {
+        while let Some(wanted) = self.fleet.poll_wanted() {
+            self.fleet.supply(self.now(), &wanted, Vec::new());
+        }
+        let mut last = Ok(Answer::Done);
+        while let Some(effect) = self.fleet.poll_effect() {
+            match effect {
+                Effect::Save(engine::Change::Event(event)) => self.events.push(format!("{:?}", event.what)),
+                Effect::Send { host, message: ToHost::Order(order) } => {
+                    let action: Value = serde_json::from_str(&order.action).unwrap();
+                    let word = action["exec"]["command"].as_array().unwrap().last().unwrap().as_str().unwrap();
+                    self.last_orders.insert(host.clone(), order.number);
+                    self.orders.insert((host, order.number), word.to_owned());
+                }
+                Effect::Send { message: ToHost::Cancel(_), .. } => self.cancelled += 1,
+                Effect::Answer { answer, .. } => last = answer,
+                _ => {}
+            }
+        }
+        while let Some(change) = self.fleet.poll_change() {
+            match change {
+                fleet::Change::Batch(Change::Add(saved, _)) => drop(self.batches.insert(saved.batch.id, *saved)),
+                fleet::Change::Batch(Change::Progress(id, it)) => self.batches.get_mut(&id).unwrap().progress = it,
+                fleet::Change::Event(event) => self.events.push(event.what),
+                _ => {}
+            }
+        }
+        last
+    }
+
+    fn handle(&mut self, input: Input) -> Result<Answer, Refusal> {
+        self.fleet.handle(self.now(), input);
+        self.flush()
+    }
+
+    fn ask(&mut self, request: engine::Request) {
+        self.handle(Input::Request { id: 1, request }).unwrap();
+    }
+
+    fn request(&mut self, request: Request) -> Result<Answer, Refusal> {
+        self.fleet.request_batch(self.now(), 1, request);
+        self.flush()
+    }
+
+    fn enrol(&mut self, host: &str, cluster: &str) {
+        let [host, machine, key_hash, cluster] = [host, host, host, cluster].map(str::to_owned);
+        let new = Enrolment { host, cluster, machine, key_hash, last_order: 0, used_order: 0, replaces: true };
+        self.ask(engine::Request::Enrol(new));
+    }
+
+    /// The agent has had `ahead` orders more than the server knows.
+    fn connect(&mut self, host: &str, ahead: u64) {
+        let last_order = self.last_orders.get(host).unwrap_or(&0) + ahead;
+        let open_orders = self.orders.keys().filter(|(name, _)| name == host).map(|&(_, number)| number).collect();
+        let hello = Hello { version: VERSION, last_order, open_orders, gossip_address: String::new() };
+        self.ask(engine::Request::Open { host: host.into(), key_hash: host.into(), hello, former: Vec::new() });
+    }
+
+    fn disconnect(&mut self, host: &str) {
+        self.handle(Input::Closed { host: host.to_owned() }).unwrap();
+    }
+
+    fn remove(&mut self, host: &str) {
+        self.ask(engine::Request::Remove { who: "ivan".into(), host: host.into() });
+        self.orders.retain(|(name, _), _| name != host);
+        self.last_orders.remove(host);
+    }
+
+    fn sleep(&mut self, seconds: u64) {
+        self.seconds += seconds;
+        if self.fleet.poll_timeout().is_some_and(|at| at <= self.now().steady) {
+            self.handle(Input::Timeout).unwrap();
+        }
+    }
+
+    /// Starts a batch whose orders end with its letter and their number.
+    fn start(&mut self, letter: char, count: u32, retries: u32) {
+        self.request(Request::Start(Box::new(start(letter, count, retries)))).unwrap();
+    }
+
+    /// Reports the end of the oldest order of a host.
+    fn report(&mut self, host: &str, outcome: Outcome, log_bytes: u64) {
+        let key = self.orders.keys().find(|(name, _)| name == host).unwrap().clone();
+        self.orders.remove(&key);
+        let result = TaskResult { order: key.1, outcome, exit_code: 0, reason: String::new(), log_bytes };
+        self.handle(Input::Result { host: host.to_owned(), result, saved: 0, former: None }).unwrap();
+    }
+
+    fn succeed(&mut self, host: &str) {
+        self.report(host, Outcome::Successful, 0);
+    }
+
+    fn fail(&mut self, host: &str) {
+        self.report(host, Outcome::Failed, 0);
+    }
+
+    fn running(&self) -> String {
+        self.orders.iter().map(|((host, _), word)| format!("{host}:{word}")).collect::<Vec<_>>().join(" ")
+    }
+
+    fn progress(&self) -> &Progress {
+        &self.batches[&1].progress
+    }
+
+    /// Returns the state of the first batch, and its successful, failed and cancelled items.
+    fn outcome(&self) -> (State, [u32; 3]) {
+        let Progress { state, successful, failed, canceled, .. } = *self.progress();
+        (state, [successful, failed, canceled])
+    }
+}
+
+fn start(letter: char, count: u32, retries: u32) -> Start {
+    let body = json!({"on": "all", "command": ["echo", format!("{letter}{{}}")], "count": count, "retries": retries});
+    Start::new("olga".to_owned(), serde_json::from_value(body).unwrap())
+}
+
+#[test]
+fn items_spread_over_the_slots_and_leave_two_events() {
+    let mut server = Server::new(&[2, 1]);
+    server.start('a', 4, 0);
+    assert_eq!(server.running(), "h1:a0 h1:a2 h2:a1");
+    server.succeed("h2");
+    assert_eq!(server.running(), "h1:a0 h1:a2 h2:a3");
+    ["h1", "h1", "h2"].into_iter().for_each(|host| server.succeed(host));
+    assert_eq!(server.outcome(), (State::Successful, [4, 0, 0]));
+    assert_eq!(server.events, ["batch.started", "batch.ended"]);
+}
+
+#[test]
+fn a_label_sets_the_slots_and_an_exclusive_job_takes_them() {
+    let mut server = Server::new(&[8]);
+    let label = |slots: &str| {
+        let labels = [("slots".to_owned(), slots.to_owned())].into();
+        engine::Request::Label { who: "ivan".into(), host: "h1".into(), labels }
+    };
+    server.ask(label("0"));
+    server.start('a', 9, 0);
+    assert_eq!((server.running().as_str(), server.progress().reason.as_deref()), ("", Some("waits for a free slot")));
+    server.ask(label("1"));
+    let job = json!({"exclusive": true, "stage": [{"on": "h1", "exec": {"command": ["job"]}}]});
+    let job = serde_json::from_value(job).unwrap();
+    server.ask(engine::Request::Submit(Submission { author: "ivan".into(), job, key: None, former: None }));
+    server.succeed("h1");
+    assert_eq!(server.running(), "h1:job");
+    server.succeed("h1");
+    assert_eq!((server.running().as_str(), &server.progress().reason), ("h1:a1", &None));
+}
+
+#[test]
+fn a_free_slot_goes_to_the_batch_with_the_fewest_running_items() {
+    let mut server = Server::new(&[4]);
+    server.start('a', 1_000_000, 0);
+    server.start('b', 9, 0);
+    (0..3).for_each(|_| server.succeed("h1"));
+    assert_eq!(server.running(), "h1:a3 h1:b0 h1:b1 h1:a4");
+}
+
+#[test]
+fn a_further_attempt_waits_for_another_host_while_there_is_one() {
+    let mut server = Server::new(&[1, 1]);
+    server.start('a', 2, 2);
+    server.fail("h1");
+    assert_eq!(server.running(), "h2:a1");
+    server.succeed("h2");
+    assert_eq!(server.running(), "h2:a0");
+    server.fail("h2");
+    assert_eq!(server.running(), "h1:a0");
+    server.fail("h1");
+    assert_eq!(server.outcome(), (State::Failed, [1, 1, 0]));
+}
+
+#[test]
+fn a_host_rests_after_five_failures_only_while_another_succeeds() {
+    let mut server = Server::new(&[1, 1]);
+    server.start('a', 99, 0);
+    (0..6).for_each(|_| server.fail("h1"));
+    assert_eq!(server.running(), "h1:a7 h2:a1");
+    server.succeed("h2");
+    server.fail("h1");
+    server.sleep(59);
+    assert_eq!((server.running().as_str(), server.events[1].as_str()), ("h2:a8", "batch.host_resting"));
+    server.sleep(1);
+    (0..4).for_each(|_| server.fail("h1"));
+    assert_eq!(server.running(), "h1:a13 h2:a8");
+}
+
+#[test]
+fn the_item_of_an_absent_host_moves_only_with_retries() {
+    for (retries, expected) in [(0, "h1:a0"), (1, "h1:a0 h2:a0")] {
+        let mut server = Server::new(&[1, 1]);
+        server.start('a', 1, retries);
+        server.disconnect("h1");
+        server.sleep(59);
+        assert_eq!(server.running(), "h1:a0");
+        server.sleep(1);
+        assert_eq!(server.running(), expected);
+    }
+}
+
+#[test]
+fn an_item_succeeds_when_its_output_has_arrived_or_its_time_is_over() {
+    let mut server = Server::new(&[1]);
+    server.start('a', 2, 0);
+    server.report("h1", Outcome::Successful, 10);
+    for (saved, successful) in [(9, 0), (10, 1)] {
+        server.handle(Input::Log { host: "h1".into(), order: 1, saved }).unwrap();
+        assert_eq!(server.progress().successful, successful);
+    }
+    server.report("h1", Outcome::Successful, 10);
+    server.sleep(3660);
+    assert_eq!(server.outcome(), (State::Successful, [2, 0, 0]));
+}
+
+#[test]
+fn cancelling_ends_the_batch_after_its_running_items() {
+    let mut server = Server::new(&[2]);
+    server.start('a', 1000, 5);
+    let retry = |server: &Server| Request::Retry { who: "ivan".into(), batch: Box::new(server.batches[&1].clone()) };
+    assert!(server.request(retry(&server)).unwrap_err().detail.contains("still open"));
+    let cancel = Request::Cancel { who: "ivan".into(), batch: 1 };
+    server.request(cancel.clone()).unwrap();
+    assert_eq!((server.cancelled, server.outcome()), (2, (State::Running, [0, 0, 998])));
+    server.fail("h1");
+    server.report("h1", Outcome::Canceled, 0);
+    assert_eq!((server.running().as_str(), server.outcome()), ("", (State::Canceled, [0, 1, 999])));
+    assert_eq!(server.request(cancel).unwrap_err().problem, Problem::Conflict);
+}
+
+#[test]
+fn an_old_database_cancels_open_batches() {
+    let mut server = Server::new(&[1]);
+    server.disconnect("h1");
+    server.start('a', 5, 1);
+    assert_eq!(server.progress().reason.as_deref(), Some("waits for one of its hosts to connect"));
+    server.connect("h1", 3);
+    assert_eq!((server.running().as_str(), server.outcome()), ("", (State::Canceled, [0, 0, 5])));
+}
+
+#[test]
+fn a_namesake_in_another_cluster_gets_no_item_and_a_batch_without_hosts_fails() {
+    let mut server = Server::new(&[1, 1]);
+    server.start('a', 5, 0);
+    server.remove("h1");
+    server.enrol("h1", "db");
+    server.connect("h1", 0);
+    assert_eq!(server.running(), "h2:a1");
+    server.remove("h2");
+    assert_eq!(server.outcome(), (State::Failed, [0, 2, 3]));
+    assert_eq!(server.progress().reason.as_deref(), Some("all its hosts were removed"));
+}
+
+#[test]
+fn a_lost_list_fails_its_batch_and_open_batches_are_limited() {
+    let mut server = Server::new(&[1]);
+    let mut listed = start('a', 1, 0);
+    listed.list = Some(("lost".to_owned(), 7));
+    server.request(Request::Start(Box::new(listed))).unwrap();
+    assert_eq!(server.outcome(), (State::Failed, [0, 0, 7]));
+    (0..100).for_each(|_| server.start('b', 1, 0));
+    assert_eq!(server.request(Request::Start(Box::new(start('c', 1, 0)))).unwrap_err().problem, Problem::Full);
+}

@@ -1,0 +1,73 @@
+//! The tables of batches in the simulated server's database.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use control::fleet::batches::{Change, SavedBatch, Wanted};
+use control::model::batch::{BatchId, Item};
+use control::model::job::{JobId, State};
+
+use super::listed;
+
+#[derive(Debug, Default, Clone)]
+pub(in super::super) struct Tables {
+    pub(super) batches: BTreeMap<BatchId, SavedBatch>,
+    pub(super) items: BTreeMap<(BatchId, u32), Item>,
+    /// For the checker, and part of a backup: the jobs of each item since its batch was started or retried.
+    pub(super) starts: BTreeMap<(BatchId, u32), u32>,
+    /// Likewise, the items of which a task has succeeded.
+    pub(super) succeeded: BTreeSet<(BatchId, u32)>,
+    /// Likewise, the time at which the job of an item was added. The wall clock may have jumped since.
+    pub(super) added: BTreeMap<JobId, Duration>,
+}
+
+impl Tables {
+    pub(in super::super) fn apply(&mut self, change: Change) {
+        match change {
+            Change::Add(saved, _) => drop(self.batches.insert(saved.batch.id, *saved)),
+            Change::Progress(id, progress) => {
+                let old = &mut self.batches.get_mut(&id).expect("a batch is added first").progress;
+                if !old.state.is_open() {
+                    self.starts.retain(|(batch, _), _| *batch != id);
+                }
+                *old = progress;
+            }
+            Change::Item(id, item) => drop(self.items.insert((id, item.number), item)),
+            _ => {}
+        }
+    }
+
+    pub(super) fn rows(&self, id: BatchId, from: u32) -> impl Iterator<Item = &Item> {
+        self.items.range((id, from)..(id + 1, 0)).map(|(_, item)| item)
+    }
+
+    /// Returns at most `limit` items that wait.
+    pub(in super::super) fn wanted(&self, wanted: &Wanted, limit: usize) -> Vec<(u32, String)> {
+        if wanted.list.is_some() {
+            return (wanted.from..).take(limit).map(|number| (number, listed(number))).collect();
+        }
+        let unfinished = self.rows(wanted.batch, wanted.from).filter(|item| item.state != State::Successful);
+        unfinished.take(limit).map(|item| (item.number, item.item.clone())).collect()
+    }
+
+    /// Returns what a restart loads.
+    pub(in super::super) fn saved(&self) -> (Vec<SavedBatch>, BatchId) {
+        let load = |saved: &SavedBatch| {
+            let mut saved = saved.clone();
+            saved.open_items = self.rows(saved.batch.id, 0).filter(|item| item.state.is_open()).cloned().collect();
+            saved
+        };
+        let open = self.batches.values().filter(|saved| saved.progress.state.is_open());
+        (open.map(load).collect(), self.batches.keys().next_back().copied().unwrap_or(0))
+    }
+
+    /// Describes the end of each batch, and each item that needed further attempts.
+    pub(in super::super) fn ends(&self) -> impl Iterator<Item = &'static str> {
+        let batches = self.batches.values().map(|saved| match saved.progress.state {
+            State::Successful => "batches that succeeded",
+            State::Failed => "batches that failed",
+            _ => "batches that were cancelled",
+        });
+        batches.chain(self.items.values().filter(|item| !item.earlier_hosts.is_empty()).map(|_| "items that ran again"))
+    }
+}

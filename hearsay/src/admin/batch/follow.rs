@@ -1,0 +1,196 @@
+//! Follows a batch to its end, also across restarts of the server. Cancels it on a signal, and exits as it did.
+
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use control::model::batch::BatchId;
+use control::model::job::State;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use tokio::time::sleep;
+
+use super::print::{Printer, failure};
+use super::show::{self, Batch};
+use crate::admin::follow::Interrupts;
+use crate::admin::follow::stream::{RECONNECT_PAUSE, RECONNECT_TIMEOUT};
+use crate::client::{Client, parse};
+use crate::error::Error;
+use crate::output;
+
+/// Limits of the time between two requests. In between it is a fiftieth of the time so far.
+const INTERVAL_MIN: Duration = Duration::from_millis(25);
+const INTERVAL_MAX: Duration = Duration::from_millis(500);
+
+/// Most failed items that are named when the output is not printed.
+const NAMED_MAX: usize = 10;
+
+/// What a command does after it has started or retried a batch.
+pub(super) struct Follow {
+    /// None if it does not wait.
+    interrupts: Option<Interrupts>,
+    prints_output: bool,
+    json: bool,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    batch: Batch,
+    parts: Vec<Box<RawValue>>,
+    next: Option<Position>,
+}
+
+#[derive(Default, Deserialize)]
+struct Position {
+    number: u32,
+    offset: u64,
+}
+
+impl Follow {
+    /// Call it before the request, so that no signal leaves a batch running unseen.
+    pub(super) fn new(detach: bool, prints_output: bool, json: bool) -> Result<Self, Error> {
+        let interrupts = (!detach).then(Interrupts::catch).transpose()?;
+        Ok(Self { interrupts, prints_output: prints_output && !json, json })
+    }
+
+    /// Follows the batch whose JSON this is.
+    pub(super) async fn run(self, client: &Client, text: &str) -> Result<(), Error> {
+        let Batch { id, replayed, created_at, .. } = parse(text)?;
+        if replayed {
+            output::complain(format_args!("the key belongs to batch {id} of {created_at}: nothing new starts"));
+        }
+        let Some(mut interrupts) = self.interrupts else {
+            return if self.json { output::print_json(text) } else { output::print(format_args!("batch {id}")) };
+        };
+        let mut printer = Printer::new(false);
+        let work = async {
+            if self.prints_output {
+                match print(client, id, true, &mut printer).await {
+                    Err(Error::Closed) => {
+                        printer
+                            .complain(&format!("standard output was closed: waiting for batch {id}, which continues"));
+                    }
+                    printed => drop(printed?),
+                }
+            }
+            wait(client, id, &mut printer).await
+        };
+        let ended = tokio::select! {
+            ended = work => ended,
+            () = cancel_on_signal(client, id, &mut interrupts) => Err(Error::Reported),
+        };
+        let has_gaps = printer.has_gaps;
+        drop(printer);
+        let (batch, text) = ended.inspect_err(|_| {
+            output::complain(format_args!("batch {id} may still be open: hearsay batch show {id}"));
+        })?;
+        if !self.prints_output && !self.json && batch.failed > 0 {
+            for item in show::items(client, id, State::Failed, NAMED_MAX).await.unwrap_or_default() {
+                output::complain(failure(item.number, &item.item, &item.host, item.job, item.reason.as_deref()));
+            }
+        }
+        let printed = if self.prints_output {
+            // Standard output belongs to the items.
+            output::ask(format_args!("{}\n", batch.summary()));
+            Ok(())
+        } else {
+            output::print(if self.json { text } else { batch.summary() })
+        };
+        if batch.state == State::Successful && !has_gaps { printed } else { Err(Error::Reported) }
+    }
+}
+
+/// Cancels a batch at the first signal, and returns at the second.
+async fn cancel_on_signal(client: &Client, id: BatchId, interrupts: &mut Interrupts) {
+    interrupts.next().await;
+    output::complain(format_args!("cancelling batch {id}. Ctrl-C again stops waiting for its items"));
+    let mut second = pin!(interrupts.next());
+    let path = format!("/api/batches/{id}/cancel");
+    tokio::select! {
+        cancelled = persist(client, "POST", &path) => drop(cancelled.map_err(output::complain)),
+        () = &mut second => return,
+    }
+    second.await;
+}
+
+/// `hearsay batch output`
+pub(super) async fn output(client: &Client, id: BatchId, follows: bool, json: bool) -> Result<(), Error> {
+    // Without a server this fails at once.
+    client.get(&format!("/api/batches/{id}")).await?;
+    let mut printer = Printer::new(json);
+    let (batch, stop) = print(client, id, follows, &mut printer).await?;
+    let is_whole = batch.state == State::Successful && !printer.has_gaps;
+    drop(printer);
+    match stop {
+        Some(number) if number < batch.count => Err(Error::Failed(format!(
+            "{}. The output ends before item {number}: --follow waits for the rest",
+            batch.summary()
+        ))),
+        _ if batch.state != State::Successful => Err(Error::Failed(batch.summary())),
+        _ => is_whole.then_some(()).ok_or(Error::Reported),
+    }
+}
+
+/// `hearsay batch cancel`
+pub(super) async fn cancel(client: &Client, id: BatchId, json: bool) -> Result<(), Error> {
+    client.send("POST", &format!("/api/batches/{id}/cancel"), "").await?;
+    let (batch, text) = wait(client, id, &mut Printer::new(false)).await?;
+    output::print(if json { text } else { batch.summary() })
+}
+
+/// Prints the output. Unless it `follows`, it stops at the first open item, and returns its number too.
+async fn print(
+    client: &Client,
+    id: BatchId,
+    follows: bool,
+    printer: &mut Printer,
+) -> Result<(Batch, Option<u32>), Error> {
+    let (begin, mut at) = (Instant::now(), Position::default());
+    loop {
+        let path = format!("/api/batches/{id}/output?number={}&offset={}", at.number, at.offset);
+        let Page { batch, parts, next } = parse(&persist(client, "GET", &path).await?)?;
+        printer.parts(&parts)?;
+        let Some(next) = next else { return Ok((batch, None)) };
+        let ended = batch.count - batch.pending - batch.running;
+        // A few more items may have ended, but asking for each one would keep the server busy.
+        let is_behind = !parts.is_empty() && (!follows || next.offset > 0 || ended > next.number + batch.running + 100);
+        if parts.is_empty() && !(follows && batch.state.is_open()) {
+            return Ok((batch, Some(next.number)));
+        }
+        if follows && batch.state.is_open() {
+            printer.progress(&batch);
+            if !is_behind {
+                pause(begin).await;
+            }
+        }
+        at = next;
+    }
+}
+
+/// Waits for the end of a batch. Returns it with its JSON.
+async fn wait(client: &Client, id: BatchId, printer: &mut Printer) -> Result<(Batch, String), Error> {
+    let begin = Instant::now();
+    loop {
+        let text = persist(client, "GET", &format!("/api/batches/{id}")).await?;
+        let batch: Batch = parse(&text)?;
+        if !batch.state.is_open() {
+            return Ok((batch, text));
+        }
+        printer.progress(&batch);
+        pause(begin).await;
+    }
+}
+
+async fn pause(begin: Instant) {
+    sleep((begin.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+}
+
+/// Sends a request, and waits for a server that restarts.
+async fn persist(client: &Client, method: &str, path: &str) -> Result<String, Error> {
+    let until = Instant::now() + RECONNECT_TIMEOUT;
+    loop {
+        match client.send(method, path, "").await {
+            Err(Error::Lost(_) | Error::NoServer(..)) if Instant::now() < until => sleep(RECONNECT_PAUSE).await,
+            result => return result,
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! `hearsay batch`
+
+mod follow;
+mod print;
+mod show;
+mod start;
+
+use control::model::batch::BatchId;
+
+use super::pages;
+use crate::client::Client;
+use crate::error::Error;
+use follow::Follow;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Run a command once for each item, and print the output in their order. Ctrl-C cancels it.
+    Run(start::Arguments),
+    /// List the batches, the newest first.
+    Ls {
+        /// Most batches. 0: all.
+        #[arg(long, default_value_t = pages::LIMIT, value_name = "NUMBER")]
+        limit: usize,
+    },
+    /// Print a batch with its running and failed items.
+    Show {
+        /// Number of the batch.
+        id: BatchId,
+        /// Most running items, and most failed ones. 0: all.
+        #[arg(long, default_value_t = 20, value_name = "NUMBER")]
+        limit: usize,
+    },
+    /// Print the output in the order of the items. Exits with 1 unless it is that of a successful batch.
+    Output {
+        /// Number of the batch.
+        id: BatchId,
+        /// Wait for the items that are still open.
+        #[arg(long, short)]
+        follow: bool,
+    },
+    /// Cancel the items that have not ended, and wait until none runs.
+    Cancel {
+        /// Number of the batch.
+        id: BatchId,
+    },
+    /// Run the items again that did not succeed, and wait for them. The batch keeps its number.
+    Retry {
+        /// Number of the batch.
+        id: BatchId,
+        /// Do not wait.
+        #[arg(long)]
+        detach: bool,
+    },
+    /// Delete an ended batch with its output.
+    Rm {
+        /// Number of the batch.
+        id: BatchId,
+    },
+}
+
+impl Command {
+    pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        match self {
+            Self::Run(arguments) => arguments.run(client, json).await,
+            Self::Ls { limit } => show::list(client, limit, json).await,
+            Self::Show { id, limit } => show::one(client, id, limit, json).await,
+            Self::Output { id, follow } => follow::output(client, id, follow, json).await,
+            Self::Cancel { id } => follow::cancel(client, id, json).await,
+            Self::Retry { id, detach } => {
+                let follow = Follow::new(detach, false, json)?;
+                follow.run(client, &client.send("POST", &format!("/api/batches/{id}/retry"), "").await?).await
+            }
+            Self::Rm { id } => client.send("DELETE", &format!("/api/batches/{id}"), "").await.map(drop),
+        }
+    }
+}

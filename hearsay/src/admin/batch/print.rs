@@ -1,0 +1,130 @@
+//! Prints the output of items, and the progress of their batch.
+
+use std::io::{self, IsTerminal as _};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use control::model::job::{JobId, State};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::show::{Batch, shorten};
+use crate::client::parse;
+use crate::error::Error;
+use crate::output::{self, escape};
+
+/// Consecutive bytes of an item's output.
+#[derive(Deserialize)]
+struct Part {
+    number: u32,
+    item: String,
+    state: State,
+    reason: Option<String>,
+    job: JobId,
+    host: String,
+    lost: u64,
+    text: Option<String>,
+    base64: Option<String>,
+    last: bool,
+}
+
+pub(super) struct Printer {
+    /// It shows only on a terminal, and leaves nothing behind.
+    bar: ProgressBar,
+    is_json: bool,
+    is_terminal: bool,
+    /// True if the last byte on a terminal was no line end. The bar would overwrite that line.
+    is_in_line: bool,
+    /// True if some output could not be printed because the server does not have it.
+    pub(super) has_gaps: bool,
+    /// The last thing that the batch was said to wait for.
+    obstacle: Option<String>,
+}
+
+impl Printer {
+    pub(super) fn new(is_json: bool) -> Self {
+        let style = ProgressStyle::with_template("{prefix} [{wide_bar}] {pos}/{len}  {msg}  {eta:>3}");
+        let style = style.expect("the template is valid").progress_chars("=> ");
+        let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr_with_hz(10));
+        let (bar, is_terminal) =
+            (bar.with_style(style).with_finish(ProgressFinish::AndClear), io::stdout().is_terminal());
+        Self { bar, is_json, is_terminal, is_in_line: false, has_gaps: false, obstacle: None }
+    }
+
+    pub(super) fn progress(&mut self, batch: &Batch) {
+        let Batch { id, count, pending, running, failed, .. } = *batch;
+        let done = u64::from(count - pending - running);
+        let is_first = self.bar.length().is_none();
+        self.bar.update(|state| {
+            state.set_len(count.into());
+            state.set_pos(done);
+        });
+        if is_first {
+            self.bar.set_prefix(format!("batch {id}"));
+            self.bar.reset_eta();
+        }
+        self.bar.set_message(format!("{running} running, {failed} failed"));
+        let obstacle = batch.reason.clone().filter(|_| pending > 0);
+        if let Some(reason) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
+            self.complain(&format!("batch {id} {}", escape(reason)));
+        }
+        self.obstacle = obstacle;
+    }
+
+    pub(super) fn complain(&self, text: &str) {
+        self.bar.suspend(|| output::complain(text));
+    }
+
+    /// Writes parts to standard output, and says on standard error which items did not succeed.
+    pub(super) fn parts(&mut self, parts: &[Box<RawValue>]) -> Result<(), Error> {
+        if parts.is_empty() {
+            return Ok(());
+        }
+        self.bar.clone().suspend(|| parts.iter().try_for_each(|json| self.part(json.get())))
+    }
+
+    fn part(&mut self, json: &str) -> Result<(), Error> {
+        let Part { number, item, state, reason, job, host, lost, text, base64, last } = parse(json)?;
+        self.has_gaps |= lost > 0;
+        if self.is_json {
+            return output::print(json);
+        }
+        if lost > 0 {
+            output::complain(format_args!("{}: {lost} bytes of its output are lost", name(number, &item)));
+        }
+        let bytes = match base64 {
+            Some(encoded) => STANDARD.decode(encoded).map_err(Error::failed)?,
+            None => text.unwrap_or_default().into_bytes(),
+        };
+        if self.is_terminal {
+            self.show(&bytes, last)?;
+        } else {
+            output::write(&bytes)?;
+        }
+        if last && state == State::Failed {
+            output::complain(failure(number, &item, &host, job, reason.as_deref()));
+        }
+        Ok(())
+    }
+
+    /// Writes to a terminal: without control characters, and each item on lines of its own.
+    fn show(&mut self, bytes: &[u8], is_last: bool) -> Result<(), Error> {
+        let safe = |c: char| if "\n\t".contains(c) { c.to_string() } else { escape(c.encode_utf8(&mut [0; 4])) };
+        let mut text: String = String::from_utf8_lossy(bytes).replace("\r\n", "\n").chars().map(safe).collect();
+        self.is_in_line = text.chars().next_back().map_or(self.is_in_line, |last| last != '\n');
+        if is_last && std::mem::take(&mut self.is_in_line) {
+            text.push('\n');
+        }
+        output::write(text.as_bytes())
+    }
+}
+
+/// Says how an item failed.
+pub(super) fn failure(number: u32, item: &str, host: &str, job: JobId, reason: Option<&str>) -> String {
+    format!("{} failed on {host} (job {job}): {}", name(number, item), escape(reason.unwrap_or_default()))
+}
+
+fn name(number: u32, item: &str) -> String {
+    if item == number.to_string() { format!("item {number}") } else { format!("item {number} `{}`", shorten(item)) }
+}

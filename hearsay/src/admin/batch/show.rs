@@ -1,0 +1,159 @@
+//! Batches and items for people: `hearsay batch ls` and `show`.
+
+use control::model::batch::{BatchId, Item};
+use control::model::job::State;
+use control::model::time::Time;
+use serde::Deserialize;
+
+use crate::admin::view::{length_of_time, quote};
+use crate::client::{Client, parse};
+use crate::error::Error;
+use crate::output::{self, escape};
+
+/// Most batches and items of one response.
+const BATCHES_MAX: usize = 100;
+const ITEMS_MAX: usize = 1000;
+
+/// Most characters of a command or an item in a list.
+const SHOWN_MAX: usize = 50;
+
+/// A batch as the API shows it.
+#[derive(Debug, Deserialize)]
+pub(super) struct Batch {
+    pub(super) id: BatchId,
+    pub(super) state: State,
+    pub(super) reason: Option<String>,
+    pub(super) count: u32,
+    pub(super) pending: u32,
+    pub(super) running: u32,
+    pub(super) successful: u32,
+    pub(super) failed: u32,
+    canceled: u32,
+    author: String,
+    command: Vec<String>,
+    hosts: Vec<String>,
+    retries: u32,
+    timeout: String,
+    pub(super) created_at: Time,
+    ended_at: Option<Time>,
+    #[serde(default)]
+    pub(super) replayed: bool,
+}
+
+impl Batch {
+    fn command(&self) -> String {
+        let word = |word: &String| if word == "{}" { word.clone() } else { quote(word) };
+        escape(&self.command.iter().map(word).collect::<Vec<_>>().join(" "))
+    }
+
+    fn took(&self) -> Option<String> {
+        Some(length_of_time(self.ended_at?.since(self.created_at)))
+    }
+
+    /// Returns the line with its state, such as `batch 3 FAILED: 998 successful, 2 failed in 4.1s`.
+    pub(super) fn summary(&self) -> String {
+        let Self { id, successful, failed, canceled, running, pending, .. } = *self;
+        let others = [(failed, "failed"), (canceled, "canceled"), (running, "running"), (pending, "pending")];
+        let others = others.iter().filter(|(count, _)| *count > 0).map(|(count, name)| format!(", {count} {name}"));
+        let took = self.took().map(|took| format!(" in {took}")).unwrap_or_default();
+        // The counts tell the usual reason of a failure.
+        let reason = self.reason.as_ref().filter(|reason| !reason.ends_with("did not succeed"));
+        let reason = reason.map(|reason| format!(" ({})", escape(reason))).unwrap_or_default();
+        format!("batch {id} {}: {successful} successful{}{took}{reason}", self.state.name(), others.collect::<String>())
+    }
+}
+
+/// Returns the beginning of a text, fit for a terminal.
+pub(super) fn shorten(text: &str) -> String {
+    let end = if text.chars().nth(SHOWN_MAX).is_some() { "..." } else { "" };
+    escape(&text.chars().take(SHOWN_MAX).collect::<String>()) + end
+}
+
+pub(super) async fn list(client: &Client, limit: usize, json: bool) -> Result<(), Error> {
+    let limit = if limit == 0 { usize::MAX } else { limit };
+    let (mut batches, mut after) = (Vec::new(), String::new());
+    while batches.len() <= limit {
+        let page: Vec<Box<serde_json::value::RawValue>> = client.read(&format!("/api/batches{after}")).await?;
+        for text in &page {
+            let batch: Batch = parse(text.get())?;
+            after = format!("?after={}", batch.id);
+            batches.push((batch, text.clone()));
+        }
+        if page.len() < BATCHES_MAX {
+            break;
+        }
+    }
+    let shown = batches.iter().take(limit);
+    if json {
+        shown.map(|(_, text)| text).try_for_each(output::print)?;
+    } else {
+        let head = ["BATCH", "STATE", "SUCCESSFUL", "FAILED", "BY", "SUBMITTED (UTC)", "TOOK", "COMMAND"];
+        let rows = std::iter::once(head.map(str::to_owned)).chain(shown.map(|(batch, _)| row(batch)));
+        output::print(output::table(&rows.collect::<Vec<_>>()))?;
+    }
+    if batches.len() > limit {
+        output::complain(format_args!("these are the newest {limit} batches: --limit 0 lists all"));
+    }
+    Ok(())
+}
+
+fn row(batch: &Batch) -> [String; 8] {
+    [
+        batch.id.to_string(),
+        batch.state.name().to_owned(),
+        format!("{}/{}", batch.successful, batch.count),
+        batch.failed.to_string(),
+        batch.author.clone(),
+        batch.created_at.to_string().replace(" UTC", ""),
+        batch.took().unwrap_or_else(|| "-".to_owned()),
+        shorten(&batch.command()),
+    ]
+}
+
+pub(super) async fn one(client: &Client, id: BatchId, limit: usize, json: bool) -> Result<(), Error> {
+    let text = client.get(&format!("/api/batches/{id}")).await?;
+    if json {
+        return output::print_json(&text);
+    }
+    let batch: Batch = parse(&text)?;
+    let Batch { count, author, created_at, retries, timeout, hosts, .. } = &batch;
+    let hosts = if hosts.len() > 10 { format!("{} hosts", hosts.len()) } else { hosts.join(" ") };
+    output::print(format_args!(
+        "{}\n{}\n{count} items on {hosts} · retries {retries} · timeout {timeout} · by {author} at {created_at}",
+        batch.summary(),
+        batch.command()
+    ))?;
+    let limit = if limit == 0 { usize::MAX } else { limit };
+    let mut rows = vec![["NUMBER", "STATE", "HOST", "JOB", "ATTEMPTS", "ITEM", "REASON"].map(str::to_owned)];
+    for state in [State::Running, State::Failed] {
+        rows.extend(items(client, id, state, limit).await?.into_iter().map(item_row));
+    }
+    if rows.len() > 1 {
+        output::print(format_args!("\n{}", output::table(&rows)))?;
+    }
+    if batch.running.max(batch.failed) as usize > limit {
+        output::complain(format_args!("these are the first {limit} items of each state: --limit 0 lists all"));
+    }
+    Ok(())
+}
+
+/// Returns the first items in a state.
+pub(super) async fn items(client: &Client, id: BatchId, state: State, limit: usize) -> Result<Vec<Item>, Error> {
+    let mut items: Vec<Item> = Vec::new();
+    loop {
+        let (from, wanted) = (items.last().map_or(0, |item| item.number + 1), ITEMS_MAX.min(limit - items.len()));
+        let path = format!("/api/batches/{id}/items?state={}&from={from}&limit={wanted}", state.name());
+        let page: Vec<Item> = client.read(&path).await?;
+        let is_last = page.len() < ITEMS_MAX;
+        items.extend(page);
+        if is_last || items.len() >= limit {
+            return Ok(items);
+        }
+    }
+}
+
+fn item_row(item: Item) -> [String; 7] {
+    let Item { number, item, state, reason, job, host, earlier_hosts, .. } = item;
+    let (attempts, reason) = ((earlier_hosts.len() + 1).to_string(), escape(&reason.unwrap_or_default()));
+    [number.to_string(), state.name().to_owned(), host, job.to_string(), attempts, shorten(&item), reason]
+}

@@ -1,0 +1,117 @@
+//! `hearsay batch run`
+
+use std::fs::File;
+use std::io::{self, BufWriter, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use control::model::batch::{self, ITEMS_MAX, LIST_BYTES_MAX, NewBatch};
+use control::model::digest::Digest;
+use control::model::duration;
+use control::model::select::Select;
+
+use super::follow::Follow;
+use crate::admin::{artifact, input, submit, target};
+use crate::client::Client;
+use crate::error::Error;
+use crate::output;
+
+/// Longest list that is part of the request, in bytes. As JSON it may be six times as long.
+const INLINE_MAX: usize = 64 << 10;
+
+const EXAMPLES: &str = "\
+Examples:
+  hearsay batch run --on all --count 1000 -- factor {}
+  hearsay batch run --on role=worker --each inputs.txt --retries 2 --detach -- gzip {}
+  ls /shared/*.wav | hearsay batch run --on all --each - -- sh -c 'flac \"$HEARSAY_ITEM\"'";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES, group(clap::ArgGroup::new("items").required(true)))]
+pub(crate) struct Arguments {
+    /// Program and its arguments, in which {} stands for the item. It is also in the variable HEARSAY_ITEM.
+    #[arg(last = true, required = true)]
+    command: Vec<String>,
+    /// Choice of hosts, as for `hearsay exec`. Each runs one item per processor, or as many as its label `slots` says.
+    #[arg(long, value_name = "HOSTS")]
+    on: String,
+    /// The items are the numbers below this one, from 0.
+    #[arg(long, group = "items", value_name = "NUMBER")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(ITEMS_MAX)))]
+    count: Option<u32>,
+    /// The items are the lines of this file, except blank ones. - is standard input.
+    #[arg(long, group = "items", value_name = "FILE")]
+    each: Option<PathBuf>,
+    /// Further attempts for an item that failed or was lost, on other hosts if possible.
+    #[arg(long, default_value_t = 0, value_name = "NUMBER")]
+    retries: u32,
+    /// Time that one attempt may take. Default: 1h.
+    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
+    timeout: Option<Duration>,
+    /// Key of the request. The same key means the same batch, so a repeated command starts nothing twice.
+    #[arg(long, value_parser = submit::key)]
+    key: Option<String>,
+    /// Print the batch's number, and do not wait. `hearsay batch output --follow` waits for it later.
+    #[arg(long)]
+    detach: bool,
+    /// Print only the result, without the output of the items.
+    #[arg(long, short, conflicts_with = "detach")]
+    quiet: bool,
+}
+
+impl Arguments {
+    pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let Self { command, on, count, each, retries, timeout, key, detach, quiet } = self;
+        let on = Select::try_from(target::read_lists(&on, Path::new(""))?).map_err(Error::Usage)?;
+        let mut batch = NewBatch::new(on, command);
+        (batch.count, batch.retries, batch.timeout) = (count, retries, timeout);
+        // Before a long list is read and uploaded.
+        batch.items = each.is_some().then(|| vec![String::new()]);
+        batch.check().map_err(Error::Usage)?;
+        if let [program] = &batch.command[..]
+            && program.contains([' ', '|', ';', '&', '>'])
+        {
+            output::complain("warning: the whole command is taken as the name of a program. For a shell: sh -c 'LINE'");
+        }
+        if let Some(path) = each {
+            let text = read_list(&path)?;
+            let items = text.lines().filter_map(batch::item_of_line);
+            (batch.items, batch.artifact) = match text.len() {
+                ..=INLINE_MAX => (Some(items.map(str::to_owned).collect()), None),
+                _ => (None, Some(upload(client, items).await?)),
+            };
+        }
+        let follow = Follow::new(detach, !quiet, json)?;
+        let body = serde_json::to_string(&batch).map_err(Error::failed)?;
+        follow.run(client, &submit::send(client, "/api/batches", &body, key).await?).await
+    }
+}
+
+/// Reads a list, and checks its items.
+fn read_list(path: &Path) -> Result<String, Error> {
+    let (name, remedy) = (if path == "-" { Path::new("standard input") } else { path }, "split the batch");
+    let bytes = match path == "-" {
+        true => input::read(Ok(io::stdin()), name, LIST_BYTES_MAX, remedy)?,
+        false => input::read(File::open(path), name, LIST_BYTES_MAX, remedy)?,
+    };
+    let (text, mut count) = (input::decode(&bytes, name)?, 0);
+    for (item, line) in text.lines().zip(1..).filter_map(|(text, line)| Some((batch::item_of_line(text)?, line))) {
+        batch::check_item(item).map_err(|detail| Error::Usage(format!("{}:{line}: {detail}", name.display())))?;
+        count += 1;
+    }
+    batch::check_count(&name.display().to_string(), count).map_err(Error::Usage)?;
+    Ok(text)
+}
+
+async fn upload(client: &Client, mut items: impl Iterator<Item = &str>) -> Result<Digest, Error> {
+    let mut write = || {
+        let mut file = BufWriter::new(tempfile::tempfile()?);
+        items.try_for_each(|item| writeln!(file, "{item}"))?;
+        file.into_inner().map_err(io::Error::from)
+    };
+    let file = write().map_err(|error| {
+        let folder = std::env::temp_dir();
+        Error::Failed(format!("cannot copy the list to {}: {error}. Set TMPDIR to another folder", folder.display()))
+    })?;
+    // The file has no name, so nothing is left of it if this process is killed.
+    artifact::upload(client, Path::new(&format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file)))).await
+}

@@ -1,7 +1,0 @@
-//! Batches.
-
-use super::Routes;
-
-pub(super) fn routes() -> Routes {
-    Vec::new()
-}

@@ -1,0 +1,133 @@
+//! Saves the items of a new batch. A long list takes many short transactions, and is never in memory as a whole.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::sync::Arc;
+
+use control::model::batch::{self, ITEM_BYTES_MAX, LIST_BYTES_MAX};
+use control::model::digest::Digest;
+use gossip_node::http::Problem;
+
+use crate::api::App;
+use crate::api::access::Account;
+use crate::driver::{Message, batches};
+use crate::files::{blocking, disk_problem};
+use crate::secret;
+use crate::store::batches::{CHUNK, Chunk};
+
+/// Bytes of items from which on a chunk is full.
+const CHUNK_BYTES: usize = 32 << 10;
+
+/// Most chunks of one transaction.
+const CHUNKS_MAX: usize = 16;
+
+/// Longest line with an item: with a byte order mark, CR and LF.
+const LINE_MAX: usize = ITEM_BYTES_MAX + 5;
+
+/// The items of a file.
+struct Lines {
+    file: BufReader<File>,
+    line: usize,
+    count: usize,
+}
+
+/// Returns the name and the length of the list.
+pub(super) async fn save_items(app: &App, items: Vec<String>) -> Result<(String, u32), Problem> {
+    let name = secret::hash(&serde_json::to_string(&items).unwrap_or_default());
+    save(app, format!("items {name}"), items.into_iter().map(Ok)).await
+}
+
+/// Like [`save_items`], for the lines of an artifact.
+pub(super) async fn save_artifact(
+    app: &Arc<App>,
+    account: &Account,
+    sha256: &Digest,
+) -> Result<(String, u32), Problem> {
+    app.check_artifact(account, sha256, "artifact").await?;
+    let path = app.artifacts.path(sha256);
+    let opened = blocking(move || File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)))).await;
+    let (size, file) = opened.map_err(|error| disk_problem(&error))?;
+    if size > LIST_BYTES_MAX as u64 {
+        return Err(invalid(format!("the list has more than {} MiB: split the batch", LIST_BYTES_MAX >> 20)));
+    }
+    save(app, format!("lines {sha256}"), Lines { file: BufReader::new(file), line: 0, count: 0 }).await
+}
+
+async fn save<I>(app: &App, list: String, mut items: I) -> Result<(String, u32), Problem>
+where
+    I: Iterator<Item = Result<String, Problem>> + Send + 'static,
+{
+    let mut count = 0;
+    loop {
+        let name = list.clone();
+        let read = blocking(move || Ok((next_chunks(&mut items, &name, count), items))).await;
+        let chunks;
+        (chunks, items) = read.map_err(|error| disk_problem(&error))?;
+        let chunks = chunks?;
+        let Some(last) = chunks.last() else { break };
+        count = last.start + last.items.len() as u32;
+        app.ask(|reply| Message::Batch(batches::Message::List(chunks), reply)).await?;
+    }
+    batch::check_count("the list", count as usize).map_err(invalid)?;
+    Ok((list, count))
+}
+
+/// Takes the items for one transaction. The first one has the number `start`.
+fn next_chunks(
+    items: &mut impl Iterator<Item = Result<String, Problem>>,
+    list: &str,
+    mut start: u32,
+) -> Result<Vec<Chunk>, Problem> {
+    let mut chunks = Vec::new();
+    while chunks.len() < CHUNKS_MAX {
+        let (mut chunk, mut bytes) = (Chunk { list: list.to_owned(), start, items: Vec::new() }, 0);
+        while chunk.items.len() < CHUNK
+            && bytes < CHUNK_BYTES
+            && let Some(item) = items.next().transpose()?
+        {
+            (start, bytes) = (start + 1, bytes + item.len());
+            chunk.items.push(item);
+        }
+        if chunk.items.is_empty() {
+            break;
+        }
+        chunks.push(chunk);
+    }
+    Ok(chunks)
+}
+
+impl Lines {
+    fn read(&mut self) -> Result<Option<String>, Problem> {
+        loop {
+            let mut bytes = Vec::new();
+            let read = self.file.by_ref().take(LINE_MAX as u64 + 1).read_until(b'\n', &mut bytes);
+            if read.map_err(|error| disk_problem(&error))? == 0 {
+                return Ok(None);
+            }
+            self.line += 1;
+            let at_line = |detail: &str| invalid(format!("line {} of the list: {detail}", self.line));
+            if bytes.len() > LINE_MAX {
+                return Err(at_line(&format!("the item has more than {ITEM_BYTES_MAX} bytes")));
+            }
+            let text = str::from_utf8(&bytes).map_err(|_| at_line("this is not UTF-8: save it as such"))?;
+            if let Some(item) = batch::item_of_line(text) {
+                batch::check_item(item).map_err(|detail| at_line(&detail))?;
+                self.count += 1;
+                batch::check_count("the list", self.count).map_err(invalid)?;
+                return Ok(Some(item.to_owned()));
+            }
+        }
+    }
+}
+
+impl Iterator for Lines {
+    type Item = Result<String, Problem>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.read().transpose()
+    }
+}
+
+fn invalid(detail: String) -> Problem {
+    Problem::new(400, "not valid", detail).at("artifact")
+}

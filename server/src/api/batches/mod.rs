@@ -1,0 +1,218 @@
+//! Batches. `list` saves their items, and `output` reads what those printed.
+
+mod list;
+mod output;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::{get, post};
+use axum::{Extension, Json};
+use control::engine::Answer;
+use control::fleet::batches::{Request, SavedBatch, Start};
+use control::model::account::Role;
+use control::model::batch::{Batch, BatchId, Item, NewBatch, Progress};
+use control::model::job;
+use control::model::time::Time;
+use gossip_node::http::{Body, Parameters, Problem, Segment};
+use serde::{Deserialize, Serialize};
+
+use super::access::Account;
+use super::jobs::request_key;
+use super::{App, Routes, Shares, broken, limit, problem};
+use crate::driver::Message;
+use crate::driver::batches::{self, no_batch};
+use crate::secret;
+use crate::store::batches::ItemFilter;
+use crate::store::readers::Lane;
+
+/// Most batches of one response. Each has all its hosts.
+const LIST_MAX: u64 = 100;
+
+/// A batch as the API shows it.
+#[derive(Serialize)]
+struct View {
+    id: BatchId,
+    state: job::State,
+    pending: u32,
+    running: u32,
+    successful: u32,
+    failed: u32,
+    canceled: u32,
+    count: u32,
+    reason: Option<String>,
+    author: String,
+    command: Vec<String>,
+    hosts: Vec<String>,
+    retries: u32,
+    #[serde(with = "control::model::duration")]
+    timeout: Duration,
+    created_at: Time,
+    ended_at: Option<Time>,
+    /// True in the response to a request whose key had this batch already.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    replayed: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Page {
+    after: Option<BatchId>,
+    limit: Option<u64>,
+}
+
+type Accepted = Result<(StatusCode, Json<View>), Problem>;
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/api/batches", get(list).post(start)),
+        ("/api/batches/{id}", get(show).delete(remove)),
+        ("/api/batches/{id}/cancel", post(cancel)),
+        ("/api/batches/{id}/items", get(items)),
+        ("/api/batches/{id}/output", get(output::page)),
+        ("/api/batches/{id}/retry", post(retry)),
+    ]
+}
+
+impl From<SavedBatch> for View {
+    fn from(saved: SavedBatch) -> Self {
+        let Batch { id, author, command, hosts, count, retries, timeout, created_at, .. } = saved.batch;
+        let Progress { state, reason, pending, running, successful, failed, canceled, ended_at, .. } = saved.progress;
+        Self {
+            id,
+            state,
+            pending,
+            running,
+            successful,
+            failed,
+            canceled,
+            count,
+            reason,
+            author,
+            command,
+            hosts: hosts.into_keys().collect(),
+            retries,
+            timeout,
+            created_at,
+            ended_at,
+            replayed: false,
+        }
+    }
+}
+
+impl App {
+    async fn batch(self: &Arc<Self>, id: BatchId) -> Result<SavedBatch, Problem> {
+        self.read(move |store| store.batch(id)).await?.ok_or_else(|| problem(no_batch(id)))
+    }
+
+    /// Reads a batch in all of whose clusters the account has a role. One that it does not see is not there.
+    async fn check_batch(self: &Arc<Self>, account: &Account, text: &str, role: Role) -> Result<SavedBatch, Problem> {
+        let wrong = |_| Problem::new(404, "not found", format!("`{text}` is not the number of a batch"));
+        let saved = self.batch(text.parse().map_err(wrong)?).await?;
+        let need = |role| saved.batch.hosts.values().try_for_each(|cluster| account.need(role, cluster));
+        need(Role::Viewer).map_err(|_| problem(no_batch(saved.batch.id)))?;
+        need(role).map(|()| saved)
+    }
+
+    /// Returns the number of the batch that the driver has changed.
+    async fn change_batch(&self, message: batches::Message) -> Result<BatchId, Problem> {
+        match self.ask(|reply| Message::Batch(message, reply)).await? {
+            Answer::Job(id) => Ok(id),
+            _ => Err(broken("the batch has no number")),
+        }
+    }
+
+    async fn accept_batch(self: &Arc<Self>, message: batches::Message) -> Accepted {
+        let id = self.change_batch(message).await?;
+        Ok((StatusCode::ACCEPTED, Json(self.batch(id).await?.into())))
+    }
+}
+
+/// `GET /api/batches`
+async fn list(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Parameters(page): Parameters<Page>,
+) -> Result<Json<Vec<View>>, Problem> {
+    let limit = limit(page.limit).min(LIST_MAX);
+    let batches = app.read_in(Lane::List, move |store| store.batches(page.after, limit, &account.name)).await?;
+    Ok(Json(batches.into_iter().map(View::from).collect()))
+}
+
+/// `GET /api/batches/{id}`
+async fn show(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+) -> Result<Json<View>, Problem> {
+    Ok(Json(app.check_batch(&account, &id, Role::Viewer).await?.into()))
+}
+
+/// `GET /api/batches/{id}/items`
+async fn items(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+    Parameters(filter): Parameters<ItemFilter>,
+) -> Result<Json<Vec<Item>>, Problem> {
+    let SavedBatch { batch, progress, .. } = app.check_batch(&account, &id, Role::Viewer).await?;
+    let (next, limit) = (progress.next, limit(filter.limit));
+    let mut items = app.read_in(Lane::List, move |store| store.items(batch.id, &filter, next, limit)).await?;
+    for item in &mut items {
+        item.state = progress.state_of(item.number, Some(item.state));
+    }
+    Ok(Json(items))
+}
+
+/// `POST /api/batches`
+async fn start(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    headers: HeaderMap,
+    Body(mut batch): Body<NewBatch>,
+) -> Accepted {
+    let hash = || secret::hash(&serde_json::to_string(&batch).unwrap_or_default());
+    let key = request_key(&headers)?.map(|key| (key.to_owned(), hash()));
+    app.narrow(&account, vec![&mut batch.on]).await?;
+    // The first name in the text is that of the field.
+    batch.check().map_err(|it| Problem::new(400, "not valid", &it).at(it.split('`').nth(1).unwrap_or_default()))?;
+    let request = key.clone().map(|(key, _)| (account.name.clone(), key));
+    let earlier = app.read(move |store| request.map_or(Ok(None), |(who, key)| store.batch_request(&who, &key))).await?;
+    let list = match (batch.items.take(), batch.artifact.take()) {
+        // A repeated request gets its batch although the artifact has been deleted since.
+        _ if earlier.is_some() => None,
+        (Some(items), _) => Some(list::save_items(&app, items).await?),
+        (_, Some(artifact)) => Some(list::save_artifact(&app, &account, &artifact).await?),
+        (None, None) => None,
+    };
+    let mut start = Start::new(account.name, batch);
+    (start.list, start.key) = (list, key);
+    let (status, mut view) = app.accept_batch(batches::Message::Request(Request::Start(Box::new(start)))).await?;
+    view.replayed = earlier.is_some();
+    Ok((status, view))
+}
+
+/// `POST /api/batches/{id}/cancel`
+async fn cancel(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
+    let batch = app.check_batch(&account, &id, Role::Operator).await?.batch.id;
+    app.accept_batch(batches::Message::Request(Request::Cancel { who: account.name, batch })).await
+}
+
+/// `POST /api/batches/{id}/retry`
+async fn retry(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
+    let batch = app.check_batch(&account, &id, Role::Operator).await?.batch.id;
+    app.accept_batch(batches::Message::Retry(account.name, batch)).await
+}
+
+/// `DELETE /api/batches/{id}`. It deletes the record of what ran, so it needs an admin.
+async fn remove(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+) -> Result<StatusCode, Problem> {
+    let batch = app.check_batch(&account, &id, Role::Admin).await?.batch.id;
+    app.change_batch(batches::Message::Request(Request::Remove { who: account.name, batch })).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,116 @@
+//! The output of a batch in the order of its items. It comes in pages, so a client goes on after any interruption.
+
+use std::io;
+use std::path::Path;
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use control::model::account::Role;
+use control::model::batch::{Item, Progress};
+use control::model::job::{self, JobId, Task};
+use gossip_node::http::{Parameters, Problem, Segment};
+use serde::{Deserialize, Serialize};
+
+use super::View;
+use crate::api::Shares;
+use crate::api::access::Account;
+use crate::files::{blocking, disk_problem};
+use crate::logs::Log;
+use crate::store::readers::Lane;
+
+/// Most items and bytes of output on a page.
+const ITEMS_MAX: u32 = 256;
+const BYTES_MAX: usize = 512 << 10;
+
+/// A place in the output.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Position {
+    number: u32,
+    offset: u64,
+}
+
+#[derive(Serialize)]
+pub(super) struct Page {
+    batch: View,
+    parts: Vec<Part>,
+    /// Absent after the last item. A page ends before an item that is still open.
+    next: Option<Position>,
+}
+
+/// Consecutive bytes of an item's output. Each item that has ended has at least one part.
+#[derive(Serialize)]
+struct Part {
+    number: u32,
+    item: String,
+    state: job::State,
+    reason: Option<String>,
+    job: JobId,
+    host: String,
+    /// Bytes before these that the server does not have.
+    lost: u64,
+    #[serde(flatten)]
+    data: Data,
+    last: bool,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Data {
+    Text(String),
+    Base64(String),
+}
+
+/// `GET /api/batches/{id}/output`
+pub(super) async fn page(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+    Parameters(from): Parameters<Position>,
+) -> Result<Json<Page>, Problem> {
+    let saved = app.check_batch(&account, &id, Role::Viewer).await?;
+    let (id, progress, data) = (saved.batch.id, saved.progress.clone(), app.data.clone());
+    let items = app.read_in(Lane::List, move |store| store.items_with_tasks(id, from.number, ITEMS_MAX)).await?;
+    let read = blocking(move || read(&data, &progress, items, from)).await;
+    let (parts, next) = read.map_err(|error| disk_problem(&error))?;
+    let has_more = next.number < saved.progress.fresh || saved.progress.state.is_open();
+    Ok(Json(Page { batch: saved.into(), parts, next: has_more.then_some(next) }))
+}
+
+/// Returns the parts from a position on, and the position behind them.
+fn read(
+    data: &Path,
+    progress: &Progress,
+    items: Vec<(Item, Task)>,
+    mut at: Position,
+) -> io::Result<(Vec<Part>, Position)> {
+    let (mut parts, mut room) = (Vec::new(), BYTES_MAX);
+    for (row, task) in items {
+        let state = progress.state_of(row.number, Some(row.state));
+        if state.is_open() {
+            break;
+        }
+        let log = Log::open(data, &task)?;
+        let end = log.end().max(task.log_bytes);
+        loop {
+            if room == 0 {
+                return Ok((parts, at));
+            }
+            let found = log.read(at.offset, room)?;
+            let offset = if found.data.is_empty() { end.max(at.offset) } else { found.offset };
+            let (lost, length) = (offset - at.offset, found.data.len());
+            (at.offset, room) = (offset + length as u64, room - length);
+            let data = String::from_utf8(found.data)
+                .map_or_else(|error| Data::Base64(STANDARD.encode(error.as_bytes())), Data::Text);
+            let (Item { number, item, reason, job, host, .. }, last) = (row.clone(), at.offset >= end);
+            parts.push(Part { number, item, state, reason, job, host, lost, data, last });
+            if last {
+                at = Position { number: number + 1, offset: 0 };
+                break;
+            }
+        }
+    }
+    Ok((parts, at))
+}

@@ -1,0 +1,70 @@
+//! Requests about batches, completed with what the database has.
+
+use control::engine::{Answer, Problem, Refusal};
+use control::fleet::batches::Request;
+use control::model::batch::BatchId;
+use control::model::job::JobId;
+
+use super::{Driver, Reply, Waiting, wall};
+use crate::store::batches::Chunk;
+use crate::store::{self, Write};
+
+pub(crate) enum Message {
+    Request(Request),
+    /// Retries a batch for an account.
+    Retry(String, BatchId),
+    /// Saves a part of a list.
+    List(Vec<Chunk>),
+}
+
+pub(crate) fn no_batch(id: BatchId) -> Refusal {
+    Refusal { problem: Problem::Missing, detail: format!("there is no batch {id}: `hearsay batch ls` lists them") }
+}
+
+impl Driver {
+    pub(super) fn take_batch(&mut self, message: Message, reply: Reply<Answer>) -> store::Result<()> {
+        // The rows must be there in their last state.
+        self.flush();
+        let mut request = match message {
+            Message::Request(request) => request,
+            Message::Retry(who, id) => {
+                let Some(batch) = self.store.batch(id)? else {
+                    let _ = reply.send(Err(no_batch(id)));
+                    return Ok(());
+                };
+                Request::Retry { who, batch: Box::new(batch) }
+            }
+            Message::List(chunks) => {
+                self.writes.push((Write::List(chunks, wall()), reply));
+                return Ok(());
+            }
+        };
+        match &mut request {
+            Request::Start(start) => {
+                let former = start.key.as_ref().map(|(key, _)| self.store.batch_request(&start.author, key));
+                start.former = former.transpose()?.flatten();
+            }
+            Request::Remove { .. } => self.cleaned = None,
+            _ => {}
+        }
+        self.last += 1;
+        self.waiting.insert(self.last, Waiting::Reply(reply));
+        self.fleet.request_batch(self.now(), self.last, request);
+        Ok(())
+    }
+
+    /// Gives the fleet the waiting items that it asks for.
+    pub(super) fn supply_items(&mut self) -> store::Result<()> {
+        while let Some(wanted) = self.fleet.poll_wanted() {
+            let items = self.store.wanted_items(&wanted)?;
+            self.fleet.supply(self.now(), &wanted, items);
+        }
+        Ok(())
+    }
+
+    /// Refuses to retry the job of an item. Its batch would not learn the result.
+    pub(super) fn refuse_item_retry(&self, job: JobId) -> store::Result<Option<Refusal>> {
+        let detail = |batch| format!("job {job} is an item of batch {batch}: `hearsay batch retry {batch}` repeats it");
+        Ok(self.store.batch_of_job(job)?.map(|batch| Refusal { problem: Problem::Conflict, detail: detail(batch) }))
+    }
+}

@@ -1,0 +1,218 @@
+//! Batches, their lists and their items.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use control::fleet::batches::{Change, SavedBatch, Wanted};
+use control::model::batch::{BatchId, Item};
+use control::model::job::{JobId, State, Task};
+use control::model::time::Time;
+
+use super::Store;
+use super::accounts::sees_all;
+use super::database::{Database, Result, Row, params};
+use super::rows::{self, TASK, from_json, json, number, put, some_number, word};
+
+/// Most items that the fleet gets at once, and that a row of a list has.
+pub(crate) const CHUNK: usize = 256;
+
+/// Most jobs and items of a removed batch that are deleted at once.
+const DELETED_MAX: u64 = 1000;
+
+/// Time for which a list without a batch stays. A request may still be on its way to start one.
+const LIST_KEPT: Duration = Duration::from_secs(3600);
+
+/// The condition of the index `batch_item_unfinished`. A database uses that only if a statement has these words.
+const UNFINISHED: &str = "state <> 'SUCCESSFUL'";
+
+/// Consecutive items of a list.
+#[derive(Debug)]
+pub(crate) struct Chunk {
+    pub(crate) list: String,
+    pub(crate) start: u32,
+    pub(crate) items: Vec<String>,
+}
+
+/// Choice of items.
+#[derive(Debug, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ItemFilter {
+    #[serde(default, deserialize_with = "super::state_in_any_case")]
+    pub(crate) state: Option<State>,
+    /// Lowest number.
+    #[serde(default)]
+    pub(crate) from: u32,
+    pub(crate) limit: Option<u64>,
+}
+
+pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+    match change {
+        Change::Add(saved, key) => {
+            let (SavedBatch { batch, progress, .. }, (key, hash)) = (&**saved, key.clone().unzip());
+            let values = params![word(batch.id), batch.author, key, hash, batch.list, json(batch), json(progress)];
+            database.execute("INSERT INTO batch VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, NULL, 0)", values)?;
+            let sql = "INSERT INTO batch_cluster VALUES (?1, ?2)";
+            let clusters: BTreeSet<&String> = batch.hosts.values().collect();
+            clusters.into_iter().try_for_each(|cluster| database.execute(sql, params![word(batch.id), cluster]))
+        }
+        Change::Progress(id, progress) => {
+            let values = params![word(*id), json(progress), progress.ended_at.map(|time| word(time.0))];
+            database.execute("UPDATE batch SET progress = ?2, ended_at = ?3 WHERE id = ?1", values)
+        }
+        Change::Item(id, item) => {
+            if item.state == State::Running {
+                database.execute("UPDATE job SET batch_id = ?1 WHERE id = ?2", params![word(*id), word(item.job)])?;
+            }
+            let values = params![word(*id), item.number, item.state.name(), word(item.job), json(item)];
+            put(database, "batch_item", 2, "batch_id, number, state, job_id, content", values)
+        }
+        Change::Event(id, event) => {
+            put(database, "batch_event", 1, "event_id, batch_id", params![word(*event), word(*id)])
+        }
+        Change::Remove(id) => {
+            database.execute("UPDATE batch SET is_removed = 1, request_key = NULL WHERE id = ?1", params![word(*id)])
+        }
+        other => Err(super::Failure(format!("there is no table for {other:?}"))),
+    }
+}
+
+pub(super) fn write_chunk(database: &Database, chunk: &Chunk, at: Time) -> Result<()> {
+    let values = params![chunk.list, chunk.start, word(at.0), json(&chunk.items)];
+    put(database, "batch_list", 2, "list, start, saved_at, items", values)
+}
+
+/// Removes the batches that ended before `old`, and deletes some rows of removed ones. Returns the deleted jobs, and
+/// whether there may be more to delete. The newest batch and job stay, since the numbers go on from them.
+fn clean(database: &Database, old: Time, now: Time) -> Result<(Vec<JobId>, bool)> {
+    let expire = "UPDATE batch SET is_removed = 1, request_key = NULL WHERE ended_at < ?1 AND is_removed = 0";
+    database.execute(expire, params![word(old.0)])?;
+    database.execute("DELETE FROM batch_event WHERE event_id < (SELECT min(id) FROM event)", &[])?;
+    for id in database.all("SELECT id FROM batch WHERE is_removed = 1 ORDER BY id", &[], |row| number(row, 0))? {
+        let values = params![word(id), word(DELETED_MAX)];
+        let sql = "SELECT id FROM job WHERE batch_id = ?1 AND id < (SELECT max(id) FROM job) ORDER BY id LIMIT ?2";
+        let jobs = database.all(sql, values, |row| number(row, 0))?;
+        let sql = "SELECT number FROM batch_item WHERE batch_id = ?1 ORDER BY number LIMIT ?2";
+        let items = database.all(sql, values, |row| number(row, 0))?;
+        for (sql, last) in [
+            ("DELETE FROM job WHERE batch_id = ?1 AND id <= ?2", jobs.last()),
+            ("DELETE FROM batch_item WHERE batch_id = ?1 AND number <= ?2", items.last()),
+        ] {
+            last.map_or(Ok(()), |&last| database.execute(sql, params![word(id), word(last)]))?;
+        }
+        if !jobs.is_empty() || !items.is_empty() {
+            return Ok((jobs, true));
+        }
+        let sql = "DELETE FROM batch WHERE id = ?1 AND id < (SELECT max(id) FROM batch)
+                   AND NOT EXISTS (SELECT 1 FROM job WHERE batch_id = ?1)";
+        database.execute(sql, params![word(id)])?;
+    }
+    let sql = "SELECT list FROM batch_list GROUP BY list HAVING max(saved_at) < ?1
+               AND list NOT IN (SELECT list FROM batch WHERE is_removed = 0 AND list IS NOT NULL) LIMIT 1";
+    let old = now.0.saturating_sub(LIST_KEPT.as_secs() * 1000);
+    let unused: Option<String> = database.one(sql, params![word(old)], |row| row.get(0))?;
+    unused.iter().try_for_each(|list| database.execute("DELETE FROM batch_list WHERE list = ?1", params![list]))?;
+    Ok((Vec::new(), unused.is_some()))
+}
+
+/// Returns a condition: the account sees all clusters of a batch.
+fn sees_batch(account: &str, batch: &str) -> String {
+    format!(
+        "({} OR EXISTS (SELECT 1 FROM batch_cluster WHERE batch_id = {batch}) AND NOT EXISTS (
+           SELECT 1 FROM batch_cluster WHERE batch_id = {batch}
+           AND cluster NOT IN (SELECT cluster FROM permission WHERE account = {account})))",
+        sees_all(account)
+    )
+}
+
+/// Returns a condition: the event is about a batch that the account sees.
+pub(super) fn sees_batch_event(account: &str) -> String {
+    let sees_batch = sees_batch(account, "about.batch_id");
+    format!("EXISTS (SELECT 1 FROM batch_event AS about WHERE event_id = event.id AND {sees_batch})")
+}
+
+fn batch(row: &Row) -> Result<SavedBatch> {
+    Ok(SavedBatch::new(from_json(row, 0)?, from_json(row, 1)?))
+}
+
+impl Store {
+    pub(crate) fn batch(&self, id: BatchId) -> Result<Option<SavedBatch>> {
+        self.one("SELECT content, progress FROM batch WHERE id = ?1 AND is_removed = 0", params![word(id)], batch)
+    }
+
+    /// Returns the batches below a number that an account sees, the newest first.
+    pub(crate) fn batches(&self, after: Option<BatchId>, limit: u64, account: &str) -> Result<Vec<SavedBatch>> {
+        let sql = format!(
+            "SELECT content, progress FROM batch WHERE id < ?1 AND is_removed = 0 AND {} ORDER BY id DESC LIMIT ?2",
+            sees_batch("?3", "batch.id")
+        );
+        self.all(&sql, params![after.map_or(i64::MAX, word), word(limit), account], batch)
+    }
+
+    /// Returns the open batches, and the highest number that a batch ever had.
+    pub(super) fn open_batches(&self) -> Result<(Vec<SavedBatch>, BatchId)> {
+        let mut open =
+            self.all("SELECT content, progress FROM batch WHERE ended_at IS NULL ORDER BY id", &[], batch)?;
+        let sql = format!(
+            "SELECT content FROM batch_item WHERE batch_id = ?1 AND {UNFINISHED} AND state IN ('PENDING', 'RUNNING')
+             ORDER BY number"
+        );
+        for saved in &mut open {
+            saved.open_items = self.all(&sql, params![word(saved.batch.id)], |row| from_json(row, 0))?;
+        }
+        Ok((open, self.one("SELECT max(id) FROM batch", &[], |row| some_number(row, 0))?.flatten().unwrap_or(0)))
+    }
+
+    /// Returns the batch of a request, with the hash of its body.
+    pub(crate) fn batch_request(&self, author: &str, key: &str) -> Result<Option<(BatchId, String)>> {
+        let sql = "SELECT id, request_hash FROM batch WHERE author = ?1 AND request_key = ?2";
+        self.one(sql, params![author, key], |row| Ok((number(row, 0)?, row.get(1)?)))
+    }
+
+    /// Returns the batch for one of whose items a job ran.
+    pub(crate) fn batch_of_job(&self, job: JobId) -> Result<Option<BatchId>> {
+        Ok(self.one("SELECT batch_id FROM job WHERE id = ?1", params![word(job)], |row| some_number(row, 0))?.flatten())
+    }
+
+    /// Returns the next items that wait, with their numbers.
+    pub(crate) fn wanted_items(&self, wanted: &Wanted) -> Result<Vec<(u32, String)>> {
+        let Some(list) = &wanted.list else {
+            let sql = format!(
+                "SELECT content FROM batch_item WHERE batch_id = ?1 AND number >= ?2 AND {UNFINISHED}
+                 ORDER BY number LIMIT {CHUNK}"
+            );
+            let read = |row: &Row| from_json(row, 0).map(|item: Item| (item.number, item.item));
+            return self.all(&sql, params![word(wanted.batch), wanted.from], read);
+        };
+        let sql = "SELECT start, items FROM batch_list WHERE list = ?1 AND start <= ?2 ORDER BY start DESC LIMIT 1";
+        let read = |row: &Row| Ok((row.get::<u32>(0)?..).zip(from_json::<Vec<String>>(row, 1)?).collect());
+        Ok(self.one(sql, params![list, wanted.from], read)?.unwrap_or_default())
+    }
+
+    /// Returns the rows of items in order. With a state other than success, only those below `next`.
+    pub(crate) fn items(&self, id: BatchId, filter: &ItemFilter, next: u32, limit: u64) -> Result<Vec<Item>> {
+        let is_unfinished = filter.state.is_some_and(|state| state != State::Successful);
+        let (index, end) = if is_unfinished { (UNFINISHED, next) } else { ("1 = 1", u32::MAX) };
+        let sql = format!(
+            "SELECT content FROM batch_item WHERE batch_id = ?1 AND number >= ?2 AND number < ?3 AND {index}
+             AND (?4 IS NULL OR state = ?4) ORDER BY number LIMIT ?5"
+        );
+        let values = params![word(id), filter.from, end, filter.state.map(State::name), word(limit)];
+        self.all(&sql, values, |row| from_json(row, 0))
+    }
+
+    /// Returns items from a number on, in order, each with the task of its last attempt.
+    pub(crate) fn items_with_tasks(&self, id: BatchId, from: u32, limit: u32) -> Result<Vec<(Item, Task)>> {
+        let sql = format!(
+            "SELECT {TASK}, content FROM (SELECT job_id AS attempt, number, content FROM batch_item
+               WHERE batch_id = ?1 AND number >= ?2 ORDER BY number LIMIT ?3) AS item
+             JOIN task ON job_id = attempt ORDER BY number"
+        );
+        let content = TASK.split(',').count();
+        self.all(&sql, params![word(id), from, limit], |row| Ok((from_json(row, content)?, rows::task(row)?)))
+    }
+
+    /// Like [`clean`], in a transaction.
+    pub(crate) fn clean_batches(&mut self, old: Time, now: Time) -> Result<(Vec<JobId>, bool)> {
+        self.0.transaction(|| clean(&self.0, old, now))
+    }
+}
