@@ -18,7 +18,8 @@ root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 chmod 755 "$root"
 install -D "$program" "$root/usr/bin/hearsay"
-install -Dm 644 hearsay-agent.service hearsay-host.service hearsay-server.service -t "$root/usr/lib/systemd/system"
+install -Dm 644 hearsay-agent.service hearsay-host.service hearsay-server.service hearsay-ssh@.service \
+    -t "$root/usr/lib/systemd/system"
 install -Dm 644 agent.toml -t "$root/etc/hearsay"
 install -Dm 644 ../LICENSE-MIT "$root/usr/share/doc/hearsay/copyright"
 install -Dm 755 debian/* -t "$root/DEBIAN"

@@ -6,6 +6,7 @@ mod admin;
 mod agent;
 mod client;
 mod commands;
+mod destination;
 mod error;
 mod event;
 mod handlers;

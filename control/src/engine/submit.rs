@@ -124,7 +124,10 @@ impl Engine {
     /// Refuses what the agent of a host does not implement. One that has not sent its facts refuses the order.
     fn check_agents(&self, hosts: &[String], action: &Action, options: &HostOptions) -> Result<(), Refusal> {
         let (fact, level, what) = match (Step::from_action(action), options.names()) {
-            (Some(step), _) => ("steps", step::LEVEL, step.to_string()),
+            (Some(step), _) => {
+                self.check_own_agents(hosts, &format!("`{step}`"))?;
+                ("steps", step::LEVEL, step.to_string())
+            }
             (None, names) if names.is_empty() => return Ok(()),
             (None, names) => ("options", LEVEL, names.join("`, `")),
         };
@@ -136,6 +139,20 @@ impl Engine {
         let detail = format!(
             "the agent is too old for `{what}` on {old}: upgrade it there, or exclude those hosts with `!NAME`. \
              Nothing was started"
+        );
+        Err(refuse(Problem::Conflict, detail))
+    }
+
+    /// Refuses hosts by SSH for something that only the agent's own program can do.
+    pub(crate) fn check_own_agents(&self, hosts: &[String], what: &str) -> Result<(), Refusal> {
+        let is_by_ssh = |name: &&String| {
+            let facts = self.hosts.get(*name).and_then(|host| serde_json::from_str(&host.row.facts).ok());
+            facts.is_some_and(|facts: serde_json::Value| facts["ssh"].is_string())
+        };
+        let Some(hosts) = list_hosts(hosts.iter().filter(is_by_ssh)) else { return Ok(()) };
+        let detail = format!(
+            "{what} needs an agent on the host itself, and there is only SSH to {hosts}: install it there, or exclude \
+             those hosts with `!NAME`. Nothing was started"
         );
         Err(refuse(Problem::Conflict, detail))
     }

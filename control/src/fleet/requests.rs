@@ -67,6 +67,7 @@ impl Fleet {
         conflict(hosts.iter().filter(|host| level(host).is_none()), |hosts| {
             format!("just enrolled, and not ready yet: {hosts}. Try again in a moment")
         })?;
+        self.engine.check_own_agents(hosts, "an update")?;
         conflict(hosts.iter().filter(|host| level(host) < Some(step::LEVEL)), |hosts| {
             format!(
                 "the agent is too old for updates on {hosts}: upgrade it there, or exclude those hosts with `!NAME`"

@@ -33,6 +33,10 @@ pub(crate) enum Command {
         /// Time for which it can be used.
         #[arg(long, default_value = "1h", value_name = "TIME")]
         valid: String,
+        /// Reach it by SSH, such as root@db1, with nothing installed on it. The commands are then for another machine.
+        #[arg(long, value_name = "DESTINATION", requires = "name", conflicts_with = "uses")]
+        #[arg(value_parser = crate::destination::check)]
+        ssh: Option<String>,
     },
     /// Add, remove or replace the labels of a host.
     Label(label::Arguments),
@@ -60,7 +64,7 @@ impl Command {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Ls { on } => list(client, &on, json).await,
-            Self::Add { name, cluster, uses, valid } => {
+            Self::Add { name, cluster, uses, valid, ssh } => {
                 let mut body = json!({ "cluster": cluster, "uses": uses, "valid": valid });
                 if let Some(name) = &name {
                     body["host"] = name.as_str().into();
@@ -70,6 +74,9 @@ impl Command {
                     return output::print_json(&text);
                 }
                 let JoinToken { token } = parse(&text)?;
+                if let (Some(name), Some(destination)) = (&name, ssh) {
+                    return output::print(commands_for_ssh(name, &destination, &token, &valid));
+                }
                 // The machine may call itself otherwise, such as h4.example.org. The server has checked the name.
                 let variable =
                     name.as_ref().map(|name| format!("echo 'HEARSAY_NAME={name}' >> /etc/hearsay/host.env\n"));
@@ -89,6 +96,19 @@ impl Command {
     }
 }
 
+/// Returns the commands that start the agent of a host by SSH. They first try the login as that agent does.
+fn commands_for_ssh(name: &str, destination: &str, token: &str, valid: &str) -> String {
+    format!(
+        "# As root on a machine that has hearsay, and a key for {destination}. It works for {valid}.\n\
+         ssh -n -o BatchMode=yes -o StrictHostKeyChecking=yes '{destination}' true &&\n\
+         (umask 077; mkdir -p /etc/hearsay/ssh &&\n\
+         printf '%s\\n' 'HEARSAY_SSH={destination}' 'HEARSAY_SERVER={token}' > /etc/hearsay/ssh/{name}.env) &&\n\
+         systemctl enable hearsay-ssh@{name}.service && systemctl restart hearsay-ssh@{name}.service\n\
+         # Without systemd, paste the value of HEARSAY_SERVER into:\n\
+         # hearsay agent --ssh '{destination}' --name {name} --data DIR --server -"
+    )
+}
+
 async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
     let filter =
         if on.is_empty() { String::new() } else { format!("?on={}", encode(&target::read_lists(on, Path::new(""))?)) };
@@ -102,6 +122,7 @@ async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
         let gossip = match host.alive {
             Some(true) => "alive",
             Some(false) => "dead",
+            None if host.facts["ssh"].is_string() => "by ssh",
             None => "unknown",
         };
         let session = match (host.connected, host.seen_at) {

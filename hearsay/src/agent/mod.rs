@@ -5,6 +5,8 @@ pub(crate) mod log;
 mod serf;
 mod settings;
 mod settings_file;
+#[cfg(feature = "ssh")]
+mod ssh;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -73,6 +75,15 @@ pub(crate) async fn run(sources: Sources) -> Result<(), Error> {
     let mut settings = sources.read()?;
     let log = Arc::new(Log::start(log::parse(&settings.own.log)?)?);
     settings.warnings.iter().for_each(|warning| warn!("{warning}"));
+    #[cfg(feature = "ssh")]
+    if let Some(destination) = &settings.own.ssh {
+        // Boxed, so that other agents do not hold its state.
+        let ended = Box::pin(ssh::run(&settings, destination, &mut signals)).await;
+        log.flush();
+        return ended;
+    } else if settings.own.ssh_config.is_some() {
+        return Err(Error::Usage("ssh_config: it needs --ssh".to_owned()));
+    }
     loop {
         match start(&sources, settings, &log, &mut signals).await {
             Ok(Some(current)) => settings = current,

@@ -46,6 +46,14 @@ pub(super) const OWN: &[(&str, &str)] = &[
         "server",
         "Join token of a server, whose commands this host then runs with the rights of this agent. - reads it from standard input.",
     ),
+    #[cfg(feature = "ssh")]
+    (
+        "ssh",
+        "Machine that runs the server's commands in place of this one, such as root@db1. The agent then only needs \
+         server, name and data, and does not gossip.",
+    ),
+    #[cfg(feature = "ssh")]
+    ("ssh_config", "Configuration of ssh for that machine, in place of the user's and the system's."),
 ];
 
 /// Settings of an agent.
@@ -74,6 +82,10 @@ pub(crate) struct Own {
     pub(crate) leave_on_terminate: bool,
     #[cfg(feature = "tasks")]
     pub(crate) server: Option<String>,
+    #[cfg(feature = "ssh")]
+    pub(crate) ssh: Option<String>,
+    #[cfg(feature = "ssh")]
+    pub(crate) ssh_config: Option<PathBuf>,
     // Only Serf's configuration has the following.
     #[serde(skip)]
     pub(crate) rpc_auth: Option<String>,
@@ -208,6 +220,10 @@ impl Default for Own {
             leave_on_terminate: true,
             #[cfg(feature = "tasks")]
             server: None,
+            #[cfg(feature = "ssh")]
+            ssh: None,
+            #[cfg(feature = "ssh")]
+            ssh_config: None,
             rpc_auth: None,
             skip_leave_on_interrupt: false,
             replay_on_join: false,
@@ -227,6 +243,10 @@ impl Settings {
             "log" => text.clone_into(&mut self.own.log),
             #[cfg(feature = "tasks")]
             "server" => self.own.server = Some(text.to_owned()),
+            #[cfg(feature = "ssh")]
+            "ssh" => self.own.ssh = Some(text.to_owned()),
+            #[cfg(feature = "ssh")]
+            "ssh_config" => self.own.ssh_config = Some(text.into()),
             "serf_config" => self.own.serf_config = vec![text.into()],
             "serf_keys" => self.own.serf_keys = switch(text)?,
             "leave_on_terminate" => self.own.leave_on_terminate = switch(text)?,
@@ -279,6 +299,8 @@ impl Own {
                 ("serf_keys", self.serf_keys != other.serf_keys),
                 #[cfg(feature = "tasks")]
                 ("server", self.server != other.server),
+                #[cfg(feature = "ssh")]
+                ("ssh", self.ssh != other.ssh),
             ]),
         )
     }

@@ -56,8 +56,12 @@ fn read_secrets(path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>
         return Err(format!("{path} is no regular file, or has more than {SECRETS_MAX} bytes: name another one"));
     }
     let bytes = fs::read(path).map_err(|error| format!("cannot read the secrets in {path}: {error}"))?;
+    parse_secrets(path, &bytes, task)
+}
+
+pub(super) fn parse_secrets(path: &str, bytes: &[u8], task: &mut Task<'_>) -> Result<Vec<(String, String)>, String> {
     let locate = |Note { line, text }| format!("{path}:{line}: {text}");
-    let file = env_file::parse(&bytes).map_err(locate)?;
+    let file = env_file::parse(bytes).map_err(locate)?;
     file.warnings.into_iter().for_each(|warning| task.warn(&locate(warning)));
     Ok(file.variables)
 }

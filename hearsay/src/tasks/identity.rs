@@ -6,6 +6,7 @@
 //! address    the server's present address, if it is not that of the enrolment
 //! keyring    key of the gossip network, as the server sent it
 //! machine    identity of the machine, if /etc/machine-id does not serve
+//! ssh        the way to the machine, if it is a host by SSH. Its runners take turns with the locks `login.N`
 //! orders/    see `control/src/host/orders.rs`
 //! ```
 
@@ -89,8 +90,12 @@ impl Saved {
 
 impl Identity {
     /// Locks the agent's folder, and enrols the machine if that has not been done with this token. Waits for as long as the server does not
-    /// answer.
-    pub(crate) async fn enrol(token: &str, config: &Config) -> Result<Self, Error> {
+    /// answer. Only an enrolment calls `machine_id`, with the folder.
+    pub(crate) async fn enrol(
+        token: &str,
+        config: &Config,
+        machine_id: impl AsyncFnOnce(&Path) -> Result<String, Error>,
+    ) -> Result<Self, Error> {
         let usage = |reason: &str| Error::Usage(format!("server: {reason}"));
         let text = if token == "-" { read_line().await? } else { token };
         let token: JoinToken = text.parse().map_err(|reason: String| usage(&reason))?;
@@ -124,7 +129,7 @@ impl Identity {
             // The request may have to be repeated with the same key. Until it is granted, the former server stays.
             write(&new, &serde_json::to_vec(&saved).map_err(Error::failed)?).map_err(failed)?;
             let (orders, _) = Orders::open(Machine, &data).map_err(failed)?;
-            let machine = machine(&data)?;
+            let machine = machine(&data, machine_id(&data).await?)?;
             let EnrolReply { gossip_key } = identity.ask(name, machine, orders.last()).await?;
             write(&data.join("keyring"), gossip_key.as_bytes()).map_err(failed)?;
             fs::rename(new, file).map_err(failed)?;
@@ -249,10 +254,10 @@ fn lock(data: &Path) -> Result<File, Error> {
 }
 
 /// Returns the identity of the machine. An image may have an empty /etc/machine-id, so one is drawn for it.
-fn machine(data: &Path) -> Result<String, Error> {
+fn machine(data: &Path, machine_id: String) -> Result<String, Error> {
     let own = data.join("machine");
     let saved = stored::read_unless_blank(&own).map_err(|error| unreadable(&own, &error))?;
-    let text = saved.unwrap_or_else(|| fs::read_to_string("/etc/machine-id").unwrap_or_default());
+    let text = saved.unwrap_or(machine_id);
     if !text.trim().is_empty() {
         return Ok(text.trim().to_owned());
     }

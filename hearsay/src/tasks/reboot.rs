@@ -12,7 +12,7 @@ use crate::stored;
 
 /// Returns only if the machine does not restart: the exit code of `reboot`, or another reason.
 pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
-    check_machine(task.folder)?;
+    check_machine(task.folder, &fs::read_to_string("/etc/machine-id").unwrap_or_default())?;
     save(task.folder).map_err(|error| format!("cannot note the present start of the machine: {error}"))?;
     let exit_code = Launch::new(&["reboot"]).run(task)?;
     if exit_code != 0 {
@@ -27,11 +27,10 @@ pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
 }
 
 /// Refuses to restart a machine that several agents share, such as those of `hearsay demo`. They have identities of their own.
-fn check_machine(folder: &Folder<'_>) -> Result<(), String> {
+pub(super) fn check_machine(folder: &Folder<'_>, machine: &str) -> Result<(), String> {
     let Some(data) = folder.path().parent().and_then(Path::parent) else { return Ok(()) };
     let own = data.join("machine");
     let agent = stored::read(&own).map_err(|error| format!("cannot read {}: {error}. Restore it", own.display()))?;
-    let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
     let (agent, machine) = (agent.as_deref().unwrap_or_default().trim(), machine.trim());
     if agent.is_empty() || machine.is_empty() || agent == machine {
         return Ok(());

@@ -1,7 +1,7 @@
 //! The process that runs one order. It outlives its agent, and the next agent finds it by the lock of the file `order`.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use control::model::action::Action;
 use control::model::options::Work;
@@ -49,8 +49,15 @@ impl Arguments {
 /// Returns the exit code of the action.
 fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
     task.check_cancel("cancelled before it started")?;
-    let Work { action, options, .. } =
+    let work =
         Work::from_json(&task.order.action).map_err(|error| format!("this version cannot read the action: {error}"))?;
+    if let Some(data) = ssh_agent(task.folder) {
+        #[cfg(feature = "ssh")]
+        return super::ssh::actions::run(data, &work, task);
+        #[cfg(not(feature = "ssh"))]
+        return Err(format!("{} is a host by SSH: build this program with the feature `ssh`", data.display()).into());
+    }
+    let Work { action, options, .. } = work;
     if let (Some(step), Action::Exec(exec)) = (Step::from_action(&action), &action) {
         return match step {
             // The runner does these itself, as it does `file`, so it could not honour an option such as `user`.
@@ -69,8 +76,17 @@ fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
     }
 }
 
+/// Returns the folder of the order's agent, if that is one of a host by SSH.
+fn ssh_agent<'a>(folder: &'a Folder<'_>) -> Option<&'a Path> {
+    folder.path().parent()?.parent().filter(|data| super::is_by_ssh(data))
+}
+
 /// Undoes what the dead runner of an order left half done.
 pub(super) fn recover(folder: &Folder<'_>) -> Result<(), String> {
+    // There the end of the connection has done so.
+    if ssh_agent(folder).is_some() {
+        return Ok(());
+    }
     let order = folder.read_order().map_err(|error| format!("cannot read the order to undo it: {error}"))?;
     let work = Work::from_json(&order.action);
     if let Some(Step::Put(put)) = work.as_ref().ok().and_then(|work| Step::from_action(&work.action)) {

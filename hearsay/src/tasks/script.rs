@@ -37,7 +37,7 @@ impl Script {
     pub(super) fn save(name: &str, text: &str, user: Option<&Account>, order: &Path) -> Result<Self, String> {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let interpreter = interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
-        let file = Path::new(name).file_name().filter(|name| name.len() <= NAME_MAX).unwrap_or("script".as_ref());
+        let file = file_name(name);
         let save = |place: &str| {
             let folder = Path::new(place).join(prefix(order) + &names::random()?);
             DirBuilder::new().mode(0o700).create(&folder)?;
@@ -78,6 +78,11 @@ pub(super) fn remove_left(order: &Path) -> Result<(), String> {
     })
 }
 
+/// Returns the name of the file for a script.
+pub(super) fn file_name(name: &str) -> &str {
+    Path::new(name).file_name().and_then(|name| name.to_str()).filter(|name| name.len() <= NAME_MAX).unwrap_or("script")
+}
+
 fn prefix(order: &Path) -> String {
     format!("hearsay-script-{}-", names::digest(order.as_os_str().as_encoded_bytes()))
 }
@@ -85,7 +90,7 @@ fn prefix(order: &Path) -> String {
 /// Returns the interpreter of a script. As for Linux, all that follows it in the first line is one argument
 /// (execve(2)). Unlike Linux it finds `#!` after blank lines and indentation too: otherwise `#!/bin/bash -e` would be
 /// lost silently.
-fn interpreter(text: &str) -> Result<Vec<&str>, &'static str> {
+pub(super) fn interpreter(text: &str) -> Result<Vec<&str>, &'static str> {
     const BLANKS: [char; 2] = [' ', '\t'];
     let first = text.trim_start_matches([' ', '\t', '\n']).split('\n').next().unwrap_or_default();
     if first.contains('\r') {

@@ -1,6 +1,5 @@
 //! The stream between an agent and its server. The agent dials.
 
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use control::session::ToHost;
@@ -33,13 +32,13 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const PAUSE_REFUSED: Duration = Duration::from_secs(60);
 
 /// Keeps a session open for as long as the agent lives.
-pub(super) async fn run(identity: Identity, address: SocketAddr, host: Sender<Input>) {
+pub(super) async fn run(identity: &Identity, address: String, host: &Sender<Input>) {
     let mut pause = PAUSE;
     // The same trouble is logged once.
     let mut trouble = String::new();
     loop {
         let begin = Instant::now();
-        let status = open(&identity, address, &host, &mut trouble)
+        let status = open(identity, address.clone(), host, &mut trouble)
             .await
             .err()
             .unwrap_or_else(|| Status::aborted("the server ended the session"));
@@ -63,12 +62,7 @@ pub(super) async fn run(identity: Identity, address: SocketAddr, host: Sender<In
 }
 
 /// Opens a session, and passes on what the server says until it ends.
-async fn open(
-    identity: &Identity,
-    address: SocketAddr,
-    host: &Sender<Input>,
-    trouble: &mut String,
-) -> Result<(), Status> {
+async fn open(identity: &Identity, address: String, host: &Sender<Input>, trouble: &mut String) -> Result<(), Status> {
     let mut client = connect(identity.token()).await?;
     let (messages, receiver) = unbounded_channel();
     host.send(Input::Connected(messages, address)).await.map_err(|_| Status::cancelled("the agent ends"))?;

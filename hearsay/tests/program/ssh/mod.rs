@@ -1,1 +1,200 @@
-//! Hosts by SSH.
+//! Hosts by SSH. A script stands in for `ssh`, and `.ci/services/ssh.sh` has the real one.
+
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::{Command, Stdio};
+
+use rustix::process::{Pid, kill_process};
+use serde_json::Value;
+
+use crate::following::{finish, start};
+use crate::jobs::Demo;
+use crate::support::{Ended, Process, Signal, hearsay, until, wait_for};
+
+/// Like sshd it gives the shell pipes and a session of its own, so killing it ends nothing there.
+const SSH: &str = r#"#!/bin/sh
+here=${0%/*}
+echo "$*" >"$here/arguments"
+[ ! -e "$here/down" ] || { echo 'Host key verification failed.' >&2; exit 255; }
+echo 'A greeting of the login script'
+mkfifo "$here/in$$" "$here/out$$"
+(cd "$here" && exec setsid sh <"in$$" >"out$$" 2>&1) &
+exec 3<&0
+cat <&3 >"$here/in$$" 2>/dev/null &
+input=$!
+cat <"$here/out$$" 2>/dev/null &
+echo "$input $!" >"$here/last"
+wait $!
+"#;
+
+/// The machine has a boot id that its `reboot` changes.
+const CAT: &str = "#!/bin/sh\ncase $1 in */boot_id) set -- \"${0%/*}/boot\" ;; esac\nPATH=${PATH#*:} exec cat \"$@\"\n";
+const REBOOT: &str = "#!/bin/sh\necho second >\"${0%/*}/boot\"\n";
+
+/// A demo with the host db1.
+struct World {
+    _agent: Process,
+    demo: Demo,
+}
+
+fn agent(demo: &Demo, flags: &[&str]) -> Command {
+    let mut agent = hearsay(&["agent", "--data", demo.0.path("db1").to_str().unwrap()]);
+    agent.args(flags).env("PATH", format!("{}:{}", demo.0.path("bin").display(), std::env::var("PATH").unwrap()));
+    agent
+}
+
+impl World {
+    fn new() -> Self {
+        let demo = Demo::up("1");
+        fs::create_dir(demo.0.path("bin")).unwrap();
+        for (name, text) in [("ssh", SSH), ("cat", CAT), ("reboot", REBOOT), ("boot", "first")] {
+            fs::set_permissions(demo.0.write(&format!("bin/{name}"), text), fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        let commands = demo.print(&["host", "add", "db1", "--ssh", "root@db1"]);
+        assert!(commands.contains("systemctl restart hearsay-ssh@db1.service"), "{commands}");
+        let token = commands.split_once("'HEARSAY_SERVER=").unwrap().1.split('\'').next().unwrap();
+        let mut agent = agent(&demo, &["--ssh", "root@db1", "--name", "db1", "--server", token]);
+        let agent = Process(agent.stderr(File::create(demo.0.path("db1.log")).unwrap()).spawn().unwrap());
+        let world = Self { _agent: agent, demo };
+        until("the facts of db1", || world.host()["facts"]["ssh"] == "root@db1");
+        world
+    }
+
+    fn host(&self) -> Value {
+        serde_json::from_str(&self.demo.run(&["host", "ls", "--on", "db1", "--json"]).out).unwrap_or_default()
+    }
+
+    fn run(&self, verb: &str, arguments: &[&str]) -> Ended {
+        self.demo.run(&[&[verb, "--on", "db1"], arguments].concat())
+    }
+
+    /// Returns the output of the newest job.
+    fn log(&self) -> String {
+        let job: Value = serde_json::from_str(&self.demo.run(&["job", "ls", "--limit", "1", "--json"]).out).unwrap();
+        self.demo.run(&["job", "log", &job["id"].to_string(), "--host", "db1"]).out
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.demo.0.path(name).display().to_string()
+    }
+}
+
+fn assert_fails(ended: &Ended, reason: &str) {
+    assert!(ended.code == Some(1) && format!("{}{}", ended.out, ended.error).contains(reason), "{reason}: {ended:?}");
+}
+
+fn is_alive(pid: &str) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+#[test]
+fn commands_get_their_arguments_and_options_and_steps_are_refused() {
+    let world = World::new();
+    let words = ["a  b", "$(id) `id`; '\"\\", "", "*", "-n\nü", "%s"];
+    assert_eq!(world.run("exec", &[&["--", "printf", "<%s>"], &words[..]].concat()).code, Some(0));
+    assert_eq!(world.log().trim_end(), words.map(|word| format!("<{word}>")).concat());
+    let arguments = fs::read_to_string(world.path("bin/arguments")).unwrap();
+    assert!(
+        arguments.starts_with("-o BatchMode=yes -o StrictHostKeyChecking=yes")
+            && arguments.ends_with("-- root@db1 sh\n")
+    );
+
+    let secrets = world.demo.0.write("secrets", "B='x y'\n");
+    let script =
+        world.demo.0.write("my script", "#!/bin/sh -e\necho \"${0##*/} $1 $A $B $PWD $HEARSAY_HOST\" >&2\nexit 3\n");
+    let options = ["--script", &script, "--env", "A=it's", "--env-file", &secrets, "--cwd", "/usr", "--", "one"];
+    assert_fails(&world.run("exec", &options), "exit code 3");
+    assert_eq!(world.log(), "my script one it's x y /usr db1\n");
+    assert_fails(&world.run("exec", &["--user", "nobody-at-all", "--", "true"]), "has no user nobody-at-all");
+    assert_fails(&world.run("exec", &["--shell", "exit 255"]), "outcome unknown");
+
+    let batch = world.demo.run(&["batch", "run", "--on", "db1", "--count", "5", "--", "echo", "{}"]);
+    assert_eq!((batch.code, batch.out.as_str()), (Some(0), "0\n1\n2\n3\n4\n"));
+    assert_fails(&world.run("get", &["/etc/passwd", &world.path("got")]), "there is only SSH to db1");
+    assert_fails(&world.run("update", &["web=1", "--apt"]), "there is only SSH to db1");
+
+    // Nothing restarts this machine.
+    world.run("exec", &["--shell", "command -v reboot"]);
+    assert_eq!(world.log().trim_end(), world.path("bin/reboot"));
+    assert_eq!(world.run("reboot", &["--timeout", "30s"]).code, Some(0));
+    assert_eq!(fs::read_to_string(world.path("bin/boot")).unwrap(), "second\n");
+
+    let local =
+        agent(&world.demo, &["--api", &world.path("api"), "--server", "x"]).stdin(Stdio::null()).output().unwrap();
+    assert!(Ended::from(local).error.contains("is the folder of a host by SSH"));
+}
+
+#[test]
+fn a_file_is_replaced_and_comes_back_after_a_failed_check() {
+    let world = World::new();
+    let (new, to) = (world.demo.0.write("new", "-ü %s \\n '\n"), world.demo.0.write("it's old", "old\n"));
+    fs::set_permissions(&to, fs::Permissions::from_mode(0o640)).unwrap();
+    let put = |flags: &[&str]| world.run("put", &[&[new.as_str(), &to], flags].concat());
+    assert!(put(&["--dry-run"]).out.contains("-old"));
+    assert_fails(&put(&["--check", "exit 4"]), "the check ended with exit code 4");
+    assert_fails(&put(&["--check", "sleep 60", "--timeout", "2s"]), "took longer than 2 s");
+    assert_eq!(fs::read_to_string(&to).unwrap(), "old\n");
+    assert!(put(&[]).out.contains(" changed (mode 640)"));
+    assert_eq!(fs::read(&to).unwrap(), fs::read(&new).unwrap());
+    assert!(put(&["--check", "true"]).out.contains("unchanged (mode 640)"));
+    assert!(world.run("put", &[&new, &world.path("fresh"), "--mode", "600"]).out.contains("(new file, mode 600)"));
+    assert_fails(&world.run("put", &[&new, &world.path("no/folder")]), "there is no folder");
+    let mut names = fs::read_dir(world.path("")).unwrap().map(|entry| entry.unwrap().file_name());
+    assert!(!names.any(|name| name.to_string_lossy().starts_with(".hearsay")));
+}
+
+#[test]
+fn a_cancellation_or_a_lost_connection_leaves_no_process_but_a_daemon_stays() {
+    let world = World::new();
+    let file = world.demo.0.path("pids");
+    let line = format!("(setsid sleep 99 & a=$!; env -i sleep 99 & echo $a $! end >{}); sleep 99", file.display());
+    for is_cancelled in [true, false] {
+        let exec = start(&world.demo, &["exec", "--on", "db1", "--shell", &line]);
+        wait_for(&file, "end");
+        let pids = fs::read_to_string(&file).unwrap();
+        fs::remove_file(&file).unwrap();
+        let have_ended = || !pids.split(' ').take(2).any(is_alive);
+        if is_cancelled {
+            kill_process(Pid::from_child(&exec), Signal::INT).unwrap();
+            assert_fails(&finish(exec), "CANCELED");
+            assert!(have_ended());
+        } else {
+            for pid in fs::read_to_string(world.path("bin/last")).unwrap().split_whitespace() {
+                kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+            }
+            assert_fails(&finish(exec), "outcome unknown");
+            until("the end of the processes", have_ended);
+        }
+    }
+    assert_eq!(world.run("exec", &["--shell", "sleep 99 & echo $!"]).code, Some(0));
+    let daemon = world.log();
+    assert!(is_alive(daemon.trim()));
+    kill_process(Pid::from_raw(daemon.trim().parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+}
+
+#[test]
+fn the_session_lasts_only_while_the_login_works() {
+    let world = World::new();
+    let down = world.demo.0.write("bin/down", "");
+    assert_fails(&world.run("exec", &["--", "true"]), "cannot log in to root@db1: Host key verification failed.");
+    // The next probe is that far away.
+    std::thread::sleep(std::time::Duration::from_secs(10));
+    wait_for(&world.demo.0.path("db1.log"), "ending the session");
+    until("the end of the session", || world.host()["connected"] == false);
+    fs::remove_file(down).unwrap();
+    assert_eq!(world.run("exec", &["--", "true"]).code, Some(0));
+}
+
+#[test]
+fn incomplete_settings_are_refused() {
+    for (flags, reason) in [
+        (&["--ssh=-oProxyCommand=x"][..], "is not a destination"),
+        (&["--ssh", "db1"], "needs --server"),
+        (&["--ssh", "db1", "--server", "x"], "needs --name"),
+        (&["--ssh", "db1", "--server", "x", "--name", "db1", "--ssh-config", "/missing"], "cannot read /missing"),
+        (&["--ssh-config", "/missing"], "needs --ssh"),
+    ] {
+        let ended = crate::support::run(&[&["agent"], flags].concat());
+        assert!(ended.code == Some(2) && ended.error.contains(reason), "{ended:?}");
+    }
+}

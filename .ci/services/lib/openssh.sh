@@ -1,0 +1,68 @@
+# shellcheck shell=bash disable=SC2154
+# Debian's OpenSSH server on loopback, as a machine of its own: it has namespaces for its processes and mounts, and its
+# own users, keys and machine id. Nothing is installed, and nothing of ~/.ssh is used. Needs .ci/common.sh.
+
+has_namespaces() { [ "$(id -u)" = 0 ] && unshare --mount --pid --fork --mount-proc true 2>/dev/null; }
+
+# Unpacks Debian packages into $work/packages, since installing them would start daemons.
+unpack() {
+    mkdir -p "$work/debs"
+    (cd "$work/debs" && { apt-get download -qq "$@" || { apt-get update -qq && apt-get download -qq "$@"; }; }) \
+        2>"$work/output" || fail "cannot download $*: $(cat "$work/output")"
+    for package in "$work"/debs/*.deb; do dpkg -x "$package" "$work/packages" && rm "$package"; done
+}
+
+# Writes the files of server and client to $work/ssh. With $work/ssh/config every name reaches the server.
+prepare_sshd() {
+    apt_install ssh openssh-client || fail 'ssh is missing; on Debian: apt-get install openssh-client'
+    unpack openssh-server libwrap0
+    local here=$work/ssh port
+    port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])')
+    mkdir -p "$here/home" "$here/bin"
+    chmod o+x "$work"
+    for key in host user; do ssh-keygen -q -t ed25519 -N '' -f "$here/$key"; done
+    echo "[127.0.0.1]:$port $(cat "$here/host.pub")" >"$here/known_hosts"
+    printf '%s\n' 'HostName 127.0.0.1' "Port $port" "IdentityFile $here/user" 'IdentitiesOnly yes' 'IdentityAgent none' \
+        "UserKnownHostsFile $here/known_hosts" 'GlobalKnownHostsFile /dev/null' "ControlPath $here/%n.socket" \
+        'BatchMode yes' >"$here/config"
+    printf '%s\n' "ListenAddress 127.0.0.1:$port" "HostKey $here/host" "AuthorizedKeysFile $here/user.pub" \
+        'PidFile none' 'StrictModes no' 'AuthenticationMethods publickey' \
+        "SetEnv PATH=$here/bin:/usr/bin:/bin" >"$here/sshd_config"
+    printf '%s\n' "root:*:0:0::$here/home:/bin/bash" 'sshd:*:199:65534::/run/sshd:/bin/false' \
+        'nobody:*:65534:65534::/nonexistent:/bin/false' >"$here/passwd"
+    # It restarts only this machine: `start_sshd` starts another process 1.
+    printf '#!/bin/sh\nkill -TERM 1\n' >"$here/bin/reboot"
+    chmod +x "$here/bin/reboot"
+    od -An -N16 -tx1 /dev/urandom | tr -d ' ' >"$here/machine-id"
+}
+
+# Starts the machine, and again whenever it ends. $sshd_loop is the process that does so.
+start_sshd() {
+    # shellcheck disable=SC2016
+    local boot='mount --bind "$0/passwd" /etc/passwd && mount -t tmpfs tmpfs /run && mount -t tmpfs tmpfs /dev/shm &&
+        { [ ! -e /etc/machine-id ] || mount --bind "$0/machine-id" /etc/machine-id; } && mkdir /run/sshd &&
+        exec "$1" -De -f "$0/sshd_config"'
+    (
+        trap 'kill -KILL "$!"; exit' TERM
+        LD_LIBRARY_PATH=$(printf '%s' "$work"/packages/usr/lib/*-linux-gnu*)
+        export LD_LIBRARY_PATH
+        while :; do
+            unshare --mount --pid --fork --kill-child --mount-proc sh -c "$boot" "$work/ssh" \
+                "$work/packages/usr/sbin/sshd" &
+            wait "$!" || sleep 1
+        done
+    ) </dev/null >>"$work/ssh/log" 2>&1 &
+    sshd_loop=$!
+    for _ in {1..100}; do
+        grep -q listening "$work/ssh/log" 2>/dev/null && ssh-keyscan -p "$(ssh -TF "$work/ssh/config" -G db1 |
+            awk '$1 == "port" { print $2 }')" 127.0.0.1 2>/dev/null | grep -q ssh-ed25519 && return
+        sleep 0.2
+    done
+    fail "sshd does not start: $(cat "$work/ssh/log")"
+}
+
+# Ends the machine with all its processes.
+stop_sshd() {
+    [ -z "${sshd_loop:-}" ] || { kill "$sshd_loop" && wait "$sshd_loop"; } || true
+    sshd_loop=''
+}

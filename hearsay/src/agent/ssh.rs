@@ -1,0 +1,23 @@
+//! `hearsay agent --ssh`
+
+use super::Signals;
+use super::settings::Settings;
+use crate::error::Error;
+use crate::{destination, tasks};
+
+/// Runs the agent of a host by SSH, until a signal ends it.
+pub(super) async fn run(settings: &Settings, destination: &str, signals: &mut Signals) -> Result<(), Error> {
+    let usage = |reason: &str| Error::Usage(format!("ssh: {reason}"));
+    destination::check(destination).map_err(|reason| usage(&reason))?;
+    let token = settings.own.server.as_ref();
+    let token =
+        token.ok_or_else(|| usage("it needs --server, with a token of `hearsay host add NAME --ssh USER@HOST`"))?;
+    if !settings.given.contains("name") {
+        return Err(usage("it needs --name, since the default is the name of this machine"));
+    }
+    tokio::select! {
+        ended = tasks::ssh::agent::run(token, destination, settings.own.ssh_config.as_deref(), &settings.config) => ended,
+        _ = signals.interrupt.recv() => Ok(()),
+        _ = signals.terminate.recv() => Ok(()),
+    }
+}

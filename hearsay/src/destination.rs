@@ -1,0 +1,14 @@
+//! The destination of `ssh`, as people write it.
+
+/// Checks a destination. It must not look like an option, and a shell or systemd must read it as it is.
+pub(crate) fn check(text: &str) -> Result<String, String> {
+    let is_part = |character: char| character.is_ascii_alphanumeric() || "@._-:/[]%+".contains(character);
+    let host = text.rsplit('@').next().unwrap_or_default();
+    if host.is_empty() || [text, host].iter().any(|it| it.starts_with(['-', '@'])) || !text.chars().all(is_part) {
+        return Err(format!(
+            "{text:?} is not a destination: write HOST, USER@HOST or ssh://USER@HOST:PORT. Options belong in a file \
+             for --ssh-config"
+        ));
+    }
+    Ok(text.to_owned())
+}
