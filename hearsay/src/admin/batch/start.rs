@@ -93,10 +93,15 @@ fn read_list(path: &Path) -> Result<String, Error> {
         true => input::read(Ok(io::stdin()), name, LIST_BYTES_MAX, remedy)?,
         false => input::read(File::open(path), name, LIST_BYTES_MAX, remedy)?,
     };
-    let (text, mut count) = (input::decode(&bytes, name)?, 0);
+    let (text, mut count, mut padded) = (input::decode(&bytes, name)?, 0, None);
     for (item, line) in text.lines().zip(1..).filter_map(|(text, line)| Some((batch::item_of_line(text)?, line))) {
         batch::check_item(item).map_err(|detail| Error::Usage(format!("{}:{line}: {detail}", name.display())))?;
+        padded = padded.or((item != item.trim()).then_some(line));
         count += 1;
+    }
+    if let Some(line) = padded {
+        let name = name.display();
+        output::complain(format_args!("warning: {name}:{line}: the spaces around the item are part of it"));
     }
     batch::check_count(&name.display().to_string(), count).map_err(Error::Usage)?;
     Ok(text)

@@ -27,7 +27,8 @@ fn items_are_single_arguments_and_their_output_is_in_order() {
     write!(child.stdin.take().unwrap(), "\u{feff}{}", items.join("\r\n \r\n")).unwrap();
     let Ended { code, out, error } = finish(child);
     assert_eq!((code, &out), (Some(0), &items.map(|item| format!("1 <{item}>\n")).concat()), "{error}");
-    assert!(error.starts_with("batch 1 SUCCESSFUL: 6 successful in ") && !fs::exists(marker).unwrap(), "{error}");
+    assert!(error.contains("batch 1 SUCCESSFUL: 6 successful in ") && !fs::exists(marker).unwrap(), "{error}");
+    assert!(error.starts_with("hearsay: warning: standard input:1: the spaces around the item"), "{error}");
     assert_eq!(demo.print(&["batch", "output", "1"]), out);
 
     // The first item ends last, and the output takes several pages.
