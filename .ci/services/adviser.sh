@@ -12,12 +12,16 @@ if [ ! -e "$tools/smol.gguf" ]; then
     quietly "$work/python/bin/pip" install gguf huggingface_hub
     quietly "$work/python/bin/python" .ci/services/small-model.py "$work/download" "$work/smol.gguf" ||
         { skip 'cannot download the model'; exit; }
-    mv "$work/smol.gguf" "$tools/smol.gguf"
+    # conda-forge's build has no fast path for 16-bit floats.
+    quietly "$tools/llama/bin/llama-quantize" "$work/smol.gguf" "$work/small.gguf" Q8_0
+    mv "$work/small.gguf" "$tools/smol.gguf"
 fi
 port=$(free_port)
 export HEARSAY_LLM_KEY=key-of-the-model
+# The model rambles. A bias for the token that ends a JSON string keeps it within the time limit on a slow machine.
+end=$("$tools/llama/bin/llama-tokenize" -m "$tools/smol.gguf" -p '",' --ids --log-disable | jq last)
 start llama "$tools/llama/bin/llama-server" -m "$tools/smol.gguf" --offline --host 127.0.0.1 --port "$port" -c 8192 \
-    --parallel 1 --threads 1 --temp 0 --repeat-penalty 1.3 --api-key "$HEARSAY_LLM_KEY"
+    --parallel 1 --threads 1 --temp 0 --repeat-penalty 1.1 --logit-bias "$end+9" --api-key "$HEARSAY_LLM_KEY"
 llama=$pid
 eventually curl -f "http://127.0.0.1:$port/health"
 
@@ -35,7 +39,7 @@ contains "$out" 'No such file or directory'
 [ ! -e "$work/fix.toml" ] || hearsay job submit --dry-run "$work/fix.toml"
 
 step 'the form of a reply'
-hearsay ask --json 'Which command shows the free disk space on h1?' | tee "$work/advice"
+hearsay ask --json 'Is h1 connected?' | tee "$work/advice"
 jq -e 'keys == ["answer", "job"] and (.answer | length > 0 and (startswith("{") | not))
     and (.job == null or (.job.stage | length > 0))' "$work/advice" >/dev/null
 [ "$(hearsay job ls --json | wc -l)" = 1 ] || fail 'the adviser has started a job'

@@ -22,6 +22,7 @@ mod follower;
 mod identity;
 // Each of them uses only some of what they share.
 #[cfg_attr(not(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis")), allow(unused))]
+#[cfg_attr(not(feature = "kafka"), allow(unreachable_pub))]
 mod integrations;
 mod logs;
 mod page;
