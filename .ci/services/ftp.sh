@@ -41,14 +41,15 @@ export HOME=$PWD CURL_CA_BUNDLE=$work/ca.pem
 
 hearsay() { setpriv --reuid hearsay --regid hearsay --init-groups "$work/bin/hearsay" "$@"; }
 # shellcheck source=/dev/null
-(. /etc/hearsay/server.env && quietly hearsay demo up 2 -- --drop "$HEARSAY_DROP" --drop-account "$HEARSAY_DROP_ACCOUNT")
+. /etc/hearsay/server.env
+quietly hearsay demo up 2 -- --drop "$HEARSAY_DROP" --drop-account "$HEARSAY_DROP_ACCOUNT"
 guide inbox 1 -e 's/cluster web/cluster demo/'
 
 # Starts the example on loopback: start_vsftpd [SETTING...]
 start_vsftpd() {
     port=$(free_port)
-    printf '%s\n' "$(cat /etc/vsftpd.conf)" listen_address=127.0.0.1 "listen_port=$port" pasv_min_port=0 pasv_max_port=0 \
-        "secure_chroot_dir=$work/empty" "vsftpd_log_file=$work/transfers" "$@" >"$work/vsftpd.conf"
+    printf '%s\n' "$(cat /etc/vsftpd.conf)" listen_address=127.0.0.1 "listen_port=$port" pasv_min_port=0 \
+        pasv_max_port=0 "secure_chroot_dir=$work/empty" "vsftpd_log_file=$work/transfers" "$@" >"$work/vsftpd.conf"
     start vsftpd env LD_LIBRARY_PATH="$(dirname "$(find "$work/vsftpd" -name libwrap.so.0)")" \
         "$work/vsftpd/usr/sbin/vsftpd" "$work/vsftpd.conf"
     eventually listens "$port"
@@ -77,7 +78,8 @@ ftp out/ -Q 'DELE out/kernel.json' >/dev/null
 ! curl -s --netrc "ftp://127.0.0.1:$port/in/" || fail 'vsftpd accepts a password in the clear'
 
 step 'wrong uploads'
-{ counting_job broken; sleep 3; } | timeout 2 curl -s --netrc --ssl-reqd -T - "ftp://127.0.0.1:$port/in/broken.json" || true
+{ counting_job broken; sleep 3; } |
+    timeout 2 curl -s --netrc --ssl-reqd -T - "ftp://127.0.0.1:$port/in/broken.json" || true
 upload cut.toml <<<'stage = [{ on = '
 head -c 1100000 /dev/zero | upload long.json
 upload from.toml <<<'stage = [{ on = "h1", file = { from = "/etc/hostname", to = "/tmp/never" } }]'

@@ -107,8 +107,10 @@ status() { statuses | jq -c "select($1)" | grep .; }
 # Waits for the refusal of a message: refused TEXT
 refused() { eventually status ".what == \"refused\" and (.detail | contains(\"$1\"))"; }
 
+# Returns whether the status tells of enough successful jobs: all_ended FIRST_JOB COUNT
 all_ended() {
-    [ "$(status ".what == \"job.ended\" and .state == \"SUCCESSFUL\" and .job >= $1" | jq .job | sort -u | wc -l)" -ge "$2" ]
+    local condition=".what == \"job.ended\" and .state == \"SUCCESSFUL\" and .job >= $1"
+    [ "$(status "$condition" | jq .job | sort -u | wc -l)" -ge "$2" ]
 }
 
 for tool in jq:jq python3:python3 openssl:openssl; do

@@ -21,7 +21,8 @@ check_guide() {
     contains "$out" '"what":"job.ended"'
     contains "$out" $'Linux\nLinux'
     eventually status '.key == "k1" and .what == "job.ended" and .state == "SUCCESSFUL"'
-    contains "$(cd "$work" && guide kafka 2 -e "s/127.0.0.1:9092/$brokers/")" $'job 3 SUCCESSFUL: 3 of 3 hosts succeeded\nLinux'
+    out=$(cd "$work" && guide kafka 2 -e "s/127.0.0.1:9092/$brokers/")
+    contains "$out" $'job 3 SUCCESSFUL: 3 of 3 hosts succeeded\nLinux'
     ! status '.what == "refused"' || fail 'a message from before the first start was answered'
 }
 
