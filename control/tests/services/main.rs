@@ -56,7 +56,7 @@ fn a_failure_on_the_last_member_restores_all() {
     let mut world = World::new();
     assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"mood": "ill on h3"}))), RolledBack);
     assert_eq!((world.versions("zk"), world.services["zk"].version().number), ("111".into(), 1));
-    assert_eq!(world.events.last().unwrap(), "service.ended ROLLED_BACK: h3: not healthy: ill");
+    assert_eq!(world.events.last().unwrap(), "service.ended set zk ROLLED_BACK: h3: not healthy: ill");
     assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))), Successful);
     assert_eq!(world.versions("zk"), "333", "a number is never used again");
     assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"mood": "no package on h2"}))), Failed);

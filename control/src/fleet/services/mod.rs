@@ -230,7 +230,8 @@ impl Fleet {
         });
         let Some(Open { row, .. }) = self.services.open.remove(&id) else { return };
         let reason = row.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-        self.record(now, "server", "service.ended", Some(id), None, format!("{}{reason}", state.name()));
+        let detail = format!("{} {} {}{reason}", row.kind.name(), row.service, state.name());
+        self.record(now, "server", "service.ended", Some(id), None, detail);
         let (key, is_done) = (key(&row), state == State::Successful);
         if row.kind == Kind::Remove && is_done {
             self.services.rows.remove(&key);

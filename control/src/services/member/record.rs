@@ -16,6 +16,9 @@ pub const FORMAT: u32 = 1;
 /// Number of consecutive failed checks after which a running member is unhealthy.
 const FAILURES: u32 = 2;
 
+/// The same for one that has passed no check since its start.
+const FAILURES_AT_START: u32 = 12;
+
 /// All that a member runs with.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -102,6 +105,8 @@ pub struct Change {
 pub struct Verdict {
     /// The start that it is about.
     start: u64,
+    /// True until a check has passed, or the member counts as unhealthy.
+    is_starting: bool,
     failures: u32,
     detail: String,
 }
@@ -145,7 +150,7 @@ impl Record {
         let (state, detail) = match verdict {
             _ if self.is_initialising => (State::Inconsistent, "init.sh did not finish"),
             _ if !self.is_started => (State::Stopped, ""),
-            Verdict { start, .. } if *start != self.starts => (State::Unknown, "starting"),
+            Verdict { start, is_starting, .. } if *start != self.starts || *is_starting => (State::Unknown, "starting"),
             Verdict { failures: FAILURES.., detail, .. } => (State::Unhealthy, detail.as_str()),
             Verdict { detail, .. } => (State::Healthy, detail.as_str()),
         };
@@ -163,15 +168,34 @@ impl Verdict {
     pub fn certain(record: &Record, health: &Result<String, String>) -> Self {
         let (Ok(detail) | Err(detail)) = health;
         let failures = if health.is_ok() { 0 } else { FAILURES };
-        Self { start: record.starts, failures, detail: text::clean(detail, DETAIL_MAX) }
+        Self { start: record.starts, is_starting: false, failures, detail: text::clean(detail, DETAIL_MAX) }
     }
 
-    /// Returns the verdict after one more check. A healthy member may fail one.
+    /// Returns the verdict after one more check. A healthy member may fail one, and a starting one some more.
     #[must_use]
     pub fn after(&self, record: &Record, health: &Result<String, String>) -> Self {
-        if health.is_err() && self.start == record.starts && self.failures + 1 < FAILURES {
-            return Self { failures: self.failures + 1, ..self.clone() };
+        let new = Self { start: record.starts, is_starting: true, ..Self::default() };
+        let before = if self.start == record.starts { self } else { &new };
+        if health.is_err() && before.failures + 1 < if before.is_starting { FAILURES_AT_START } else { FAILURES } {
+            return Self { failures: before.failures + 1, ..before.clone() };
         }
         Self::certain(record, health)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_starting_member_may_fail_more_checks_than_a_healthy_one() {
+        let (record, mut verdict) = (Record { is_started: true, starts: 1, ..Record::default() }, Verdict::default());
+        let mut check = |passes| {
+            verdict = verdict.after(&record, &if passes { Ok("up".to_owned()) } else { Err("down".to_owned()) });
+            record.report("zk", "server", &verdict).state
+        };
+        assert_eq!([false; 12].map(&mut check)[10..], [State::Unknown, State::Unhealthy]);
+        let (healthy, unhealthy) = (State::Healthy, State::Unhealthy);
+        assert_eq!([true, false, true, false, false].map(check), [healthy, healthy, healthy, healthy, unhealthy]);
     }
 }
