@@ -127,6 +127,29 @@ async fn the_debt_in_schema_3_opens_whole() {
     server.end().await;
 }
 
+#[tokio::test]
+async fn the_service_and_the_batch_in_schema_4_open_whole() {
+    let data = tempfile::tempdir().unwrap();
+    let database = rusqlite::Connection::open(data.path().join("hearsay.db")).unwrap();
+    database.execute_batch(include_str!("schema-4.sql")).unwrap();
+    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let client = Client::login(&server, data.path()).await;
+    let services = client.get("/api/services").await;
+    assert_eq!(select(&services, &["name", "stack", "settings_version"]), json!([["hello", "greeter", 2]]));
+    assert_eq!(select(&services[0]["members"], &["host", "id", "stale"]), json!([["h1", 1, false], ["h2", 2, false]]));
+    let settings = client.get("/api/services/demo/hello/settings").await;
+    assert_eq!(settings["settings"], json!({ "greeting": "Grüße", "port": 38080 }));
+    assert_eq!(
+        select(&client.get("/api/services/demo/hello/history").await, &["kind", "state", "settings_version"]),
+        json!([["set", "ROLLED_BACK", 3], ["set", "SUCCESSFUL", 2], ["add", "SUCCESSFUL", 1]])
+    );
+    assert_eq!(client.get("/api/stacks").await[0]["settings"]["greeting"], "Hello");
+    let batches = client.get("/api/batches").await;
+    assert_eq!(select(&batches, &["state", "successful", "running", "pending"]), json!([["RUNNING", 2, 2, 1]]));
+    assert_eq!(client.get("/api/events?kinds=all&after=81&limit=1").await[0]["what"], "inbox.refused");
+    server.end().await;
+}
+
 async fn check_jobs(client: &Client) {
     assert_eq!(
         select(&client.get("/api/jobs").await, &["id", "name", "state", "reason", "author", "exclusive"]),
