@@ -61,7 +61,7 @@ pub struct Manner {
     /// Time within which a member must be healthy after its start, or safe to stop.
     #[serde(with = "duration")]
     pub ready: Duration,
-    /// Time for which a changed member must stay healthy before the next one stops.
+    /// Time for which a started member must stay healthy before the operation goes on.
     #[serde(with = "duration")]
     pub soak: Duration,
     /// Time limit for installing, and for initialising.

@@ -23,7 +23,7 @@ pub enum Verb {
     Start,
     /// Like `Start`, but also restarts a member that runs with other files.
     Replace,
-    /// Waits until the member is healthy.
+    /// Waits until the member is healthy, and has stayed so. A check may have reached another program on its port.
     Await,
     /// Like `Change`, but only for an unhealthy member.
     Repair,

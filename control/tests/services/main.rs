@@ -169,6 +169,14 @@ fn interrupted_or_lost_storage_needs_a_person() {
     let mut forced = plain();
     forced.manner.force = true;
     assert_eq!(world.run(Kind::Start, "w", &forced), Successful);
+
+    // Only the storage is lost, as with a missing mount.
+    world.machines.of("w", "h1").has_data = false;
+    assert_eq!((world.run(Kind::Restart, "w", &plain()), world.versions("w")), (RolledBack, "1".into()));
+    assert_eq!([world.run(Kind::Stop, "w", &plain()), world.run(Kind::Start, "w", &plain())], [Successful, Failed]);
+    assert_eq!((world.run(Kind::Start, "w", &forced), world.machines.of("w", "h1").formats), (Successful, 2));
+    world.machines.of("w", "h1").has_data = false;
+    assert_eq!((world.run(Kind::Start, "w", &forced), world.machines.of("w", "h1").formats), (Successful, 2));
 }
 
 #[test]

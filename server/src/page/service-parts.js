@@ -64,12 +64,12 @@ export const Options = {
         <label>Ready within <input v-model.trim="form.ready" name="ready" placeholder="1m">
           <small>A member must be healthy, or safe to stop, within this time.</small></label>
         <label>Soak <input v-model.trim="form.soak" name="soak" placeholder="10s">
-          <small>A changed member must stay healthy this long.</small></label>
+          <small>A started member must stay healthy this long.</small></label>
       </div>
       <label class="switch"><input v-model="form.skip_absent" name="skip_absent" type="checkbox">
         Leave out hosts that are not connected</label>
       <label class="switch"><input v-model="form.force" name="force" type="checkbox">
-        Force: ignore the quorum and a waiting rollback. A start initialises empty storage again.</label>
+        Force: ignore the quorum and a waiting rollback. A start accepts lost storage.</label>
     </details>`,
 }
 

@@ -16,12 +16,14 @@ const MANIFEST: &str = "stack.toml";
 /// The scripts of a role. The first two are required.
 const SCRIPTS: [&str; 5] = ["run.sh", "check.sh", "install.sh", "init.sh", "safe.sh"];
 
+/// Content by path. A link has none.
+type Files = BTreeMap<String, Option<Vec<u8>>>;
+
 /// The files of a stack.
 #[derive(Debug)]
 pub(crate) struct Folder {
     pub(crate) manifest: Manifest,
-    /// Content by path. A link has none.
-    files: BTreeMap<String, Option<Vec<u8>>>,
+    files: Files,
 }
 
 /// A template of a role.
@@ -46,15 +48,7 @@ impl Folder {
             format!("{MANIFEST}:{line}: {}", error.message())
         })?;
         manifest.check().map_err(|detail| format!("{MANIFEST}: {detail}"))?;
-        for role in &manifest.roles {
-            for (i, script) in SCRIPTS.iter().enumerate() {
-                let path = format!("{}/{script}", role.name);
-                let is_misspelled = || files.keys().any(|other| other.eq_ignore_ascii_case(&path));
-                if !files.contains_key(&path) && (i < 2 || is_misspelled()) {
-                    return Err(missing(&files, &path));
-                }
-            }
-        }
+        manifest.roles.iter().try_for_each(|role| check_role(&files, &role.name))?;
         for (path, content) in files.iter().filter(|(path, _)| path.ends_with(".sh")) {
             check_script(path, content.as_deref().unwrap_or_default())?;
         }
@@ -70,7 +64,8 @@ impl Folder {
                 let is_litter = |name: &str| name.starts_with('.') && !name.ends_with(".j2") || name.ends_with('~');
                 let Some(name) = path.strip_prefix(&folder).filter(|name| !is_litter(name)) else { continue };
                 let target = name.strip_suffix(".j2").filter(|target| !target.is_empty() && !target.ends_with('/'));
-                let target = target.ok_or_else(|| format!("{path} is no template: name it {name}.j2, or move it"))?;
+                let target =
+                    target.ok_or_else(|| format!("{path} is no template: end its name with `.j2`, or move it"))?;
                 templates.insert(target, Template { path, target, source: text(path, content.as_deref())? });
             }
         }
@@ -78,7 +73,7 @@ impl Folder {
     }
 }
 
-fn unpack(mut archive: impl BufRead) -> io::Result<BTreeMap<String, Option<Vec<u8>>>> {
+fn unpack(mut archive: impl BufRead) -> io::Result<Files> {
     let is_gzip = archive.fill_buf()?.starts_with(b"\x1f\x8b");
     let source: Box<dyn Read> = if is_gzip { Box::new(MultiGzDecoder::new(archive)) } else { Box::new(archive) };
     let mut bytes = Vec::new();
@@ -114,7 +109,39 @@ fn text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
     let content = content.ok_or_else(|| format!("{path} is a link: replace it by a copy"))?;
     let text = str::from_utf8(content).ok().filter(|text| !text.contains('\0'));
     let text = text.ok_or_else(|| format!("{path} is not UTF-8: save it as UTF-8"))?;
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+/// Refuses missing scripts, and files that were probably meant as optional scripts or as templates.
+fn check_role(files: &Files, role: &str) -> Result<(), String> {
+    for (i, script) in SCRIPTS.into_iter().enumerate() {
+        let path = format!("{role}/{script}");
+        if files.contains_key(&path) {
+            continue;
+        }
+        let is_similar = |name: &str| {
+            let name = name.to_ascii_lowercase();
+            let differences = name.bytes().zip(script.bytes()).filter(|(a, b)| a != b).count();
+            name.split('.').next() == script.split('.').next() || name.len() == script.len() && differences == 1
+        };
+        let is_meant = |other: &&String| {
+            *other == script
+                || other.strip_prefix(&format!("{role}/")).is_some_and(|it| !it.contains('/') && is_similar(it))
+        };
+        match files.keys().find(is_meant) {
+            Some(other) => return Err(format!("the stack has {other}, but no {path}: rename it")),
+            None if i < 2 => return Err(missing(files, &path)),
+            None => {}
+        }
+    }
+    for folder in ["templates/".to_owned(), format!("{role}/templates/")] {
+        let is_meant =
+            |path: &&String| path.to_lowercase().starts_with(&folder.to_lowercase()) && !path.starts_with(&folder);
+        if let Some(path) = files.keys().find(is_meant) {
+            return Err(format!("the stack has {path}, but templates belong in {folder}: rename the folder"));
+        }
+    }
+    Ok(())
 }
 
 fn check_script(path: &str, content: &[u8]) -> Result<(), String> {
@@ -128,7 +155,7 @@ fn check_script(path: &str, content: &[u8]) -> Result<(), String> {
 }
 
 /// Explains a missing file, with the usual mistakes.
-fn missing(files: &BTreeMap<String, Option<Vec<u8>>>, path: &str) -> String {
+fn missing(files: &Files, path: &str) -> String {
     let nested = files.keys().find(|other| other.ends_with(&format!("/{path}")));
     match (files.keys().find(|other| other.eq_ignore_ascii_case(path)), nested) {
         (Some(other), _) => format!("the stack has {other}, but no {path}: rename it"),

@@ -95,18 +95,12 @@ pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(
         Verb::Prepare => Ok(()),
         Verb::Init => Ok(member.init()?),
         Verb::Start | Verb::Replace => Ok(member.start()?),
-        Verb::Await => Ok(member.await_health()?),
+        Verb::Await => Ok(member.await_health().and_then(|()| member.soak())?),
         Verb::Repair | Verb::Change => Ok(member.change()?),
         Verb::Verify => Ok(member.verify()?),
         Verb::UndoFailed | Verb::Undo => member.undo(),
         Verb::Stop | Verb::Remove => Ok(member.stop()?),
     }
-}
-
-/// Returns the time until a member's next check. A slow check takes a tenth of the time at most, up to a limit.
-#[must_use]
-pub fn pause_after(check: Duration) -> Duration {
-    (check * 10).clamp(Duration::from_secs(5), Duration::from_secs(60))
 }
 
 /// Checks a member between steps. Returns the new verdict.
@@ -152,7 +146,7 @@ impl<S: Site> Member<'_, S> {
         if !is_empty {
             self.check_storage(&release)?;
             self.site.say("the storage has data, which stays");
-        } else if has_script {
+        } else if has_script && !self.is_running() {
             self.save(|record| record.is_initialising = true)?;
             let ended = self.site.init(&release, self.step.manner.timeout);
             // A script that failed before it wrote anything may simply run again.
@@ -161,19 +155,31 @@ impl<S: Site> Member<'_, S> {
             }
             ended?;
         }
-        self.save(|record| (record.is_initialising, record.is_initialised) = (false, true))
+        self.save(|record| (record.is_initialising, record.is_initialised) = (false, true))?;
+        self.note_data(&release)
     }
 
-    /// Refuses to start on storage that is half formatted or lost.
+    /// Saves whether the storage has data, so that its loss is noticed.
+    fn note_data(&mut self, release: &Release) -> Result<(), String> {
+        let has_data = !self.site.storage(release)?.1;
+        if has_data == self.record.has_data { Ok(()) } else { self.save(|record| record.has_data = has_data) }
+    }
+
+    fn note_new_data(&mut self) -> Result<(), String> {
+        let release = self.record.current.clone().filter(|_| !self.record.has_data);
+        release.map_or(Ok(()), |release| self.note_data(&release))
+    }
+
+    /// Refuses to start on storage that is half formatted or lost. Empty members could outvote those with the data.
     fn check_storage(&mut self, release: &Release) -> Result<(), String> {
-        let (has_script, is_empty) = self.site.storage(release)?;
+        let (_, is_empty) = self.site.storage(release)?;
         let ServiceStep { service, role, .. } = self.step;
         if self.record.is_initialising {
             let folder = format!("services/{service}/{role}/storage");
             return Err(format!("init.sh did not finish: inspect {folder} in the agent's folder, empty it, and retry"));
         }
-        if has_script && is_empty && !self.record.is_initialised {
-            let remedy = format!("restore it, or initialise it again with `hearsay service start {service} --force`");
+        if is_empty && (self.record.has_data || !self.record.is_initialised) {
+            let remedy = format!("restore or mount it, or start empty with `hearsay service start {service} --force`");
             return Err(format!("the storage of this member is lost: {remedy}"));
         }
         Ok(())
@@ -192,6 +198,7 @@ impl<S: Site> Member<'_, S> {
     fn stop(&mut self) -> Result<(), String> {
         self.site.stop()?;
         self.save(|record| record.is_started = false)?;
+        self.note_new_data()?;
         self.site.say("stopped");
         Ok(())
     }
@@ -231,6 +238,7 @@ impl<S: Site> Member<'_, S> {
         };
         self.conclude(&health);
         let detail = health.map_err(|reason| format!("not healthy: {reason}"))?;
+        self.note_new_data()?;
         self.site.say(format!("healthy: {detail}").trim_end_matches([':', ' ']));
         Ok(())
     }

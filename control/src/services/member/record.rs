@@ -1,6 +1,7 @@
 //! What a host keeps about a member.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,10 @@ const FAILURES: u32 = 2;
 
 /// The same for one that has passed no check since its start.
 const FAILURES_AT_START: u32 = 12;
+
+/// Limits of the time between two checks.
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// All that a member runs with.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +86,8 @@ pub struct Record {
     pub is_initialising: bool,
     /// True once the storage is initialised.
     pub is_initialised: bool,
+    /// True if a step has seen data in the storage since its initialisation.
+    pub has_data: bool,
     /// The last change that has begun.
     pub change: Option<Change>,
     /// The last operation that was rolled back. A late step of it must change nothing.
@@ -171,6 +178,12 @@ impl Verdict {
         Self { start: record.starts, is_starting: false, failures, detail: text::clean(detail, DETAIL_MAX) }
     }
 
+    /// Returns the time until the next check. One that passes takes a tenth of the time at most, up to a limit.
+    #[must_use]
+    pub fn pause_after(&self, check: Duration) -> Duration {
+        if self.failures > 0 { PAUSE_MIN } else { (check * 10).clamp(PAUSE_MIN, PAUSE_MAX) }
+    }
+
     /// Returns the verdict after one more check. A healthy member may fail one, and a starting one some more.
     #[must_use]
     pub fn after(&self, record: &Record, health: &Result<String, String>) -> Self {
@@ -197,5 +210,7 @@ mod tests {
         assert_eq!([false; 12].map(&mut check)[10..], [State::Unknown, State::Unhealthy]);
         let (healthy, unhealthy) = (State::Healthy, State::Unhealthy);
         assert_eq!([true, false, true, false, false].map(check), [healthy, healthy, healthy, healthy, unhealthy]);
+        let slow = Duration::from_secs(10);
+        assert_eq!([&verdict, &Verdict::default()].map(|it| it.pause_after(slow)), [PAUSE_MIN, PAUSE_MAX]);
     }
 }

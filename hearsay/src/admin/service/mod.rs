@@ -168,6 +168,9 @@ impl Command {
             }
             Self::Set(Set { plain, settings, unset, stack, content }) => {
                 let mut settings = pairs(&settings, "a setting is NAME=VALUE")?;
+                if let Some(name) = unset.iter().find(|name| settings.contains_key(*name)) {
+                    return Err(Error::Usage(format!("{name:?} is both set and unset: choose one")));
+                }
                 settings.extend(unset.into_iter().map(|name| (name, json!(null))));
                 // A wrong name must be found before a large package is uploaded.
                 plain.service.path(client).await?;

@@ -33,7 +33,7 @@ pub(super) struct Manner {
     /// Time within which a member must be healthy after its start, or safe to stop. Default: 1m.
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     ready: Option<Duration>,
-    /// Time for which a changed member must stay healthy before the next one stops. Default: 10s.
+    /// Time for which a started member must stay healthy before the operation goes on. Default: 10s.
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     soak: Option<Duration>,
     /// Time limit for install.sh and for init.sh. Default: 10m.

@@ -6,6 +6,5 @@ response=$(ask "$ADDRESS" "$PORT" srvr) || fail "no response at $ADDRESS port $P
 mode=$(sed -n 's/^Mode: //p' <<<"$response")
 [ -n "$mode" ] || fail 'not part of a quorum'
 # Another ZooKeeper may have taken the port.
-[ "$mode" = standalone ] || grep -qx "serverId=$ID" <<<"$(ask "$ADDRESS" "$PORT" conf)" ||
-    fail "another server has port $PORT"
+grep -qF "dataDir=$HEARSAY_STORAGE/" <<<"$(ask "$ADDRESS" "$PORT" conf)" || fail "another server has port $PORT"
 echo "$mode"

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use control::host::FACTS;
-use control::services::member::pause_after;
+use control::services::member::Verdict;
 use control::services::{Facts, LEVEL, MEMBERS_PER_HOST_MAX, Report, State};
 use tokio::process::Child;
 use tracing::{info, warn};
@@ -81,7 +81,7 @@ impl Members {
         for (folder, member) in &mut self.all {
             let has_ended = member.check.take_if(|check| !matches!(check.try_wait(), Ok(None))).is_some();
             if has_ended {
-                member.at = now + pause_after(now.saturating_sub(member.at));
+                member.at = now + folder.verdict().pause_after(now.saturating_sub(member.at));
             }
             if let Some(new) = (has_ended || is_reading_all).then(|| report(folder)).filter(|it| *it != member.report) {
                 info!(service = new.service, role = new.role, detail = new.detail, "{}", new.state.name());
@@ -90,7 +90,8 @@ impl Members {
             if member.is_waiting() && member.at <= now {
                 let started = spawn(CHECK, folder.path(), &self.host);
                 member.check = started.inspect_err(|error| warn!("cannot start a health check: {error}")).ok();
-                member.at = if member.check.is_some() { now } else { now + pause_after(Duration::ZERO) };
+                member.at =
+                    if member.check.is_some() { now } else { now + Verdict::default().pause_after(Duration::ZERO) };
             }
         }
         has_changed
