@@ -53,7 +53,8 @@ head -c 100000 /dev/urandom >"$work/bytes"
 hearsay exec --on db1 --stdin -- sha256sum <"$work/bytes" | grep "$(sha256sum <"$work/bytes" | cut -c 1-64)"
 # shellcheck disable=SC2016
 printf '#!/bin/bash\necho "$(id -u) $USER $PWD $SECRET"; ! grep -ls "to[p] secret" /proc/*/cmdline\n' >"$work/script"
-SECRET='top secret' on --script "$work/script" --user nobody --cwd /tmp --env SECRET | grep '65534 nobody /tmp top secret'
+SECRET='top secret' on --script "$work/script" --user nobody --cwd /tmp --env SECRET |
+    grep '65534 nobody /tmp top secret'
 hearsay put "$work/script" "$work/copy" --on db1 --owner nobody --mode 640
 [ "$(stat -c '%a %u' "$work/copy")" = '640 65534' ] || fail 'the copy has another mode or owner'
 fails 'there is only SSH to db1' hearsay put "$work/bytes" "$work/copy" --on db1

@@ -16,7 +16,8 @@ guide() {
 
 check_guides() {
     guide services.md 'Three ZooKeepers'
-    is '2 1' echo "$(grep -c '^h. .* healthy  1 .*follower$' guide.log) $(grep -c '^h. .* healthy  1 .*leader$' guide.log)"
+    is 2 grep -c '^h. .* healthy  1 .*follower$' guide.log
+    is 1 grep -c '^h. .* healthy  1 .*leader$' guide.log
     guide stacks.md 'Write one'
     grep -qx 'Welcome from h3' guide.log || fail 'the example does not greet'
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks ZooKeeper and Redis on three containers with systemd, which install them with apt: systemd.sh PROGRAM [CHECK...]
+# Checks ZooKeeper and Redis on three containers with systemd and apt: systemd.sh PROGRAM [CHECK...]
 # shellcheck source=.ci/services/members.sh
 . "$(dirname "${BASH_SOURCE[0]}")/members.sh"
 # shellcheck source=.ci/updates/containers.sh

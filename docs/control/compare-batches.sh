@@ -23,7 +23,8 @@ measure() {
     ticks=$(busy)
     "${@:2}" <"$work/items" >"$work/printed" 2>"$work/errors" || fail "$1: $(tail "$work/errors")"
     awk -v items="$items" -v begin="$begin" -v end="$EPOCHREALTIME" -v ticks=$(($(busy) - ticks)) \
-        -v hertz="$(getconf CLK_TCK)" 'BEGIN { printf "%.1f %.1f\n", items / (end - begin), 1000 * ticks / hertz / items }' \
+        -v hertz="$(getconf CLK_TCK)" \
+        'BEGIN { printf "%.1f %.1f\n", items / (end - begin), 1000 * ticks / hertz / items }' \
         >>"$work/$1.times"
     cmp "$work/items" "$work/printed"
 }
@@ -31,7 +32,8 @@ measure() {
 # Prints a row of the table: row NAME TITLE
 row() {
     sort -n "$work/$1.times" | awk -v title="$2" '{ rate[NR] = $1; cpu[NR] = $2 } END {
-        middle = int((NR + 1) / 2); printf "| %s | %.0f | %.0f to %.0f | %.1f ms |\n", title, rate[middle], rate[1], rate[NR], cpu[middle] }'
+        middle = int((NR + 1) / 2)
+        printf "| %s | %.0f | %.0f to %.0f | %.1f ms |\n", title, rate[middle], rate[1], rate[NR], cpu[middle] }'
 }
 
 prepare_sshd

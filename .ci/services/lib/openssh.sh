@@ -22,7 +22,8 @@ prepare_sshd() {
     chmod o+x "$work"
     for key in host user; do ssh-keygen -q -t ed25519 -N '' -f "$here/$key"; done
     echo "[127.0.0.1]:$port $(cat "$here/host.pub")" >"$here/known_hosts"
-    printf '%s\n' 'HostName 127.0.0.1' "Port $port" "IdentityFile $here/user" 'IdentitiesOnly yes' 'IdentityAgent none' \
+    printf '%s\n' 'HostName 127.0.0.1' "Port $port" "IdentityFile $here/user" 'IdentitiesOnly yes' \
+        'IdentityAgent none' \
         "UserKnownHostsFile $here/known_hosts" 'GlobalKnownHostsFile /dev/null' "ControlPath $here/%n.socket" \
         'BatchMode yes' >"$here/config"
     printf '%s\n' "ListenAddress 127.0.0.1:$port" "HostKey $here/host" "AuthorizedKeysFile $here/user.pub" \

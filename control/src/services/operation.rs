@@ -113,7 +113,7 @@ pub struct Operation {
     pub ticket: Ticket,
     /// Its limits.
     pub manner: Manner,
-    /// What the members shall run after it.
+    /// The deployment that the members shall have after it.
     pub target: Deployment,
     /// The differences between the settings version before it and its own.
     pub changes: Changes,

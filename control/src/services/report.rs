@@ -1,4 +1,4 @@
-//! What an agent reports about the members on its host.
+//! An agent's reports about the members on its host.
 
 use serde::{Deserialize, Serialize};
 

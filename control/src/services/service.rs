@@ -11,7 +11,7 @@ use crate::model::digest::Digest;
 use crate::model::job::JobId;
 use crate::model::time::Time;
 
-/// What users last asked of a service.
+/// The state that users last asked of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -30,13 +30,13 @@ pub struct Service {
     pub cluster: String,
     /// Its name within the cluster.
     pub name: String,
-    /// What users last asked of it.
+    /// The state that users last asked of it.
     pub wanted: Wanted,
     /// Its members, ordered by `id`.
     pub members: Vec<Member>,
     /// The service that it uses for each stack that its own needs.
     pub uses: BTreeMap<String, String>,
-    /// What its members shall run.
+    /// The files and software that its members shall run.
     pub deployment: Deployment,
     /// The highest number of a settings version, also of one that was rolled back.
     pub last_version: u32,

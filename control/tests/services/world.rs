@@ -107,7 +107,7 @@ impl World {
                 Effect::Save(engine::Change::Job(row)) => drop(self.jobs.insert(row.id, row)),
                 Effect::Save(engine::Change::Stage(row)) => drop(self.stages.insert((row.job, row.number), row)),
                 Effect::Save(engine::Change::Task(it)) => {
-                    drop(self.tasks.insert((it.job, it.stage, it.host.clone()), it))
+                    drop(self.tasks.insert((it.job, it.stage, it.host.clone()), it));
                 }
                 Effect::Send { host, message: ToHost::Order(order) } => {
                     let step = Step::from_action(&Work::from_json(&order.action).unwrap().action);

@@ -23,7 +23,7 @@ const STEPS: u32 = 500;
 /// Time in which all jobs must end after the last one was submitted, and hosts work after the last fault.
 const PATIENCE: Duration = Duration::from_secs(86_400);
 
-/// What people start.
+/// The work that people start.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Work {
     Jobs,

@@ -15,8 +15,9 @@ pub(super) async fn run(settings: &Settings, destination: &str, signals: &mut Si
     if !settings.given.contains("name") {
         return Err(usage("it needs --name, since the default is the name of this machine"));
     }
+    let file = settings.own.ssh_config.as_deref();
     tokio::select! {
-        ended = tasks::ssh::agent::run(token, destination, settings.own.ssh_config.as_deref(), &settings.config) => ended,
+        ended = tasks::ssh::agent::run(token, destination, file, &settings.config) => ended,
         _ = signals.interrupt.recv() => Ok(()),
         _ = signals.terminate.recv() => Ok(()),
     }

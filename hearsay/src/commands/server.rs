@@ -65,21 +65,21 @@ struct Integrations {
     /// Folder from which to take jobs. An FTP or SFTP server may serve it.
     #[arg(long, value_name = "DIR", requires = "drop_account", env = "HEARSAY_DROP")]
     drop: Option<String>,
-    /// Account as which those jobs run. Whoever can write to the folder has its rights.
+    /// Account as which those jobs run. Anyone who can write to the folder has its rights.
     #[arg(long, value_name = "NAME", requires = "drop", env = "HEARSAY_DROP_ACCOUNT")]
     drop_account: Option<String>,
     /// Brokers from which to take jobs, and which get their status and output: kafka://b1:9092,b2:9092, or kafkas://
     /// for TLS.
     #[arg(long, value_name = "URL", requires = "kafka_account", env = "HEARSAY_KAFKA", hide_env_values = true)]
     kafka: Option<String>,
-    /// Account as which those jobs run. Whoever can write to the topics has its rights.
+    /// Account as which those jobs run. Anyone who can write to the topics has its rights.
     #[arg(long, value_name = "NAME", requires = "kafka", env = "HEARSAY_KAFKA_ACCOUNT")]
     kafka_account: Option<String>,
     /// Redis from which to take jobs, and which gets their status and the state of hosts: redis://r1:6379, or rediss://
     /// for TLS.
     #[arg(long, value_name = "URL", requires = "redis_account", env = "HEARSAY_REDIS", hide_env_values = true)]
     redis: Option<String>,
-    /// Account as which those jobs run. Whoever can write to the stream has its rights.
+    /// Account as which those jobs run. Anyone who can write to the stream has its rights.
     #[arg(long, value_name = "NAME", requires = "redis", env = "HEARSAY_REDIS_ACCOUNT")]
     redis_account: Option<String>,
     /// Age from which a job from the folder, Kafka or Redis is refused. Default: 10m.

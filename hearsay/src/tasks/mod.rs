@@ -89,7 +89,7 @@ pub(crate) struct Tasks {
     components: Components,
 }
 
-/// What the thread of the orders shares with an agent that stands in for another machine.
+/// The state that the thread of the orders shares with an agent that stands in for another machine.
 #[derive(Debug, Default)]
 struct Proxy {
     /// They replace the facts of this machine.

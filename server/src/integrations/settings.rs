@@ -14,7 +14,7 @@ pub struct Source {
 }
 
 impl Source {
-    /// Returns a source at a URL, or in a folder. Whoever can write there has the rights of the account.
+    /// Returns a source at a URL, or in a folder. Anyone who can write there has the account's rights.
     #[must_use]
     pub fn new(place: String, account: String) -> Self {
         Self { place, account }

@@ -46,10 +46,12 @@ export const NewService = {
     <p v-if="problem" class="problem" role="alert">{{ problem }}</p>
     <form class="run" @submit.prevent="submit">
       <div class="fields">
-        <label>Name <input v-model.trim="form.name" name="name" required autocapitalize="off" autocomplete="off"></label>
+        <label>Name
+          <input v-model.trim="form.name" name="name" required autocapitalize="off" autocomplete="off"></label>
         <label>Stack
           <select v-model="form.stack" name="stack" required>
-            <option v-for="{ name, untested } in stacks" :value="name">{{ name + (untested ? ' (untested)' : '') }}</option>
+            <option v-for="{ name, untested } in stacks" :value="name"
+              >{{ name + (untested ? ' (untested)' : '') }}</option>
           </select>
           <small v-if="stack">{{ clean(stack.description) }}</small></label>
       </div>

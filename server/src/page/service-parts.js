@@ -32,7 +32,8 @@ export const Changes = {
   props: { changes: Object },
   setup: () => ({ shown: value => clean(value === null ? 'none' : JSON.stringify(value)) }),
   template: `
-    <div v-for="([from, to], name) in changes"><code>{{ name }}</code> {{ shown(from) }} → <b>{{ shown(to) }}</b></div>`,
+    <div v-for="([from, to], name) in changes">
+      <code>{{ name }}</code> {{ shown(from) }} → <b>{{ shown(to) }}</b></div>`,
 }
 
 // A field for each setting. The server reads numbers from texts, and names the setting that it cannot read.
@@ -82,8 +83,10 @@ export const Plan = {
     <h2>Settings version {{ plan.settings_version }} changes {{ plan.members.filter(it => it.changed).length }}
       of {{ counted(plan.members.length, 'member') }}</h2>
     <changes :changes="plan.changes"></changes>
-    <details v-for="({ role, file, hosts, diff }, i) in plan.diffs" :open="i < 1 || !diff.startsWith('@@ -0,0') && i < 6">
+    <details v-for="({ role, file, hosts, diff }, i) in plan.diffs"
+      :open="i < 1 || !diff.startsWith('@@ -0,0') && i < 6">
       <summary>{{ clean(file) }} of {{ role }} on {{ hosts.join(', ') }}</summary>
-      <pre class="text"><span v-for="line in diff.trimEnd().split('\\n')" :class="tone(line)">{{ clean(line) }}</span></pre>
+      <pre class="text"><span v-for="line in diff.trimEnd().split('\\n')"
+        :class="tone(line)">{{ clean(line) }}</span></pre>
     </details>`,
 }

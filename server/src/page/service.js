@@ -157,7 +157,8 @@ export const Service = {
         </tbody>
       </table>
       <template v-if="mayAct && service.wanted === 'running'">
-        <form v-for="{ name: role } in stack?.role.filter(it => it.grow)" class="line search" @submit.prevent="grow(role)">
+        <form v-for="{ name: role } in stack?.role.filter(it => it.grow)" class="line search"
+          @submit.prevent="grow(role)">
           <input v-model.trim="form.roles[role]" :name="'grow-' + role" :aria-label="'New hosts for ' + role" required
             placeholder="h4,h5" autocapitalize="off" autocomplete="off">
           <button class="second" :disabled="isBusy || isWorking">Add as {{ role }}</button>
@@ -172,7 +173,8 @@ export const Service = {
             <div class="fields grid">
               <label v-if="stacks.some(it => it.version !== version.stack_version)">Version of the stack
                 <select v-model="form.stack" name="stack">
-                  <option v-for="it in new Set([version.stack_version, ...stacks.map(it => it.version)])">{{ it }}</option>
+                  <option v-for="it in new Set([version.stack_version, ...stacks.map(it => it.version)])"
+                    >{{ it }}</option>
                 </select></label>
               <label v-if="version.package">New package <input type="file" name="package" @change="choose"></label>
               <label>File with secrets <input v-model.trim="form.env_file" name="env_file" placeholder="none"></label>

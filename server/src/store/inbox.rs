@@ -10,7 +10,7 @@ use super::accounts::{sees_event, sees_job};
 use super::database::{Database, Result, params};
 use super::rows::{self, EVENT, from_name, number, put, some_number, word};
 
-/// How far a source has come with something that it reads or writes.
+/// The position of a source in something that it reads or writes.
 #[derive(Debug, Clone)]
 pub(crate) struct Position {
     pub(crate) source: &'static str,

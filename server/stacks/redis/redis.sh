@@ -8,7 +8,7 @@ install() {
     case $ADDRESS in
     127.* | ::1 | localhost) ;;
     *) [ -n "${REDIS_PASSWORD:-}" ] ||
-        fail "Redis at $ADDRESS needs a password: set REDIS_PASSWORD in a file on each host, and name it with --env-file" ;;
+        fail "Redis at $ADDRESS needs a password: name a file with REDIS_PASSWORD on each host as --env-file" ;;
     esac
     if ! program server >/dev/null || ! program cli >/dev/null; then
         # Debian's package would start a server of its own on the same port.

@@ -1,7 +1,7 @@
 //! The operations of services.
 //!
-//! An operation is one exclusive job, whose `stages` depend on its kind. If it fails, each member that was told to change
-//! owes a restore, and is part of rollback jobs until one succeeds there. `tests/services/` has a case for each rule.
+//! An operation is one exclusive job, whose `stages` depend on its kind. If it fails, each member that was told to
+//! change owes a restore, and is part of rollback jobs until one succeeds there. `tests/services/` has the cases.
 
 mod requests;
 mod rollback;
@@ -25,7 +25,7 @@ use crate::services::{self, Debt, Deployment, Facts, Kind, Member, Operation, Re
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Begin {
-    /// What the service shall be.
+    /// The service as it shall be.
     pub draft: Draft,
     /// The draft's rendered files.
     pub deployment: Deployment,

@@ -1,4 +1,4 @@
-//! Which host gets which role.
+//! The assignment of hosts to roles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

@@ -21,7 +21,7 @@ use crate::model::time::Time;
 /// Longest path of a file with secrets, in bytes.
 const PATH_MAX: usize = 4096;
 
-/// What a user asks for. Each kind reads only the fields that concern it.
+/// A user's request. Each kind reads only the fields that concern it.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Request {
@@ -47,7 +47,7 @@ pub struct Request {
     pub uses: Vec<String>,
 }
 
-/// What a service shall be after an operation.
+/// A service as it shall be after an operation.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Draft {
@@ -80,7 +80,7 @@ fn invalid(detail: String) -> Refusal {
 }
 
 impl Draft {
-    /// Drafts a new service, or continues one that was not added completely. `hosts` are those that the user may choose.
+    /// Drafts a new service, or continues one that was not added completely. The user may choose among `hosts`.
     ///
     /// # Errors
     /// The request is not valid, or the name is taken.

@@ -1,4 +1,4 @@
-//! What a host keeps about a member.
+//! A host's data about a member.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -94,7 +94,7 @@ pub struct Record {
     pub undone: Option<Ticket>,
 }
 
-/// What undoing a change needs.
+/// The way back from a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Change {

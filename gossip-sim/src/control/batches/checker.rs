@@ -1,4 +1,4 @@
-//! What users of batches rely on. Starts are counted from the engine's jobs, not from the fleet's rows.
+//! The properties of batches. Starts are counted from the engine's jobs, not from the fleet's rows.
 
 use std::time::Duration;
 

@@ -24,7 +24,7 @@ const INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// Most failed items that are named when the output is not printed.
 const NAMED_MAX: usize = 10;
 
-/// What a command does after it has started or retried a batch.
+/// The behaviour of a command after it has started or retried a batch.
 pub(super) struct Follow {
     /// None if it does not wait.
     interrupts: Option<Interrupts>,

@@ -45,7 +45,7 @@ async fn watch(client: &Client, id: JobId, is_quiet: bool) -> Result<(Operation,
         let is_settled = !operation.state.is_open() || operation.deferred;
         // A rollback that is deferred goes on with further jobs, for which nobody waits.
         let next = operation.jobs.iter().copied().filter(|_| !operation.deferred).find(|job| !shown.contains(job));
-        match next.filter(|_| !is_quiet && !(is_settled && shown.is_empty())) {
+        match next.filter(|_| !(is_quiet || is_settled && shown.is_empty())) {
             Some(job) => {
                 if job != id && shown.len() == 1 {
                     say(format_args!("rolling back: {}", escape(operation.reason.as_deref().unwrap_or_default())));

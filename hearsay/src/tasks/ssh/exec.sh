@@ -4,7 +4,8 @@
 set -e
 exec <"$dir/stdin"
 if [ "$user" ]; then
-    entry=$(getent passwd "$user") || { echo "hearsay: this host has no user $user: create it, or name another one"; exit 1; }
+    entry=$(getent passwd "$user") ||
+        { echo "hearsay: this host has no user $user: create it, or name another one"; exit 1; }
     IFS=: read -r USER _ uid gid _ HOME _ <<END
 $entry
 END

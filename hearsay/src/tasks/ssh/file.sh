@@ -43,7 +43,8 @@ given_mode=$mode old='' created='new file, ' unchecked=''
 # Numbers, so that they can be compared.
 user=${owner%%:*} group=${owner#"${owner%%:*}"} ids=${old#* }
 uid=$(if [ "$user" ]; then id -u -- "$user" 2>/dev/null || echo "$user"; else echo "${ids%:*}"; fi)
-gid=$(if [ "$group" ]; then getent group "${group#:}" | cut -d: -f3 | grep . || echo "${group#:}"; else echo "${ids#*:}"; fi)
+gid=$(if [ "$group" ]; then getent group "${group#:}" | cut -d: -f3 | grep . || echo "${group#:}"
+else echo "${ids#*:}"; fi)
 wanted="${mode:-${old% *}} $uid:$gid"
 
 if [ "$dry_run" ]; then
@@ -71,7 +72,8 @@ trap clean_up EXIT
 trap 'trap "" HUP INT PIPE TERM; exit 1' HUP INT PIPE TERM
 if [ "$old" ]; then
     { ln "$path" "$work/old" 2>/dev/null || cp -a "$path" "$work/old"; } && cp -a "$path" "$work/new" &&
-        [ "$(attributes "$work/new")" = "$old" ] && chmod u+w "$work/new" || fail "cannot write $to with its owner and mode"
+        [ "$(attributes "$work/new")" = "$old" ] && chmod u+w "$work/new" ||
+            fail "cannot write $to with its owner and mode"
     mode=${mode:-${old% *}}
     # A set-id bit does not pass to another user or group by itself.
     [ "$ids" = "$uid:$gid" ] || [ "$given_mode" ] || mode=$(printf %o $((0$mode & 01777)))

@@ -58,7 +58,7 @@ struct Fields {
     skip_absent: bool,
 }
 
-/// What an operation would do.
+/// The result of a dry run.
 #[derive(Serialize)]
 struct Preview {
     settings_version: u32,

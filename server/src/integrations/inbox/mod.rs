@@ -38,7 +38,7 @@ const DETAIL_MAX: usize = 1000;
 const SINCE: &str = "since";
 pub(super) const SINCE_EVENT: &str = "since-event";
 
-/// What became of a message.
+/// The outcome of a message.
 #[derive(Debug)]
 pub(super) enum Outcome {
     /// It is from before the source was first configured.

@@ -24,7 +24,7 @@ pub(crate) struct Message {
     pub(crate) content: Content,
 }
 
-/// What the database has about a message.
+/// The database's rows about a message.
 #[derive(Debug, Default)]
 pub(super) struct Known {
     /// The job of its key, with the hash of that job's request.

@@ -4,4 +4,5 @@
 . "$HEARSAY_STACK/lib.sh" && . "$HEARSAY_CONFIG/env"
 state=$(jmx "${NAMENODE[@]}" service=NameNode,name=NameNodeStatus State)
 [ "$state" = active ] || fail "not active: ${state:-no response}"
-if [ -n "$(jmx "${NAMENODE[@]}" service=NameNode,name=NameNodeInfo Safemode)" ]; then echo 'safe mode'; else echo active; fi
+safe_mode=$(jmx "${NAMENODE[@]}" service=NameNode,name=NameNodeInfo Safemode)
+if [ -n "$safe_mode" ]; then echo 'safe mode'; else echo active; fi

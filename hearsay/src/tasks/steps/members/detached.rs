@@ -51,7 +51,7 @@ pub(in crate::tasks::steps) fn supervise(path: &Path) -> Result<(), Failure> {
     let _running = lock::take(&folder.state("running"))?.ok_or(Failure::Later)?;
     let reason = run(&folder).unwrap_or_else(|error| error);
     let exit = folder.state("exit");
-    // Whoever finds this file finds the last output, too.
+    // The last output is in the log before this file appears.
     let written =
         fs::write(exit.with_extension("new"), reason).and_then(|()| fs::rename(exit.with_extension("new"), &exit));
     signal(&processes::below(getpid()).unwrap_or_default());
