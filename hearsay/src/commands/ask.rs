@@ -57,7 +57,10 @@ impl Arguments {
         match (save, job) {
             (Some(path), Some(job)) => write(&path, &job)?,
             (Some(path), None) => {
-                output::complain(format_args!("no job was proposed: {} was not written", path.display()));
+                output::complain(format_args!(
+                    "the model proposed no job that you could start: {} was not written",
+                    path.display()
+                ));
             }
             (None, _) => {}
         }

@@ -73,6 +73,9 @@ impl Arguments {
             output::complain("warning: the whole command is taken as the name of a program. For a shell: sh -c 'LINE'");
         }
         if let Some(path) = each {
+            if !batch.command.iter().any(|word| word.contains("{}") || word.contains("HEARSAY_ITEM")) {
+                output::complain("warning: the command has no {}, so it gets the item only in HEARSAY_ITEM");
+            }
             let text = read_list(&path)?;
             let items = text.lines().filter_map(batch::item_of_line);
             (batch.items, batch.artifact) = match text.len() {
@@ -93,6 +96,11 @@ fn read_list(path: &Path) -> Result<String, Error> {
         true => input::read(Ok(io::stdin()), name, LIST_BYTES_MAX, remedy)?,
         false => input::read(File::open(path), name, LIST_BYTES_MAX, remedy)?,
     };
+    // UTF-16 has such bytes too, but begins with a mark.
+    if bytes.contains(&0) && !matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+        let remedy = r"write an item on each line, as UTF-8. `tr '\0' '\n'` converts the output of `find -print0`";
+        return Err(Error::Usage(format!("{} has NUL characters: {remedy}", name.display())));
+    }
     let (text, mut count, mut padded) = (input::decode(&bytes, name)?, 0, None);
     for (item, line) in text.lines().zip(1..).filter_map(|(text, line)| Some((batch::item_of_line(text)?, line))) {
         batch::check_item(item).map_err(|detail| Error::Usage(format!("{}:{line}: {detail}", name.display())))?;

@@ -99,6 +99,15 @@ fn a_run_outlives_the_server_and_a_closed_pipe_and_a_signal_cancels_it() {
 }
 
 #[test]
+fn the_habits_of_xargs_are_named() {
+    let demo = Demo::up("1");
+    let run =
+        |list: &str| demo.run(&["batch", "run", "--on", "all", "--each", &demo.0.write("list", list), "--", "echo"]);
+    assert!(run("a\n").error.contains("warning: the command has no {}"));
+    assert!(run("a\0b\0").error.contains("has NUL characters"));
+}
+
+#[test]
 fn the_demo_keeps_the_flags_of_its_server() {
     let demo = Demo::up("1");
     let refused = demo.run(&["demo", "up", "1", "--", "--nonsense"]);

@@ -21,6 +21,9 @@ pub(super) fn read(response: &[u8]) -> Result<(String, Option<Value>), String> {
     let response: Value = serde_json::from_slice(response).unwrap_or_default();
     let choice = &response["choices"][0];
     let content = choice["message"]["content"].as_str().or(choice["message"]["refusal"].as_str());
+    if let (None, Some(message)) = (content, response["error"]["message"].as_str()) {
+        return Err(format!("responds with an error: {}", control::model::text::clean(&printable(message), 300)));
+    }
     let content = content.ok_or("does not respond with a chat completion: does --llm end with /v1?")?.trim();
     // A server that ignores the schema lets the model write Markdown or plain text.
     let fenced = content.strip_prefix("```").and_then(|it| it.strip_suffix("```"));
@@ -69,6 +72,7 @@ mod tests {
         let fenced = reply("```json\n{\"answer\":\"a\",\"job\":{\"name\":\"n\"}}\n```", "stop");
         assert_eq!(fenced, Ok(("a".to_owned(), Some(json!({ "name": "n" })))));
         assert!(reply(r#"{"answer":"a"#, "length").unwrap_err().contains("cut off"));
+        assert_eq!(read(br#"{"error":{"message":"quota"}}"#).unwrap_err(), "responds with an error: quota");
         assert!(reply(r#"{"answer":" "}"#, "stop").is_err() && read(b"<html>").is_err() && read(b"[]").is_err());
     }
 }
