@@ -172,7 +172,7 @@ fn a_bad_setting_is_rolled_back_and_a_needed_member_stays() {
 fn a_member_that_passes_a_check_and_exits_fails_its_start() {
     let cluster = Cluster::up();
     cluster.0.0.write("stack/stack.toml", &MANIFEST.replace("'1'", "'2'"));
-    cluster.0.0.write("stack/node/check.sh", r#"touch "$HEARSAY_ROOT/checked""#);
+    cluster.0.0.write("stack/node/check.sh", r#"[ -z "$HEARSAY_TASK" ] || touch "$HEARSAY_ROOT/checked""#);
     cluster.0.0.write("stack/node/run.sh", r#"until [ -e "$HEARSAY_ROOT/checked" ]; do sleep 0.05; done; exit 7"#);
     cluster.0.print(&["stack", "add", &cluster.path("stack")]);
     let ended = cluster.0.run(&["service", "add", "q", "--stack", "quorum", "--on", "h1", "--soak", "1m"]);
