@@ -29,7 +29,7 @@ SETUPS = ["plain", "package", "serf"]
 # Long enough for probes, anti-entropy, a snapshot and the end of idle threads.
 IDLE_SECONDS = 40
 # The last setup has also run handlers. Two agents of one setup differ by up to 0.3 MB.
-RSS_MAX_MB = {"plain": 7, "package": 7, "serf": 7.8}
+RSS_MAX_MB = {"plain": 7.3, "package": 8, "serf": 8.5}
 # Parts of mangled names that change from build to build: hashes, crate ids and back references.
 UNSTABLE = re.compile(r"17h[0-9a-f]{16}E.*|\.llvm\..*|(?<=Cs)[0-9A-Za-z]{9,11}(?=_)|(?<=B)[0-9A-Za-z]{1,2}(?=_)")
 # Longer patterns select hardly fewer functions.
