@@ -90,7 +90,7 @@ pub struct Batch {
 pub struct Progress {
     /// State. A batch is successful only if all its items are.
     pub state: State,
-    /// What it waits for, or why it did not succeed.
+    /// The reason why it waits, or did not succeed.
     pub reason: Option<String>,
     /// Items that wait for their first or a further attempt.
     pub pending: u32,
