@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use control::model::time::Time;
+use rusqlite::Connection;
 use serde_json::{Value, json};
 use server::Server;
 
@@ -12,29 +13,34 @@ use crate::support::{Client, sqlite_config};
 
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/server");
 
-/// Time of the sample's last event, in milliseconds since the epoch.
-const LAST_EVENT: i64 = 1_798_180_040_826;
-
 /// Job, host and content of each task log.
 const LOGS: [(u64, &str, &str); 5] =
     [(1, "h1", "größe 0\n"), (1, "h2", "größe 1\n"), (1, "h3", "größe 2\n"), (2, "h2", "no\n"), (3, "h1", "")];
 
-/// Restores the sample and moves its times to the present, since old jobs are deleted. Returns its events.
-fn restore(data: &Path) -> Value {
-    let database = rusqlite::Connection::open(data.join("hearsay.db")).unwrap();
-    database.execute_batch(&fs::read_to_string(format!("{SAMPLE}/database.sql")).unwrap()).unwrap();
-    let shift = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap() - LAST_EVENT;
-    for (table, columns) in [
-        ("account", "created_at"),
-        ("event", "at"),
-        ("host", "enrolled_at seen_at"),
-        ("job", "created_at started_at cancelled_at ended_at"),
-        ("task", "start_by started_at deadline ended_at reported_at"),
-    ] {
-        for column in columns.split(' ') {
-            database.execute(&format!("UPDATE {table} SET {column} = {column} + ?1"), [shift]).unwrap();
-        }
+/// Creates the database from a dump, with all its times moved so that its last event is now.
+///
+/// The server ends overdue tasks and deletes old jobs, so a test with the stored times would depend on the date.
+fn load(data: &Path, dump: &str) -> Connection {
+    let stored = Connection::open_in_memory().unwrap();
+    stored.execute_batch(dump).unwrap();
+    let last_event: i64 = stored.query_row("SELECT max(at) FROM event", [], |row| row.get(0)).unwrap();
+    let shift = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap() - last_event;
+    // Times are also inside JSON columns. Any number within a year of the last event is one.
+    let is_time = |number: &i64| number.abs_diff(last_event) < 366 * 86_400_000;
+    let mut moved = String::new();
+    for piece in dump.split_inclusive(|next: char| !next.is_alphanumeric()) {
+        let word = piece.trim_end_matches(|last: char| !last.is_alphanumeric());
+        moved += &word.parse().ok().filter(is_time).map_or_else(|| word.to_owned(), |time| (time + shift).to_string());
+        moved += &piece[word.len()..];
     }
+    let database = Connection::open(data.join("hearsay.db")).unwrap();
+    database.execute_batch(&moved).unwrap();
+    database
+}
+
+/// Restores the sample of the release. Returns its events.
+fn restore(data: &Path) -> Value {
+    let database = load(data, &fs::read_to_string(format!("{SAMPLE}/database.sql")).unwrap());
     for (job, host, _) in LOGS.iter().filter(|(.., text)| !text.is_empty()) {
         let log = format!("logs/{job}/1/{host}.0");
         fs::create_dir_all(data.join(&log).parent().unwrap()).unwrap();
@@ -90,8 +96,7 @@ async fn the_data_of_5318529_opens_whole() {
 #[tokio::test]
 async fn the_options_in_schema_2_open_whole() {
     let data = tempfile::tempdir().unwrap();
-    let database = rusqlite::Connection::open(data.path().join("hearsay.db")).unwrap();
-    database.execute_batch(include_str!("schema-2.sql")).unwrap();
+    load(data.path(), include_str!("schema-2.sql"));
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = Client::login(&server, data.path()).await;
     let (status, job) = client.send("POST", "/api/jobs/1/retry", &[], &Value::Null).await;
@@ -107,8 +112,7 @@ async fn the_options_in_schema_2_open_whole() {
 #[tokio::test]
 async fn the_debt_in_schema_3_opens_whole() {
     let data = tempfile::tempdir().unwrap();
-    let database = rusqlite::Connection::open(data.path().join("hearsay.db")).unwrap();
-    database.execute_batch(include_str!("schema-3.sql")).unwrap();
+    load(data.path(), include_str!("schema-3.sql"));
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = Client::login(&server, data.path()).await;
     let updates = client.get("/api/updates").await;
@@ -130,8 +134,7 @@ async fn the_debt_in_schema_3_opens_whole() {
 #[tokio::test]
 async fn the_service_and_the_batch_in_schema_4_open_whole() {
     let data = tempfile::tempdir().unwrap();
-    let database = rusqlite::Connection::open(data.path().join("hearsay.db")).unwrap();
-    database.execute_batch(include_str!("schema-4.sql")).unwrap();
+    load(data.path(), include_str!("schema-4.sql"));
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = Client::login(&server, data.path()).await;
     let services = client.get("/api/services").await;
