@@ -2,6 +2,7 @@
 //!
 //! [`Action`] cannot gain a variant, so a step travels as an `exec` of that program. Only this module knows how.
 
+pub mod service;
 pub mod transfer;
 
 use std::fmt;
@@ -12,7 +13,7 @@ use serde_json::Value;
 use super::action::{Action, Exec};
 use super::digest::Digest;
 use super::release::{self, Release};
-use crate::services::step::ServiceStep;
+use service::ServiceStep;
 use transfer::{Get, Put};
 
 /// Level of [`Step`] that this version implements. An agent reports it as `steps` in its facts.

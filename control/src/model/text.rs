@@ -35,6 +35,16 @@ pub fn check_name(what: &str, name: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// Accepts the names that a template can write after a dot.
+pub(crate) fn check_identifier(what: &str, name: &str) -> Result<(), String> {
+    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    if name.len() <= NAME_MAX && name.starts_with(char::is_alphabetic) && name.bytes().all(is_part) {
+        return Ok(());
+    }
+    let shown = clean(name, NAME_MAX);
+    Err(format!("{what} is {shown:?}: use up to {NAME_MAX} letters, digits and `_`, with a letter first"))
+}
+
 /// Makes a text of an agent fit for the database: without U+0000, and at most `max` bytes long.
 #[must_use]
 pub fn clean(text: &str, max: usize) -> String {

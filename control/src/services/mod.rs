@@ -4,7 +4,8 @@
 //! A *member* is one role of it on one host.
 //!
 //! A request becomes a [`draft`]. The server renders its templates, and the [fleet](crate::fleet) runs the result as an
-//! [`Operation`]: one exclusive job of [`step`]s. On the host, [`member`] decides what each step does.
+//! [`Operation`]: one exclusive job of [steps](crate::model::step::service). On the host, [`member`] decides what each
+//! step does.
 
 pub mod draft;
 pub mod member;
@@ -12,8 +13,8 @@ mod operation;
 mod report;
 mod service;
 pub mod stack;
-pub mod step;
 
-pub use operation::{Debt, Kind, Manner, Operation};
+pub use crate::model::step::service::Manner;
+pub use operation::{Debt, Kind, Operation};
 pub use report::{Facts, LEVEL, MEMBERS_PER_HOST_MAX, Report, State};
 pub use service::{Changes, Deployment, Member, Recipe, Service, Version, Wanted, member_key};

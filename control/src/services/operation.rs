@@ -1,18 +1,13 @@
 //! Operations: what the fleet does to a service.
 
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 
 use super::service::{Changes, Deployment};
-use crate::model::duration;
 use crate::model::job::JobId;
 use crate::model::step::Ticket;
+use crate::model::step::service::{Manner, ServiceStep, Verb};
 use crate::model::time::Time;
 use crate::model::update::State;
-
-/// Longest of the times.
-const TIME_MAX: Duration = Duration::from_secs(86_400);
 
 /// The kind of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,43 +46,6 @@ impl Kind {
             Self::Grow => "grow",
             Self::Remove => "remove",
         }
-    }
-}
-
-/// The limits within which an operation works.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Manner {
-    /// Time within which a member must be healthy after its start, or safe to stop.
-    #[serde(with = "duration")]
-    pub ready: Duration,
-    /// Time for which a started member must stay healthy before the operation goes on.
-    #[serde(with = "duration")]
-    pub soak: Duration,
-    /// Time limit for installing, and for initialising.
-    #[serde(with = "duration")]
-    pub timeout: Duration,
-    /// True if it ignores `safe.sh` and an unfinished rollback. A start then initialises lost storage again.
-    pub force: bool,
-    /// True if hosts without a session are left out. Otherwise they prevent the operation.
-    pub skip_absent: bool,
-}
-
-impl Default for Manner {
-    fn default() -> Self {
-        let [ready, soak, timeout] = [60, 10, 600].map(Duration::from_secs);
-        Self { ready, soak, timeout, force: false, skip_absent: false }
-    }
-}
-
-impl Manner {
-    pub(super) fn check(&self) -> Result<(), String> {
-        for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", self.timeout)] {
-            if time > TIME_MAX {
-                return Err(format!("`{field}` is {}, and may be 1d", duration::format(time)));
-            }
-        }
-        if self.timeout.is_zero() { Err("`timeout` is 0: use 1s or more".to_owned()) } else { Ok(()) }
     }
 }
 
@@ -146,6 +104,22 @@ pub struct Debt {
 }
 
 impl Operation {
+    /// Returns its step for the members of a role.
+    pub(crate) fn step(&self, verb: Verb, role: &str) -> ServiceStep {
+        let recipe = &self.target.version.recipe;
+        ServiceStep {
+            verb,
+            service: self.service.clone(),
+            role: role.to_owned(),
+            ticket: self.ticket.clone(),
+            restart: self.kind == Kind::Restart,
+            manner: self.manner,
+            config: self.target.config.clone(),
+            stack: recipe.stack.artifact.clone(),
+            package: recipe.package.clone(),
+        }
+    }
+
     /// Returns whether it has ended, or only waits for members that cannot be restored now.
     #[must_use]
     pub fn is_settled(&self) -> bool {

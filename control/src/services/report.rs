@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::host::Host;
 use crate::model::text;
 
-/// Level of service [steps](super::step) that this version implements. An agent reports it as `stacks` in its facts.
+/// Level of service steps that this version implements. An agent reports it as `stacks` in its facts.
 pub const LEVEL: u64 = 1;
 
 /// Most members on one host. Their reports must fit into its facts.

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::model::digest::Digest;
-use crate::model::text;
+use crate::model::step::service::check_role;
+use crate::model::text::{self, check_identifier};
 
 /// Most roles and most settings of a stack.
 const ROLES_MAX: usize = 16;
@@ -177,20 +178,4 @@ fn check_line(what: &str, line: &str) -> Result<(), String> {
         return Err(format!("{what} has a line break or another control character: remove it"));
     }
     Ok(())
-}
-
-/// Checks the name of a role, which is also that of a folder and part of a unit's.
-pub(super) fn check_role(name: &str) -> Result<(), String> {
-    check_identifier("the role", name)?;
-    if name == "templates" { Err("`templates` is the name of a folder: rename the role".to_owned()) } else { Ok(()) }
-}
-
-/// Accepts the names that a template can write after a dot.
-fn check_identifier(what: &str, name: &str) -> Result<(), String> {
-    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    if name.len() <= text::NAME_MAX && name.starts_with(char::is_alphabetic) && name.bytes().all(is_part) {
-        return Ok(());
-    }
-    let (shown, max) = (text::clean(name, text::NAME_MAX), text::NAME_MAX);
-    Err(format!("{what} is {shown:?}: use up to {max} letters, digits and `_`, with a letter first"))
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use control::model::digest::Digest;
+use control::model::step::service::{ServiceStep, Verb};
 use control::services::member::{self, Record, Release, Verdict};
-use control::services::step::{ServiceStep, Verb};
 
 /// Service and host.
 type Key = (String, String);

@@ -5,9 +5,9 @@ mod machines;
 mod world;
 
 use control::engine::{self, Problem};
+use control::model::step::service::Verb;
 use control::model::update::State::{Failed, Inconsistent, RolledBack, RollingBack, Successful};
 use control::services::draft::Request;
-use control::services::step::Verb;
 use control::services::{Kind, Wanted};
 use serde_json::json;
 use world::{World, new, settings, stack};

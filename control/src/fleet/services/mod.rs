@@ -14,11 +14,11 @@ use super::Fleet;
 use crate::engine;
 use crate::model::host::Host;
 use crate::model::job::{self, Job, JobId, Task};
+use crate::model::step::service::Verb;
 use crate::model::step::{Step, Ticket};
 use crate::model::time::Now;
 use crate::model::update::State;
 use crate::services::draft::Draft;
-use crate::services::step::Verb;
 use crate::services::{self, Debt, Deployment, Facts, Kind, Member, Operation, Report, Service, Version};
 
 /// A request for an operation. The answer is [`Answer::Job`](crate::engine::Answer::Job) with its number.

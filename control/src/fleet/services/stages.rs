@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::engine::StageHosts;
 use crate::fleet::requests::stage;
 use crate::model::step::Step;
-use crate::services::step::{ServiceStep, Verb};
+use crate::model::step::service::Verb;
 use crate::services::{Debt, Kind, Manner, Member, Operation};
 
 /// Most hosts that prepare at once. They all download from the server.
@@ -65,6 +65,6 @@ fn work<'a>(operation: &Operation, verb: Verb, role: &str, hosts: impl Iterator<
         Verb::Change | Verb::Undo => (1, ready * 2 + soak),
         _ => (0, ready * 2 + soak),
     };
-    let step = Step::Service(Box::new(ServiceStep::new(operation, verb, role)));
+    let step = Step::Service(Box::new(operation.step(verb, role)));
     stage(&step, parallel, time + MARGIN, hosts.cloned().collect::<BTreeSet<_>>().into_iter().collect())
 }

@@ -9,8 +9,8 @@ pub use record::{Bundle, Change, FORMAT, Record, Release, Rendered, Verdict};
 
 use std::time::Duration;
 
-use super::step::{ServiceStep, Verb};
 use crate::installer::Failure;
+use crate::model::step::service::{ServiceStep, Verb};
 
 /// Time between two checks. While a member starts, it begins at `FIRST_INTERVAL` and doubles.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -18,8 +18,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use control::installer::Failure;
+use control::model::step::service::{ServiceStep, Verb};
 use control::services::member::{self, Site as _};
-use control::services::step::{ServiceStep, Verb};
 
 use super::lock;
 pub(super) use detached::supervise;

@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path};
 
 use control::model::digest::Digest;
+use control::model::step::service::ServiceStep;
 use control::services::member::{Bundle, FORMAT, Rendered, Site as _};
-use control::services::step::ServiceStep;
 
 use super::folder::Folder;
 use super::site::{Site, sync};

@@ -1,14 +1,16 @@
-//! The steps of an operation. One step is the same for all hosts of its stage.
+//! The steps of an operation on a service. One step is the same for all hosts of its stage.
 
 use std::fmt;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::operation::{Manner, Operation};
-use super::stack::check_role;
+use super::Ticket;
 use crate::model::digest::Digest;
-use crate::model::step::Ticket;
-use crate::model::text;
+use crate::model::{duration, text};
+
+/// Longest of the times.
+const TIME_MAX: Duration = Duration::from_secs(86_400);
 
 /// The work of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +41,43 @@ pub enum Verb {
     Stop,
     /// Stops the member, and deletes all but its storage.
     Remove,
+}
+
+/// The limits within which an operation works.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Manner {
+    /// Time within which a member must be healthy after its start, or safe to stop.
+    #[serde(with = "duration")]
+    pub ready: Duration,
+    /// Time for which a started member must stay healthy before the operation goes on.
+    #[serde(with = "duration")]
+    pub soak: Duration,
+    /// Time limit for installing, and for initialising.
+    #[serde(with = "duration")]
+    pub timeout: Duration,
+    /// True if it ignores `safe.sh` and an unfinished rollback. A start then initialises lost storage again.
+    pub force: bool,
+    /// True if hosts without a session are left out. Otherwise they prevent the operation.
+    pub skip_absent: bool,
+}
+
+impl Default for Manner {
+    fn default() -> Self {
+        let [ready, soak, timeout] = [60, 10, 600].map(Duration::from_secs);
+        Self { ready, soak, timeout, force: false, skip_absent: false }
+    }
+}
+
+impl Manner {
+    pub(crate) fn check(&self) -> Result<(), String> {
+        for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", self.timeout)] {
+            if time > TIME_MAX {
+                return Err(format!("`{field}` is {}, and may be 1d", duration::format(time)));
+            }
+        }
+        if self.timeout.is_zero() { Err("`timeout` is 0: use 1s or more".to_owned()) } else { Ok(()) }
+    }
 }
 
 /// A step of an operation.
@@ -73,21 +112,6 @@ impl Verb {
 }
 
 impl ServiceStep {
-    pub(crate) fn new(operation: &Operation, verb: Verb, role: &str) -> Self {
-        let recipe = &operation.target.version.recipe;
-        Self {
-            verb,
-            service: operation.service.clone(),
-            role: role.to_owned(),
-            ticket: operation.ticket.clone(),
-            restart: operation.kind == super::Kind::Restart,
-            manner: operation.manner,
-            config: operation.target.config.clone(),
-            stack: recipe.stack.artifact.clone(),
-            package: recipe.package.clone(),
-        }
-    }
-
     pub(crate) fn check(&self) -> Result<(), String> {
         text::check_name("the service", &self.service)?;
         self.manner.check()?;
@@ -119,4 +143,10 @@ impl fmt::Display for ServiceStep {
         };
         write!(f, "{work} {} {}", self.service, self.role)
     }
+}
+
+/// Checks the name of a role, which is also that of a folder and part of a unit's.
+pub(crate) fn check_role(name: &str) -> Result<(), String> {
+    text::check_identifier("the role", name)?;
+    if name == "templates" { Err("`templates` is the name of a folder: rename the role".to_owned()) } else { Ok(()) }
 }
