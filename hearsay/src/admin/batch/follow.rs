@@ -11,8 +11,7 @@ use tokio::time::sleep;
 
 use super::print::{Printer, failure};
 use super::show::{self, Batch};
-use crate::admin::follow::Interrupts;
-use crate::admin::follow::stream::{RECONNECT_PAUSE, RECONNECT_TIMEOUT};
+use crate::admin::follow::{Interrupts, persist};
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
@@ -182,15 +181,4 @@ async fn wait(client: &Client, id: BatchId, printer: &mut Printer) -> Result<(Ba
 
 async fn pause(begin: Instant) {
     sleep((begin.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
-}
-
-/// Sends a request, and waits for a server that restarts.
-async fn persist(client: &Client, method: &str, path: &str) -> Result<String, Error> {
-    let until = Instant::now() + RECONNECT_TIMEOUT;
-    loop {
-        match client.send(method, path, "").await {
-            Err(Error::Lost(_) | Error::NoServer(..)) if Instant::now() < until => sleep(RECONNECT_PAUSE).await,
-            result => return result,
-        }
-    }
 }

@@ -99,16 +99,20 @@ pub(super) async fn cancel_on_signal(
     }
 }
 
-/// Cancels a job, unless it has just ended. Waits for a server that restarts.
-async fn cancel(client: &Client, id: JobId) -> Result<(), Error> {
+/// Sends a request, and waits for a server that restarts.
+pub(super) async fn persist(client: &Client, method: &str, path: &str) -> Result<String, Error> {
     let until = Instant::now() + RECONNECT_TIMEOUT;
-    let error = loop {
-        match client.send("POST", &format!("/api/jobs/{id}/cancel"), "").await {
-            Ok(_) => return Ok(()),
+    loop {
+        match client.send(method, path, "").await {
             Err(Error::Lost(_) | Error::NoServer(..)) if Instant::now() < until => sleep(RECONNECT_PAUSE).await,
-            Err(error) => break error,
+            result => return result,
         }
-    };
+    }
+}
+
+/// Cancels a job, unless it has just ended.
+async fn cancel(client: &Client, id: JobId) -> Result<(), Error> {
+    let Err(error) = persist(client, "POST", &format!("/api/jobs/{id}/cancel")).await else { return Ok(()) };
     if Job::read(client, id).await.is_ok_and(|job| !job.state.is_open()) {
         return Ok(());
     }

@@ -9,8 +9,7 @@ use tokio::time::sleep;
 
 use super::show::Operation;
 use crate::admin::follow::stream::{Filter, Frame, Stream};
-use crate::admin::follow::{Interrupts, cancel_on_signal};
-use crate::admin::update::follow::persist;
+use crate::admin::follow::{Interrupts, cancel_on_signal, persist};
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output::{self, escape};

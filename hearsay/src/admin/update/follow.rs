@@ -10,8 +10,8 @@ use control::model::update::{HostState, SavedUpdate, State, UpdateHost};
 use tokio::time::{sleep, timeout};
 
 use super::show::{count, summary};
-use crate::admin::follow::Interrupts;
-use crate::admin::follow::stream::{READ_TIMEOUT, RECONNECT_PAUSE, RECONNECT_TIMEOUT};
+use crate::admin::follow::stream::READ_TIMEOUT;
+use crate::admin::follow::{Interrupts, persist};
 use crate::admin::view::Job;
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
@@ -66,17 +66,6 @@ pub(super) async fn run(
         output::complain(format_args!("update {id} continues on the server: hearsay update show {id} --follow"));
     })?;
     conclude(client, &saved, json.then_some(text), goal).await
-}
-
-/// Sends a request, and waits for a server that restarts.
-pub(in crate::admin) async fn persist(client: &Client, method: &str, path: &str) -> Result<String, Error> {
-    let until = Instant::now() + RECONNECT_TIMEOUT;
-    loop {
-        match client.send(method, path, "").await {
-            Err(Error::Lost(_) | Error::NoServer(..)) if Instant::now() < until => sleep(RECONNECT_PAUSE).await,
-            result => return result,
-        }
-    }
 }
 
 /// A closed standard output must not end the command: its exit code tells how the update ended.

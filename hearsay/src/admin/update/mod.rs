@@ -1,6 +1,6 @@
 //! `hearsay update`
 
-pub(super) mod follow;
+mod follow;
 mod show;
 mod start;
 
