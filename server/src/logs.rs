@@ -156,6 +156,10 @@ impl Log {
                 file => file?,
             };
             let offset = offset.max(piece);
+            // The file system refuses to seek far beyond the end.
+            if offset - piece >= file.metadata()?.len() {
+                continue;
+            }
             file.seek(SeekFrom::Start(offset - piece))?;
             let mut data = Vec::new();
             file.take(max as u64).read_to_end(&mut data)?;

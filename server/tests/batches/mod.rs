@@ -105,6 +105,8 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     let page = client.get("/api/batches/1/output?number=1&offset=1").await;
     let parts = (column(&page["parts"], "text"), column(&page["parts"], "lost"), &page["next"]);
     assert_eq!(parts, (json!(["\n", "D\n"]), json!([0, 5]), NONE));
+    let page = client.get(&format!("/api/batches/1/output?number=1&offset={}", u64::MAX)).await;
+    assert_eq!(column(&page["parts"], "text"), json!(["", "D\n"]));
     assert_eq!(client.get("/api/jobs").await, json!([]));
     assert_eq!(column(&client.get("/api/jobs?batch=1").await, "id"), json!([4, 3, 2, 1]));
 
