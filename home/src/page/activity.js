@@ -1,0 +1,64 @@
+// Recent commands, and the descriptions that the module does not use.
+import { watch } from './vendor/vue.js'
+import { session, useTask } from './api.js'
+import { recent, refreshRecent } from './commands.js'
+import { findPoint, link, refreshSkipped, skipped } from './house.js'
+import { exactMoment, stateWords, valueText } from './texts.js'
+import { More, PointName, Problem, usePaging } from './widgets.js'
+
+const ENTRIES_PER_PAGE = 20
+
+const Command = {
+  components: { PointName },
+  props: { command: Object },
+  setup: () => ({ exactMoment, findPoint, stateWords, valueText }),
+  template: `
+    <li>
+      <p>
+        <point-name :device="command.device" :point="command.point" />
+        to <b><bdi>{{ valueText(findPoint(command.device, command.point), command.value) }}</bdi></b>
+      </p>
+      <p class="quiet">
+        <span :class="['tag', command.state]">{{ stateWords[command.state] ?? command.state }}</span>
+        {{ exactMoment(command.at) }}, by {{ command.by.replace(/^rule:/, 'the rule ') }}
+      </p>
+      <p v-if="command.reason" class="quiet">{{ command.reason }}</p>
+    </li>`,
+}
+
+export const Activity = {
+  components: { Command, More, Problem },
+  setup() {
+    const { failure, isBusy, act } = useTask()
+    const load = () => act(() => Promise.all([refreshRecent(), session.role !== 'guest' && refreshSkipped()]))
+    load()
+    watch(() => link.state === 'live', isLive => isLive && load())
+    const [commands, topics] = [recent, skipped].map(list => usePaging(list, ENTRIES_PER_PAGE))
+    return { session, failure, isBusy, commands, topics }
+  },
+  template: `
+    <h1>Activity</h1>
+    <problem :text="failure" />
+    <div class="columns">
+      <section class="card">
+        <h2>Recent commands</h2>
+        <ol class="records"><command v-for="it in commands.shown.value" :key="it.id" :command="it" /></ol>
+        <p v-if="!commands.shown.value.length && !failure" class="quiet">{{ isBusy ? 'Loading…' : 'None yet.' }}</p>
+        <more :hidden="commands.hidden.value" @click="commands.showMore" />
+      </section>
+      <section v-if="session.role !== 'guest'" class="card">
+        <h2>Skipped descriptions</h2>
+        <p class="quiet">
+          {{ topics.shown.value.length ? 'Devices announced these, but the module cannot use them, or not fully.'
+            : 'None. If a device announces something that the module cannot use, the reason appears here.' }}
+        </p>
+        <ul class="records">
+          <li v-for="{ topic, reason } in topics.shown.value">
+            <p><code><bdi>{{ topic }}</bdi></code></p>
+            <p class="quiet">{{ reason }}</p>
+          </li>
+        </ul>
+        <more :hidden="topics.hidden.value" @click="topics.showMore" />
+      </section>
+    </div>`,
+}

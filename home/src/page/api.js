@@ -1,0 +1,99 @@
+// The key, the session, the module's clock, and requests.
+import { reactive, ref } from './vendor/vue.js'
+import { access, call } from './parts.js'
+
+const STORED_KEY = 'hearsay-home-key'
+const TIMEOUT = 15_000
+
+access.silent = 'The module does not respond.'
+access.refused = 'This key is not valid. It may have expired or been revoked.'
+
+// `role` is empty until the module has accepted the key. `problem` says why the user was signed out.
+export const session = reactive({ key: '', name: '', role: '', connected: true, writable: true, problem: '' })
+
+// Browsers can forbid storage. The key then lasts as long as the tab.
+function withStorage(use) {
+  try {
+    return use(localStorage)
+  } catch {
+    return null
+  }
+}
+
+export const storedKey = () => withStorage(storage => storage.getItem(STORED_KEY)) ?? ''
+
+function useKey(key, problem = '') {
+  access.token = key
+  Object.assign(session, { key, name: '', role: '', connected: true, writable: true, problem })
+}
+
+// Takes a key, or a link that ends with one.
+export function signIn(text) {
+  const key = text.slice(text.lastIndexOf('#') + 1).trim()
+  if (!/^[!-~]+$/.test(key)) useKey('', 'This is not a key. Paste the whole key or link.')
+  else if (key !== session.key) useKey(key)
+}
+
+// A link with a bad key leaves the stored key alone.
+export function signOut(problem = '') {
+  if (storedKey() === session.key) withStorage(storage => storage.removeItem(STORED_KEY))
+  useKey('', problem)
+}
+
+// Signing out applies to all tabs with that key.
+addEventListener('storage', ({ key, oldValue, newValue }) => {
+  if (key === STORED_KEY && !newValue && oldValue === session.key) useKey('')
+})
+
+// The module's time, never the browser's. The estimate can only lag, so an expiry computed from it is never too late.
+let clockOffset = 0
+export const moduleTime = () => Math.floor(clockOffset + performance.now())
+export const now = ref(0)
+setInterval(() => { now.value = moduleTime() }, 1000)
+
+export const sleep = milliseconds => new Promise(resolve => setTimeout(resolve, milliseconds))
+
+// Returns the response. An error has a `status` if the module responded; 401 also signs out.
+export async function open(method, path, { body, accept, signal }) {
+  const key = session.key
+  try {
+    return await call(method, `api/${path}`, body, accept, { signal, 'Content-Type': 'application/json' })
+  } catch (error) {
+    if (error.status === 401 && key === session.key) signOut(error.message)
+    error.message ||= `The request failed with status ${error.status}.`
+    throw error
+  }
+}
+
+// Returns the JSON of the response.
+export async function request(method, path, body, timeout = TIMEOUT) {
+  const response = await open(method, path, { body, signal: AbortSignal.timeout(timeout) })
+  if (response.status === 204) return null
+  return response.json().catch(() => { throw new Error(access.silent) })
+}
+
+export async function refreshSession() {
+  const key = session.key
+  const { name, role, connected, writable, now: time } = await request('GET', 'session', undefined, 8000)
+  if (key !== session.key) return
+  if (!session.role) withStorage(storage => storage.setItem(STORED_KEY, key))
+  clockOffset = time - performance.now()
+  now.value = time
+  Object.assign(session, { name, role, connected, writable })
+}
+
+// The state of a form: `act` runs one task at a time, and keeps its error in `failure`.
+export function useTask() {
+  const [failure, isBusy] = [ref(''), ref(false)]
+  async function act(task) {
+    if (isBusy.value) return
+    [failure.value, isBusy.value] = ['', true]
+    try {
+      await task()
+    } catch (error) {
+      failure.value = error.message
+    }
+    isBusy.value = false
+  }
+  return { failure, isBusy, act }
+}

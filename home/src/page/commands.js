@@ -1,0 +1,95 @@
+// Sends commands, and follows them to their result.
+import { reactive, shallowReactive, shallowRef } from './vendor/vue.js'
+import { moduleTime, request, sleep } from './api.js'
+
+const LIFETIME = 10_000
+// Time after the expiry for the result to arrive.
+const GRACE = 3000
+const REQUEST_TIMEOUT = 4000
+const POLL_INTERVAL = 1500
+const CONFIRMATION_SHOWN = 4000
+const RECENT_MAX = 100
+
+// This page's latest command for each point. Beside the module's states there are: sending; rejected (an HTTP error);
+// unknown (no result arrived).
+export const attempts = shallowReactive(new Map())
+// Commands of all keys and rules, newest first.
+export const recent = shallowRef([])
+
+export const pointKey = (device, point) => JSON.stringify([device, point])
+export const isPending = attempt => attempt?.state === 'sending' || attempt?.state === 'sent'
+// An action has no value that could confirm it.
+export const isFailure = attempt => !isPending(attempt) && attempt.state !== 'confirmed' &&
+  !(attempt.state === 'unconfirmed' && attempt.type === 'action')
+
+const isCurrent = attempt => attempts.get(attempt.key) === attempt
+export const dismiss = attempt => isCurrent(attempt) && attempts.delete(attempt.key)
+
+export function clearCommands() {
+  attempts.clear()
+  recent.value = []
+}
+
+// Responses and events arrive in any order, so `sent` never replaces a result.
+function remember(commands) {
+  const byId = new Map(recent.value.map(command => [command.id, command]))
+  for (const command of commands) if (command.state !== 'sent' || !byId.has(command.id)) byId.set(command.id, command)
+  recent.value = [...byId.values()].sort((a, b) => b.at - a.at).slice(0, RECENT_MAX)
+}
+
+function settle({ id, device, point, state, reason = '' }) {
+  const attempt = attempts.get(pointKey(device, point))
+  if (attempt?.id !== id || !(isPending(attempt) || (attempt.state === 'unknown' && state !== 'sent'))) return
+  Object.assign(attempt, { state, reason })
+  if (!isPending(attempt) && !isFailure(attempt)) setTimeout(() => dismiss(attempt), CONFIRMATION_SHOWN)
+}
+
+export function takeCommand(command) {
+  remember([command])
+  settle(command)
+}
+
+export async function refreshRecent() {
+  const commands = await request('GET', 'commands')
+  remember(commands)
+  commands.forEach(settle)
+}
+
+// Repeats the request until the module has it, then polls in case the stream is down. The id makes repeats harmless.
+export async function deliver(attempt) {
+  const { id, device, point, value } = attempt
+  const body = { device, point, value, expires_at: moduleTime() + LIFETIME }
+  const isOpen = () => isCurrent(attempt) && isPending(attempt)
+  let problem = ''
+  Object.assign(attempt, { state: 'sending', reason: '' })
+  while (isOpen() && moduleTime() < body.expires_at + GRACE) {
+    const isNew = attempt.state === 'sending'
+    try {
+      const command = await request(isNew ? 'PUT' : 'GET', `commands/${id}`, isNew ? body : undefined, REQUEST_TIMEOUT)
+      if (isCurrent(attempt)) takeCommand(command)
+    } catch (error) {
+      problem = error.message
+      // 502 and 504 come from a proxy, which may have passed the request on.
+      const isRejected = error.status && ![502, 504].includes(error.status) && attempt.state === 'sending'
+      if (isRejected) Object.assign(attempt, { state: 'rejected', reason: problem })
+    }
+    await sleep(isOpen() ? POLL_INTERVAL : 0)
+  }
+  if (!isOpen()) return
+  Object.assign(attempt, { state: 'unknown', reason: `${problem} The device may or may not have acted.`.trim() })
+}
+
+// `crypto.randomUUID` is missing on origins without TLS.
+const randomId = () =>
+  Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, '0')).join('')
+
+export function send(device, point, value) {
+  const key = pointKey(device, point.id)
+  const last = attempts.get(key)
+  if (last?.value === value && isPending(last)) return
+  // The same wish after a lost response is a retry, and must not act twice.
+  if (last?.value === value && last.state === 'unknown') return deliver(last)
+  const attempt = reactive({ key, id: randomId(), device, point: point.id, type: point.type, value, state: 'sending' })
+  attempts.set(key, attempt)
+  deliver(attempt)
+}

@@ -1,0 +1,153 @@
+// The keys of the home.
+import { computed, onMounted, reactive, ref, shallowRef, watch } from './vendor/vue.js'
+import { moduleTime, now, request, session, useTask } from './api.js'
+import { devices, link, sortedDevices } from './house.js'
+import { DAY, HOUR, count, matcher, moment } from './texts.js'
+import { Confirm, More, NameField, Problem, usePaging } from './widgets.js'
+
+const CHOICES_PER_PAGE = 20
+const NAMES_SHOWN = 10
+const ROLES = {
+  guest: 'Sees and controls only the chosen devices, without history.',
+  member: 'Sees and controls all devices, with history.',
+  owner: 'Can do everything, also with rules and keys.',
+}
+const LIFETIMES = { 'Never': 0, 'In an hour': HOUR, 'In a day': DAY, 'In a week': 7 * DAY, 'In 30 days': 30 * DAY }
+
+const KeyForm = {
+  components: { More, NameField, Problem },
+  emits: ['created', 'cancel'],
+  setup(_props, { emit }) {
+    const form = ref()
+    onMounted(() => form.value.querySelector('input').focus())
+    const key = reactive({ name: '', role: 'guest', devices: [], lifetime: 0 })
+    const search = ref('')
+    const all = computed(sortedDevices)
+    const found = computed(() => {
+      const matches = matcher(search.value)
+      return all.value.filter(device => matches(device.words))
+    })
+    const task = useTask()
+    const create = () => task.act(async () => {
+      const body = { name: key.name, role: key.role }
+      if (key.role === 'guest') body.devices = key.devices
+      if (body.devices?.length === 0) throw new Error('Choose at least one device.')
+      if (key.lifetime) body.expires_at = moduleTime() + key.lifetime
+      emit('created', { name: body.name, secret: (await request('POST', 'keys', body)).key })
+    })
+    return { form, key, search, all, create, ROLES, LIFETIMES, ...task, ...usePaging(found, CHOICES_PER_PAGE, search) }
+  },
+  template: `
+    <form ref="form" class="card fields" @submit.prevent="create">
+      <h2>New key</h2>
+      <name-field v-model="key.name" />
+      <label>Role
+        <select v-model="key.role" name="role"><option v-for="(_, role) in ROLES">{{ role }}</option></select>
+        <small>{{ ROLES[key.role] }}</small>
+      </label>
+      <fieldset v-if="key.role === 'guest'" class="choices">
+        <legend>Devices ({{ key.devices.length }} chosen)</legend>
+        <input v-if="all.length > 8" v-model="search" type="search" placeholder="Search devices"
+          aria-label="Search devices" @keydown.enter.prevent>
+        <label v-for="device in shown" :key="device.id">
+          <input v-model="key.devices" type="checkbox" :value="device.id">
+          <span class="clamp"><bdi>{{ device.name }}</bdi> <small><bdi>{{ device.room }}</bdi></small></span>
+        </label>
+        <more :hidden="hidden" @click="showMore" />
+      </fieldset>
+      <label>Expires
+        <select v-model="key.lifetime" name="lifetime">
+          <option v-for="(length, text) in LIFETIMES" :value="length">{{ text }}</option>
+        </select>
+      </label>
+      <div class="buttons">
+        <button :disabled="isBusy">Create key</button>
+        <button type="button" class="second" @click="$emit('cancel')">Cancel</button>
+      </div>
+      <problem :text="failure" />
+    </form>`,
+}
+
+const NewLink = {
+  props: { name: String, secret: String },
+  emits: ['done'],
+  setup(props) {
+    const [field, result] = [ref(), ref('')]
+    const address = `${location.origin}${location.pathname}#${props.secret}`
+    onMounted(() => field.value.focus())
+    async function copy() {
+      field.value.select()
+      // `navigator.clipboard` is missing on origins without TLS.
+      const isCopied = await navigator.clipboard?.writeText(address).then(() => true, () => false)
+      result.value = isCopied || document.execCommand('copy') ? 'Copied' : 'Copy the selected text.'
+    }
+    return { field, result, address, copy, isLocal: /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname) }
+  },
+  template: `
+    <section class="card fields fresh">
+      <h2>Link for {{ name }}</h2>
+      <p>It is shown only this once. Anyone who has it can use the key.</p>
+      <textarea ref="field" name="link" :value="address" rows="3" readonly aria-label="Link"
+        @focus="field.select()"></textarea>
+      <p v-if="isLocal" class="quiet">
+        This address works only on this machine. For a phone, replace its host with the module's network address.
+      </p>
+      <div class="buttons">
+        <button @click="copy">Copy link</button>
+        <button class="second" @click="$emit('done')">Done</button>
+        <span role="status">{{ result }}</span>
+      </div>
+    </section>`,
+}
+
+export const Keys = {
+  components: { Confirm, KeyForm, NewLink, Problem },
+  setup() {
+    const [keys, isAdding, created, heading] = [shallowRef([]), ref(false), shallowRef(null), ref()]
+    const { failure, act } = useTask()
+    const load = () => act(async () => { keys.value = await request('GET', 'keys') })
+    load()
+    watch(() => link.state === 'live', isLive => isLive && load())
+    function show(key) {
+      heading.value?.focus()
+      isAdding.value = false
+      created.value = key
+      load()
+    }
+    const revoke = name => request('DELETE', `keys/${name}`)
+      .then(() => show(created.value?.name === name ? null : created.value))
+    const names = ids => ids.slice(0, NAMES_SHOWN).map(id => devices.get(id)?.name ?? `${id} (removed)`)
+    const question = ({ name }) =>
+      name === session.name ? 'Revoke the key that you are using? You will be signed out.' : 'Revoke this key?'
+    return { keys, isAdding, created, heading, failure, show, revoke, names, question, now, count, moment, NAMES_SHOWN }
+  },
+  template: `
+    <div class="narrow stack">
+      <div class="heading">
+        <h1 ref="heading" tabindex="-1">Keys</h1>
+        <button v-if="!isAdding && !created" @click="isAdding = true">Add key</button>
+      </div>
+      <problem :text="failure" />
+      <key-form v-if="isAdding" @created="show" @cancel="show(null)" />
+      <new-link v-if="created" v-bind="created" @done="show(null)" />
+      <article v-for="key in keys" :key="key.name" class="card item">
+        <div>
+          <h2>{{ key.name }} <span class="tag">{{ key.role }}</span></h2>
+          <p v-if="key.devices?.length">
+            <template v-for="(name, n) in names(key.devices)">{{ n ? ', ' : '' }}<bdi>{{ name }}</bdi></template>
+            <template v-if="key.devices.length > NAMES_SHOWN">
+              and {{ count(key.devices.length - NAMES_SHOWN, 'more device') }}
+            </template>
+          </p>
+          <p v-if="key.name === 'owner'" class="quiet">
+            To replace this key, delete the file <code>owner-key</code> and restart the module.
+          </p>
+          <p v-else-if="!key.expires_at" class="quiet">Never expires</p>
+          <p v-else-if="key.expires_at > now" class="quiet">Expires {{ moment(key.expires_at) }}</p>
+          <p v-else class="problem">Expired {{ moment(key.expires_at) }}</p>
+        </div>
+        <confirm v-if="key.name !== 'owner'" label="Revoke" :subject="key.name" :question="question(key)"
+          :action="() => revoke(key.name)" />
+      </article>
+    </div>`,
+}

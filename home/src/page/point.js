@@ -1,0 +1,153 @@
+// A point: its reported value, its control, and the result of the latest command.
+import { computed, onUnmounted, reactive, ref, useId, watch } from './vendor/vue.js'
+import { now, session } from './api.js'
+import { attempts, deliver, dismiss, isFailure, isPending, pointKey, send } from './commands.js'
+import { findPoint, link } from './house.js'
+import { DAY, HOUR, MINUTE, ago, boolWords, stateWords, valueText } from './texts.js'
+
+const AGE_SHOWN = 15 * MINUTE
+const SLIDER_STEPS_MAX = 1000
+// Arrow keys change a slider or a select step by step. Only the last step is sent.
+const INPUT_PAUSE = 300
+
+// The keys of the points that the current view shows.
+export const shownPoints = reactive(new Map())
+
+// A measurement changes all the time. A lamp may have nothing to report for a day.
+const ageMax = point => point.type === 'number' && !point.writable ? HOUR : DAY
+const hasState = point => point.type !== 'event' && point.type !== 'action'
+
+export function isStale(point) {
+  if (link.state !== 'live' || !session.connected || !point.available) return true
+  return hasState(point) && (point.value === null || point.at === null || now.value - point.at > ageMax(point))
+}
+
+function ageNote(point) {
+  const isKnown = hasState(point) && point.value !== null
+  if (!point.available) return isKnown && point.at ? `Unavailable, last report ${ago(point.at)}` : 'Unavailable'
+  if (!isKnown) return ''
+  if (point.at === null) return 'Saved value, no report yet'
+  if (now.value - point.at > AGE_SHOWN) return `Last report ${ago(point.at)}`
+  return link.state === 'lost' || !session.connected ? 'Last known value' : ''
+}
+
+function controlOf({ type, writable, value, options, min, max, step }) {
+  if (type === 'action') return 'actions'
+  if (!writable || type === 'event') return 'none'
+  if (type === 'bool') return value === null ? 'both' : 'switch'
+  if (type === 'text') return options?.length ? 'select' : 'text'
+  const steps = ((max ?? NaN) - (min ?? NaN)) / (step || 1)
+  return steps >= 2 && steps <= SLIDER_STEPS_MAX ? 'slider' : 'number'
+}
+
+export const Outcome = {
+  props: { attempt: Object },
+  setup(props) {
+    const wanted = computed(() => valueText(findPoint(props.attempt.device, props.attempt.point), props.attempt.value))
+    const tone = computed(() => isFailure(props.attempt) ? 'failed' : isPending(props.attempt) ? 'pending' : 'done')
+    const isSentOnly = computed(() => tone.value === 'done' && props.attempt.state !== 'confirmed')
+    return { wanted, tone, isSentOnly, stateWords, deliver, dismiss }
+  },
+  template: `
+    <div v-if="tone === 'failed'" class="outcome failed" role="alert">
+      <p><slot /> <b>{{ stateWords[attempt.state] }}: <bdi>{{ wanted }}</bdi>.</b> {{ attempt.reason }}</p>
+      <div class="buttons">
+        <button v-if="attempt.state === 'unknown'" class="second" @click="deliver(attempt)">Try again</button>
+        <button class="second" @click="dismiss(attempt)">Dismiss</button>
+      </div>
+    </div>
+    <span v-else :class="['outcome', isSentOnly ? 'quiet' : tone]">
+      <template v-if="isSentOnly">Sent <bdi>{{ wanted }}</bdi>; no confirmation</template>
+      <template v-else-if="tone === 'done'">Confirmed: <bdi>{{ wanted }}</bdi></template>
+      <template v-else>Requested <bdi>{{ wanted }}</bdi>…</template>
+    </span>`,
+}
+
+// `draft` is what the user is choosing. Once it is sent, a control shows the reported value again.
+function useDraft(set) {
+  const draft = ref(null)
+  let timer = null
+  function edit(value) {
+    clearTimeout(timer)
+    timer = null
+    draft.value = value
+  }
+  function commit(value) {
+    edit(value)
+    timer = setTimeout(() => {
+      set(value)
+      edit(null)
+    }, INPUT_PAUSE)
+  }
+  // A slider that is released where it began sends no change event.
+  const release = () => { timer ??= setTimeout(() => edit(null), INPUT_PAUSE) }
+  return { draft, edit, commit, release }
+}
+
+export const Point = {
+  components: { Outcome },
+  props: { device: Object, point: Object },
+  setup(props) {
+    const key = pointKey(props.device.id, props.point.id)
+    const id = useId()
+    shownPoints.set(key, id)
+    onUnmounted(() => shownPoints.get(key) === id && shownPoints.delete(key))
+
+    const attempt = computed(() => attempts.get(key))
+    const set = value => send(props.device.id, props.point, value)
+    const typed = ref('')
+    watch(() => attempt.value?.state, state => { if (state === 'confirmed') typed.value = '' })
+    const text = computed(() => {
+      const { type, at, value } = props.point
+      return type === 'event' ? (at ? `Triggered ${ago(at)}` : 'No event yet') : valueText(props.point, value)
+    })
+    return {
+      attempt, set, typed, text, ...useDraft(set), boolWords, valueText,
+      control: computed(() => controlOf(props.point)),
+      label: computed(() => `${props.device.name}: ${props.point.name}`),
+      stale: computed(() => isStale(props.point)),
+      note: computed(() => ageNote(props.point)),
+      pending: computed(() => isPending(attempt.value)),
+      failed: computed(() => attempt.value && isFailure(attempt.value)),
+    }
+  },
+  template: `
+    <li :class="['point', { stale, pending }]" :data-point="point.id">
+      <div class="line">
+        <div class="title">
+          <bdi class="clamp">{{ point.name || point.id }}</bdi>
+          <small v-if="draft !== null && control === 'slider'" class="outcome pending">
+            Set to <bdi>{{ valueText(point, draft) }}</bdi>
+          </small>
+          <small role="status"><outcome v-if="attempt && !failed && draft === null" :attempt="attempt" /></small>
+          <small v-if="note" class="note">{{ note }}</small>
+        </div>
+        <select v-if="control === 'select'" class="value" :aria-label="label" :value="draft ?? point.value ?? ''"
+          @change="commit($event.target.value)">
+          <option v-if="!point.options.includes(point.value)" :value="point.value ?? ''" disabled>{{ text }}</option>
+          <option v-for="option in point.options" :value="option">{{ option }}</option>
+        </select>
+        <div v-else-if="control === 'actions'" class="buttons" role="group" :aria-label="label">
+          <button v-for="option in point.options" class="second action" @click="set(option)">{{ option }}</button>
+        </div>
+        <bdi v-else class="value">{{ text }}</bdi>
+        <button v-if="control === 'switch'" class="switch" role="switch" :aria-checked="point.value" :aria-label="label"
+          :aria-busy="pending" @click="set(!point.value)"></button>
+      </div>
+      <div v-if="control === 'both'" class="buttons" role="group" :aria-label="label">
+        <button v-for="(word, index) in boolWords(point)" class="second" @click="set(index === 1)">{{ word }}</button>
+      </div>
+      <input v-else-if="control === 'slider'" type="range" :min="point.min" :max="point.max" :step="point.step || 1"
+        :value="draft ?? point.value ?? point.min" :aria-label="label"
+        :aria-valuetext="valueText(point, draft ?? point.value)" @input="edit($event.target.valueAsNumber)"
+        @change="commit($event.target.valueAsNumber)" @pointerup="release" @pointercancel="release">
+      <form v-else-if="control === 'number' || control === 'text'" class="entry" @submit.prevent="set(typed)">
+        <input v-if="control === 'number'" v-model.number="typed" type="number" :min="point.min" :max="point.max"
+          step="any" required placeholder="New value" :aria-label="label">
+        <input v-else v-model="typed" maxlength="255" placeholder="New text" :aria-label="label">
+        <button class="second">Set</button>
+      </form>
+      <outcome v-if="failed" :attempt="attempt" />
+      <slot />
+    </li>`,
+}

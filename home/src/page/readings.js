@@ -1,0 +1,63 @@
+// Loads the history of a point. Readings are stored on change, so each value holds until the next.
+import { request } from './api.js'
+import { DAY, HOUR, MINUTE } from './texts.js'
+
+export const periods = [
+  { name: 'Hour', length: HOUR, step: MINUTE / 2 },
+  { name: 'Day', length: DAY, step: 10 * MINUTE },
+  { name: 'Week', length: 7 * DAY, step: HOUR },
+  { name: 'Month', length: 30 * DAY, step: 4 * HOUR },
+]
+
+// A point that keeps reporting has a reading at least this often.
+const READING_INTERVAL = 16 * MINUTE
+const FEW_BUCKETS = 10
+
+const query = (source, range) => request('GET', `history?${new URLSearchParams({ ...source, ...range })}`)
+
+// Returns the value that held at `from`, or null if none is found.
+async function valueBefore(source, from) {
+  for (const length of [HOUR, DAY, 30 * DAY]) {
+    const { readings, next } = await query(source, { from: from - length, to: from })
+    if (readings.length) return next === null ? Number(readings.at(-1)[1]) : null
+  }
+  return null
+}
+
+// A bucket does not tell which of its values came last, so the value in the empty buckets after it may be unknown.
+const hidesNext = ([time, min, , max], next, step) => min !== max && next > time + step
+
+// Returns rows [time, min, mean, max], and their step, which is 0 for single readings.
+async function loadRows(source, type, from, to, step) {
+  const { buckets } = await query(source, { from, to, step })
+  const isSparse = buckets.some((bucket, index) => hidesNext(bucket, buckets[index + 1]?.[0] ?? to, step))
+  if (buckets.length && (type === 'bool' || isSparse || buckets.length < FEW_BUCKETS)) {
+    const { readings, next } = await query(source, { from, to })
+    const numbers = readings.filter(([, value]) => typeof value !== 'string')
+    if (next === null) return { step: 0, rows: numbers.map(([time, value]) => [time, +value, +value, +value]) }
+  }
+  const withGap = (bucket, index) => hidesNext(bucket, buckets[index + 1]?.[0] ?? to, step)
+    ? [bucket, [bucket[0] + step, null, null, null]]
+    : [bucket]
+  return { step, rows: buckets.flatMap(withGap) }
+}
+
+// Returns the series of a number or a bool. `before` is the value that it began with, if that was looked up.
+export async function loadSeries(source, type, { length, step }, to) {
+  // Aligned buckets keep their values from one refresh to the next.
+  const from = Math.floor((to - length) / step) * step
+  const series = await loadRows(source, type, from, to, step)
+  const first = series.rows[0]?.[0] ?? to
+  const before = first - from > READING_INTERVAL ? await valueBefore(source, from) : null
+  return { ...series, from, to, before, startsLate: before === null && first - from > READING_INTERVAL }
+}
+
+// Returns the readings of a text or an event, newest first. If there are too many, `from` moves closer to `to`.
+export async function loadList(source, type, { length }, to) {
+  for (let span = length; ; span = Math.ceil(span / 4)) {
+    const { readings, next } = await query(source, { from: to - span, to })
+    if (next !== null && span > 1) continue
+    const changes = readings.filter(([, value], index) => type === 'event' || value !== readings[index - 1]?.[1])
+    return { from: to - span, isCut: span < length, readings: changes.reverse() }
+  }
+}

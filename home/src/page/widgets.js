@@ -1,0 +1,79 @@
+// Small parts that several views use.
+import { computed, nextTick, ref, watch } from './vendor/vue.js'
+import { useTask } from './api.js'
+import { devices, findPoint } from './house.js'
+
+// Shows a long list in parts. A change of `reset` returns to the first part.
+export function usePaging(list, size, reset) {
+  const limit = ref(size)
+  if (reset) watch(reset, () => { limit.value = size })
+  return {
+    shown: computed(() => list.value.slice(0, limit.value)),
+    hidden: computed(() => Math.max(0, list.value.length - limit.value)),
+    showMore: () => { limit.value += size },
+  }
+}
+
+export const More = {
+  props: { hidden: Number },
+  template: `<button v-if="hidden" type="button" class="second more">Show more ({{ hidden }} left)</button>`,
+}
+
+export const Problem = {
+  props: { text: String },
+  template: `<p v-if="text" class="problem" role="alert">{{ text }}</p>`,
+}
+
+// A button that asks before it runs `action`.
+export const Confirm = {
+  components: { Problem },
+  props: { label: String, subject: String, question: String, action: Function },
+  setup() {
+    const [isAsking, opener, cancel] = [ref(false), ref(), ref()]
+    const task = useTask()
+    watch(isAsking, async () => {
+      task.failure.value = ''
+      await nextTick()
+      const next = isAsking.value ? cancel : opener
+      next.value?.focus()
+    })
+    return { isAsking, opener, cancel, ...task }
+  },
+  template: `
+    <button v-if="!isAsking" ref="opener" type="button" class="second danger" :aria-label="label + ' ' + subject"
+      @click="isAsking = true">{{ label }}</button>
+    <div v-else class="confirm" role="group" :aria-label="question" @keydown.esc="isAsking = false">
+      <p>{{ question }}</p>
+      <div class="buttons">
+        <button type="button" class="danger" :disabled="isBusy" @click="act(action)">
+          Yes, {{ label.toLowerCase() }}
+        </button>
+        <button ref="cancel" type="button" class="second" @click="isAsking = false">Cancel</button>
+      </div>
+      <problem :text="failure" />
+    </div>`,
+}
+
+// The names of a device and its point, or their ids if they no longer exist.
+export const PointName = {
+  props: { device: String, point: String },
+  setup(props) {
+    const deviceName = computed(() => devices.get(props.device)?.name ?? props.device)
+    const pointName = computed(() => findPoint(props.device, props.point)?.name ?? props.point)
+    return { deviceName, pointName }
+  },
+  template: `<b><bdi>{{ deviceName }}</bdi></b><template v-if="pointName !== deviceName">
+    (<bdi>{{ pointName }}</bdi>)</template>`,
+}
+
+// A field for the name of a rule or a key.
+export const NameField = {
+  props: { modelValue: String },
+  emits: ['update:modelValue'],
+  template: `
+    <label>Name
+      <input :value="modelValue" name="name" required maxlength="64" pattern="[a-z0-9_\\-]+" autocapitalize="off"
+        autocomplete="off" spellcheck="false" @input="$emit('update:modelValue', $event.target.value)">
+      <small>Lower-case letters, digits, - and _</small>
+    </label>`,
+}
