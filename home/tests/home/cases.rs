@@ -1,0 +1,320 @@
+//! Plays the files in `tests/cases`, whose README describes the steps.
+
+use std::collections::{BTreeSet, HashSet};
+use std::fs;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use rumqttc::{Connect, QoS};
+use serde_json::{Value, json};
+
+use crate::support::module::Module;
+use crate::support::mosquitto::Mosquitto;
+use crate::support::mqtt::{Message, Mqtt};
+use crate::support::{SOON, column, fits, items, within};
+
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases");
+
+/// Time after a step with `sends` in which a surplus command is sure to be noticed.
+const WATCH: Duration = Duration::from_secs(1);
+
+macro_rules! cases {
+    ($($name:ident)*) => {
+        const CASES: &[&str] = &[$(stringify!($name)),*];
+        $(
+            #[test]
+            fn $name() {
+                play(stringify!($name));
+            }
+        )*
+    };
+}
+
+cases! {
+    bug_large_message bug_late_command bug_many_descriptions bug_missing_field bug_nan bug_rename bug_retained_press
+    bug_sleeping_sensor discovery_device esphome_node shelly_relay tasmota_dimmer tasmota_plug zigbee_contact
+    zigbee_light zigbee_thermostat
+}
+
+#[test]
+fn every_file_has_a_test() {
+    let names = fs::read_dir(FOLDER).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let files: BTreeSet<String> = names.filter(|name| name != "README.md").collect();
+    assert_eq!(files, CASES.iter().map(|case| file_name(case)).collect());
+}
+
+#[test]
+fn unknown_steps_and_fields_are_refused() {
+    assert!(action(&json!({ "wait": 1 })).is_some());
+    assert!(action(&json!({ "sleep": 1 })).is_none());
+    assert!(action(&json!({ "wait": 1, "restart": true })).is_none());
+    assert!(action(&json!({ "publish": "a", "payload": "b", "retained": true })).is_none());
+    assert!(action(&json!({ "outcome": "c1" })).is_none());
+}
+
+fn file_name(case: &str) -> String {
+    format!("{}.json", case.replace('_', "-"))
+}
+
+type Action = fn(&mut Player, &Value);
+
+/// The required and the optional fields of each step.
+const STEPS: &[(&[&str], &[&str], Action)] = &[
+    (&["publish", "payload"], &["retain", "times", "pad_to", "sends"], Player::publish),
+    (&["command", "device", "point", "value", "status"], &["expires_in", "sends"], Player::command),
+    (&["rule", "when", "then"], &["sends"], Player::rule),
+    (&["restart"], &["sends"], Player::restart),
+    (&["wait"], &["sends"], Player::wait),
+    (&["away"], &[], Player::away),
+    (&["back", "receives"], &[], Player::back),
+    (&["expect", "device", "point"], &["at_once"], Player::expect),
+    (&["history", "device", "point"], &["at_once"], Player::history),
+    (&["outcome", "state"], &["at_once"], Player::outcome),
+    (&["asked", "payload"], &["at_once"], Player::asked),
+    (&["devices"], &["at_once"], Player::devices),
+    (&["skipped"], &["at_once"], Player::skipped),
+    (&["retained", "count"], &[], Player::retained),
+    (&["log_lines_max"], &[], Player::log_lines_max),
+];
+
+fn action(step: &Value) -> Option<Action> {
+    let fields = step.as_object()?;
+    let found = STEPS.iter().find(|(required, optional, _)| {
+        required.iter().all(|&name| fields.contains_key(name))
+            && fields.keys().all(|name| required.contains(&name.as_str()) || optional.contains(&name.as_str()))
+    });
+    found.map(|&(.., action)| action)
+}
+
+fn play(case: &str) {
+    let file = fs::read_to_string(format!("{FOLDER}/{}", file_name(case))).unwrap();
+    let case: Value = serde_json::from_str(&file).unwrap();
+    let fields: BTreeSet<&str> = case.as_object().unwrap().keys().map(String::as_str).collect();
+    assert_eq!(fields, ["about", "source", "steps"].into());
+    let mut player = Player::start();
+    for (index, step) in items(&case["steps"]).iter().enumerate() {
+        println!("step {}: {:.200}", index + 1, step.to_string());
+        action(step).expect("a known step with known fields")(&mut player, step);
+        if let Some(sends) = step.get("sends") {
+            player.sends(sends);
+        }
+    }
+    player.finish_watching();
+}
+
+/// A module, and one client that plays all devices and sees all messages.
+struct Player {
+    module: Module,
+    mosquitto: Option<Mosquitto>,
+    client: Mqtt,
+    /// Topics and payloads that came from the case, not from the module.
+    published: HashSet<(String, String)>,
+    /// Commands that the client should have seen since it connected.
+    expected: Vec<Value>,
+    watch_until: Instant,
+}
+
+impl Player {
+    fn start() -> Self {
+        let mosquitto = Mosquitto::from_environment();
+        let module = match &mosquitto {
+            Some(mosquitto) => Module::with(&["--broker", &format!("mqtt://{}", mosquitto.address)]),
+            None => Module::with(&[]),
+        };
+        let mut client = match &mosquitto {
+            Some(mosquitto) => Mqtt::connect(&mosquitto.address, Mqtt::anonymous()).unwrap(),
+            None => module.connect(),
+        };
+        client.subscribe("#", QoS::AtMostOnce);
+        let (published, expected) = Default::default();
+        let player = Self { module, mosquitto, client, published, expected, watch_until: Instant::now() };
+        player.await_connection();
+        player
+    }
+
+    fn await_connection(&self) {
+        within(SOON, "a connection", || self.module.api.get("/api/session"), |session| session["connected"] == true);
+    }
+
+    /// Connects a further client. One with an id asks the broker to keep its session.
+    fn connect(&self, id: Option<&str>) -> Mqtt {
+        let mut connect = if self.mosquitto.is_some() { Mqtt::anonymous() } else { self.module.login() };
+        if let Some(id) = id {
+            connect = Connect { client_id: id.replace('/', "-"), clean_session: false, ..connect };
+        }
+        Mqtt::connect(self.module.address("mqtt"), connect).unwrap()
+    }
+
+    fn publish(&mut self, step: &Value) {
+        let retain = flag(step, "retain");
+        let payload = step["payload"].as_str().map_or_else(|| step["payload"].to_string(), str::to_owned);
+        for n in 0..step.get("times").map_or(1, count) {
+            let fill = |text: &str| match step.get("times") {
+                Some(_) => text.replace("$N", &n.to_string()),
+                None => text.to_owned(),
+            };
+            let (topic, mut payload) = (fill(text(step, "publish")), fill(&payload));
+            payload += &" ".repeat(step.get("pad_to").map_or(0, count).saturating_sub(payload.len()));
+            assert!(self.client.offer(&topic, &payload, QoS::AtLeastOnce, retain), "the broker acknowledges");
+            self.published.insert((topic, payload));
+        }
+    }
+
+    fn command(&mut self, step: &Value) {
+        let api = &self.module.api;
+        let mut body = json!({ "device": step["device"], "point": step["point"], "value": step["value"] });
+        if let Some(seconds) = step.get("expires_in") {
+            body["expires_at"] = json!(api.now() + (seconds.as_f64().unwrap() * 1000.0) as i64);
+        }
+        let status = count(&step["status"]).try_into().unwrap();
+        api.expect(status, "PUT", &format!("/api/commands/{}", text(step, "command")), &body);
+    }
+
+    fn rule(&mut self, step: &Value) {
+        let rule = json!({ "when": step["when"], "then": step["then"] });
+        let (status, response) = self.module.api.send("PUT", &format!("/api/rules/{}", text(step, "rule")), &rule);
+        assert!(status == 200 || status == 201, "{status}: {response}");
+    }
+
+    fn restart(&mut self, step: &Value) {
+        assert!(flag(step, "restart"));
+        self.finish_watching();
+        let before = column(&self.module.api.get("/api/commands"), "id");
+        self.module.restart();
+        self.await_connection();
+        if self.mosquitto.is_none() {
+            self.client = self.connect(None);
+            self.client.subscribe("#", QoS::AtMostOnce);
+            self.expected.clear();
+        }
+        // A client of the embedded broker misses what the module publishes before it is back.
+        if let Some(sends) = step.get("sends") {
+            sleep(WATCH);
+            let after = self.module.api.get("/api/commands");
+            let new = items(&after).iter().filter(|command| !items(&before).contains(&command["id"]));
+            assert_eq!(new.count(), items(sends).len(), "new commands in {after}");
+        }
+    }
+
+    fn wait(&mut self, step: &Value) {
+        sleep(Duration::from_secs_f64(step["wait"].as_f64().unwrap()));
+    }
+
+    fn away(&mut self, step: &Value) {
+        let mut client = self.connect(Some(text(step, "away")));
+        client.subscribe(text(step, "away"), QoS::AtLeastOnce);
+        client.disconnect();
+    }
+
+    fn back(&mut self, step: &Value) {
+        let mut client = self.connect(Some(text(step, "back")));
+        client.subscribe(text(step, "back"), QoS::AtLeastOnce);
+        let messages = client.drain();
+        assert!(are(&messages, items(&step["receives"])), "received {messages:?}");
+    }
+
+    fn expect(&mut self, step: &Value) {
+        check(step, &step["expect"], || self.module.api.point(text(step, "device"), text(step, "point")));
+    }
+
+    fn history(&mut self, step: &Value) {
+        check(step, &step["history"], || self.module.api.history(text(step, "device"), text(step, "point")));
+    }
+
+    fn outcome(&mut self, step: &Value) {
+        check(step, &json!({ "state": step["state"] }), || self.module.api.command(text(step, "outcome")));
+    }
+
+    fn devices(&mut self, step: &Value) {
+        check(step, &step["devices"], || items(&self.module.api.devices()).len().into());
+    }
+
+    fn skipped(&mut self, step: &Value) {
+        let listed = |skipped: &Value| items(&column(skipped, "topic")).contains(&step["skipped"]);
+        within(patience(step), "a skipped topic", || self.module.api.get("/api/devices")["skipped"].take(), listed);
+    }
+
+    fn asked(&mut self, step: &Value) {
+        let asked = |all: &Vec<Message>| all.iter().any(|message| is(message, &step["asked"], &step["payload"]));
+        within(patience(step), "a request for state", || self.module_messages(), asked);
+    }
+
+    fn retained(&mut self, step: &Value) {
+        let mut client = self.connect(None);
+        client.subscribe(text(step, "retained"), QoS::AtMostOnce);
+        let expected = count(&step["count"]);
+        within(SOON, "all retained messages", || client.messages().len(), |&received| received >= expected);
+        assert_eq!(client.drain().len(), expected);
+    }
+
+    fn log_lines_max(&mut self, step: &Value) {
+        assert!(self.module.log().lines().count() <= count(&step["log_lines_max"]), "the log is too long");
+    }
+
+    /// Waits for the commands of a step. A surplus one fails a later check, since each compares all commands so far.
+    fn sends(&mut self, sends: &Value) {
+        self.watch_until = Instant::now() + WATCH;
+        self.expected.extend_from_slice(items(sends));
+        let what = format!("the commands {}", json!(self.expected));
+        let commands = within(SOON, &what, || self.commands(), |commands| commands.len() >= self.expected.len());
+        assert!(are(&commands, &self.expected), "expected {what}, got {commands:?}");
+    }
+
+    fn finish_watching(&mut self) {
+        sleep(self.watch_until.saturating_duration_since(Instant::now()));
+        self.client.drain();
+        let commands = self.commands();
+        assert!(are(&commands, &self.expected), "expected the commands {}, got {commands:?}", json!(self.expected));
+    }
+
+    fn module_messages(&self) -> Vec<Message> {
+        let mut messages = self.client.messages();
+        messages.retain(|Message { topic, payload }| {
+            !topic.starts_with("marker/") && !self.published.contains(&(topic.clone(), payload.clone()))
+        });
+        messages
+    }
+
+    fn commands(&self) -> Vec<Message> {
+        self.module_messages().into_iter().filter(|message| !asks_for_state(message)).collect()
+    }
+}
+
+fn asks_for_state(message: &Message) -> bool {
+    is(message, &json!("homeassistant/status"), &json!("online"))
+        || (message.topic.ends_with("/STATE") && message.payload.is_empty())
+        || is(message, &json!(message.topic), &json!({ "method": "Shelly.GetStatus" }))
+}
+
+fn is(message: &Message, topic: &Value, payload: &Value) -> bool {
+    *topic == message.topic
+        && match payload {
+            Value::String(text) => message.payload == *text,
+            _ => serde_json::from_str(&message.payload).is_ok_and(|sent| fits(&sent, payload)),
+        }
+}
+
+/// Whether the messages are the expected pairs of topic and payload, in order.
+fn are(messages: &[Message], expected: &[Value]) -> bool {
+    messages.len() == expected.len() && messages.iter().zip(expected).all(|(sent, pair)| is(sent, &pair[0], &pair[1]))
+}
+
+fn check(step: &Value, expected: &Value, observe: impl FnMut() -> Value) {
+    within(patience(step), &expected.to_string(), observe, |seen| fits(seen, expected));
+}
+
+fn patience(step: &Value) -> Duration {
+    if flag(step, "at_once") { Duration::ZERO } else { SOON }
+}
+
+fn flag(step: &Value, name: &str) -> bool {
+    step.get(name).is_some_and(|flag| flag.as_bool().expect("true or false"))
+}
+
+fn text<'a>(step: &'a Value, name: &str) -> &'a str {
+    step[name].as_str().expect("a text")
+}
+
+fn count(number: &Value) -> usize {
+    number.as_u64().expect("a whole number").try_into().unwrap()
+}

@@ -1,0 +1,68 @@
+//! The program, and the clients and servers around it.
+
+pub(crate) mod http;
+pub(crate) mod module;
+pub(crate) mod mosquitto;
+pub(crate) mod mqtt;
+pub(crate) mod process;
+
+use std::fmt::Debug;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+/// Time for anything that should happen at once.
+pub(crate) const SOON: Duration = Duration::from_secs(30);
+
+/// Observes until the result is accepted, and returns it. Panics with the last result after `patience`.
+#[track_caller]
+pub(crate) fn within<T: Debug>(
+    patience: Duration,
+    what: &str,
+    mut observe: impl FnMut() -> T,
+    accept: impl Fn(&T) -> bool,
+) -> T {
+    let start = Instant::now();
+    loop {
+        let seen = observe();
+        if accept(&seen) {
+            return seen;
+        }
+        assert!(start.elapsed() < patience, "expected {what}, got {:.3000}", format!("{seen:?}"));
+        sleep((start.elapsed() / 4).clamp(Duration::from_millis(5), Duration::from_millis(200)));
+    }
+}
+
+/// Observes until the result is accepted, and returns it.
+#[track_caller]
+pub(crate) fn until<T: Debug>(what: &str, observe: impl FnMut() -> T, accept: impl Fn(&T) -> bool) -> T {
+    within(SOON, what, observe, accept)
+}
+
+/// Whether a value is the expected one. Objects may have further fields, and numbers are compared as numbers.
+pub(crate) fn fits(value: &Value, expected: &Value) -> bool {
+    match (value, expected) {
+        (Value::Object(fields), Value::Object(expected)) => {
+            expected.iter().all(|(name, expected)| fields.get(name).is_some_and(|field| fits(field, expected)))
+        }
+        (Value::Array(items), Value::Array(expected)) => {
+            items.len() == expected.len() && items.iter().zip(expected).all(|(item, expected)| fits(item, expected))
+        }
+        (Value::Number(number), Value::Number(expected)) => number.as_f64() == expected.as_f64(),
+        _ => value == expected,
+    }
+}
+
+/// Returns the items of an array.
+#[track_caller]
+pub(crate) fn items(list: &Value) -> &[Value] {
+    let Some(items) = list.as_array() else { panic!("expected an array, got {list}") };
+    items
+}
+
+/// Returns one field of each object in an array, or one element of each array in it.
+#[track_caller]
+pub(crate) fn column(list: &Value, index: impl serde_json::value::Index) -> Value {
+    items(list).iter().map(|item| item[&index].clone()).collect()
+}

@@ -1,0 +1,153 @@
+//! A blocking MQTT client that never reconnects or repeats, so that a test knows what was acknowledged.
+
+use std::io::{self, BufReader, Read, Write as _};
+use std::net::{Shutdown, TcpStream};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::mpsc::{self, Receiver};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
+use rumqttc::{Connect, ConnectReturnCode, Packet, PubRel, Publish, QoS, Subscribe, SubscribeReasonCode};
+
+use super::{SOON, until};
+
+/// A message from a subscription.
+#[derive(Debug, Clone)]
+pub(crate) struct Message {
+    pub(crate) topic: String,
+    pub(crate) payload: String,
+}
+
+/// A connection. Dropping it cuts the connection without DISCONNECT, as a power cut does.
+pub(crate) struct Mqtt {
+    socket: TcpStream,
+    replies: Receiver<Packet>,
+    messages: Arc<Mutex<Vec<Message>>>,
+    last_id: u16,
+}
+
+impl Mqtt {
+    /// Returns a request to connect with a new client id and no login.
+    pub(crate) fn anonymous() -> Connect {
+        static CLIENTS: AtomicU32 = AtomicU32::new(0);
+        Connect { keep_alive: 600, ..Connect::new(format!("test-{}", CLIENTS.fetch_add(1, Ordering::Relaxed))) }
+    }
+
+    /// Connects, or returns the code with which the broker refused.
+    pub(crate) fn connect(address: &str, connect: Connect) -> Result<Self, ConnectReturnCode> {
+        let socket = TcpStream::connect(address).unwrap();
+        socket.set_nodelay(true).unwrap();
+        socket.set_write_timeout(Some(SOON)).unwrap();
+        let (sender, replies) = mpsc::channel();
+        let messages = Arc::new(Mutex::new(Vec::new()));
+        let (mut reader, received) = (BufReader::new(socket.try_clone().unwrap()), Arc::clone(&messages));
+        thread::spawn(move || {
+            while let Ok(packet) = read_packet(&mut reader) {
+                if let Packet::Publish(Publish { topic, payload, .. }) = packet {
+                    let payload = String::from_utf8_lossy(&payload).into_owned();
+                    received.lock().unwrap().push(Message { topic, payload });
+                } else if sender.send(packet).is_err() {
+                    break;
+                }
+            }
+        });
+        let mut client = Self { socket, replies, messages, last_id: 0 };
+        match client.request(&Packet::Connect(connect)) {
+            Some(Packet::ConnAck(ack)) if ack.code == ConnectReturnCode::Success => Ok(client),
+            Some(Packet::ConnAck(ack)) => Err(ack.code),
+            other => panic!("expected CONNACK, got {other:?}"),
+        }
+    }
+
+    fn write(&mut self, packet: &Packet) -> io::Result<()> {
+        let mut bytes = Default::default();
+        packet.write(&mut bytes, usize::MAX).unwrap();
+        self.socket.write_all(&bytes)
+    }
+
+    /// Returns the reply to a packet, or nothing if the connection ends first.
+    fn request(&mut self, packet: &Packet) -> Option<Packet> {
+        self.write(packet).ok()?;
+        match self.replies.recv_timeout(SOON) {
+            Err(mpsc::RecvTimeoutError::Timeout) => panic!("the broker does not reply"),
+            reply => reply.ok(),
+        }
+    }
+
+    fn next_id(&mut self) -> u16 {
+        self.last_id = self.last_id % u16::MAX + 1;
+        self.last_id
+    }
+
+    /// Publishes, and returns whether the broker took the message over: by PUBACK or PUBREC, or with QoS 0 unasked.
+    pub(crate) fn offer(&mut self, topic: &str, payload: &str, qos: QoS, retain: bool) -> bool {
+        let pkid = self.next_id();
+        let publish = Packet::Publish(Publish { pkid, retain, ..Publish::new(topic, qos, payload) });
+        if qos == QoS::AtMostOnce {
+            return self.write(&publish).is_ok();
+        }
+        match (qos, self.request(&publish)) {
+            (QoS::AtLeastOnce, Some(Packet::PubAck(ack))) => assert_eq!(ack.pkid, pkid),
+            (QoS::ExactlyOnce, Some(Packet::PubRec(ack))) => {
+                assert_eq!(ack.pkid, pkid);
+                let reply = self.request(&Packet::PubRel(PubRel::new(pkid)));
+                assert!(matches!(reply, None | Some(Packet::PubComp(_))), "expected PUBCOMP, got {reply:?}");
+            }
+            (_, None) => return false,
+            (_, Some(other)) => panic!("expected an acknowledgement, got {other:?}"),
+        }
+        true
+    }
+
+    #[track_caller]
+    pub(crate) fn subscribe(&mut self, filter: &str, qos: QoS) {
+        let pkid = self.next_id();
+        match self.request(&Packet::Subscribe(Subscribe { pkid, ..Subscribe::new(filter, qos) })) {
+            Some(Packet::SubAck(ack)) => assert_eq!(ack.return_codes, [SubscribeReasonCode::Success(qos)]),
+            other => panic!("expected SUBACK, got {other:?}"),
+        }
+    }
+
+    /// Returns all messages so far.
+    pub(crate) fn messages(&self) -> Vec<Message> {
+        self.messages.lock().unwrap().clone()
+    }
+
+    /// Returns all messages that the broker has for this client by now: it sends itself a marker, and waits for that.
+    #[track_caller]
+    pub(crate) fn drain(&mut self) -> Vec<Message> {
+        let marker = format!("marker/{}", Self::anonymous().client_id);
+        self.subscribe(&marker, QoS::AtMostOnce);
+        assert!(self.offer(&marker, "", QoS::AtLeastOnce, false));
+        let mut messages = until("the marker", || self.messages(), |all| all.iter().any(|one| one.topic == marker));
+        messages.retain(|message| !message.topic.starts_with("marker/"));
+        messages
+    }
+
+    /// Leaves in order, and waits until the broker has closed the connection.
+    pub(crate) fn disconnect(mut self) {
+        self.write(&Packet::Disconnect).unwrap();
+        let _ = self.socket.shutdown(Shutdown::Write);
+        assert_eq!(self.replies.recv_timeout(SOON), Err(mpsc::RecvTimeoutError::Disconnected));
+    }
+}
+
+impl Drop for Mqtt {
+    fn drop(&mut self) {
+        let _ = self.socket.shutdown(Shutdown::Both);
+    }
+}
+
+fn read_packet(reader: &mut impl Read) -> io::Result<Packet> {
+    let mut frame = Vec::new();
+    let mut missing = 2;
+    loop {
+        let known = frame.len();
+        frame.resize(known + missing, 0);
+        reader.read_exact(&mut frame[known..])?;
+        match Packet::read(&mut frame.as_slice().into(), usize::MAX) {
+            Err(rumqttc::Error::InsufficientBytes(more)) => missing = more,
+            packet => return Ok(packet.expect("the broker sends valid packets")),
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Processes that end with their test.
+
+use std::fs;
+use std::process::{Child, Command, ExitStatus, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::NamedTempFile;
+
+use super::until;
+
+/// Returns a command for the program, without the settings that the environment may have for it.
+pub(crate) fn program() -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hearsay-home"));
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("HEARSAY_")) {
+        command.env_remove(name);
+    }
+    command
+}
+
+/// A running program. Its output goes to files, so that it never waits for a reader.
+pub(crate) struct Process {
+    child: Child,
+    stdout: NamedTempFile,
+    stderr: NamedTempFile,
+}
+
+impl Process {
+    pub(crate) fn start(command: &mut Command) -> Self {
+        let stdout = NamedTempFile::new().unwrap();
+        command.stdout(stdout.reopen().unwrap());
+        Self::spawn(command, stdout)
+    }
+
+    fn spawn(command: &mut Command, stdout: NamedTempFile) -> Self {
+        let stderr = NamedTempFile::new().unwrap();
+        let child = command.stdin(Stdio::null()).stderr(stderr.reopen().unwrap()).spawn();
+        Self { child: child.unwrap_or_else(|error| panic!("{command:?}: {error}")), stdout, stderr }
+    }
+
+    pub(crate) fn stdout(&self) -> String {
+        fs::read_to_string(&self.stdout).unwrap()
+    }
+
+    pub(crate) fn stderr(&self) -> String {
+        String::from_utf8_lossy(&fs::read(&self.stderr).unwrap()).into_owned()
+    }
+
+    pub(crate) fn has_ended(&mut self) -> bool {
+        self.child.try_wait().unwrap().is_some()
+    }
+
+    #[track_caller]
+    pub(crate) fn wait(&mut self) -> ExitStatus {
+        until("the program to end", || self.child.try_wait().unwrap(), Option::is_some).unwrap()
+    }
+
+    /// Sends a signal and waits for the end.
+    #[track_caller]
+    pub(crate) fn end(&mut self, signal: Signal) -> ExitStatus {
+        assert!(!self.has_ended(), "the program ended by itself");
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+        self.wait()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        if std::thread::panicking() {
+            eprintln!("log of process {}:\n{:.8000}", self.child.id(), self.stderr());
+        }
+    }
+}
