@@ -1,17 +1,21 @@
 // Recent commands, and the descriptions that the module does not use.
 import { watch } from './vendor/vue.js'
-import { session, useTask } from './api.js'
+import { sentence, session, useTask } from './api.js'
 import { recent, refreshRecent } from './commands.js'
 import { findPoint, link, refreshSkipped, skipped } from './house.js'
-import { exactMoment, stateWords, valueText } from './texts.js'
+import { exactMoment, valueText } from './texts.js'
 import { More, PointName, Problem, usePaging } from './widgets.js'
 
 const ENTRIES_PER_PAGE = 20
+const STATES = {
+  sent: 'Waiting for the device', confirmed: 'Confirmed', unconfirmed: 'Not confirmed', expired: 'Expired',
+  refused: 'Refused',
+}
 
 const Command = {
   components: { PointName },
   props: { command: Object },
-  setup: () => ({ exactMoment, findPoint, stateWords, valueText }),
+  setup: () => ({ exactMoment, findPoint, sentence, STATES, valueText }),
   template: `
     <li>
       <p>
@@ -19,10 +23,10 @@ const Command = {
         to <b><bdi>{{ valueText(findPoint(command.device, command.point), command.value) }}</bdi></b>
       </p>
       <p class="quiet">
-        <span :class="['tag', command.state]">{{ stateWords[command.state] ?? command.state }}</span>
+        <span :class="['tag', command.state]">{{ STATES[command.state] ?? command.state }}</span>
         {{ exactMoment(command.at) }}, by {{ command.by.replace(/^rule:/, 'the rule ') }}
       </p>
-      <p v-if="command.reason" class="quiet">{{ command.reason }}</p>
+      <p v-if="command.reason" class="quiet">{{ sentence(command.reason) }}</p>
     </li>`,
 }
 
@@ -34,10 +38,10 @@ export const Activity = {
     load()
     watch(() => link.state === 'live', isLive => isLive && load())
     const [commands, topics] = [recent, skipped].map(list => usePaging(list, ENTRIES_PER_PAGE))
-    return { session, failure, isBusy, commands, topics }
+    return { session, failure, isBusy, commands, topics, sentence }
   },
   template: `
-    <h1>Activity</h1>
+    <div class="heading"><h1>Activity</h1></div>
     <problem :text="failure" />
     <div class="columns">
       <section class="card">
@@ -55,7 +59,7 @@ export const Activity = {
         <ul class="records">
           <li v-for="{ topic, reason } in topics.shown.value">
             <p><code><bdi>{{ topic }}</bdi></code></p>
-            <p class="quiet">{{ reason }}</p>
+            <p class="quiet">{{ sentence(reason) }}</p>
           </li>
         </ul>
         <more :hidden="topics.hidden.value" @click="topics.showMore" />

@@ -51,6 +51,9 @@ export const moduleTime = () => Math.floor(clockOffset + performance.now())
 export const now = ref(0)
 setInterval(() => { now.value = moduleTime() }, 1000)
 
+// The module's reasons begin in lower case and have no full stop.
+export const sentence = text => text.replace(/^./, first => first.toUpperCase()).replace(/[^.]$/, '$&.')
+
 export const sleep = milliseconds => new Promise(resolve => setTimeout(resolve, milliseconds))
 
 // Returns the response. An error has a `status` if the module responded; 401 also signs out.
@@ -60,7 +63,7 @@ export async function open(method, path, { body, accept, signal }) {
     return await call(method, `api/${path}`, body, accept, { signal, 'Content-Type': 'application/json' })
   } catch (error) {
     if (error.status === 401 && key === session.key) signOut(error.message)
-    error.message ||= `The request failed with status ${error.status}.`
+    error.message = sentence(error.message || `the request failed with status ${error.status}`)
     throw error
   }
 }

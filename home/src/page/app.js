@@ -61,7 +61,7 @@ const place = computed(() => {
 
 const trouble = computed(() => {
   if (link.state === 'lost') {
-    const cause = link.problem ? `No live updates: ${link.problem.replace(/\.$/, '')}.` : 'No connection to the module.'
+    const cause = link.problem ? `No live updates. ${link.problem}` : 'No connection to the module.'
     return `${cause} ${link.isLoaded ? 'Values may be out of date. ' : ''}Trying again…`
   }
   if (!session.connected) return 'The module has lost its MQTT broker. Values may be out of date, and commands fail.'

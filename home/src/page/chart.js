@@ -1,6 +1,7 @@
 // Draws a series with uPlot. Its legend is off: texts from devices reach only Vue's text nodes.
 import { computed, onMounted, onUnmounted, ref, watch } from './vendor/vue.js'
-import { DAY, boolWords, clock, day, exactMoment, moment, numberText, valueText } from './texts.js'
+import { isFresh } from './point.js'
+import { DAY, HOUR, boolWords, clock, day, exactMoment, moment, numberText, valueText } from './texts.js'
 
 const HEIGHT = 200
 const FONT = '12px system-ui, sans-serif'
@@ -12,7 +13,7 @@ const colour = name => () => getComputedStyle(document.documentElement).getPrope
 function drawnRows({ rows, from, to, before, step }, point) {
   const all = before === null ? [...rows] : [[from, before, before, before], ...rows]
   const [time, ...values] = all.at(-1)
-  const end = point.available && point.value !== null ? to : Math.min(to, Math.max(point.at ?? 0, time + step))
+  const end = isFresh(point, to) ? to : Math.min(to, Math.max(point.at ?? 0, time + step))
   return end > time ? [...all, [end, ...values]] : all
 }
 
@@ -63,6 +64,8 @@ function summarize({ rows, before, step, startsLate }, point) {
   else if (point.type !== 'bool') sentences.push(`Lowest ${text(min)}, highest ${text(max)}.`)
   if (startsLate) sentences.push(`The readings begin ${moment(rows[0][0])}.`)
   if (step && rows.some(([, low, , high]) => low !== high)) sentences.push('Line: mean. Band: lowest to highest.')
+  const hasPause = rows.some(([time], index) => index && time - rows[index - 1][0] > step + HOUR)
+  if (hasPause && min !== max) sentences.push('Where readings pause, the line keeps the last value.')
   return sentences.join(' ')
 }
 

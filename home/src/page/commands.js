@@ -1,6 +1,6 @@
 // Sends commands, and follows them to their result.
 import { reactive, shallowReactive, shallowRef } from './vendor/vue.js'
-import { moduleTime, request, sleep } from './api.js'
+import { moduleTime, request, sentence, sleep } from './api.js'
 
 const LIFETIME = 10_000
 // Time after the expiry for the result to arrive.
@@ -40,7 +40,7 @@ function remember(commands) {
 function settle({ id, device, point, state, reason = '' }) {
   const attempt = attempts.get(pointKey(device, point))
   if (attempt?.id !== id || !(isPending(attempt) || (attempt.state === 'unknown' && state !== 'sent'))) return
-  Object.assign(attempt, { state, reason })
+  Object.assign(attempt, { state, reason: sentence(reason) })
   if (!isPending(attempt) && !isFailure(attempt)) setTimeout(() => dismiss(attempt), CONFIRMATION_SHOWN)
 }
 
@@ -50,9 +50,17 @@ export function takeCommand(command) {
 }
 
 export async function refreshRecent() {
-  const commands = await request('GET', 'commands')
-  remember(commands)
-  commands.forEach(settle)
+  remember(await request('GET', 'commands'))
+}
+
+// Asks for the results that were lost with the connection. These commands have expired, so 404 is final.
+export function resolveUnknown() {
+  for (const attempt of attempts.values()) {
+    if (attempt.state !== 'unknown') continue
+    request('GET', `commands/${attempt.id}`).then(takeCommand, error => {
+      if (error.status === 404 && attempt.state === 'unknown') attempt.reason = 'It never reached the module.'
+    })
+  }
 }
 
 // Repeats the request until the module has it, then polls in case the stream is down. The id makes repeats harmless.
@@ -60,7 +68,6 @@ export async function deliver(attempt) {
   const { id, device, point, value } = attempt
   const body = { device, point, value, expires_at: moduleTime() + LIFETIME }
   const isOpen = () => isCurrent(attempt) && isPending(attempt)
-  let problem = ''
   Object.assign(attempt, { state: 'sending', reason: '' })
   while (isOpen() && moduleTime() < body.expires_at + GRACE) {
     const isNew = attempt.state === 'sending'
@@ -68,15 +75,13 @@ export async function deliver(attempt) {
       const command = await request(isNew ? 'PUT' : 'GET', `commands/${id}`, isNew ? body : undefined, REQUEST_TIMEOUT)
       if (isCurrent(attempt)) takeCommand(command)
     } catch (error) {
-      problem = error.message
       // 502 and 504 come from a proxy, which may have passed the request on.
       const isRejected = error.status && ![502, 504].includes(error.status) && attempt.state === 'sending'
-      if (isRejected) Object.assign(attempt, { state: 'rejected', reason: problem })
+      if (isRejected) Object.assign(attempt, { state: 'rejected', reason: error.message })
     }
     await sleep(isOpen() ? POLL_INTERVAL : 0)
   }
-  if (!isOpen()) return
-  Object.assign(attempt, { state: 'unknown', reason: `${problem} The device may or may not have acted.`.trim() })
+  if (isOpen()) Object.assign(attempt, { state: 'unknown', reason: 'The device may or may not have acted.' })
 }
 
 // `crypto.randomUUID` is missing on origins without TLS.

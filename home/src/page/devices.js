@@ -9,9 +9,11 @@ import { More, usePaging } from './widgets.js'
 const CARDS_PER_PAGE = 48
 const POINTS_PER_CARD = 4
 
-// Controls come before measurements.
+// Controls come first, and what a device reports about itself comes last.
+const DIAGNOSTIC = /battery|devicepower|linkquality|rssi|signal|uptime/i
+const rank = point => point.writable ? 0 : DIAGNOSTIC.test(point.id) ? 2 : 1
 export const orderedPoints = device =>
-  [...device.points.values()].sort((a, b) => b.writable - a.writable || compare(a.id, b.id))
+  [...device.points.values()].sort((a, b) => rank(a) - rank(b) || compare(a.id, b.id))
 
 const Card = {
   components: { Point },

@@ -2,7 +2,7 @@
 import { reactive, ref, shallowReactive, shallowRef, watch } from './vendor/vue.js'
 import { split } from './parts.js'
 import { open, refreshSession, request, session, sleep } from './api.js'
-import { clearCommands, takeCommand } from './commands.js'
+import { clearCommands, resolveUnknown, takeCommand } from './commands.js'
 
 // The module sends a comment every 15 s.
 const SILENCE_MAX = 35_000
@@ -55,6 +55,7 @@ async function reconcile(streamed, signal) {
   for (const device of list.devices) if (!streamed.has(device.id)) takeDevice(device)
   skipped.value = list.skipped
   Object.assign(link, { state: 'live', problem: '', isLoaded: true })
+  resolveUnknown()
 }
 
 function takeMessage(message, streamed) {

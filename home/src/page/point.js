@@ -3,12 +3,16 @@ import { computed, onUnmounted, reactive, ref, useId, watch } from './vendor/vue
 import { now, session } from './api.js'
 import { attempts, deliver, dismiss, isFailure, isPending, pointKey, send } from './commands.js'
 import { findPoint, link } from './house.js'
-import { DAY, HOUR, MINUTE, ago, boolWords, stateWords, valueText } from './texts.js'
+import { DAY, HOUR, MINUTE, ago, boolWords, valueText } from './texts.js'
 
 const AGE_SHOWN = 15 * MINUTE
 const SLIDER_STEPS_MAX = 1000
 // Arrow keys change a slider or a select step by step. Only the last step is sent.
 const INPUT_PAUSE = 300
+const FAILURES = {
+  unconfirmed: 'was not confirmed', expired: 'expired', refused: 'was refused', rejected: 'failed',
+  unknown: 'got no response',
+}
 
 // The keys of the points that the current view shows.
 export const shownPoints = reactive(new Map())
@@ -17,10 +21,11 @@ export const shownPoints = reactive(new Map())
 const ageMax = point => point.type === 'number' && !point.writable ? HOUR : DAY
 const hasState = point => point.type !== 'event' && point.type !== 'action'
 
-export function isStale(point) {
-  if (link.state !== 'live' || !session.connected || !point.available) return true
-  return hasState(point) && (point.value === null || point.at === null || now.value - point.at > ageMax(point))
-}
+// Whether the point had a recent value at a time, as far as the module knows.
+export const isFresh = (point, time) => point.available &&
+  (!hasState(point) || (point.value !== null && point.at !== null && time - point.at <= ageMax(point)))
+
+const isStale = point => link.state !== 'live' || !session.connected || !isFresh(point, now.value)
 
 function ageNote(point) {
   const isKnown = hasState(point) && point.value !== null
@@ -46,18 +51,18 @@ export const Outcome = {
     const wanted = computed(() => valueText(findPoint(props.attempt.device, props.attempt.point), props.attempt.value))
     const tone = computed(() => isFailure(props.attempt) ? 'failed' : isPending(props.attempt) ? 'pending' : 'done')
     const isSentOnly = computed(() => tone.value === 'done' && props.attempt.state !== 'confirmed')
-    return { wanted, tone, isSentOnly, stateWords, deliver, dismiss }
+    return { wanted, tone, isSentOnly, FAILURES, deliver, dismiss }
   },
   template: `
     <div v-if="tone === 'failed'" class="outcome failed" role="alert">
-      <p><slot /> <b>{{ stateWords[attempt.state] }}: <bdi>{{ wanted }}</bdi>.</b> {{ attempt.reason }}</p>
+      <p><slot /> <b>“<bdi>{{ wanted }}</bdi>” {{ FAILURES[attempt.state] }}.</b> {{ attempt.reason }}</p>
       <div class="buttons">
         <button v-if="attempt.state === 'unknown'" class="second" @click="deliver(attempt)">Try again</button>
         <button class="second" @click="dismiss(attempt)">Dismiss</button>
       </div>
     </div>
     <span v-else :class="['outcome', isSentOnly ? 'quiet' : tone]">
-      <template v-if="isSentOnly">Sent <bdi>{{ wanted }}</bdi>; no confirmation</template>
+      <template v-if="isSentOnly">Sent “<bdi>{{ wanted }}</bdi>”; the device does not confirm</template>
       <template v-else-if="tone === 'done'">Confirmed: <bdi>{{ wanted }}</bdi></template>
       <template v-else>Requested <bdi>{{ wanted }}</bdi>…</template>
     </span>`,
@@ -127,14 +132,14 @@ export const Point = {
           <option v-if="!point.options.includes(point.value)" :value="point.value ?? ''" disabled>{{ text }}</option>
           <option v-for="option in point.options" :value="option">{{ option }}</option>
         </select>
-        <div v-else-if="control === 'actions'" class="buttons" role="group" :aria-label="label">
-          <button v-for="option in point.options" class="second action" @click="set(option)">{{ option }}</button>
-        </div>
-        <bdi v-else class="value">{{ text }}</bdi>
+        <bdi v-else-if="control !== 'actions'" class="value">{{ text }}</bdi>
         <button v-if="control === 'switch'" class="switch" role="switch" :aria-checked="point.value" :aria-label="label"
           :aria-busy="pending" @click="set(!point.value)"></button>
       </div>
-      <div v-if="control === 'both'" class="buttons" role="group" :aria-label="label">
+      <div v-if="control === 'actions'" class="buttons" role="group" :aria-label="label">
+        <button v-for="option in point.options" class="second action" @click="set(option)">{{ option }}</button>
+      </div>
+      <div v-else-if="control === 'both'" class="buttons" role="group" :aria-label="label">
         <button v-for="(word, index) in boolWords(point)" class="second" @click="set(index === 1)">{{ word }}</button>
       </div>
       <input v-else-if="control === 'slider'" type="range" :min="point.min" :max="point.max" :step="point.step || 1"

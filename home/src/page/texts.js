@@ -35,11 +35,6 @@ export function valueText(point, value) {
   return value === '' ? '(empty)' : value
 }
 
-export const stateWords = {
-  sending: 'Sending', sent: 'Waiting for the device', confirmed: 'Confirmed', unconfirmed: 'Not confirmed',
-  expired: 'Expired', refused: 'Refused', rejected: 'Failed', unknown: 'No response',
-}
-
 // Returns a test of whether a text in lower case has all words of a search.
 export function matcher(search) {
   const words = search.toLowerCase().split(/\s+/)
