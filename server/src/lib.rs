@@ -14,12 +14,10 @@
 
 mod address;
 mod api;
-mod certificate;
 mod driver;
 mod feed;
 mod files;
 mod follower;
-mod identity;
 // Each of them uses only some of what they share.
 #[cfg_attr(not(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis")), allow(unused))]
 #[cfg_attr(not(feature = "kafka"), allow(unreachable_pub))]
@@ -35,26 +33,24 @@ mod store;
 mod transfers;
 
 use std::collections::HashMap;
-use std::fs::{self, File, OpenOptions};
-use std::io::{Read as _, Seek as _, Write as _};
+use std::fs::File;
 use std::net::SocketAddr;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use gossip_node::Agent;
-use rustix::fs::{FlockOperation, flock};
-use tokio::net::TcpListener;
+use server_base::certificate::Certificate;
+use server_base::folder::{lock, write_secret};
+use server_base::identity::Identity;
+use server_base::listener::{self, bind};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use address::Advertised;
-use api::{App, listener};
-use certificate::Certificate;
+use api::App;
 use driver::{Driver, Message, Shared};
-use identity::Identity;
 use integrations::Sources;
 #[cfg(feature = "kafka")]
 pub use integrations::kafka;
@@ -71,6 +67,12 @@ const FIRST_PASSWORD: &str = "first-password";
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Error(String);
+
+impl From<server_base::Error> for Error {
+    fn from(error: server_base::Error) -> Self {
+        Self(error.to_string())
+    }
+}
 
 /// Places that a server uses.
 #[derive(Debug, Clone)]
@@ -117,7 +119,7 @@ pub struct Options {
 /// # Errors
 /// A file cannot be read, they do not belong together, or the certificate is not valid now.
 pub fn check_certificate(certificate: &Path, key: &Path) -> Result<String, Error> {
-    Certificate::open_valid(certificate, key).map(|certificate| certificate.fingerprint())
+    Ok(Certificate::open_valid(certificate, key)?.fingerprint())
 }
 
 /// A running server.
@@ -155,10 +157,9 @@ impl Server {
         let sources = Sources::new(&options)?;
         #[cfg(feature = "advice")]
         let adviser = options.llm.as_ref().map(integrations::advice::Adviser::new).transpose()?;
-        let folder = fs::DirBuilder::new().recursive(true).mode(0o700).create(&data);
-        folder.map_err(|error| Error(format!("cannot make the folder {}: {error}", data.display())))?;
         let lock = lock(&data)?;
-        let identity = Identity::open(&data.join("identity.pem"), advertised.as_ref().map(|it| it.host.as_str()))?;
+        let host = advertised.as_ref().map(|it| it.host.as_str());
+        let identity = Identity::open(&data.join("identity.pem"), host, "enrol all hosts again")?;
         let tls = Certificate::choose(http, files.as_ref(), options.plain_http, &identity.certificate)?;
         let (fingerprint, tls) = (tls.as_ref().map(Certificate::fingerprint), tls.map(watch::Sender::new));
         let place = Place::new(database, &data)?;
@@ -268,28 +269,6 @@ fn start_threads(driver: Driver, lock: File, save: impl FnOnce() + Send + 'stati
     thread::Builder::new().name("driver".to_owned()).spawn(work).map_err(no_thread)
 }
 
-/// Takes the data folder for this process.
-fn lock(data: &Path) -> Result<File, Error> {
-    let path = data.join("lock");
-    let wrong = |error: std::io::Error| Error(format!("cannot use {}: {error}", path.display()));
-    let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path).map_err(wrong)?;
-    if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
-        let mut owner = String::new();
-        let _ = file.read_to_string(&mut owner);
-        let (data, owner) = (data.display(), owner.trim());
-        return Err(Error(format!(
-            "another server uses {data}, with process number {owner}: stop it, or name another folder with --data"
-        )));
-    }
-    let mut write = || {
-        file.set_len(0)?;
-        file.rewind()?;
-        writeln!(file, "{}", std::process::id())
-    };
-    write().map_err(wrong)?;
-    Ok(file)
-}
-
 /// Opens the database for the driver, with what the engine needs, and for readers. It waits, so a task must not call it.
 fn open(data: &Path, place: &Place) -> Result<(Store, Loaded, Store), Error> {
     // All of these are written after the tables.
@@ -307,18 +286,8 @@ fn add_first_account(data: &Path, store: &mut Store) -> Result<(), Error> {
     let failed = |error| Error(format!("cannot make the first account: {error}"));
     if !store.has_accounts().map_err(failed)? {
         let password = secret::text(&secret::draw()?);
-        identity::write_secret(&data.join(FIRST_PASSWORD), &format!("{password}\n"))?;
+        write_secret(&data.join(FIRST_PASSWORD), &format!("{password}\n"))?;
         store.add_admin("admin", &secret::hash_password(&password)?, driver::wall()).map_err(failed)?;
     }
     Ok(())
-}
-
-async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
-    let bind = async {
-        let listener = TcpListener::bind(address).await?;
-        let address = listener.local_addr()?;
-        Ok((listener, address))
-    };
-    let wrong = |error: std::io::Error| Error(format!("cannot listen at {address}: {error}. Name another address"));
-    bind.await.map_err(wrong)
 }

@@ -7,13 +7,14 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use gossip_node::{Agent, Config, State};
+use server_base::folder;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::warn;
 
 use crate::address::{Advertised, reachable};
 use crate::driver::{Message, Shared};
-use crate::{Error, identity, secret};
+use crate::{Error, secret};
 
 /// Time between two looks at the members.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -21,9 +22,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Returns the file with the keys of the server's own network. It is made if it is missing.
 pub(crate) fn own_keyring(data: &Path) -> Result<PathBuf, Error> {
     let keyring = data.join("keyring");
-    if identity::is_missing(&keyring) {
+    if folder::is_missing(&keyring) {
         let key = secret::hash(&secret::text(&secret::draw()?));
-        identity::write_secret(&keyring, &format!("1 {key}\n"))?;
+        folder::write_secret(&keyring, &format!("1 {key}\n"))?;
     }
     Ok(keyring)
 }

@@ -11,7 +11,6 @@ mod fetched;
 mod hosts;
 mod job_view;
 pub(crate) mod jobs;
-pub(crate) mod listener;
 mod login;
 mod openapi;
 mod output;
@@ -114,7 +113,7 @@ pub(crate) fn router(app: Arc<App>) -> Router {
         .method_not_allowed_fallback(async || {
             Problem::new(405, "no such method", "the header Allow has those of this route")
         })
-        .layer(middleware::from_fn(listener::read_body))
+        .layer(middleware::from_fn(read_body))
         .with_state(app)
 }
 
@@ -161,6 +160,15 @@ pub(crate) fn problem(refusal: Refusal) -> Problem {
 
 fn limit(wanted: Option<u64>) -> u64 {
     wanted.unwrap_or(LIST).min(LIST_MAX)
+}
+
+/// Reads the whole body of every request but an upload.
+async fn read_body(request: axum::extract::Request, next: middleware::Next) -> axum::response::Response {
+    if request.method() == axum::http::Method::PUT && request.uri().path().starts_with("/api/artifacts/") {
+        // An artifact is streamed, after its token has been checked.
+        return next.run(request).await;
+    }
+    server_base::listener::read_body(request, next).await
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::address::Address;
-use crate::certificate::provider;
+use server_base::certificate::provider;
 
 /// Time for the name server, TCP and TLS together.
 const CONNECT_MAX: Duration = Duration::from_secs(10);

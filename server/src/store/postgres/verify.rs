@@ -20,7 +20,7 @@ use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_cert::{Certificate, Version};
 
-use crate::certificate::provider;
+use server_base::certificate::provider;
 
 /// Judges the certificate of a database.
 #[derive(Debug)]

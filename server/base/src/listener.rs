@@ -1,12 +1,12 @@
 //! Connections of the API: a bounded number, of which idle ones end.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
-use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use gossip_node::http::Problem;
@@ -20,6 +20,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::Error;
 use crate::certificate::Certificate;
 
 /// Most connections at a time. Further ones wait.
@@ -37,9 +38,30 @@ const STUCK_MAX: Duration = Duration::from_secs(600);
 /// Longest body of a request, bytes.
 const BODY_MAX: usize = 1 << 20;
 
+/// Listens at an address. Returns the address with the port that the system chose.
+pub async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
+    let bind = async {
+        let listener = TcpListener::bind(address).await?;
+        let address = listener.local_addr()?;
+        Ok((listener, address))
+    };
+    let wrong = |error: std::io::Error| Error(format!("cannot listen at {address}: {error}. Name another address"));
+    bind.await.map_err(wrong)
+}
+
 /// Serves the API, encrypted with the certificate that is current when a connection begins. All connections end with
 /// this task.
-pub(crate) async fn serve(listener: TcpListener, tls: Option<watch::Receiver<Certificate>>, router: Router) {
+pub async fn serve(listener: TcpListener, tls: Option<watch::Receiver<Certificate>>, router: Router) {
+    serve_with_fallback(listener, tls, router, None).await;
+}
+
+/// Like [`serve`], but `plain` responds to callers that use plain HTTP on an encrypted listener.
+pub async fn serve_with_fallback(
+    listener: TcpListener,
+    tls: Option<watch::Receiver<Certificate>>,
+    router: Router,
+    plain: Option<Router>,
+) {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut connections = JoinSet::new();
     loop {
@@ -55,8 +77,16 @@ pub(crate) async fn serve(listener: TcpListener, tls: Option<watch::Receiver<Cer
         let _ = socket.set_tcp_user_timeout(Some(STUCK_MAX));
         let _ = socket.set_tcp_nodelay(true);
         let (tls, router) = (tls.as_ref().map(|current| current.borrow().acceptor.clone()), router.clone());
+        let plain = plain.clone().filter(|_| tls.is_some());
         connections.spawn(async move {
             let _place = place;
+            if let Some(plain) = plain {
+                let mut first = [0];
+                let Ok(Ok(1)) = timeout(HANDSHAKE_MAX, stream.peek(&mut first)).await else { return };
+                if first[0].is_ascii_uppercase() {
+                    return answer(stream, plain, HANDSHAKE_MAX).await;
+                }
+            }
             match tls {
                 None => answer(stream, router, IDLE_MAX).await,
                 Some(tls) => {
@@ -79,11 +109,7 @@ async fn answer(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, ro
 }
 
 /// Reads a whole body before anything else sees the request, so that nobody waits for the rest of it.
-pub(super) async fn read_body(request: Request, next: Next) -> Response {
-    if request.method() == Method::PUT && request.uri().path().starts_with("/api/artifacts/") {
-        // An artifact is streamed, after its token has been checked.
-        return next.run(request).await;
-    }
+pub async fn read_body(request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     let problem = match timeout(IDLE_MAX, to_bytes(body, BODY_MAX)).await {
         Ok(Ok(bytes)) => return next.run(Request::from_parts(parts, Body::from(bytes))).await,

@@ -4,8 +4,8 @@ use std::fmt::{self, Debug, Display, Formatter};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
-use control::model::time::Time;
 use sha2::{Digest as _, Sha256};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
@@ -20,14 +20,16 @@ use crate::Error;
 
 /// A certificate that is ready for connections.
 #[derive(Clone)]
-pub(crate) struct Certificate {
+#[non_exhaustive]
+pub struct Certificate {
     pub(crate) acceptor: TlsAcceptor,
-    pub(crate) der: CertificateDer<'static>,
+    /// The first certificate of the chain.
+    pub der: CertificateDer<'static>,
 }
 
 impl Certificate {
     /// Returns the certificate for an API at an address, or `None` for plain HTTP. `own` is that of the identity.
-    pub(crate) fn choose(
+    pub fn choose(
         http: SocketAddr,
         files: Option<&(PathBuf, PathBuf)>,
         plain_http: bool,
@@ -53,7 +55,7 @@ impl Certificate {
     }
 
     /// Reads certificates and a key from texts in the format PEM. `place` names them in errors.
-    pub(crate) fn new(certificates: &[u8], key: &[u8], place: &str) -> Result<Self, Error> {
+    pub fn new(certificates: &[u8], key: &[u8], place: &str) -> Result<Self, Error> {
         let wrong = |error: &dyn Display| Error(format!("{place}: {error}. Both must be PEM, and belong together"));
         let chain: Vec<_> =
             CertificateDer::pem_slice_iter(certificates).collect::<Result<_, _>>().map_err(|error| wrong(&error))?;
@@ -76,7 +78,7 @@ impl Certificate {
     }
 
     /// Reads the files of a certificate and its key. Fails outside of its period of validity.
-    pub(crate) fn open_valid(file: &Path, key: &Path) -> Result<Self, Error> {
+    pub fn open_valid(file: &Path, key: &Path) -> Result<Self, Error> {
         let certificate = Self::open(file, key)?;
         certificate.check_period(file).map(|()| certificate)
     }
@@ -86,7 +88,10 @@ impl Certificate {
         let verified = ParsedCertificate::try_from(&self.der).and_then(|parsed| {
             verify_server_cert_signed_by_trust_anchor(&parsed, &RootCertStore::empty(), &[], UnixTime::now(), &[])
         });
-        let date = |time: UnixTime| Time(time.as_secs() * 1000);
+        let date = |time: UnixTime| {
+            let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time.as_secs()));
+            time.to_string().replace('T', " ").replace('Z', " UTC")
+        };
         let problem = match verified {
             Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
                 format!("expired at {}: renew it", date(not_after))
@@ -99,8 +104,15 @@ impl Certificate {
         Err(Error(format!("the certificate {} {problem}", file.display())))
     }
 
+    /// Returns an acceptor that offers HTTP/2, which clients of gRPC insist on.
+    pub fn http2_acceptor(&self) -> TlsAcceptor {
+        let mut config = ServerConfig::clone(self.acceptor.config());
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        Arc::new(config).into()
+    }
+
     /// Returns the fingerprint, as browsers and `openssl x509 -fingerprint -sha256` show it.
-    pub(crate) fn fingerprint(&self) -> String {
+    pub fn fingerprint(&self) -> String {
         Sha256::digest(&self.der).iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":")
     }
 }
@@ -111,7 +123,8 @@ impl Debug for Certificate {
     }
 }
 
+/// Returns the cryptography for TLS.
 #[allow(deprecated, reason = "gRPC brings ring, and a second library of this kind would take long to compile")]
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -1,0 +1,51 @@
+//! A server's data folder.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{ErrorKind, Read as _, Seek as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::Path;
+
+use rustix::fs::{FlockOperation, flock};
+
+use crate::Error;
+
+/// Takes the data folder for this process, and creates it if it is missing.
+pub fn lock(data: &Path) -> Result<File, Error> {
+    let folder = fs::DirBuilder::new().recursive(true).mode(0o700).create(data);
+    folder.map_err(|error| Error(format!("cannot make the folder {}: {error}", data.display())))?;
+    let path = data.join("lock");
+    let wrong = |error: std::io::Error| Error(format!("cannot use {}: {error}", path.display()));
+    let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path).map_err(wrong)?;
+    if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
+        let mut owner = String::new();
+        let _ = file.read_to_string(&mut owner);
+        let (data, owner) = (data.display(), owner.trim());
+        return Err(Error(format!(
+            "another server uses {data}, with process number {owner}: stop it, or name another folder with --data"
+        )));
+    }
+    let mut write = || {
+        file.set_len(0)?;
+        file.rewind()?;
+        writeln!(file, "{}", std::process::id())
+    };
+    write().map_err(wrong)?;
+    Ok(file)
+}
+
+/// Returns whether a path is certainly absent. A dangling link, or a path that cannot be examined, is not.
+pub fn is_missing(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound)
+}
+
+/// Writes a file that only its owner may read. It is there as a whole, or not at all.
+pub fn write_secret(path: &Path, text: &str) -> Result<(), Error> {
+    let new = path.with_extension("new");
+    let write = || {
+        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&new, path)
+    };
+    write().map_err(|error| Error(format!("cannot write {}: {error}", path.display())))
+}
