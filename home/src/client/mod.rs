@@ -1,0 +1,189 @@
+//! The command-line client. It uses gRPC.
+
+mod output;
+mod path;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::api::proto::{self, Command, DeviceList, Range};
+use crate::model::command::MAX_LIFETIME;
+use crate::model::point::Value;
+use crate::{Error, folder};
+use output::Output;
+pub(crate) use output::printable;
+use path::{Failure, Path};
+
+/// Time after which the reserve is tried as well.
+const RESERVE_DELAY: Duration = Duration::from_secs(1);
+
+/// Time after a command's deadline for which its result is awaited.
+const RESULT_GRACE: Duration = Duration::from_secs(5);
+
+/// Options of all client commands.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Key of the home; the variable keeps it out of the process list
+    #[arg(long, env = "HEARSAY_HOME_KEY", hide_env_values = true)]
+    key: String,
+    /// gRPC address of the module, such as https://127.0.0.1:7491
+    #[arg(long, env = "HEARSAY_HOME_DIRECT", value_name = "URL", value_parser = path::parse_url)]
+    direct: tonic::transport::Uri,
+    /// Second address of the same home, tried after 1 s
+    #[arg(long, env = "HEARSAY_HOME_RESERVE", value_name = "URL", value_parser = path::parse_url)]
+    reserve: Option<tonic::transport::Uri>,
+    /// Certificates to trust besides the system's, such as the module's certificate.pem
+    #[arg(long, env = "HEARSAY_HOME_TRUST", value_name = "PEM")]
+    trust: Option<PathBuf>,
+    /// Print JSON, in the form of the REST API
+    #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::switch())]
+    json: bool,
+}
+
+/// Arguments of `set`.
+#[derive(clap::Args)]
+pub(crate) struct Set {
+    /// Id of the device
+    device: String,
+    /// Id of the point
+    point: String,
+    /// true, false, on, off, a number or a text, as the point's type demands
+    #[arg(allow_negative_numbers = true)]
+    value: String,
+    /// Id of the command; repeating it never switches twice [default: random]
+    #[arg(long)]
+    id: Option<String>,
+    /// Time after which the command must not be published; at most 60s
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = lifetime)]
+    expires_in: i64,
+}
+
+/// Arguments of `history`.
+#[derive(clap::Args)]
+pub(crate) struct History {
+    /// Id of the device
+    device: String,
+    /// Id of the point
+    point: String,
+    /// How far to go back
+    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = crate::period)]
+    since: i64,
+    /// Print minimum, mean and maximum for periods of this length
+    #[arg(long, value_name = "TIME", value_parser = crate::period)]
+    step: Option<i64>,
+}
+
+fn lifetime(text: &str) -> Result<i64, String> {
+    crate::period(text).and_then(|time| if time <= MAX_LIFETIME { Ok(time) } else { Err("use at most 60s".to_owned()) })
+}
+
+/// The paths to a home.
+pub(crate) struct Client {
+    direct: Path,
+    reserve: Option<Path>,
+    output: Output,
+}
+
+impl Client {
+    pub(crate) fn new(options: &Options) -> Result<Self, Error> {
+        let path = |url| Path::new(url, &options.key, options.trust.as_deref());
+        let (direct, reserve) = (path(&options.direct)?, options.reserve.as_ref().map(path).transpose()?);
+        Ok(Self { direct, reserve, output: Output::new(options.json) })
+    }
+
+    /// Calls the direct path, and the reserve if that is slow or unreachable. The first response counts.
+    async fn call<T>(&self, call: impl AsyncFn(&Path) -> Result<T, Failure>) -> Result<T, Failure> {
+        let mut direct = std::pin::pin!(call(&self.direct));
+        let Some(reserve) = &self.reserve else { return direct.await };
+        let mut reserve = std::pin::pin!(call(reserve));
+        let first = tokio::select! {
+            result = &mut direct => Some(result),
+            () = sleep(RESERVE_DELAY) => None,
+        };
+        let (first, other) = match first {
+            Some(Err(failure @ Failure::Unreachable(_))) => (Err(failure), reserve),
+            Some(result) => return result,
+            None => tokio::select! {
+                result = &mut direct => (result, reserve),
+                result = &mut reserve => (result, direct),
+            },
+        };
+        match first {
+            Ok(response) => Ok(response),
+            Err(first) => other.await.map_err(|second| first.and(second)),
+        }
+    }
+
+    pub(crate) async fn devices(&self) -> Result<(), Error> {
+        self.output.devices(self.call(Path::devices).await?)
+    }
+
+    pub(crate) async fn set(&self, set: Set) -> Result<(), Error> {
+        let id = set.id.clone().map_or_else(folder::random_text, Ok)?;
+        let deadline = Instant::now() + Duration::from_millis(set.expires_in as u64);
+        let submitted = std::cell::Cell::new(false);
+        let submit = async |path: &Path| {
+            let list = path.devices().await?;
+            // The module's clock was read before this moment, so a delay only shortens the lifetime.
+            let remaining = deadline.saturating_duration_since(Instant::now()).as_millis() as i64;
+            let command = Command {
+                id: id.clone(),
+                device: set.device.clone(),
+                point: set.point.clone(),
+                value: Some(parse_value(&list, &set).into()),
+                expires_at: Some(list.now + remaining),
+                ..Command::default()
+            };
+            submitted.set(true);
+            path.submit(command).await
+        };
+        let attempt = async {
+            let lost = match self.call(&submit).await?.outcome().await {
+                Err(lost) if self.reserve.is_some() => lost,
+                result => return result,
+            };
+            async { self.call(&submit).await?.outcome().await }.await.map_err(|again| lost.and(again))
+        };
+        let result = timeout(deadline + RESULT_GRACE - Instant::now(), attempt).await;
+        let command = match result.unwrap_or_else(|_| Err(Failure::Unreachable("there is no response".to_owned()))) {
+            Err(Failure::Unreachable(reason)) if submitted.get() => {
+                return Err(Error(format!("{reason}. The device may have acted: repeat this with --id {id} to see")));
+            }
+            result => result?,
+        };
+        self.output.command(&command)?;
+        match command.state.as_str() {
+            "confirmed" => Ok(()),
+            state => Err(Error(format!("the command is {state}: {}", command.reason()))),
+        }
+    }
+
+    pub(crate) async fn history(&self, History { device, point, since, step }: History) -> Result<(), Error> {
+        let from = (self.call(Path::devices).await?.now - since).max(0);
+        // Buckets start at round times.
+        let from = Some(step.map_or(from, |step| from - from % step));
+        let mut range = Range { device, point, from, to: None, step };
+        let mut printer = self.output.history(step.is_some());
+        loop {
+            let page = self.call(async |path| path.history(range.clone()).await).await?;
+            range.from = page.next;
+            if !printer.page(page)? || range.from.is_none() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// Reads a value by the type of its point. The module explains an unknown point or a value of another type.
+fn parse_value(list: &DeviceList, set: &Set) -> Value {
+    let point = list.devices.iter().find(|device| device.id == set.device).and_then(|it| it.points.get(&set.point));
+    let number = set.value.parse().ok().filter(|number: &f64| number.is_finite());
+    match (point.map(|proto::Point { r#type, .. }| r#type.as_str()), set.value.to_lowercase().as_str(), number) {
+        (Some("bool") | None, "true" | "on", _) | (Some("bool"), "1", _) => Value::Bool(true),
+        (Some("bool") | None, "false" | "off", _) | (Some("bool"), "0", _) => Value::Bool(false),
+        (Some("number") | None, _, Some(number)) => Value::Number(number),
+        _ => Value::Text(set.value.clone()),
+    }
+}

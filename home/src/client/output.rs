@@ -1,0 +1,194 @@
+//! What the client prints: tables for people, or JSON.
+
+use std::fmt::Write as _;
+use std::io::{self, ErrorKind, Write as _};
+use std::time::{Duration, UNIX_EPOCH};
+
+use serde_json::{Map, Value as Json, json};
+
+use crate::Error;
+use crate::api::proto::{self, Command, Device, DeviceList, Point, Readings};
+use crate::model::point::Value;
+
+/// Prints results.
+pub(super) struct Output {
+    json: bool,
+}
+
+impl Output {
+    pub(super) fn new(json: bool) -> Self {
+        Self { json }
+    }
+
+    pub(super) fn devices(&self, DeviceList { now, connected, devices }: DeviceList) -> Result<(), Error> {
+        if self.json {
+            let devices: Vec<_> = devices.into_iter().map(device_json).collect();
+            return print_json(&json!({ "now": now, "connected": connected, "devices": devices }));
+        }
+        if !connected {
+            let _ = writeln!(io::stderr(), "The module is not connected to its broker: the values may be out of date.");
+        }
+        if devices.is_empty() {
+            let _ = writeln!(io::stderr(), "No devices.");
+            return Ok(());
+        }
+        let mut rows = vec![["DEVICE", "NAME", "ROOM", "POINT", "VALUE", "REPORTED"].map(str::to_owned)];
+        for Device { id, name, room, points } in devices {
+            for (point, details) in points {
+                let room = room.clone().unwrap_or_else(|| "-".to_owned());
+                let cells = [id.clone(), name.clone(), room, point, value_cell(&details), age_cell(&details, now)];
+                rows.push(cells.map(|cell| printable(&cell)));
+            }
+        }
+        print(&table(&rows)).map(drop)
+    }
+
+    pub(super) fn command(&self, command: &Command) -> Result<(), Error> {
+        let Command { id, device, point, value, expires_at, state, by, reason } = command;
+        if !self.json {
+            return print(&format!("{} {}\n", printable(state), printable(id))).map(drop);
+        }
+        let mut json = json!({
+            "id": id, "device": device, "point": point, "value": model(value.clone()), "expires_at": expires_at,
+            "state": state, "by": by,
+        });
+        if let Some(reason) = reason {
+            json["reason"] = json!(reason);
+        }
+        print_json(&json)
+    }
+
+    pub(super) fn history(&self, buckets: bool) -> HistoryOutput {
+        HistoryOutput { json: self.json, buckets, started: false }
+    }
+}
+
+/// Prints history page by page, so that its length does not matter.
+pub(super) struct HistoryOutput {
+    json: bool,
+    buckets: bool,
+    started: bool,
+}
+
+impl HistoryOutput {
+    /// Returns false if the reader has gone.
+    pub(super) fn page(&mut self, Readings { readings, buckets, next }: Readings) -> Result<bool, Error> {
+        let readings = readings.into_iter().map(|reading| (reading.at, vec![model(reading.value)]));
+        let buckets = buckets.into_iter().map(|it| (it.at, [it.min, it.mean, it.max].map(|n| Some(Value::Number(n)))));
+        let mut text = String::new();
+        if !self.started {
+            text += match (self.json, self.buckets) {
+                (true, false) => r#"{"readings":["#,
+                (true, true) => r#"{"buckets":["#,
+                (false, false) => "TIME\tVALUE\n",
+                (false, true) => "TIME\tMIN\tMEAN\tMAX\n",
+            };
+        }
+        for (at, values) in readings.chain(buckets.map(|(at, values)| (at, values.to_vec()))) {
+            if self.json {
+                let row: Json = [json!(at)].into_iter().chain(values.iter().map(|value| json!(value))).collect();
+                let _ = write!(text, "{}{}", if self.started { "," } else { "" }, escape_controls(&row));
+            } else {
+                let time = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(at.max(0) as u64));
+                let values: Vec<_> = values.iter().map(|value| printable(&show(value.as_ref()))).collect();
+                let _ = writeln!(text, "{time}\t{}", values.join("\t"));
+            }
+            self.started = true;
+        }
+        if self.json && next.is_none() {
+            text += if self.buckets { "]}\n" } else { "],\"next\":null}\n" };
+        }
+        print(&text)
+    }
+}
+
+fn model(value: Option<proto::Value>) -> Option<Value> {
+    value?.into_model()
+}
+
+fn device_json(Device { id, name, room, points }: Device) -> Json {
+    let point = |Point { name, r#type, value, at, available, writable, unit, min, max, step, options }| {
+        let mut json = json!({
+            "name": name, "type": r#type, "value": model(value), "at": at, "available": available, "writable": writable,
+        });
+        let [min, max, step] = [min, max, step].map(|number| json!(number.map(Value::Number)));
+        let options = json!(Some(options).filter(|options| !options.is_empty()));
+        for (key, value) in [("unit", json!(unit)), ("min", min), ("max", max), ("step", step), ("options", options)] {
+            if !value.is_null() {
+                json[key] = value;
+            }
+        }
+        json
+    };
+    let points: Map<_, _> = points.into_iter().map(|(id, details)| (id, point(details))).collect();
+    json!({ "id": id, "name": name, "room": room, "points": points })
+}
+
+fn show(value: Option<&Value>) -> String {
+    match value {
+        None => "-".to_owned(),
+        Some(Value::Text(text)) => text.clone(),
+        Some(value) => json!(value).to_string(),
+    }
+}
+
+fn value_cell(point: &Point) -> String {
+    match (model(point.value.clone()), &point.unit) {
+        _ if point.r#type == "action" => format!("({})", point.options.join("|")),
+        (Some(value), Some(unit)) => format!("{} {unit}", show(Some(&value))),
+        (value, _) => show(value.as_ref()),
+    }
+}
+
+fn age_cell(point: &Point, now: i64) -> String {
+    let age = match point.at.map(|at| (now - at).max(0) / 1000) {
+        None => "never".to_owned(),
+        Some(seconds @ ..120) => format!("{seconds} s ago"),
+        Some(seconds @ ..7200) => format!("{} min ago", seconds / 60),
+        Some(seconds @ ..172_800) => format!("{} h ago", seconds / 3600),
+        Some(seconds) => format!("{} d ago", seconds / 86_400),
+    };
+    if point.available { age } else { format!("{age}, unavailable") }
+}
+
+fn table<const N: usize>(rows: &[[String; N]]) -> String {
+    // One long name must not push all other rows off the screen.
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).filter(|&n| n <= 48).max();
+    let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or(0));
+    let mut text = String::new();
+    for row in rows {
+        let cells: Vec<_> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        let _ = writeln!(text, "{}", cells.join("  ").trim_end());
+    }
+    text
+}
+
+/// Returns whether a terminal would act on a character, or reorder the text around it.
+fn is_control(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes the control characters of a text from a device.
+pub(crate) fn printable(text: &str) -> String {
+    text.chars().map(|it| if is_control(it) { it.escape_default().to_string() } else { it.to_string() }).collect()
+}
+
+/// JSON itself allows the control characters from U+007F on.
+fn escape_controls(json: &Json) -> String {
+    let escape = |it: char| if is_control(it) { format!("\\u{:04x}", u32::from(it)) } else { it.to_string() };
+    json.to_string().chars().map(escape).collect()
+}
+
+fn print_json(json: &Json) -> Result<(), Error> {
+    print(&(escape_controls(json) + "\n")).map(drop)
+}
+
+/// Returns false if the reader has gone, which is no error.
+fn print(text: &str) -> Result<bool, Error> {
+    let mut stdout = io::stdout().lock();
+    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(Error(format!("cannot write the output: {error}"))),
+    }
+}

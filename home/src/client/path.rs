@@ -1,0 +1,177 @@
+//! One path to a home: a URL with its TLS settings.
+
+use std::error::Error as _;
+use std::time::Duration;
+
+use server_base::identity::SERVER_NAME;
+use tokio::time::timeout;
+use tokio_rustls::rustls::RootCertStore;
+use tokio_rustls::rustls::client::verify_server_name;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::server::ParsedCertificate;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
+use tonic::{Code, Request, Status, Streaming};
+
+use crate::Error;
+use crate::api::proto::home_client::HomeClient;
+use crate::api::proto::{Command, DeviceList, Empty, Range, Readings};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const DEVICES_TIMEOUT: Duration = Duration::from_secs(10);
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);
+const RESPONSE_MAX: usize = 256 << 20;
+
+/// The reason why a call failed.
+pub(super) enum Failure {
+    /// The home refused it. Another path would do the same.
+    Refused(String),
+    Unreachable(String),
+}
+
+impl Failure {
+    /// Combines the failures of both paths. An unreachable one may have carried the call.
+    pub(super) fn and(self, second: Self) -> Self {
+        match (self, second) {
+            (refused @ Self::Refused(_), Self::Refused(_)) => refused,
+            (first, second) => Self::Unreachable(format!("{}; and {}", Error::from(first), Error::from(second))),
+        }
+    }
+}
+
+impl From<Failure> for Error {
+    fn from((Failure::Refused(reason) | Failure::Unreachable(reason)): Failure) -> Self {
+        Self(reason)
+    }
+}
+
+pub(super) fn parse_url(text: &str) -> Result<Uri, String> {
+    let url = text.trim().parse::<Uri>().ok();
+    let url = url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some());
+    url.ok_or_else(|| "use https://HOST:PORT, or http://HOST:PORT for a listener on loopback".to_owned())
+}
+
+/// A connection that is opened by its first call.
+pub(super) struct Path {
+    url: String,
+    client: HomeClient<Channel>,
+    authorization: AsciiMetadataValue,
+}
+
+impl Path {
+    pub(super) fn new(url: &Uri, key: &str, trust: Option<&std::path::Path>) -> Result<Self, Error> {
+        let mut endpoint = Endpoint::from(url.clone()).connect_timeout(CONNECT_TIMEOUT);
+        if url.scheme_str() == Some("https") {
+            let encrypted = endpoint.tls_config(tls(url, trust)?);
+            endpoint = encrypted.map_err(|error| Error(format!("cannot use TLS for {url}: {error}")))?;
+        }
+        let authorization = format!("Bearer {}", key.trim_start_matches('\u{feff}').trim()).parse();
+        Ok(Self {
+            url: url.to_string().trim_end_matches('/').to_owned(),
+            client: HomeClient::new(endpoint.connect_lazy()).max_decoding_message_size(RESPONSE_MAX),
+            authorization: authorization.map_err(|_| Error("--key must be one line of ASCII characters".to_owned()))?,
+        })
+    }
+
+    pub(super) async fn devices(&self) -> Result<DeviceList, Failure> {
+        self.unary(DEVICES_TIMEOUT, self.client.clone().devices(self.request(Empty {}))).await
+    }
+
+    pub(super) async fn history(&self, range: Range) -> Result<Readings, Failure> {
+        self.unary(HISTORY_TIMEOUT, self.client.clone().history(self.request(range))).await
+    }
+
+    /// Submits a command. Returns when the home has decided about it.
+    pub(super) async fn submit(&self, command: Command) -> Result<Submitted, Failure> {
+        let states = self.client.clone().set(self.request(command)).await;
+        Ok(Submitted { url: self.url.clone(), states: states.map_err(|status| self.failure(&status))?.into_inner() })
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        request.metadata_mut().insert("authorization", self.authorization.clone());
+        request
+    }
+
+    async fn unary<T>(
+        &self,
+        limit: Duration,
+        call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+    ) -> Result<T, Failure> {
+        let late = |_| Failure::Unreachable(format!("{} does not respond", self.url));
+        Ok(timeout(limit, call).await.map_err(late)?.map_err(|status| self.failure(&status))?.into_inner())
+    }
+
+    fn failure(&self, status: &Status) -> Failure {
+        let (url, cause) = (&self.url, cause(status));
+        match status.code() {
+            Code::Unauthenticated => Failure::Refused("the key is unknown, revoked or expired: check --key".to_owned()),
+            Code::InvalidArgument
+            | Code::PermissionDenied
+            | Code::NotFound
+            | Code::AlreadyExists
+            | Code::ResourceExhausted => Failure::Refused(cause),
+            Code::Unavailable if status.source().is_none() => Failure::Unreachable(format!("{url}: {cause}")),
+            _ if cause.contains("certificate") => {
+                Failure::Unreachable(format!("cannot trust {url}: {cause}. Name its certificate.pem with --trust"))
+            }
+            _ => Failure::Unreachable(format!(
+                "cannot reach {url}: {cause}. Use the `grpc` URL that the module prints when it starts"
+            )),
+        }
+    }
+}
+
+/// A command that the home knows.
+pub(super) struct Submitted {
+    url: String,
+    states: Streaming<Command>,
+}
+
+impl Submitted {
+    /// Waits for the final state. No failure means that the command was refused.
+    pub(super) async fn outcome(mut self) -> Result<Command, Failure> {
+        loop {
+            match self.states.message().await {
+                Ok(Some(command)) if command.state == "sent" => {}
+                Ok(Some(command)) => return Ok(command),
+                Ok(None) => return Err(Failure::Unreachable(format!("{} sent no result", self.url))),
+                Err(status) => return Err(Failure::Unreachable(format!("{}: {}", self.url, cause(&status)))),
+            }
+        }
+    }
+}
+
+/// Returns the innermost error, which is the one that people can act on.
+fn cause(status: &Status) -> String {
+    let innermost = std::iter::successors(status.source(), |&error| error.source()).last();
+    innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
+}
+
+/// A module's self-signed certificate has a fixed name, since a household's addresses change. That name is accepted
+/// only together with that certificate.
+fn tls(url: &Uri, trust: Option<&std::path::Path>) -> Result<ClientTlsConfig, Error> {
+    let trusted = trust.map(read_certificates).transpose()?.unwrap_or_default();
+    let is_self_made = |certificate: &CertificateDer<'_>| {
+        let name = ServerName::try_from(SERVER_NAME).ok().zip(ParsedCertificate::try_from(certificate).ok());
+        name.is_some_and(|(name, parsed)| verify_server_name(&parsed, &name).is_ok())
+    };
+    let mut roots = RootCertStore::empty();
+    let name = if trusted.iter().any(is_self_made) {
+        SERVER_NAME
+    } else {
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        url.host().unwrap_or_default().trim_matches(['[', ']'])
+    };
+    roots.add_parsable_certificates(trusted);
+    Ok(ClientTlsConfig::new().trust_anchors(roots.roots).domain_name(name))
+}
+
+fn read_certificates(file: &std::path::Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let invalid = |reason: &dyn std::fmt::Display| Error(format!("cannot use --trust {}: {reason}", file.display()));
+    let bytes = std::fs::read(file).map_err(|error| invalid(&error))?;
+    let sections = CertificateDer::pem_slice_iter(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes));
+    let certificates = sections.collect::<Result<Vec<_>, _>>().map_err(|error| invalid(&error))?;
+    if certificates.is_empty() { Err(invalid(&"it has no certificate in the format PEM")) } else { Ok(certificates) }
+}

@@ -1,0 +1,19 @@
+//! The system's clocks.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rustix::time::{ClockId, clock_gettime};
+
+use crate::model::Now;
+
+/// Counts time in suspension, so that a command does not outlive its deadline on a machine that sleeps.
+#[cfg(target_os = "linux")]
+const TICKS: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const TICKS: ClockId = ClockId::Monotonic;
+
+pub(crate) fn now() -> Now {
+    let wall = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+    let ticks = clock_gettime(TICKS);
+    Now { wall, ticks: ticks.tv_sec * 1000 + ticks.tv_nsec / 1_000_000 }
+}

@@ -1,0 +1,338 @@
+//! Simulated devices of all three families, without IO or clocks.
+
+use serde_json::{Value as Json, json};
+
+const BRIDGE: &str = "zigbee2mqtt/bridge/state";
+const KETTLE_MAC: &str = "02DE00000001";
+const WASHER_ID: &str = "shellyplus1pm-02de00000002";
+/// Seconds between two reports of a sensor.
+const PERIOD: u64 = 5;
+/// Seconds after which the kettle has boiled and turns itself off.
+const BOILING_TIME: u64 = 90;
+
+/// A message that a device publishes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Outgoing {
+    pub(super) topic: String,
+    pub(super) payload: String,
+    pub(super) retain: bool,
+}
+
+fn message(topic: &str, payload: &(impl ToString + ?Sized)) -> Outgoing {
+    Outgoing { topic: topic.to_owned(), payload: payload.to_string(), retain: false }
+}
+
+fn retained(topic: &str, payload: &(impl ToString + ?Sized)) -> Outgoing {
+    Outgoing { retain: true, ..message(topic, payload) }
+}
+
+/// The state of all simulated devices.
+pub(super) struct House {
+    /// Unix time of the last tick.
+    now: u64,
+    lamp_on: bool,
+    /// From 1 to 254.
+    brightness: u64,
+    mireds: u64,
+    door_closed: bool,
+    heating: bool,
+    target: f64,
+    radiator_temperature: f64,
+    /// Percent open.
+    blind: u64,
+    blind_goal: u64,
+    /// Seconds until the kettle boils, or 0 if it is off.
+    kettle_left: u64,
+    kettle_kwh: f64,
+    washer_on: bool,
+    washer_wh: f64,
+}
+
+impl House {
+    pub(super) fn new() -> Self {
+        Self {
+            now: 0,
+            lamp_on: true,
+            brightness: 178,
+            mireds: 320,
+            door_closed: true,
+            heating: true,
+            target: 21.0,
+            radiator_temperature: 19.5,
+            blind: 100,
+            blind_goal: 100,
+            kettle_left: 0,
+            kettle_kwh: 12.4,
+            washer_on: true,
+            washer_wh: 48_200.0,
+        }
+    }
+
+    /// Returns the descriptions, the availability and the first states.
+    pub(super) fn announce(&self) -> Vec<Outgoing> {
+        let mut messages = [zigbee_descriptions(), esphome_descriptions()].concat();
+        messages.extend([
+            retained(&format!("tasmota/discovery/{KETTLE_MAC}/config"), &kettle_description()),
+            retained(&format!("tasmota/discovery/{KETTLE_MAC}/sensors"), &json!({ "sn": self.kettle_sensors() })),
+            retained(BRIDGE, &json!({ "state": "online" })),
+            retained("demo-pump/status", "online"),
+            retained("demo-pump/switch/pump/state", "OFF"),
+            retained("demo-shed/sensor/temperature/state", "6.5"),
+            retained("demo-shed/status", "offline"),
+            retained("tele/demo-kettle/LWT", "Online"),
+            retained("demo/washer/online", "true"),
+            self.washer_notification("NotifyFullStatus"),
+            message("tele/demo-kettle/STATE", &self.kettle_state()),
+            message("tele/demo-kettle/SENSOR", &self.kettle_sensors()),
+        ]);
+        messages.extend([self.lamp(), self.thermometer(), self.door(), self.radiator(), self.blind()]);
+        messages
+    }
+
+    /// Lets a second pass. `seconds` is the Unix time.
+    pub(super) fn tick(&mut self, seconds: u64) -> Vec<Outgoing> {
+        self.now = seconds;
+        self.kettle_kwh += self.kettle_watts() / 3.6e6;
+        self.washer_wh += self.washer_watts() / 3600.0;
+        let goal = if self.heating { self.target } else { 16.0 };
+        self.radiator_temperature += (goal - self.radiator_temperature) / 120.0;
+        let mut messages = Vec::new();
+        match seconds % PERIOD {
+            0 => messages.push(self.thermometer()),
+            1 => messages.push(self.radiator()),
+            2 => messages.push(message("tele/demo-kettle/SENSOR", &self.kettle_sensors())),
+            3 => messages.push(self.washer_notification("NotifyStatus")),
+            _ => {}
+        }
+        if self.door_closed != (seconds % 97 >= 8) {
+            self.door_closed = !self.door_closed;
+            messages.push(self.door());
+        }
+        if seconds.is_multiple_of(41) {
+            messages.push(message("zigbee2mqtt/Wall button/action", "single"));
+        }
+        if self.blind != self.blind_goal {
+            self.blind = self.blind_goal.clamp(self.blind.saturating_sub(20), self.blind + 20);
+            messages.push(self.blind());
+        }
+        if self.kettle_left > 0 {
+            self.kettle_left -= 1;
+            if self.kettle_left == 0 {
+                messages.extend(self.kettle_result());
+            }
+        }
+        messages
+    }
+
+    /// Returns the answers to a message. The garden pump never answers.
+    pub(super) fn receive(&mut self, topic: &str, payload: &[u8]) -> Vec<Outgoing> {
+        let Ok(text) = str::from_utf8(payload) else { return Vec::new() };
+        let json = || serde_json::from_str(text).unwrap_or(Json::Null);
+        let number = || text.parse::<f64>().ok().filter(|number| number.is_finite());
+        match (topic, text) {
+            ("zigbee2mqtt/Desk lamp/set", _) => self.set_lamp(&json()),
+            ("zigbee2mqtt/Radiator/set/system_mode", "heat" | "off") => {
+                self.heating = text == "heat";
+                vec![self.radiator()]
+            }
+            ("zigbee2mqtt/Radiator/set/occupied_heating_setpoint", _) => {
+                self.target = number().map_or(self.target, |target| target.clamp(5.0, 30.0));
+                vec![self.radiator()]
+            }
+            ("zigbee2mqtt/Blind/set", _) => {
+                self.blind_goal = match text {
+                    "OPEN" => 100,
+                    "CLOSE" => 0,
+                    _ => json()["position"].as_u64().map_or(self.blind, |position| position.min(100)),
+                };
+                vec![self.blind()]
+            }
+            ("cmnd/demo-kettle/Power1", "ON" | "OFF") => {
+                self.kettle_left = if text == "ON" { BOILING_TIME } else { 0 };
+                self.kettle_result()
+            }
+            ("cmnd/demo-kettle/STATE", _) => vec![message("stat/demo-kettle/RESULT", &self.kettle_state())],
+            ("demo/washer/rpc", _) => self.call_washer(&json()),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns a number between -1 and 1 that swings with a period in seconds.
+    fn wave(&self, period: u64) -> f64 {
+        ((self.now % period) as f64 / period as f64 * std::f64::consts::TAU).sin()
+    }
+
+    fn set_lamp(&mut self, command: &Json) -> Vec<Outgoing> {
+        self.lamp_on = command["state"].as_str().map_or(self.lamp_on, |state| state == "ON");
+        self.brightness = command["brightness"].as_u64().map_or(self.brightness, |level| level.clamp(1, 254));
+        self.mireds = command["color_temp"].as_u64().map_or(self.mireds, |mireds| mireds.clamp(153, 454));
+        vec![self.lamp()]
+    }
+
+    fn lamp(&self) -> Outgoing {
+        let state = json!({
+            "state": on_off(self.lamp_on), "brightness": self.brightness,
+            "color_mode": "color_temp", "color_temp": self.mireds,
+        });
+        message("zigbee2mqtt/Desk lamp", &state)
+    }
+
+    fn thermometer(&self) -> Outgoing {
+        let temperature = 21.0 + 1.2 * self.wave(3600) + 0.4 * self.wave(130) + 0.1 * self.wave(23);
+        let humidity = 47.0 - 4.0 * self.wave(2900) + 1.5 * self.wave(170);
+        let state = json!({ "temperature": rounded(temperature, 2), "humidity": rounded(humidity, 1) });
+        message("zigbee2mqtt/Thermometer", &state)
+    }
+
+    fn door(&self) -> Outgoing {
+        message("zigbee2mqtt/Front door", &json!({ "contact": self.door_closed, "battery": 86 }))
+    }
+
+    fn radiator(&self) -> Outgoing {
+        let state = json!({
+            "system_mode": if self.heating { "heat" } else { "off" },
+            "occupied_heating_setpoint": self.target,
+            "local_temperature": rounded(self.radiator_temperature + 0.2 * self.wave(210), 1),
+        });
+        message("zigbee2mqtt/Radiator", &state)
+    }
+
+    fn blind(&self) -> Outgoing {
+        message("zigbee2mqtt/Blind", &json!({ "position": self.blind }))
+    }
+
+    fn kettle_watts(&self) -> f64 {
+        if self.kettle_left > 0 { (1950.0 + 25.0 * self.wave(17)).round() } else { 0.0 }
+    }
+
+    fn kettle_state(&self) -> Json {
+        json!({ "POWER": on_off(self.kettle_left > 0) })
+    }
+
+    fn kettle_sensors(&self) -> Json {
+        json!({ "ENERGY": { "Total": rounded(self.kettle_kwh, 3), "Power": self.kettle_watts() } })
+    }
+
+    fn kettle_result(&self) -> Vec<Outgoing> {
+        vec![
+            message("stat/demo-kettle/RESULT", &self.kettle_state()),
+            message("tele/demo-kettle/SENSOR", &self.kettle_sensors()),
+        ]
+    }
+
+    fn washer_watts(&self) -> f64 {
+        if self.washer_on { rounded(260.0 + 170.0 * self.wave(300) + 40.0 * self.wave(37), 1) } else { 0.0 }
+    }
+
+    fn washer_status(&self) -> Json {
+        json!({ "switch:0": {
+            "id": 0, "output": self.washer_on, "apower": self.washer_watts(),
+            "voltage": rounded(230.0 + 1.5 * self.wave(190), 1), "aenergy": { "total": rounded(self.washer_wh, 1) },
+        } })
+    }
+
+    fn washer_notification(&self, method: &str) -> Outgoing {
+        let frame = json!({ "src": WASHER_ID, "method": method, "params": self.washer_status() });
+        message("demo/washer/events/rpc", &frame)
+    }
+
+    fn call_washer(&mut self, request: &Json) -> Vec<Outgoing> {
+        let Some(caller) = request["src"].as_str().filter(|caller| !caller.contains(['+', '#', '\0'])) else {
+            return Vec::new();
+        };
+        let answer = |result: Json| {
+            let frame = json!({ "id": request["id"], "src": WASHER_ID, "dst": caller, "result": result });
+            message(&format!("{caller}/rpc"), &frame)
+        };
+        match (request["method"].as_str(), request["params"]["on"].as_bool()) {
+            (Some("Shelly.GetStatus"), _) => vec![answer(self.washer_status())],
+            (Some("Switch.Set"), Some(on)) => {
+                let was_on = std::mem::replace(&mut self.washer_on, on);
+                vec![answer(json!({ "was_on": was_on })), self.washer_notification("NotifyStatus")]
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+fn on_off(on: bool) -> &'static str {
+    if on { "ON" } else { "OFF" }
+}
+
+fn rounded(number: f64, digits: i32) -> f64 {
+    (number * 10_f64.powi(digits)).round() / 10_f64.powi(digits)
+}
+
+/// Describes a component as Zigbee2MQTT does. In `options`, `~` stands for the device's topic.
+fn zigbee(id: &str, name: &str, kind: &str, object: &str, mut options: Json) -> Outgoing {
+    options["~"] = json!(format!("zigbee2mqtt/{name}"));
+    options["device"] = json!({ "identifiers": [id], "name": name });
+    options["availability"] = json!([{ "topic": BRIDGE, "value_template": "{{ value_json.state }}" }]);
+    retained(&format!("homeassistant/{kind}/{id}/{object}/config"), &options)
+}
+
+fn zigbee_descriptions() -> Vec<Outgoing> {
+    let sensor = |id, name, field: &str, unit: &str| {
+        let template = format!("{{{{ value_json.{field} }}}}");
+        let options = json!({ "state_topic": "~", "value_template": template, "unit_of_measurement": unit });
+        zigbee(id, name, "sensor", field, options)
+    };
+    let lamp = json!({
+        "schema": "json", "state_topic": "~", "command_topic": "~/set", "brightness_scale": 254,
+        "supported_color_modes": ["color_temp"], "min_mireds": 153, "max_mireds": 454,
+    });
+    let door = json!({
+        "name": "Open", "device_class": "door", "state_topic": "~", "value_template": "{{ value_json.contact }}",
+        "payload_on": false, "payload_off": true,
+    });
+    let button = json!({
+        "automation_type": "trigger", "type": "button_short_press", "subtype": "button",
+        "topic": "~/action", "payload": "single",
+    });
+    let radiator = json!({
+        "modes": ["off", "heat"], "min_temp": 5, "max_temp": 30, "temp_step": 0.5,
+        "mode_state_topic": "~", "mode_state_template": "{{ value_json.system_mode }}",
+        "mode_command_topic": "~/set/system_mode",
+        "temperature_state_topic": "~", "temperature_state_template": "{{ value_json.occupied_heating_setpoint }}",
+        "temperature_command_topic": "~/set/occupied_heating_setpoint",
+        "current_temperature_topic": "~", "current_temperature_template": "{{ value_json.local_temperature }}",
+    });
+    let blind = json!({
+        "device_class": "blind", "command_topic": "~/set",
+        "position_topic": "~", "position_template": "{{ value_json.position }}",
+        "set_position_topic": "~/set", "set_position_template": "{ \"position\": {{ position }} }",
+    });
+    vec![
+        zigbee("demo-lamp", "Desk lamp", "light", "light", lamp),
+        sensor("demo-thermometer", "Thermometer", "temperature", "°C"),
+        sensor("demo-thermometer", "Thermometer", "humidity", "%"),
+        zigbee("demo-door", "Front door", "binary_sensor", "contact", door),
+        sensor("demo-door", "Front door", "battery", "%"),
+        zigbee("demo-button", "Wall button", "device_automation", "action_single", button),
+        zigbee("demo-radiator", "Radiator", "climate", "climate", radiator),
+        zigbee("demo-blind", "Blind", "cover", "cover", blind),
+    ]
+}
+
+fn esphome_descriptions() -> Vec<Outgoing> {
+    let pump = json!({
+        "name": "Pump", "stat_t": "demo-pump/switch/pump/state", "cmd_t": "demo-pump/switch/pump/command",
+        "avty_t": "demo-pump/status", "dev": { "ids": "demo-pump", "name": "Garden pump" },
+    });
+    let shed = json!({
+        "name": "Temperature", "stat_t": "demo-shed/sensor/temperature/state", "unit_of_meas": "°C",
+        "avty_t": "demo-shed/status", "dev": { "ids": "demo-shed", "name": "Shed sensor" },
+    });
+    vec![
+        retained("homeassistant/switch/demo-pump/pump/config", &pump),
+        retained("homeassistant/sensor/demo-shed/temperature/config", &shed),
+    ]
+}
+
+fn kettle_description() -> Json {
+    json!({
+        "dn": "Kettle", "fn": ["Kettle"], "hn": "demo-kettle", "mac": KETTLE_MAC, "t": "demo-kettle",
+        "ft": "%prefix%/%topic%/", "tp": ["cmnd", "stat", "tele"], "onln": "Online", "ofln": "Offline",
+        "state": ["OFF", "ON", "TOGGLE", "HOLD"], "rl": [1], "lt_st": 0, "ver": 1,
+    })
+}

@@ -1,0 +1,133 @@
+//! What components of all kinds have in common: ids, name, availability, topics with templates.
+
+use std::sync::Arc;
+
+use super::Address;
+use super::config::Config;
+use crate::devices::command::{Command, Encode};
+use crate::devices::limits::{self, Meter};
+use crate::devices::reading::{Extract, scalar};
+use crate::devices::spec::{Availability, Device, Input, Mode, Signal, Spec, cut, readable, text};
+use crate::devices::template::{Template, Templates};
+use crate::model::point::{Kind, TEXT_MAX};
+
+/// A component whose points are being built.
+pub(super) struct Entity<'a> {
+    pub(super) config: Config<'a>,
+    pub(super) device: Device,
+    /// Id of the main point.
+    pub(super) id: String,
+    pub(super) name: String,
+    /// Whether the name tells the component from others of its kind in the device.
+    named: bool,
+    templates: &'a mut Templates,
+    meter: &'a mut Meter,
+}
+
+impl<'a> Entity<'a> {
+    pub(super) fn new(
+        address: Address<'_>,
+        config: Config<'a>,
+        device: Option<Config<'_>>,
+        templates: &'a mut Templates,
+        meter: &'a mut Meter,
+    ) -> Result<Self, String> {
+        let identifier = device.and_then(|device| scalar(device.list("identifiers").first()?));
+        let identifier = identifier.as_deref().filter(|id| !id.is_empty());
+        let id = identifier.or(address.node).unwrap_or(address.object);
+        if id.len() > TEXT_MAX {
+            return Err("The id of the device is longer than 255 bytes.".to_owned());
+        }
+        let device_name = device.and_then(|device| device.filled("name")).map(|name| text(&name));
+        let own_name = config.filled("name").map(|name| without_prefix(cut(&name, TEXT_MAX), device_name.as_deref()));
+        let own_name = own_name.filter(|name| !name.is_empty());
+        let named = own_name.is_some();
+        // An object that only repeats the id of the device says less than the class or the kind.
+        let object = if address.object == id { address.kind } else { address.object };
+        let name = own_name.unwrap_or_else(|| match config.filled("device_class") {
+            Some(class) if !object.contains(cut(&class, TEXT_MAX)) => readable(&class),
+            _ => readable(object),
+        });
+        let device = Device { id: id.to_owned(), name: device_name, availability: Arc::default(), expire_after: None };
+        let id = format!("{}.{}", address.kind, address.object);
+        let mut entity = Self { config, device, id, name, named, templates, meter };
+        if address.kind != "device_automation" {
+            entity.device.availability = Arc::new(entity.availability()?);
+        }
+        Ok(entity)
+    }
+
+    /// Returns the main point.
+    pub(super) fn point(&self, kind: Kind) -> Spec {
+        self.device.point(self.id.clone(), &self.name, kind)
+    }
+
+    /// Returns a further point, which is a number.
+    pub(super) fn part(&self, suffix: &str, name: &str) -> Spec {
+        let name = if self.named { format!("{} {}", self.name, name.to_lowercase()) } else { name.to_owned() };
+        self.device.point(format!("{}.{suffix}", self.id), &name, Kind::Number)
+    }
+
+    pub(super) fn template(&mut self, config: Config<'_>, key: &str) -> Result<Option<Arc<Template>>, String> {
+        let compiled = config.filled(key).map(|source| self.templates.compile(&source, self.meter));
+        compiled.transpose().map_err(|reason| format!("The option {key} cannot be used: {reason}."))
+    }
+
+    /// Returns the input of a topic, through the first of the templates that is given.
+    pub(super) fn input(&mut self, topic: &str, templates: &[&str]) -> Result<Option<Input>, String> {
+        let Some(topic) = self.config.topic(topic)? else { return Ok(None) };
+        let key = templates.iter().find(|key| self.config.filled(key).is_some());
+        let template = key.map(|key| self.template(self.config, key)).transpose()?.flatten();
+        Ok(Some(Input { topic, extract: template.map_or(Extract::Whole, Extract::Template) }))
+    }
+
+    pub(super) fn command(
+        &mut self,
+        topic: &str,
+        template: Option<&str>,
+        encode: Encode,
+    ) -> Result<Option<Command>, String> {
+        let Some(topic) = self.config.topic(topic)? else { return Ok(None) };
+        let template = template.map(|key| self.template(self.config, key)).transpose()?.flatten();
+        Ok(Some(Command { template, ..Command::new(topic, encode) }))
+    }
+
+    fn availability(&mut self) -> Result<Availability, String> {
+        let config = self.config;
+        let entries = config.list("availability");
+        if entries.len() > limits::AVAILABILITY_TOPICS {
+            return Err("There are more than 16 topics for availability.".to_owned());
+        }
+        let mut signals = Vec::with_capacity(entries.len().max(1));
+        for entry in entries {
+            let entry = Config::new(entry.as_object().ok_or("An entry of availability is not an object.")?, None);
+            let topic = config.expand(&entry.filled("topic").ok_or("An entry of availability has no topic.")?)?;
+            signals.push(self.signal(topic, entry, "value_template")?);
+        }
+        if let Some(topic) = config.topic("availability_topic")?.filter(|_| entries.is_empty()) {
+            signals.push(self.signal(topic, config, "availability_template")?);
+        }
+        signals.shrink_to_fit();
+        let mode = match config.text("availability_mode").as_deref() {
+            Some("all") => Mode::All,
+            Some("any") => Mode::Any,
+            _ => Mode::Latest,
+        };
+        Ok(Availability { signals, mode, ..Availability::default() })
+    }
+
+    fn signal(&mut self, topic: String, config: Config<'_>, template: &str) -> Result<Signal, String> {
+        let extract = self.template(config, template)?.map_or(Extract::Whole, Extract::Template);
+        let word = |key, default| text(&config.text(key).unwrap_or_else(|| self.config.word(key, default)));
+        let (online, offline) = (word("payload_available", "online"), word("payload_not_available", "offline"));
+        Ok(Signal { input: Input { topic, extract }, online, offline })
+    }
+}
+
+/// Removes the name of the device from the start of a component's name, where older firmware repeats it.
+fn without_prefix(name: &str, device: Option<&str>) -> String {
+    match device.and_then(|device| name.strip_prefix(device)) {
+        Some(rest) if rest.is_empty() || rest.starts_with(' ') => readable(rest.trim()),
+        _ => name.trim().to_owned(),
+    }
+}

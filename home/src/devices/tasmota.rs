@@ -1,0 +1,290 @@
+//! Tasmota's own discovery: one message for topics and relays, and one with a sample of all sensors.
+
+use std::sync::Arc;
+
+use serde_json::Value as Json;
+
+use super::command::{Command, Encode};
+use super::reading::{Decode, Extract, Object, Scale, Step};
+use super::spec::{Availability, Device, Found, Input, Signal, Spec, cut, readable, text};
+use super::{Publish, limits, topics};
+use crate::model::point::{Kind, TEXT_MAX};
+
+/// Most relays that the firmware supports.
+const RELAYS: usize = 32;
+/// Deepest nesting of sensor values that is followed.
+const DEPTH: usize = 6;
+
+/// One of the two descriptions of a device.
+#[derive(PartialEq, Eq)]
+pub(super) enum Part {
+    Config,
+    Sensors,
+}
+
+/// Returns the MAC address and the part, if the topic is that of a description.
+pub(super) fn address(topic: &str) -> Option<(&str, Part)> {
+    match topic.strip_prefix("tasmota/discovery/")?.split_once('/')? {
+        (mac, "config") => Some((mac, Part::Config)),
+        (mac, "sensors") => Some((mac, Part::Sensors)),
+        _ => None,
+    }
+}
+
+pub(super) fn config_topic(mac: &str) -> String {
+    format!("tasmota/discovery/{mac}/config")
+}
+
+pub(super) fn sensors_topic(mac: &str) -> String {
+    format!("tasmota/discovery/{mac}/sensors")
+}
+
+/// A device, as its `config` describes it.
+struct Tasmota<'a> {
+    config: &'a Object,
+    device: Device,
+    /// Starts of the topics for commands, their results, and periodic reports.
+    command: String,
+    result: String,
+    telemetry: String,
+}
+
+impl<'a> Tasmota<'a> {
+    fn new(mac: &str, config: &'a Object) -> Result<Self, String> {
+        if mac.is_empty() || mac.len() > TEXT_MAX {
+            return Err("The id of the device is empty or longer than 255 bytes.".to_owned());
+        }
+        let field = |key| config.get(key).and_then(Json::as_str).map(|value| cut(value, TEXT_MAX));
+        let (Some(pattern), Some(topic)) = (field("ft"), field("t")) else {
+            return Err("The description lacks ft or t.".to_owned());
+        };
+        let [command, result, telemetry] = [(0, "cmnd"), (1, "stat"), (2, "tele")].map(|(index, default)| {
+            let prefix = item(config, "tp", index).unwrap_or(default);
+            let host = field("hn").unwrap_or_default();
+            start_of_topics(pattern, [("%prefix%", prefix), ("%topic%", topic), ("%hostname%", host), ("%id%", mac)])
+        });
+        [&command, &result, &telemetry]
+            .into_iter()
+            .try_for_each(|start| topics::check_name(&format!("{start}STATE")))?;
+        let online = field("onln").unwrap_or("Online").to_owned();
+        // A device that sleeps between its reports is offline most of the time.
+        let sleeps = config.get("dslp").is_some_and(|flag| flag == 1);
+        let offline = if sleeps { online.clone() } else { field("ofln").unwrap_or("Offline").to_owned() };
+        let input = Input { topic: format!("{telemetry}LWT"), extract: Extract::Whole };
+        let availability = Arc::new(Availability {
+            signals: vec![Signal { input, online, offline }],
+            presumed: sleeps,
+            request: Some(Publish { topic: format!("{command}STATE"), payload: String::new() }),
+            ..Availability::default()
+        });
+        let device = Device { id: mac.to_owned(), name: field("dn").map(text), availability, expire_after: None };
+        Ok(Self { config, device, command, result, telemetry })
+    }
+
+    fn number(&self, key: &str) -> i64 {
+        self.config.get(key).and_then(Json::as_i64).unwrap_or(0)
+    }
+
+    /// Returns the inputs for a key of the state. With SetOption4, results come on the topic of their `command`.
+    fn inputs(&self, key: &str, command: &str) -> Vec<Input> {
+        let input = |start: &str, end: &str, keys: &[&str]| Input {
+            topic: format!("{start}{end}"),
+            extract: Extract::keys(keys),
+        };
+        let mut inputs = vec![
+            input(&self.result, "RESULT", &[key]),
+            input(&self.telemetry, "STATE", &[key]),
+            input(&self.result, "STATUS11", &["StatusSTS", key]),
+        ];
+        if self.has_option("4") {
+            let mut ends = vec!["STATE", command];
+            if key.starts_with("POWER") && self.number("lt_st") > 0 {
+                ends.push("DIMMER");
+            }
+            inputs.extend(ends.into_iter().map(|end| input(&self.result, end, &[key])));
+        }
+        inputs
+    }
+
+    fn has_option(&self, number: &str) -> bool {
+        self.config.get("so").and_then(|options| options.get(number)).is_some_and(|value| value == 1)
+    }
+
+    /// Returns the point of relay `n`, counted from 1.
+    fn relay(&self, n: usize, kind: &str, name: &str) -> Spec {
+        let on = item(self.config, "state", 1).unwrap_or("ON");
+        let off = item(self.config, "state", 0).unwrap_or("OFF");
+        // A single relay has no number in reports, unless SetOption26 is on.
+        let keys = [format!("POWER{n}")].into_iter().chain((n == 1).then(|| "POWER".to_owned()));
+        let inputs = keys.flat_map(|key| {
+            let bare = Input { topic: format!("{}{key}", self.result), extract: Extract::Whole };
+            self.inputs(&key, &key).into_iter().chain([bare])
+        });
+        let command = Command::new(format!("{}Power{n}", self.command), Encode::on_off(on, off));
+        let point = self.device.point(format!("{kind}.{n}"), name, Kind::Bool);
+        point.with_inputs(inputs, Decode::on_off(on, off)).with_command(Some(command))
+    }
+
+    /// Returns the brightness of relay `n`, which is light number `rank` of `lights`.
+    fn brightness(&self, n: usize, rank: usize, lights: usize, name: &str) -> Spec {
+        let (key, result) = if self.has_option("68") {
+            (format!("Channel{n}"), "CHANNEL")
+        } else if lights == 2 && self.number("lk") == 0 && self.number("lt_st") >= 4 {
+            // Colour and white are separate lights.
+            (format!("Dimmer{rank}"), "DIMMER")
+        } else {
+            ("Dimmer".to_owned(), "DIMMER")
+        };
+        let scale = Scale::Brightness(100.0);
+        let command = Command::new(format!("{}{key}", self.command), Encode::Number(scale));
+        let point = self.device.point(format!("light.{n}.brightness"), name, Kind::Number);
+        let point = point.with_unit(Some("%")).with_range(1.0, 100.0, 1.0);
+        point.with_inputs(self.inputs(&key, result), Decode::Number(scale)).with_command(Some(command))
+    }
+
+    fn sensor(&self, path: &[Step], sample: &Object) -> Spec {
+        let under = |topic: String, outer: Option<&str>| {
+            let steps = outer.map(|key| Step::Key(key.into())).into_iter().chain(path.iter().cloned());
+            Input { topic, extract: Extract::Path(steps.collect()) }
+        };
+        let inputs = [
+            under(format!("{}SENSOR", self.telemetry), None),
+            under(format!("{}STATUS8", self.result), Some("StatusSNS")),
+            under(format!("{}STATUS10", self.result), Some("StatusSNS")),
+            under(sensors_topic(&self.device.id), Some("sn")),
+        ];
+        let (mut id, mut words) = ("sensor".to_owned(), Vec::new());
+        for step in path {
+            let (part, word) = match step {
+                Step::Key(key) => (key.to_string(), key.to_string()),
+                Step::Index(index) => (index.to_string(), (index + 1).to_string()),
+            };
+            id = format!("{id}.{part}");
+            words.extend(Some(word).filter(|word| word != "ENERGY" || path.len() == 1));
+        }
+        let point = self.device.point(id, &readable(&words.join(" ")), Kind::Number);
+        point.with_unit(unit(path, sample).as_deref()).with_inputs(inputs, Decode::Number(Scale::Same))
+    }
+
+    /// Adds a point for each number within a part of the sample.
+    fn add_sensors(&self, json: &Json, path: &mut Vec<Step>, sample: &Object, found: &mut Found) {
+        let children: Vec<(Step, &Json)> = match json {
+            _ if found.exceeded.is_some() => return,
+            Json::Number(_) => return found.add(self.sensor(path, sample)),
+            _ if path.len() >= DEPTH => return,
+            // A key that is cut here makes an id that is too long, and is skipped.
+            Json::Object(object) => object.iter().map(|(k, v)| (Step::Key(cut(k, TEXT_MAX).into()), v)).collect(),
+            Json::Array(items) => items.iter().enumerate().map(|(index, item)| (Step::Index(index), item)).collect(),
+            _ => return,
+        };
+        for (step, child) in children.into_iter().take(limits::POINTS + 1) {
+            path.push(step);
+            self.add_sensors(child, path, sample, found);
+            path.pop();
+        }
+    }
+}
+
+fn item<'a>(config: &'a Object, key: &str, index: usize) -> Option<&'a str> {
+    Some(cut(config.get(key)?.get(index)?.as_str()?, TEXT_MAX)).filter(|item| !item.is_empty())
+}
+
+/// Fills in the tokens of FullTopic.
+fn start_of_topics(pattern: &str, tokens: [(&str, &str); 4]) -> String {
+    let fill = |topic: String, (token, value)| cut(&topic.replace(token, value), 2 * limits::TOPIC_BYTES).to_owned();
+    let mut start = tokens.into_iter().fold(pattern.to_owned(), fill).replace("//", "/");
+    if !start.ends_with('/') {
+        start.push('/');
+    }
+    start
+}
+
+/// Returns the points of a `config`.
+pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, String> {
+    let tasmota = Tasmota::new(mac, config)?;
+    let mut found = Found::default();
+    found.keep_empty = true;
+    found.request = tasmota.device.availability.request.clone();
+    let relays =
+        config.get("rl").and_then(Json::as_array).map_or(&[][..], |relays| &relays[..relays.len().min(RELAYS)]);
+    let single = relays.iter().filter(|&relay| relay != 0).count() == 1;
+    let lights = relays.iter().filter(|&relay| relay == 2).count();
+    let mut rank = 0;
+    for (relay, n) in relays.iter().zip(1..) {
+        let kind = match relay.as_i64() {
+            Some(1) => "switch",
+            Some(2) => "light",
+            Some(3) => {
+                found.note("Shutters are not supported.");
+                continue;
+            }
+            _ => continue,
+        };
+        let given = item(config, "fn", n - 1).filter(|&name| Some(name) != tasmota.device.name.as_deref());
+        let name = given.map_or_else(|| readable(&if single { kind.to_owned() } else { format!("{kind} {n}") }), text);
+        found.add(tasmota.relay(n, kind, &name));
+        if kind == "light" && tasmota.number("if") == 1 {
+            found.note("The fan of an iFan is not supported.");
+        } else if kind == "light" && tasmota.number("lt_st") > 0 {
+            rank += 1;
+            let name = if lights == 1 { "Brightness".to_owned() } else { format!("{name} brightness") };
+            found.add(tasmota.brightness(n, rank, lights, &name));
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the points of a `sensors` message. It has none until the `config` is known.
+pub(super) fn describe_sensors(mac: &str, config: Option<&Object>, root: &Object) -> Result<Found, String> {
+    let Some(json @ Json::Object(sample)) = root.get("sn") else { return Err("The description lacks sn.".to_owned()) };
+    let mut found = Found::default();
+    found.keep_empty = true;
+    if let Some(config) = config {
+        Tasmota::new(mac, config)?.add_sensors(json, &mut Vec::new(), sample, &mut found);
+    }
+    Ok(found)
+}
+
+/// Returns the unit of a sensor, from the innermost key that implies one.
+fn unit(path: &[Step], sample: &Object) -> Option<String> {
+    let keys = || path.iter().filter_map(|step| if let Step::Key(key) = step { Some(&**key) } else { None });
+    let setting = |key, default| cut(sample.get(key).and_then(Json::as_str).unwrap_or(default), TEXT_MAX).to_owned();
+    let sensor = keys().next()?;
+    keys().rev().take(keys().count().saturating_sub(1).max(1)).find_map(|key| {
+        // Several inputs of one kind are numbered, as in Temperature1.
+        match key.trim_end_matches(|c: char| c.is_ascii_digit()) {
+            "Temperature" | "DewPoint" | "HeatIndex" => Some(format!("°{}", setting("TempUnit", "C"))),
+            "Pressure" | "SeaPressure" => Some(setting("PressureUnit", "hPa")),
+            "Speed" => Some(setting("SpeedUnit", "km/h")),
+            // These measure the strength of a signal.
+            "Energy" if matches!(sensor, "AS3935" | "LD2410") => None,
+            "Distance" if sensor == "AS3935" => Some("km".to_owned()),
+            stem => fixed_unit(key).or_else(|| fixed_unit(stem)).map(str::to_owned),
+        }
+    })
+}
+
+fn fixed_unit(key: &str) -> Option<&'static str> {
+    Some(match key {
+        "Power" | "ActivePower" | "PowerTotal" => "W",
+        "ApparentPower" => "VA",
+        "ReactivePower" => "var",
+        "Total" | "Today" | "Yesterday" | "Energy" | "TotalTariff" | "ExportTariff" => "kWh",
+        "ImportActive" | "ExportActive" | "ExportActiveTotal" => "kWh",
+        "ImportReactive" | "ExportReactive" => "kvarh",
+        "Period" => "Wh",
+        "Voltage" => "V",
+        "Current" | "CurrentNeutral" => "A",
+        "Frequency" => "Hz",
+        "PhaseAngle" => "°",
+        "Humidity" | "Moisture" | "Battery" => "%",
+        "Illuminance" | "Ambient" => "lx",
+        "CCT" => "K",
+        "CarbonDioxide" | "eCO2" => "ppm",
+        "TVOC" => "ppb",
+        "PM1" | "PM2.5" | "PM10" | "CF1" | "CF2.5" | "CF10" => "µg/m³",
+        "Distance" => "cm",
+        "Weight" => "kg",
+        _ => return None,
+    })
+}

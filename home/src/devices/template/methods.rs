@@ -1,0 +1,93 @@
+//! The methods of Python's strings, dictionaries and lists that templates call.
+
+use minijinja::formatting::{self, FormatStyle};
+use minijinja::value::{ValueKind, from_args};
+use minijinja::{Error, ErrorKind, State, Value};
+
+use super::filters::invalid;
+
+pub(super) fn call(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value]) -> Result<Value, Error> {
+    match (value.kind(), name) {
+        (ValueKind::String, _) => text(state, value, name, arguments),
+        (ValueKind::Map, "get") => {
+            let (key, default): (&Value, Option<&Value>) = from_args(arguments)?;
+            let found = Some(value.get_item(key)?).filter(|found| !found.is_undefined());
+            Ok(found.or_else(|| default.cloned()).unwrap_or(Value::from(())))
+        }
+        (ValueKind::Map, "items") => state.apply_filter("items", std::slice::from_ref(value)),
+        (ValueKind::Map, "keys") => state.apply_filter("list", std::slice::from_ref(value)),
+        (ValueKind::Map, "values") => {
+            state.consume_fuel(value.len().unwrap_or(0) as u64)?;
+            value.try_iter()?.map(|key| value.get_item(&key)).collect::<Result<Vec<_>, _>>().map(Value::from)
+        }
+        (ValueKind::Seq, "index") => {
+            let (wanted,): (&Value,) = from_args(arguments)?;
+            if wanted.as_object().is_some() {
+                return Err(invalid("only texts and numbers can be searched"));
+            }
+            let each = 1 + wanted.as_str().map_or(0, str::len) / 64;
+            state.consume_fuel(value.len().unwrap_or(usize::MAX).saturating_mul(each) as u64)?;
+            value
+                .try_iter()?
+                .position(|item| item == *wanted)
+                .map(Value::from)
+                .ok_or_else(|| invalid("not in the list"))
+        }
+        _ => Err(ErrorKind::UnknownMethod.into()),
+    }
+}
+
+fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value]) -> Result<Value, Error> {
+    let text = value.as_str().unwrap_or_default();
+    state.consume_fuel(text.len() as u64 / 64)?;
+    let all = |test: fn(char) -> bool| Ok(Value::from(!text.is_empty() && text.chars().all(test)));
+    match name {
+        "lower" | "upper" | "title" | "capitalize" | "replace" | "split" => {
+            state.apply_filter(name, &[std::slice::from_ref(value), arguments].concat())
+        }
+        "strip" | "lstrip" | "rstrip" => {
+            let (set,): (Option<&str>,) = from_args(arguments)?;
+            state.consume_fuel((text.len() as u64).saturating_mul(set.map_or(0, str::len) as u64) / 64)?;
+            let strip = |c: char| set.map_or(c.is_whitespace(), |set| set.contains(c));
+            let text = if name == "rstrip" { text } else { text.trim_start_matches(strip) };
+            Ok(Value::from(if name == "lstrip" { text } else { text.trim_end_matches(strip) }))
+        }
+        "startswith" | "endswith" => {
+            let (wanted,): (&Value,) = from_args(arguments)?;
+            let has = |part: &str| if name == "startswith" { text.starts_with(part) } else { text.ends_with(part) };
+            match wanted.as_str() {
+                Some(part) => Ok(Value::from(has(part))),
+                None => Ok(Value::from(wanted.try_iter()?.take(16).any(|part| part.as_str().is_some_and(has)))),
+            }
+        }
+        "find" => {
+            let (part,): (&str,) = from_args(arguments)?;
+            Ok(Value::from(text.find(part).map_or(-1, |offset| text[..offset].chars().count() as i64)))
+        }
+        "join" => {
+            let (items,): (&Value,) = from_args(arguments)?;
+            state.apply_filter("join", &[items.clone(), value.clone()])
+        }
+        "isdigit" | "isnumeric" | "isdecimal" => all(|c| c.is_ascii_digit()),
+        "isalpha" => all(char::is_alphabetic),
+        "format" => format(state, text, arguments),
+        _ => Err(ErrorKind::UnknownMethod.into()),
+    }
+}
+
+/// Formats as `str.format` does, after paying for the largest possible result.
+fn format(state: &State<'_, '_>, pattern: &str, arguments: &[Value]) -> Result<Value, Error> {
+    if arguments.iter().any(|argument| argument.as_object().is_some() || argument.is_undefined()) {
+        return Err(invalid("only texts and numbers can be formatted, by position"));
+    }
+    let longest = arguments.iter().filter_map(Value::as_str).map(str::len).max().unwrap_or(0) as u64;
+    let mut fuel = 0_u64;
+    for field in pattern.split('{').skip(1) {
+        // Width and precision are among the numbers in a field. Its fill character may be a brace.
+        let numbers = field.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty()).take(3);
+        let widths = numbers.map(|digits| digits.parse::<u32>().map_or(u64::from(u32::MAX), u64::from)).sum::<u64>();
+        fuel = fuel.saturating_add(8 + (4 * widths + longest) / 64);
+    }
+    state.consume_fuel(fuel)?;
+    formatting::format(FormatStyle::StrFormat, pattern, arguments).map(Value::from)
+}

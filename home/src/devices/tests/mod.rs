@@ -1,0 +1,137 @@
+//! Tests of the translation, through the interface of [`Devices`].
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value as Json, json};
+
+use super::{Change, Devices, Handle, Publish};
+use crate::model::point::{Description, Kind, TEXT_MAX, Value};
+
+/// A point as the user of [`Devices`] sees it.
+struct Seen {
+    description: Description,
+    value: Option<Value>,
+    available: bool,
+    /// The values of the fresh reports.
+    fresh: Vec<Option<Value>>,
+}
+
+/// Follows the changes, and checks that each is one that may occur.
+#[derive(Default)]
+struct Home {
+    devices: Devices,
+    points: BTreeMap<Handle, Seen>,
+    asked: Vec<Publish>,
+    saved: Vec<(String, Vec<u8>)>,
+}
+
+fn bytes(payload: &Json) -> Vec<u8> {
+    payload.as_str().map_or_else(|| payload.to_string(), str::to_owned).into_bytes()
+}
+
+impl Home {
+    /// Publishes a fresh message. A JSON string stands for its content.
+    fn send(&mut self, topic: &str, payload: impl Into<Json>) -> Vec<Change> {
+        self.receive(topic, &bytes(&payload.into()), true)
+    }
+
+    fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool) -> Vec<Change> {
+        let mut changes = Vec::new();
+        self.devices.receive(topic, payload, fresh, &mut changes);
+        self.follow(&changes);
+        changes
+    }
+
+    fn follow(&mut self, changes: &[Change]) {
+        for (index, change) in changes.iter().enumerate() {
+            match change.clone() {
+                Change::Described(handle, description) => {
+                    assert!(matches!(changes[index + 1], Change::Available(next, _) if next == handle));
+                    self.describe(handle, *description);
+                }
+                Change::Removed(handle) => assert!(self.points.remove(&handle).is_some()),
+                Change::Report { point, value, fresh } => {
+                    let seen = self.points.get_mut(&point).unwrap();
+                    match (seen.description.kind, &value) {
+                        (Kind::Bool, Some(Value::Bool(_))) | (Kind::Bool | Kind::Number | Kind::Text, None) => {}
+                        (Kind::Number, Some(Value::Number(number))) => assert!(number.is_finite()),
+                        (Kind::Text, Some(Value::Text(text))) => assert!(text.len() <= TEXT_MAX),
+                        (Kind::Event, Some(Value::Bool(true))) => assert!(fresh),
+                        unfit => panic!("{unfit:?}"),
+                    }
+                    seen.fresh.extend(fresh.then(|| value.clone()));
+                    seen.value = value;
+                }
+                Change::Available(handle, available) => self.points.get_mut(&handle).unwrap().available = available,
+                Change::Ask(request) => self.asked.push(request),
+                Change::Save { topic, payload } => match self.saved.iter().position(|(saved, _)| *saved == topic) {
+                    Some(index) if payload.is_empty() => drop(self.saved.remove(index)),
+                    Some(index) => self.saved[index].1 = payload,
+                    None => self.saved.push((topic, payload)),
+                },
+            }
+        }
+    }
+
+    fn describe(&mut self, handle: Handle, description: Description) {
+        let Description { device, device_name, point, name, unit, options, min, max, .. } = &description;
+        let mut texts = std::iter::once(device)
+            .chain(std::iter::once(point))
+            .chain(std::iter::once(name))
+            .chain(device_name)
+            .chain(unit)
+            .chain(options);
+        assert!(texts.all(|text| text.len() <= TEXT_MAX) && !device.is_empty() && min <= max, "{description:?}");
+        assert!(handle.0 < super::limits::POINTS);
+        if let Some(seen) = self.points.get_mut(&handle) {
+            assert_eq!((&seen.description.device, &seen.description.point), (device, point));
+            seen.description = description;
+        } else {
+            self.points.insert(handle, Seen { description, value: None, available: false, fresh: Vec::new() });
+        }
+    }
+
+    /// Returns a new start with the saved messages.
+    fn restart(&self) -> Self {
+        let mut home = Self::default();
+        for (topic, payload) in &self.saved {
+            home.receive(topic, payload, false);
+        }
+        home
+    }
+
+    /// Returns the sorted ids of all points, as `DEVICE/POINT`.
+    fn ids(&self) -> Vec<String> {
+        let descriptions = self.points.values().map(|seen| &seen.description);
+        let mut ids: Vec<_> = descriptions.map(|point| format!("{}/{}", point.device, point.point)).collect();
+        ids.sort();
+        ids
+    }
+
+    fn handle(&self, point: &str) -> Handle {
+        let found = self.points.iter().find(|(_, seen)| seen.description.point == point);
+        *found.unwrap_or_else(|| panic!("no {point} in {:?}; {:?}", self.ids(), self.devices.skipped())).0
+    }
+
+    fn point(&self, point: &str) -> &Seen {
+        &self.points[&self.handle(point)]
+    }
+
+    fn value(&self, point: &str) -> Json {
+        json!(self.point(point).value)
+    }
+
+    /// Returns the messages that set a point, as `TOPIC PAYLOAD`.
+    fn set(&self, point: &str, value: impl Into<Json>) -> Vec<String> {
+        let encoded = self.devices.encode(self.handle(point), &serde_json::from_value(value.into()).unwrap()).unwrap();
+        encoded.messages.iter().map(|message| format!("{} {}", message.topic, message.payload)).collect()
+    }
+
+    fn reason(&self, topic: &str) -> String {
+        self.devices.skipped().into_iter().find(|(skipped, _)| skipped == topic).unwrap_or_default().1
+    }
+
+    fn exceeded(&self, limit: &str) -> u64 {
+        self.devices.exceeded().into_iter().find(|(name, _)| *name == limit).unwrap().1
+    }
+}

@@ -1,0 +1,194 @@
+//! Knows for each topic who listens to it, and what its last message was.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::Handle;
+use super::limits::{self, Limit, Meter};
+use super::spec::cut;
+
+/// A point, and the slot of one of its inputs.
+pub(super) type Listener = (Handle, usize);
+
+#[derive(Default)]
+struct Topic {
+    /// Sorted.
+    listeners: Vec<Listener>,
+    /// The last message, or nothing.
+    payload: Vec<u8>,
+    /// Position of that message among all that were remembered.
+    arrival: u64,
+}
+
+/// Room that the remembered messages take.
+#[derive(Default)]
+struct Usage {
+    topics: usize,
+    bytes: usize,
+    arrivals: u64,
+}
+
+impl Usage {
+    /// Replaces the last message of a topic. One that does not fit still displaces its outdated predecessor.
+    fn store(&mut self, name: &str, topic: &mut Topic, payload: &[u8], listened: bool, meter: &mut Meter) {
+        if !topic.payload.is_empty() {
+            self.topics -= 1;
+            self.bytes -= name.len() + topic.payload.len();
+        }
+        let bytes = self.bytes + name.len() + payload.len();
+        // Wildcards match any number of topics, so only those that are named exactly are exempt from the count.
+        let fits = (self.topics < limits::REMEMBERED_TOPICS || !topic.listeners.is_empty())
+            && bytes <= limits::REMEMBERED_BYTES + if listened { limits::RESERVED_BYTES } else { 0 };
+        topic.payload.clear();
+        if fits && !payload.is_empty() {
+            topic.payload.reserve_exact(payload.len());
+            topic.payload.extend_from_slice(payload);
+            self.arrivals += 1;
+            (self.topics, self.bytes, topic.arrival) = (self.topics + 1, bytes, self.arrivals);
+        } else if !payload.is_empty() {
+            meter.exceed(Limit::Remembered);
+        }
+        if topic.payload.capacity() > topic.payload.len() + 32 {
+            topic.payload.shrink_to_fit();
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Topics {
+    exact: HashMap<Box<str>, Topic>,
+    /// Sorted listeners by filter.
+    wildcards: BTreeMap<Box<str>, Vec<Listener>>,
+    usage: Usage,
+}
+
+impl Topics {
+    pub(super) fn listen(&mut self, filter: &str, listener: Listener) {
+        let listeners = if has_wildcard(filter) {
+            self.wildcards.entry(filter.into()).or_default()
+        } else {
+            &mut self.exact.entry(filter.into()).or_default().listeners
+        };
+        if let Err(index) = listeners.binary_search(&listener) {
+            listeners.insert(index, listener);
+        }
+    }
+
+    pub(super) fn unlisten(&mut self, filter: &str, listener: Listener) {
+        let remove = |listeners: &mut Vec<Listener>| {
+            if let Ok(index) = listeners.binary_search(&listener) {
+                listeners.remove(index);
+            }
+            if listeners.capacity() > 4 * listeners.len() {
+                listeners.shrink_to_fit();
+            }
+            listeners.is_empty()
+        };
+        if self.wildcards.get_mut(filter).is_some_and(remove) {
+            self.wildcards.remove(filter);
+        } else if let Some(topic) = self.exact.get_mut(filter)
+            && remove(&mut topic.listeners)
+            && (topic.payload.is_empty() || self.usage.topics > limits::REMEMBERED_TOPICS + limits::POINTS)
+        {
+            self.usage.store(filter, topic, &[], false, &mut Meter::default());
+            self.exact.remove(filter);
+        }
+    }
+
+    pub(super) fn wildcards(&self) -> usize {
+        self.wildcards.len()
+    }
+
+    pub(super) fn is_new_wildcard(&self, filter: &str) -> bool {
+        has_wildcard(filter) && !self.wildcards.contains_key(filter)
+    }
+
+    /// Remembers a message, and calls `visit` for each of its listeners.
+    pub(super) fn publish(
+        &mut self,
+        name: &str,
+        payload: &[u8],
+        meter: &mut Meter,
+        mut visit: impl FnMut(Listener, &mut Meter),
+    ) {
+        let mut listened = false;
+        for (_, listeners) in self.wildcards.iter().filter(|(filter, _)| matches(filter, name)) {
+            listened = true;
+            listeners.iter().for_each(|&listener| visit(listener, meter));
+        }
+        if let Some(topic) = self.exact.get_mut(name) {
+            topic.listeners.iter().for_each(|&listener| visit(listener, meter));
+            self.usage.store(name, topic, payload, listened || !topic.listeners.is_empty(), meter);
+            if topic.payload.is_empty() && topic.listeners.is_empty() {
+                self.exact.remove(name);
+            }
+        } else {
+            let mut topic = Topic::default();
+            self.usage.store(name, &mut topic, payload, listened, meter);
+            if !topic.payload.is_empty() {
+                self.exact.insert(name.into(), topic);
+            }
+        }
+    }
+
+    /// Returns the remembered messages that match a filter, each with its position in the order of arrival.
+    pub(super) fn remembered(&self, filter: &str, meter: &mut Meter) -> Vec<(u64, &[u8])> {
+        let topics: Vec<&Topic> = if !has_wildcard(filter) {
+            self.exact.get(filter).into_iter().collect()
+        } else if meter.is_spent() {
+            Vec::new()
+        } else {
+            meter.spend(self.exact.len() * (1 + filter.len() / 8));
+            self.exact.iter().filter(|(name, _)| matches(filter, name)).map(|(_, topic)| topic).collect()
+        };
+        let kept = topics.into_iter().filter(|topic| !topic.payload.is_empty());
+        kept.map(|topic| (topic.arrival, &topic.payload[..])).collect()
+    }
+}
+
+fn has_wildcard(filter: &str) -> bool {
+    filter.contains(['+', '#'])
+}
+
+/// Returns whether a valid filter matches a topic.
+fn matches(filter: &str, name: &str) -> bool {
+    if name.starts_with('$') && filter.starts_with(['+', '#']) {
+        return false;
+    }
+    let mut rest = name.as_bytes();
+    for (index, &byte) in filter.as_bytes().iter().enumerate() {
+        match (byte, rest.split_first()) {
+            (b'#', _) => return true,
+            (b'+', _) => rest = &rest[rest.iter().position(|&byte| byte == b'/').unwrap_or(rest.len())..],
+            (_, Some((&first, others))) if first == byte => rest = others,
+            (_, Some(_)) => return false,
+            (_, None) => return &filter.as_bytes()[index..] == b"/#",
+        }
+    }
+    rest.is_empty()
+}
+
+/// Checks a topic to listen to.
+pub(super) fn check_filter(filter: &str) -> Result<(), String> {
+    // Brokers may end a connection that uses a control character or a noncharacter in a topic.
+    let forbidden = |c: char| c.is_control() || matches!(c, '\u{fdd0}'..='\u{fdef}') || c as u32 & 0xfffe == 0xfffe;
+    let fault = if filter.is_empty() {
+        "is empty"
+    } else if filter.len() > limits::TOPIC_BYTES {
+        "is longer than 1,024 bytes"
+    } else if filter.contains(forbidden) {
+        "has a control character"
+    } else if filter.contains("#/") || filter.split('/').any(|level| level.len() > 1 && has_wildcard(level)) {
+        "has a misplaced wildcard"
+    } else {
+        return Ok(());
+    };
+    Err(format!("The topic {:?} {fault}.", cut(filter, 80)))
+}
+
+/// Checks a topic to publish on.
+pub(super) fn check_name(name: &str) -> Result<(), String> {
+    if has_wildcard(name) || name.starts_with('$') {
+        return Err(format!("The topic {:?} for commands has a wildcard or starts with $.", cut(name, 80)));
+    }
+    check_filter(name)
+}

@@ -1,0 +1,64 @@
+//! The secrets in the module's data folder.
+
+use std::fs;
+use std::path::Path;
+
+use server_base::folder::{is_missing, write_secret};
+use server_base::identity::Identity;
+use server_base::secret;
+
+use crate::Error;
+
+pub(crate) const OWNER_KEY: &str = "owner-key";
+pub(crate) const MQTT_PASSWORD: &str = "mqtt-password";
+const IDENTITY: &str = "identity.pem";
+const CERTIFICATE: &str = "certificate.pem";
+
+/// The files that a backup includes.
+pub(crate) const SECRETS: [&str; 3] = [OWNER_KEY, MQTT_PASSWORD, IDENTITY];
+
+/// Shortest key that an owner may choose. Its hash has no salt, and guesses are not throttled.
+const MIN_KEY_LENGTH: usize = 16;
+
+/// The secrets of a module.
+pub(crate) struct Secrets {
+    pub(crate) owner_key: String,
+    pub(crate) mqtt_password: String,
+    pub(crate) identity: Identity,
+}
+
+impl Secrets {
+    /// Reads the secrets, and creates those that are missing.
+    pub(crate) fn open(data: &Path) -> Result<Self, Error> {
+        let identity = Identity::open(&data.join(IDENTITY), Some("localhost"), "give clients the new certificate.pem")?;
+        let (path, public) = (data.join(CERTIFICATE), identity.public_pem());
+        if fs::read_to_string(&path).ok().as_ref() != Some(&public) {
+            write_secret(&path, &public)?;
+        }
+        let owner_key = read_or_create(&data.join(OWNER_KEY), MIN_KEY_LENGTH)?;
+        Ok(Self { owner_key, mqtt_password: read_or_create(&data.join(MQTT_PASSWORD), 1)?, identity })
+    }
+}
+
+/// Returns whether no module has completed a start in a folder. The identity is written after the database.
+pub(crate) fn is_new(data: &Path) -> bool {
+    is_missing(&data.join(IDENTITY))
+}
+
+/// Returns 128 random bits in hexadecimal, which is safe in URLs, arguments and the forms of devices.
+pub(crate) fn random_text() -> Result<String, Error> {
+    Ok(format!("{:032x}", u128::from_le_bytes(secret::draw()?)))
+}
+
+fn read_or_create(path: &Path, min_length: usize) -> Result<String, Error> {
+    if is_missing(path) {
+        write_secret(path, &format!("{}\n", random_text()?))?;
+    }
+    let invalid = |problem: String| Error(format!("{}: {problem}. Delete it to get a new secret", path.display()));
+    let text = fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
+    let secret = text.trim_start_matches('\u{feff}').trim();
+    if secret.len() < min_length || !secret.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return Err(invalid(format!("it must be one line of {min_length} or more printable ASCII characters")));
+    }
+    Ok(secret.to_owned())
+}

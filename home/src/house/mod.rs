@@ -1,0 +1,217 @@
+//! The state machine of a home: points, commands and rules. It has no IO and reads no clock.
+//!
+//! A driver feeds it messages and requests, commits what [`House::unsaved`] returns, reports the result with
+//! [`House::saved`] or [`House::not_saved`], and publishes what [`House::take_outbox`] returns.
+
+mod commands;
+mod points;
+mod rules;
+#[cfg(test)]
+mod tests;
+mod unsaved;
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::mem;
+use std::sync::Arc;
+
+use gossip_node::http::Problem;
+
+use crate::devices::{Change, Devices, Handle, Publish};
+use crate::model::settings::Settings;
+use crate::model::{Now, no_device};
+use commands::Open;
+use points::Point;
+pub(crate) use unsaved::{Saved, SavedPoint, Series, Unsaved};
+pub(crate) use views::Cursor;
+
+/// A message for the broker. It has QoS 0.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Outgoing {
+    pub(crate) message: Publish,
+    pub(crate) retain: bool,
+    /// The message must be dropped from this moment on.
+    pub(crate) deadline: Option<Now>,
+}
+
+/// The described points of a device.
+#[derive(Default)]
+struct Device {
+    points: BTreeMap<String, Handle>,
+    /// The name in the latest description that has one.
+    name: Option<String>,
+    /// Revision of the last change of its name, room or set of points.
+    changed: u64,
+}
+
+/// A home.
+#[derive(Default)]
+pub(crate) struct House {
+    translator: Devices,
+    devices: BTreeMap<String, Device>,
+    /// Described points, by handle.
+    points: Vec<Option<Point>>,
+    /// Points that have a row in the database but no description, by device and point.
+    dormant: HashMap<(String, String), Series>,
+    last_series: i64,
+    settings: Arc<Settings>,
+    /// Commands in the state `sent`, oldest first.
+    open: Vec<Open>,
+    /// Ticks at which each rule last ran.
+    rule_runs: BTreeMap<String, i64>,
+    /// Differs at each start, and makes the ids of the rules' commands unique.
+    boot: u64,
+    rule_commands: u64,
+    suppressed_rules: u64,
+    connected: bool,
+    /// Counts changes that streams show.
+    revision: u64,
+    /// Revision of the last removal of a device.
+    last_removal: u64,
+    /// Points whose series changed since the last call of `unsaved`.
+    dirty: BTreeSet<Handle>,
+    unsaved: Unsaved,
+    outbox: Vec<Outgoing>,
+}
+
+impl House {
+    /// Restores a home. It is not connected to a broker.
+    pub(crate) fn new(saved: Saved, boot: u64, now: Now) -> Self {
+        let Saved { settings, points, descriptions, retained } = saved;
+        let mut house = Self {
+            last_series: points.iter().filter_map(|saved| saved.series.id).max().unwrap_or(0),
+            dormant: points.into_iter().map(|saved| ((saved.device, saved.point), saved.series)).collect(),
+            settings: Arc::new(settings),
+            boot,
+            ..Self::default()
+        };
+        for (topic, payload) in &descriptions {
+            house.restore(topic, payload, now);
+        }
+        house.unsaved = Unsaved::default();
+        for (topic, payload) in &retained {
+            house.restore(topic, payload, now);
+        }
+        house
+    }
+
+    /// Replays a stored message. A saved value is at least as new as the message, so it stays.
+    fn restore(&mut self, topic: &str, payload: &[u8], now: Now) {
+        let mut changes = Vec::new();
+        self.translator.receive(topic, payload, false, &mut changes);
+        for change in changes {
+            match change {
+                Change::Report { point, .. } if self.point(point).is_some_and(Point::is_restored) => {}
+                change => self.apply(change, now),
+            }
+        }
+    }
+
+    /// Handles a message that arrived at `now`. A replay is not `fresh`.
+    pub(crate) fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool, now: Now) {
+        let mut changes = Vec::new();
+        self.translator.receive(topic, payload, fresh, &mut changes);
+        changes.into_iter().for_each(|change| self.apply(change, now));
+    }
+
+    fn apply(&mut self, change: Change, now: Now) {
+        match change {
+            Change::Described(handle, description) => self.describe(handle, *description),
+            Change::Removed(handle) => self.remove(handle),
+            Change::Report { point, value, fresh: true } => self.report(point, value, now),
+            Change::Report { point, value, fresh: false } => self.replay(point, value),
+            Change::Available(handle, available) => self.set_online(handle, available),
+            Change::Ask(message) => self.ask(message),
+            Change::Save { topic, payload } => self.unsaved.describe(topic, payload),
+        }
+    }
+
+    fn ask(&mut self, message: Publish) {
+        if self.connected {
+            self.outbox.push(Outgoing { message, retain: false, deadline: None });
+        }
+    }
+
+    /// Notes a new connection to the broker, or its loss.
+    pub(crate) fn set_connected(&mut self, connected: bool) {
+        self.connected = connected;
+        self.outbox.clear();
+        self.translator.requests().into_iter().for_each(|message| self.ask(message));
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        self.connected
+    }
+
+    /// Removes a device and the retained messages that describe it. Its history stays.
+    pub(crate) fn forget(&mut self, device: &str, now: Now) -> Result<(), Problem> {
+        if !self.devices.contains_key(device) {
+            return Err(no_device(device));
+        }
+        if !self.connected {
+            let detail = "the broker is not connected, and would bring the device back: try again later";
+            return Err(Problem::new(503, "no broker", detail));
+        }
+        let mut changes = Vec::new();
+        for topic in self.translator.forget(device, &mut changes) {
+            self.unsaved.retain(topic.clone(), bytes::Bytes::new());
+            let message = Publish { topic, payload: String::new() };
+            self.outbox.push(Outgoing { message, retain: true, deadline: None });
+        }
+        changes.into_iter().for_each(|change| self.apply(change, now));
+        Ok(())
+    }
+
+    pub(crate) fn settings(&self) -> &Arc<Settings> {
+        &self.settings
+    }
+
+    /// Installs settings that have been saved.
+    pub(crate) fn set_settings(&mut self, settings: Settings) {
+        self.revision += 1;
+        for (id, device) in &mut self.devices {
+            if settings.labels.get(id) != self.settings.labels.get(id) {
+                device.changed = self.revision;
+            }
+        }
+        self.rule_runs.retain(|name, _| settings.rules.contains_key(name));
+        self.settings = Arc::new(settings);
+    }
+
+    /// Returns whether anything waits for a commit.
+    pub(crate) fn has_unsaved(&self) -> bool {
+        !self.dirty.is_empty() || !self.unsaved.is_empty()
+    }
+
+    /// Returns the changes without the latest values of points, for the broker to add its own.
+    pub(crate) fn pending(&mut self) -> &mut Unsaved {
+        &mut self.unsaved
+    }
+
+    /// Returns everything that the next transaction must save.
+    pub(crate) fn unsaved(&mut self) -> &Unsaved {
+        for handle in mem::take(&mut self.dirty) {
+            self.save_series(handle);
+        }
+        &self.unsaved
+    }
+
+    /// Notes that the transaction was committed, and releases its commands. Returns what it held.
+    pub(crate) fn saved(&mut self, now: Now) -> Unsaved {
+        let saved = mem::take(&mut self.unsaved);
+        self.release_commands(now);
+        saved
+    }
+
+    /// Returns the messages to publish now.
+    pub(crate) fn take_outbox(&mut self) -> Vec<Outgoing> {
+        mem::take(&mut self.outbox)
+    }
+
+    /// Returns how often each limit was exceeded.
+    pub(crate) fn exceeded(&self) -> Vec<(&'static str, u64)> {
+        let mut counts = self.translator.exceeded();
+        counts.push(("rule_rate", self.suppressed_rules));
+        counts
+    }
+}

@@ -1,0 +1,192 @@
+//! Values of points, and which of them become readings.
+
+use gossip_node::http::Problem;
+
+use super::{House, SavedPoint, Series};
+use crate::devices::Handle;
+use crate::model::point::{Description, Kind, Value};
+use crate::model::{Now, check_text, no_device};
+
+/// Milliseconds after which an unchanged value is stored again.
+const HEARTBEAT: i64 = 15 * 60_000;
+
+/// A described point.
+pub(super) struct Point {
+    pub(super) description: Description,
+    pub(super) series: Series,
+    /// Whether the series had a row when the point was described.
+    restored: bool,
+    /// What the device's availability messages say.
+    online: bool,
+    /// Whether streams were last told that it is silent for too long.
+    silent: bool,
+    /// Revision of the last change.
+    pub(super) changed: u64,
+}
+
+impl Point {
+    pub(super) fn is_restored(&self) -> bool {
+        self.restored
+    }
+
+    pub(super) fn is_available(&self, now: Now) -> bool {
+        self.online && !self.is_silent(now)
+    }
+
+    fn is_silent(&self, now: Now) -> bool {
+        let limit = self.description.expire_after;
+        limit.is_some_and(|limit| self.series.at.is_none_or(|at| now.wall.saturating_sub(at) >= limit))
+    }
+
+    /// Notes a fresh report. Returns the time of its reading, if it needs one.
+    fn record(&mut self, value: Option<&Value>, wall: i64) -> Option<i64> {
+        let series = &mut self.series;
+        let stepped_back = series.at.replace(wall).is_some_and(|previous| wall < previous);
+        let is_new = series.stored_value.as_ref() != value || self.description.kind == Kind::Event;
+        let is_due = series.stored_at.is_none_or(|stored| wall - stored >= HEARTBEAT);
+        if !(is_new || is_due || stepped_back) {
+            return None;
+        }
+        series.stored_value = value.cloned();
+        let earliest = series.stored_at.filter(|_| !stepped_back).map_or(wall, |stored| stored + 1);
+        if value.is_some() || stepped_back {
+            series.stored_at = Some(wall.max(earliest));
+        }
+        value.and(series.stored_at)
+    }
+}
+
+impl House {
+    pub(super) fn point(&self, handle: Handle) -> Option<&Point> {
+        self.points.get(handle.0)?.as_ref()
+    }
+
+    /// Returns a point to change, and tells streams about it.
+    fn change(&mut self, handle: Handle) -> Option<&mut Point> {
+        let point = self.points.get_mut(handle.0)?.as_mut()?;
+        self.revision += 1;
+        point.changed = self.revision;
+        Some(point)
+    }
+
+    /// Returns a point whose series changes, and gives the series a row if it has none.
+    fn change_series(&mut self, handle: Handle) -> Option<&mut Point> {
+        let is_new = self.point(handle)?.series.id.is_none();
+        self.last_series += i64::from(is_new);
+        self.dirty.insert(handle);
+        let id = self.last_series;
+        let point = self.change(handle)?;
+        point.series.id.get_or_insert(id);
+        Some(point)
+    }
+
+    /// Finds a point by its ids.
+    pub(super) fn find(&self, device: &str, point: &str) -> Result<(Handle, &Point), Problem> {
+        check_text("device", device)?;
+        check_text("point", point)?;
+        let handle = self.devices.get(device).ok_or_else(|| no_device(device))?.points.get(point);
+        handle.and_then(|&handle| Some((handle, self.point(handle)?))).ok_or_else(|| {
+            let detail = format!("the device has no point {point:?}: use an id from the list of devices");
+            Problem::new(404, "no such point", detail).at("point")
+        })
+    }
+
+    /// Returns the row of a present or former point, or `None` if it has never reported.
+    pub(crate) fn series(&self, device: &str, point: &str) -> Result<Option<i64>, Problem> {
+        match self.dormant.get(&(device.to_owned(), point.to_owned())) {
+            Some(series) => Ok(series.id),
+            None => self.find(device, point).map(|(_, point)| point.series.id),
+        }
+    }
+
+    pub(super) fn describe(&mut self, handle: Handle, description: Description) {
+        if self.points.len() <= handle.0 {
+            self.points.resize_with(handle.0 + 1, || None);
+        }
+        self.revision += 1;
+        let device = self.devices.entry(description.device.clone()).or_default();
+        device.points.insert(description.point.clone(), handle);
+        device.name = description.device_name.clone().or(device.name.take());
+        let (mut series, restored, online) = match self.points[handle.0].take() {
+            Some(old) => (old.series, old.restored, old.online),
+            None => {
+                let series = self.dormant.remove(&(description.device.clone(), description.point.clone()));
+                let restored = series.is_some();
+                (series.unwrap_or_default(), restored, false)
+            }
+        };
+        series.value = series.value.filter(|value| description.kind.admits(value));
+        let changed = self.revision;
+        self.points[handle.0] = Some(Point { description, series, restored, online, silent: false, changed });
+    }
+
+    pub(super) fn remove(&mut self, handle: Handle) {
+        if self.dirty.remove(&handle) {
+            self.save_series(handle);
+        }
+        let Some(Point { description, series, .. }) = self.points.get_mut(handle.0).and_then(Option::take) else {
+            return;
+        };
+        self.revision += 1;
+        if let Some(device) = self.devices.get_mut(&description.device) {
+            device.points.remove(&description.point);
+            device.changed = self.revision;
+            if device.points.is_empty() {
+                self.devices.remove(&description.device);
+                self.last_removal = self.revision;
+            }
+        }
+        if series.id.is_some() {
+            self.dormant.insert((description.device, description.point), series);
+        }
+    }
+
+    pub(super) fn save_series(&mut self, handle: Handle) {
+        let Some(Point { description, series, .. }) = self.point(handle) else { return };
+        let Some(id) = series.id else { return };
+        let (device, point) = (description.device.clone(), description.point.clone());
+        self.unsaved.points.insert(id, SavedPoint { device, point, series: series.clone() });
+    }
+
+    pub(super) fn set_online(&mut self, handle: Handle, online: bool) {
+        if self.point(handle).is_some_and(|point| point.online != online)
+            && let Some(point) = self.change(handle)
+        {
+            point.online = online;
+        }
+    }
+
+    /// Sets a value from a replay, which makes no reading, runs no rule and confirms no command.
+    pub(super) fn replay(&mut self, handle: Handle, value: Option<Value>) {
+        if self.point(handle).is_some_and(|point| point.series.value != value)
+            && let Some(point) = self.change_series(handle)
+        {
+            point.series.value = value;
+        }
+    }
+
+    /// Handles a fresh report.
+    pub(super) fn report(&mut self, handle: Handle, value: Option<Value>, now: Now) {
+        let Some(point) = self.change_series(handle) else { return };
+        point.silent = false;
+        let reading = point.series.id.zip(point.record(value.as_ref(), now.wall));
+        let previous = std::mem::replace(&mut point.series.value, value.clone());
+        let Some(value) = value else { return };
+        self.confirm(handle, &value, now);
+        self.run_rules(handle, previous.as_ref(), &value, now);
+        if let Some((series, at)) = reading {
+            self.unsaved.read(series, at, value);
+        }
+    }
+
+    /// Tells streams about the points that have been silent for too long.
+    pub(crate) fn expire_points(&mut self, now: Now) {
+        for point in self.points.iter_mut().flatten() {
+            if point.silent != point.is_silent(now) {
+                point.silent = !point.silent;
+                self.revision += 1;
+                point.changed = self.revision;
+            }
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! A house in virtual time, with a disk that fails, a process that crashes and a clock that steps.
+
+use std::collections::BTreeMap;
+
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::Xoshiro256PlusPlus;
+use serde_json::json;
+
+use super::*;
+use crate::model::command::{Command, Order, State};
+use crate::model::point::Value;
+use crate::model::settings::{Key, Role};
+
+const START: Now = Now { wall: 1_800_000_000_000, ticks: 0 };
+
+/// A house with a model of its driver and database.
+struct World {
+    house: House,
+    now: Now,
+    disk: Saved,
+    commands: BTreeMap<String, Command>,
+    readings: Vec<(i64, Value)>,
+    boots: u64,
+    /// Ticks and payload of each published command.
+    published: Vec<(i64, String)>,
+}
+
+impl World {
+    /// Returns a house with the device `d`: a number, a sensor that expires after a minute, a button and a siren.
+    fn new() -> Self {
+        let descriptions = [
+            ("number/d/n", json!({"stat_t": "n", "cmd_t": "n/set", "min": 0, "max": 1e9})),
+            ("sensor/d/t", json!({"stat_t": "t", "unit_of_meas": "K", "exp_aft": 60})),
+            ("device_automation/d/b", json!({"atype": "trigger", "t": "b", "type": "press", "stype": "b"})),
+            ("button/d/siren", json!({"cmd_t": "siren"})),
+        ];
+        let descriptions = descriptions.map(|(path, mut json)| {
+            json["dev"] = json!({"ids": "d"});
+            (format!("homeassistant/{path}/config"), json.to_string().into())
+        });
+        let disk = Saved { descriptions: descriptions.into(), ..Saved::default() };
+        let (commands, readings, published) = Default::default();
+        let mut world = Self { house: House::default(), now: START, disk, commands, readings, boots: 0, published };
+        world.restart();
+        world
+    }
+
+    fn restart(&mut self) {
+        let open = self.commands.values_mut().filter(|command| command.state == State::Sent);
+        open.for_each(|command| command.state = State::Unconfirmed);
+        self.boots += 1;
+        self.house = House::new(self.disk.clone(), self.boots, self.now);
+        self.house.set_connected(true);
+    }
+
+    fn rule(&mut self, when: serde_json::Value) {
+        let mut rule = json!({"then": {"device": "d", "point": "button.siren", "value": "press"}});
+        rule["when"] = when;
+        let rule = serde_json::from_value(rule).unwrap();
+        self.house.check_rule("r", &rule).unwrap();
+        self.disk.settings.rules.insert("r".to_owned(), rule);
+        self.house.set_settings(self.disk.settings.clone());
+    }
+
+    fn write(&mut self) {
+        let unsaved = self.house.unsaved();
+        self.commands.extend(unsaved.commands.iter().map(|command| (command.id.clone(), command.clone())));
+        for saved in unsaved.points.values() {
+            self.disk.points.retain(|old| old.series.id != saved.series.id);
+            self.disk.points.push(saved.clone());
+        }
+    }
+
+    /// Commits, which takes some milliseconds, and publishes.
+    fn commit(&mut self, milliseconds: i64) {
+        self.write();
+        self.now = self.now.after(milliseconds);
+        self.readings.extend(self.house.saved(self.now).readings.into_iter().map(|(_, at, value)| (at, value)));
+        self.publish();
+    }
+
+    fn publish(&mut self) {
+        self.published.extend(self.house.take_outbox().into_iter().map(|it| (self.now.ticks, it.message.payload)));
+    }
+
+    fn receive(&mut self, after: i64, topic: &str, payload: &str, fresh: bool) {
+        self.now = self.now.after(after);
+        self.house.receive(topic, payload.as_bytes(), fresh, self.now);
+        self.commit(0);
+    }
+
+    /// Orders the number to be `n`, with `n` as the id.
+    fn order(&mut self, n: u32, expires_at: i64) -> Result<bool, Problem> {
+        let (device, point, value) = ("d".to_owned(), "number.n".to_owned(), Value::Number(n.into()));
+        let (id, order) = (n.to_string(), Order { device, point, value, expires_at: Some(expires_at) });
+        self.house.order(&id, order, &owner(), self.commands.get(&id).cloned(), self.now)
+    }
+
+    fn state(&mut self, n: u32) -> State {
+        self.write();
+        self.commands[&n.to_string()].state
+    }
+
+    fn sensor(&self) -> crate::model::view::Point {
+        self.house.device("d", &owner(), self.now).unwrap().points.remove("sensor.t").unwrap()
+    }
+}
+
+fn owner() -> Key {
+    Key { name: "owner".to_owned(), role: Role::Owner, devices: None, expires_at: None }
+}
+
+/// Runs one seed. Returns the final state of each command.
+fn chaos(seed: u64) -> Vec<State> {
+    let (mut world, mut random) = (World::new(), Xoshiro256PlusPlus::seed_from_u64(seed));
+    // The `expires_at` of each command, and the ticks at which it ends in true time.
+    let mut orders: Vec<(i64, i64)> = Vec::new();
+    for _ in 0..300 {
+        let recent = random.random_range(orders.len().saturating_sub(4)..orders.len().max(1));
+        match random.random_range(0..16) {
+            kind @ 0..6 => {
+                let n = if kind < 3 || orders.is_empty() { orders.len() } else { recent };
+                if n == orders.len() {
+                    orders.push((world.now.wall + random.random_range(-100..3000), i64::MIN));
+                }
+                if world.order(n as u32, orders[n].0) == Ok(true) {
+                    orders[n].1 = world.now.ticks + orders[n].0 - world.now.wall;
+                }
+            }
+            6..9 => world.commit([0, 4, 4, 2500][random.random_range(0..4)]),
+            9 => {
+                // A failed commit may have reached the disk.
+                random.random_bool(0.5).then(|| world.write());
+                world.house.not_saved();
+            }
+            10 => {
+                random.random_bool(0.5).then(|| world.write());
+                world.restart();
+            }
+            11 => world.now.wall += random.random_range(-5000..5000) * [1, 1000][recent % 2],
+            12 => world.now = world.now.after(random.random_range(0..1500)),
+            13 => world.house.expire_commands(world.now),
+            14 => world.house.set_connected(random.random_bool(0.7)),
+            _ => world.house.receive("n", recent.to_string().as_bytes(), random.random_bool(0.7), world.now),
+        }
+        world.publish();
+    }
+    world.write();
+    for (n, &(_, end)) in orders.iter().enumerate() {
+        let times: Vec<_> = world.published.iter().filter(|(_, payload)| *payload == n.to_string()).collect();
+        let state = world.commands.get(&n.to_string()).map(|command| command.state);
+        assert!(times.len() <= 1, "seed {seed}: {n} was published twice");
+        assert!(times.iter().all(|(ticks, _)| *ticks < end), "seed {seed}: {n} was published late");
+        let is_consistent = match state {
+            None | Some(State::Expired | State::Refused) => times.is_empty(),
+            Some(State::Confirmed) => !times.is_empty(),
+            Some(State::Sent | State::Unconfirmed) => true,
+        };
+        assert!(is_consistent, "seed {seed}: {n} is {state:?}, and was published {} times", times.len());
+    }
+    world.commands.values().map(|command| command.state).collect()
+}
+
+#[test]
+fn crashes_repeats_and_clock_steps_never_publish_late_or_twice() {
+    let seeds = std::env::var("HOME_TEST_SEEDS").map_or(200, |seeds| seeds.parse().unwrap());
+    let states: Vec<_> = (0..seeds).flat_map(chaos).collect();
+    for state in State::ALL {
+        assert!(states.iter().filter(|&&other| other == state).count() >= 10, "few commands end as {state:?}");
+    }
+}
+
+#[test]
+fn a_command_is_published_after_its_commit_and_only_a_fresh_report_confirms_it() {
+    let mut world = World::new();
+    assert_eq!(world.order(7, START.wall + 1000), Ok(true));
+    assert_eq!(world.house.take_outbox(), []);
+    world.commit(4);
+    assert_eq!(world.published, [(4, "7".to_owned())]);
+    world.receive(1, "n", "7", false);
+    world.receive(1, "n", "8", true);
+    assert_eq!(world.state(7), State::Sent);
+    world.receive(1, "n", "7.0", true);
+    assert_eq!(world.state(7), State::Confirmed);
+}
+
+#[test]
+fn a_commit_that_reaches_the_deadline_expires_the_command() {
+    for (duration, state, published) in [(999, State::Sent, 1), (1000, State::Expired, 0)] {
+        let mut world = World::new();
+        world.order(7, START.wall + 1000).unwrap();
+        world.now.wall -= 3_600_000;
+        world.commit(duration);
+        assert_eq!((world.state(7), world.published.len()), (state, published));
+    }
+}
+
+#[test]
+fn an_unchanged_value_is_stored_every_15_minutes_and_times_never_collide() {
+    let mut world = World::new();
+    for (after, value) in [(0, "1"), (0, "2"), (0, "3"), (10, "3"), (899_991, "3"), (1, "3"), (5, "nan"), (5, "3")] {
+        world.receive(after, "t", value, true);
+    }
+    world.now.wall = START.wall - 50;
+    world.receive(0, "t", "4", true);
+    let expected = [(0, 1.0), (1, 2.0), (2, 3.0), (900_002, 3.0), (900_012, 3.0), (-50, 4.0)];
+    assert_eq!(world.readings, expected.map(|(at, number)| (START.wall + at, Value::Number(number))));
+}
+
+#[test]
+fn a_replay_sets_the_value_only_and_silence_counts_across_restarts() {
+    let mut world = World::new();
+    world.receive(0, "t", "1", false);
+    let sensor = world.sensor();
+    assert_eq!((sensor.value, sensor.at, sensor.available), (Some(Value::Number(1.0)), None, false));
+    assert_eq!(world.readings, []);
+
+    world.receive(0, "t", "2", true);
+    world.disk.retained.push(("t".to_owned(), "1".into()));
+    world.now = world.now.after(59_999);
+    world.restart();
+    let sensor = world.sensor();
+    assert_eq!((sensor.value, sensor.at, sensor.available), (Some(Value::Number(2.0)), Some(START.wall), true));
+
+    let mut cursor = Cursor::default();
+    assert_eq!(world.house.changes(&mut cursor, &owner(), world.now).len(), 1);
+    world.house.expire_points(world.now);
+    assert!(world.house.changes(&mut cursor, &owner(), world.now).is_empty());
+    world.house.expire_points(world.now.after(1));
+    assert!(!world.house.changes(&mut cursor, &owner(), world.now.after(1))[0].points["sensor.t"].available);
+}
+
+#[test]
+fn a_rule_runs_on_edges_and_events_at_most_once_a_second() {
+    let times = |world: &World| world.published.iter().map(|(ticks, _)| *ticks).collect::<Vec<_>>();
+    let mut world = World::new();
+    world.rule(json!({"device": "d", "point": "sensor.t", "above": 5}));
+    for (after, value) in [(0, "5"), (1000, "6"), (1000, "7"), (0, "1"), (0, "8"), (0, "1"), (999, "9"), (0, "1")] {
+        world.receive(after, "t", value, true);
+    }
+    world.receive(5000, "t", "9", false);
+    assert_eq!(times(&world), [1000, 2000]);
+
+    let mut world = World::new();
+    world.rule(json!({"device": "d", "point": "device_automation.b", "is": true}));
+    for (after, fresh) in [(0, true), (999, true), (1, true), (2000, false)] {
+        world.receive(after, "b", "x", fresh);
+    }
+    assert_eq!(times(&world), [0, 1000]);
+}
+
+#[test]
+fn a_rule_whose_trigger_waited_too_long_publishes_nothing() {
+    let mut world = World::new();
+    world.rule(json!({"device": "d", "point": "sensor.t", "below": 0}));
+    world.house.receive("t", b"-1", true, START);
+    world.commit(10_000);
+    world.write();
+    assert_eq!(world.commands.values().map(|command| command.state).collect::<Vec<_>>(), [State::Expired]);
+    assert_eq!(world.published, []);
+}

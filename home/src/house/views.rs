@@ -1,0 +1,92 @@
+//! Devices as a key's holder sees them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use gossip_node::http::Problem;
+
+use super::points::Point;
+use super::{Device, House};
+use crate::model::settings::{Key, Role};
+use crate::model::view::{self, DeviceList, Skipped};
+use crate::model::{Now, no_device};
+
+/// What a stream has been told.
+#[derive(Debug, Default)]
+pub(crate) struct Cursor {
+    revision: u64,
+    devices: BTreeSet<String>,
+}
+
+impl House {
+    /// Returns a number that grows with each change that streams show.
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    pub(crate) fn point_count(&self) -> usize {
+        self.devices.values().map(|device| device.points.len()).sum()
+    }
+
+    pub(crate) fn list(&self, key: &Key, now: Now) -> DeviceList {
+        let visible = self.devices.iter().filter(|(id, _)| key.sees(id));
+        let skipped = if key.role > Role::Guest { self.translator.skipped() } else { Vec::new() };
+        DeviceList {
+            now: now.wall,
+            connected: self.connected,
+            devices: visible.map(|(id, device)| self.view(id, device, now)).collect(),
+            skipped: skipped.into_iter().map(|(topic, reason)| Skipped { topic, reason }).collect(),
+        }
+    }
+
+    pub(crate) fn device(&self, id: &str, key: &Key, now: Now) -> Result<view::Device, Problem> {
+        let device = self.devices.get(id).filter(|_| key.sees(id));
+        device.map(|device| self.view(id, device, now)).ok_or_else(|| no_device(id))
+    }
+
+    /// Returns the devices that changed or were removed since a cursor, and advances it.
+    pub(crate) fn changes(&self, cursor: &mut Cursor, key: &Key, now: Now) -> Vec<view::Device> {
+        let since = std::mem::replace(&mut cursor.revision, self.revision);
+        let mut changes = Vec::new();
+        if self.last_removal > since {
+            let removed = cursor.devices.extract_if(.., |id| !self.devices.contains_key(id));
+            changes.extend(removed.map(|id| self.view(&id, &Device::default(), now)));
+        }
+        for (id, device) in self.devices.iter().filter(|(id, _)| key.sees(id)) {
+            let mut points = device.points.values().filter_map(|&handle| self.point(handle));
+            if device.changed > since || points.any(|point| point.changed > since) {
+                cursor.devices.insert(id.clone());
+                changes.push(self.view(id, device, now));
+            }
+        }
+        changes
+    }
+
+    fn view(&self, id: &str, device: &Device, now: Now) -> view::Device {
+        let label = self.settings.labels.get(id).cloned().unwrap_or_default();
+        let points =
+            device.points.iter().filter_map(|(id, &handle)| Some((id.clone(), show(self.point(handle)?, now))));
+        view::Device {
+            id: id.to_owned(),
+            name: label.name.or_else(|| device.name.clone()).unwrap_or_else(|| id.to_owned()),
+            room: label.room,
+            points: points.collect::<BTreeMap<_, _>>(),
+        }
+    }
+}
+
+fn show(point: &Point, now: Now) -> view::Point {
+    let description = &point.description;
+    view::Point {
+        name: description.name.clone(),
+        kind: description.kind,
+        value: point.series.value.clone(),
+        at: point.series.at,
+        available: point.is_available(now),
+        writable: description.writable,
+        unit: description.unit.clone(),
+        min: description.min,
+        max: description.max,
+        step: description.step,
+        options: description.options.clone(),
+    }
+}

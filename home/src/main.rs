@@ -1,0 +1,125 @@
+//! `hearsay-home`: a smart home on one small machine. `docs/home/guide.md` is its guide.
+
+mod api;
+mod client;
+mod clock;
+mod demo;
+mod devices;
+mod folder;
+mod house;
+mod limits;
+mod model;
+mod module;
+mod mqtt;
+mod page;
+mod store;
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::builder::BoolishValueParser;
+use clap::error::ErrorKind;
+use clap::{CommandFactory as _, Parser};
+
+use client::Client;
+
+const DEFAULT_DATA: &str = "./hearsay-home";
+
+/// Reason why a command failed, with the remedy.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Error(String);
+
+impl From<server_base::Error> for Error {
+    fn from(error: server_base::Error) -> Self {
+        Self(error.to_string())
+    }
+}
+
+/// A smart home on one small machine: finds MQTT devices, records their readings and switches them
+#[derive(Parser)]
+#[command(name = "hearsay-home", version)]
+#[command(
+    after_help = "Try it: hearsay-home module --demo\n\nExit codes: 0 done or confirmed, 1 otherwise, 2 wrong usage"
+)]
+enum Command {
+    /// Run the home: MQTT broker, database, APIs and web UI
+    Module(module::Options),
+    /// List devices with their points and values
+    Devices(client::Options),
+    /// Set a point, and wait until the device confirms it
+    Set {
+        #[command(flatten)]
+        set: client::Set,
+        #[command(flatten)]
+        options: client::Options,
+    },
+    /// Print the readings of a point
+    History {
+        #[command(flatten)]
+        history: client::History,
+        #[command(flatten)]
+        options: client::Options,
+    },
+    /// Write the database and the secrets to one new file, even while the module runs
+    Backup(Backup),
+    /// Restore a backup into a folder that has no database
+    Restore(Backup),
+}
+
+#[derive(clap::Args)]
+struct Backup {
+    /// The backup
+    file: PathBuf,
+    /// The module's folder
+    #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA)]
+    data: PathBuf,
+}
+
+fn main() -> ExitCode {
+    let command = Command::parse();
+    tracing_subscriber::fmt().with_writer(io::stderr).with_target(false).log_internal_errors(false).init();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let result = runtime.map_err(|error| Error(format!("cannot start: {error}"))).and_then(|runtime| {
+        let result = runtime.block_on(run(command));
+        // A query or a lookup of a name may still be running.
+        runtime.shutdown_background();
+        result
+    });
+    result.map_or_else(
+        |error| {
+            let _ = writeln!(io::stderr(), "error: {}", client::printable(&error.0));
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}
+
+async fn run(command: Command) -> Result<(), Error> {
+    match command {
+        Command::Module(options) => module::run(options).await,
+        Command::Devices(options) => Client::new(&options)?.devices().await,
+        Command::Set { set, options } => Client::new(&options)?.set(set).await,
+        Command::History { history, options } => Client::new(&options)?.history(history).await,
+        Command::Backup(Backup { file, data }) => store::backup::backup(&data, &file),
+        Command::Restore(Backup { file, data }) => store::backup::restore(&file, &data),
+    }
+}
+
+/// Reads a period, such as `90d`, as milliseconds.
+fn period(text: &str) -> Result<i64, String> {
+    let period =
+        humantime::parse_duration(text.trim()).map_err(|error| format!("{error}: write 10s, 15m, 12h or 90d"))?;
+    let milliseconds = i64::try_from(period.as_millis()).ok().filter(|&milliseconds| milliseconds > 0);
+    milliseconds.ok_or_else(|| "it must be between 1ms and a million years".to_owned())
+}
+
+/// Lets the variable of a flag be `1`, `yes` or `on` as well as `true`.
+fn switch() -> BoolishValueParser {
+    BoolishValueParser::new()
+}
+
+fn usage_error(message: &str) -> ! {
+    Command::command().error(ErrorKind::ValueValidation, message).exit()
+}

@@ -1,0 +1,70 @@
+//! Queries for the readings of a point.
+
+use gossip_node::http::Problem;
+use serde::{Deserialize, Serialize};
+
+use super::point::Value;
+use super::{DAY, invalid};
+
+/// Most readings or buckets in a response.
+pub(crate) const PAGE_MAX: usize = 5000;
+
+/// End of the year 9999.
+const TIME_MAX: i64 = 253_402_300_800_000;
+
+/// A query as the caller states it.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Query {
+    pub(crate) device: String,
+    pub(crate) point: String,
+    pub(crate) from: Option<i64>,
+    pub(crate) to: Option<i64>,
+    pub(crate) step: Option<i64>,
+}
+
+/// A valid period, which includes `from` and excludes `to`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Period {
+    pub(crate) from: i64,
+    pub(crate) to: i64,
+    pub(crate) step: Option<i64>,
+}
+
+/// The result of a query.
+#[derive(Debug, PartialEq, Serialize)]
+#[serde(untagged)]
+pub(crate) enum History {
+    Readings {
+        readings: Vec<(i64, Value)>,
+        /// `from` of the next page.
+        next: Option<i64>,
+    },
+    /// Start, minimum, mean and maximum of each bucket that has numbers.
+    Buckets { buckets: Vec<(i64, f64, f64, f64)> },
+}
+
+impl Query {
+    /// Checks the query and fills in its defaults.
+    pub(crate) fn period(&self, now: i64) -> Result<Period, Problem> {
+        for (field, time) in [("from", self.from), ("to", self.to)] {
+            if time.is_some_and(|time| !(0..=TIME_MAX).contains(&time)) {
+                return Err(invalid(field, "use Unix milliseconds between the years 1970 and 9999"));
+            }
+        }
+        let end = self.to.unwrap_or(now);
+        let from = self.from.unwrap_or((end - DAY).max(0));
+        if self.to.is_some_and(|to| to < from) {
+            return Err(invalid("to", "it is before `from`: use a later time"));
+        }
+        let Some(step) = self.step else {
+            // A burst moves the times of its readings past the present.
+            return Ok(Period { from, to: self.to.unwrap_or(TIME_MAX), step: None });
+        };
+        let shortest = ((end - from + PAGE_MAX as i64 - 1) / PAGE_MAX as i64).max(1);
+        if step < shortest {
+            return Err(invalid("step", format!("at most {PAGE_MAX} buckets fit: use at least {shortest} ms")));
+        }
+        Ok(Period { from, to: end, step: Some(step) })
+    }
+}

@@ -1,0 +1,66 @@
+//! The nouns of a home, and who may do what.
+
+pub(crate) mod command;
+pub(crate) mod history;
+pub(crate) mod point;
+pub(crate) mod settings;
+pub(crate) mod view;
+
+use std::fmt::Display;
+
+use gossip_node::http::Problem;
+
+use point::TEXT_MAX;
+
+/// One day in milliseconds.
+pub(crate) const DAY: i64 = 86_400_000;
+
+/// A moment on both clocks, in milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Now {
+    /// Unix time. It can step in both directions.
+    pub(crate) wall: i64,
+    /// Time since boot, including suspension. It never steps.
+    pub(crate) ticks: i64,
+}
+
+impl Now {
+    /// Returns the moment that is some milliseconds later.
+    pub(crate) fn after(self, milliseconds: i64) -> Self {
+        Self { wall: self.wall.saturating_add(milliseconds), ticks: self.ticks.saturating_add(milliseconds) }
+    }
+
+    /// Returns the milliseconds left until a deadline on the clock that reaches it first.
+    pub(crate) fn until(self, deadline: Self) -> i64 {
+        deadline.wall.saturating_sub(self.wall).min(deadline.ticks.saturating_sub(self.ticks))
+    }
+}
+
+/// Returns the error for an invalid field.
+pub(crate) fn invalid(field: &str, detail: impl Display) -> Problem {
+    Problem::new(400, "not valid", detail).at(field)
+}
+
+/// Returns the error for a device that does not exist, or that the caller must not know about.
+pub(crate) fn no_device(device: &str) -> Problem {
+    let device: String = device.chars().take(TEXT_MAX).collect();
+    Problem::new(404, "no such device", format!("there is no device {device:?}: use an id from the list of devices"))
+        .at("device")
+}
+
+/// Checks an id or a name that the caller chose.
+pub(crate) fn check_id(field: &str, id: &str) -> Result<(), Problem> {
+    let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-');
+    if (1..=64).contains(&id.len()) && id.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(invalid(field, "use 1 to 64 of the characters a-z, 0-9, _ and -"))
+}
+
+/// Checks the length of a text.
+pub(crate) fn check_text(field: &str, text: &str) -> Result<(), Problem> {
+    if text.len() <= TEXT_MAX {
+        return Ok(());
+    }
+    Err(invalid(field, format!("it has {} bytes: use at most {TEXT_MAX}", text.len())))
+}

@@ -1,0 +1,131 @@
+//! Points and their values.
+
+use serde::{Deserialize, Serialize, Serializer};
+
+/// Longest name, room, unit, option or text value, in bytes.
+pub(crate) const TEXT_MAX: usize = 255;
+
+/// Value of a point. Numbers are finite.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(untagged, expecting = "expected true, false, a number or a text")]
+pub(crate) enum Value {
+    Bool(bool),
+    Number(f64),
+    Text(String),
+}
+
+impl Serialize for Value {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Bool(value) => serializer.serialize_bool(*value),
+            Self::Number(number) => match whole(*number) {
+                Some(whole) => serializer.serialize_i64(whole),
+                None => serializer.serialize_f64(*number),
+            },
+            Self::Text(text) => serializer.serialize_str(text),
+        }
+    }
+}
+
+/// Returns a number as an integer, if that is exact.
+pub(crate) fn whole(number: f64) -> Option<i64> {
+    (number.fract() == 0.0 && number.abs() < 9e15).then_some(number as i64)
+}
+
+/// Type of a point.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Kind {
+    Bool,
+    Number,
+    Text,
+    /// Each report is an occurrence, such as the press of a button.
+    Event,
+    /// Takes one of its options, and has no value.
+    Action,
+}
+
+/// A point as its device describes it.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Description {
+    /// Id of the device.
+    pub(crate) device: String,
+    /// Name of the device, if this description has one.
+    pub(crate) device_name: Option<String>,
+    /// Id of the point within its device.
+    pub(crate) point: String,
+    pub(crate) name: String,
+    pub(crate) kind: Kind,
+    pub(crate) writable: bool,
+    /// Whether the device reports the value. Without reports, no command can be confirmed.
+    pub(crate) reports: bool,
+    pub(crate) unit: Option<String>,
+    pub(crate) min: Option<f64>,
+    pub(crate) max: Option<f64>,
+    /// Increment that a control should offer.
+    pub(crate) step: Option<f64>,
+    /// Values that a text or an action takes. A text without options takes any.
+    pub(crate) options: Vec<String>,
+    /// Milliseconds without a fresh report after which the point is unavailable.
+    pub(crate) expire_after: Option<i64>,
+}
+
+impl Kind {
+    /// Returns the name that the API uses.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Bool => "bool",
+            Self::Number => "number",
+            Self::Text => "text",
+            Self::Event => "event",
+            Self::Action => "action",
+        }
+    }
+
+    /// Returns whether a value has this type.
+    pub(crate) fn admits(self, value: &Value) -> bool {
+        match value {
+            Value::Bool(_) => matches!(self, Self::Bool | Self::Event),
+            Value::Number(number) => self == Self::Number && number.is_finite(),
+            Value::Text(_) => matches!(self, Self::Text | Self::Action),
+        }
+    }
+
+    /// Describes the values of this type.
+    pub(crate) fn wants(self) -> &'static str {
+        match self {
+            Self::Bool => "true or false",
+            Self::Number => "a number",
+            Self::Text | Self::Action => "a text",
+            Self::Event => "true",
+        }
+    }
+}
+
+impl Value {
+    /// Compares two values, ignoring rounding errors.
+    pub(crate) fn matches(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Number(one), Self::Number(other)) => (one - other).abs() <= 1e-6,
+            _ => self == other,
+        }
+    }
+}
+
+impl Description {
+    /// Checks that the point can be set to a value. An error says why not.
+    pub(crate) fn check(&self, value: &Value) -> Result<(), String> {
+        if !self.kind.admits(value) {
+            return Err(format!("this point takes {}", self.kind.wants()));
+        }
+        match (value, self.min, self.max) {
+            (Value::Number(number), Some(min), _) if *number < min => Err(format!("the minimum is {min}")),
+            (Value::Number(number), _, Some(max)) if *number > max => Err(format!("the maximum is {max}")),
+            (Value::Text(text), ..) if text.len() > TEXT_MAX => Err(format!("use at most {TEXT_MAX} bytes")),
+            (Value::Text(text), ..) if !self.options.is_empty() && !self.options.contains(text) => {
+                Err(format!("this point takes one of {:?}", self.options))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! What the owner decides: names, rooms, rules and keys. The database stores them as JSON.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use gossip_node::http::Problem;
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::point::Value;
+use super::view::number;
+use super::{check_id, check_text, invalid};
+
+/// Name of the key that the data folder holds.
+pub(crate) const OWNER: &str = "owner";
+
+/// Largest size of the settings as JSON, in bytes.
+const SIZE_MAX: usize = 256 << 10;
+
+/// The settings of a home.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    /// Time of the last change. It always increases.
+    pub(crate) version: i64,
+    pub(crate) labels: BTreeMap<String, Label>,
+    pub(crate) rules: BTreeMap<String, Rule>,
+    /// Keys by their hashes.
+    pub(crate) keys: BTreeMap<String, Key>,
+}
+
+/// Name and room of a device.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Label {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) room: Option<String>,
+}
+
+/// A change of a [`Label`]. A missing field stays, and an empty one is cleared.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Relabel {
+    #[serde(default, deserialize_with = "null_as_empty")]
+    name: Option<String>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    room: Option<String>,
+}
+
+fn null_as_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Option::deserialize(deserializer).map(|text| Some(text.unwrap_or_default()))
+}
+
+/// Issues a command when a condition becomes true.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Rule {
+    /// Lets a client send a rule back as it received it. The path names the rule.
+    #[serde(default, skip_serializing)]
+    pub(crate) name: Option<String>,
+    pub(crate) when: Condition,
+    pub(crate) then: Action,
+}
+
+/// A test of a point. It has exactly one of `is`, `above` and `below`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Condition {
+    pub(crate) device: String,
+    pub(crate) point: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) is: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
+    pub(crate) above: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
+    pub(crate) below: Option<f64>,
+}
+
+impl Condition {
+    pub(crate) fn holds(&self, value: &Value) -> bool {
+        match (value, self.above, self.below) {
+            (Value::Number(number), Some(above), _) => *number > above,
+            (Value::Number(number), _, Some(below)) => *number < below,
+            _ => self.is.as_ref().is_some_and(|is| is.matches(value)),
+        }
+    }
+}
+
+/// The command of a rule.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Action {
+    pub(crate) device: String,
+    pub(crate) point: String,
+    pub(crate) value: Value,
+}
+
+/// Each role includes the rights of the lower ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Role {
+    /// Reads and commands the listed devices.
+    Guest,
+    /// Reads and commands all devices, and reads history.
+    Member,
+    /// Changes the settings.
+    Owner,
+}
+
+/// The rights of a key's holder.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Key {
+    pub(crate) name: String,
+    pub(crate) role: Role,
+    /// The devices of a guest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) devices: Option<BTreeSet<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_at: Option<i64>,
+}
+
+impl Key {
+    pub(crate) fn sees(&self, device: &str) -> bool {
+        self.role > Role::Guest || self.devices.as_ref().is_some_and(|devices| devices.contains(device))
+    }
+
+    /// Fails unless the key has a role, or a higher one.
+    pub(crate) fn require(&self, role: Role) -> Result<(), Problem> {
+        if self.role >= role {
+            return Ok(());
+        }
+        let needed = if role == Role::Owner { "an owner" } else { "a member or an owner" };
+        Err(Problem::new(403, "not allowed", format!("this needs the key of {needed}")))
+    }
+}
+
+impl Settings {
+    /// Returns the valid key with a hash.
+    pub(crate) fn admit(&self, hash: &str, now: i64) -> Result<&Key, Problem> {
+        let refusal = |detail| Problem::new(401, "no valid key", detail).at("authorization");
+        match self.keys.get(hash) {
+            None => Err(refusal("the key is missing, unknown or revoked: send `authorization: Bearer KEY`")),
+            Some(key) if key.expires_at.is_some_and(|end| end <= now) => {
+                Err(refusal("the key has expired: ask the owner for a new one"))
+            }
+            Some(key) => Ok(key),
+        }
+    }
+
+    /// Makes the key with this hash the key `owner`, in place of any earlier one.
+    pub(crate) fn set_owner(&mut self, hash: String) {
+        self.keys.retain(|_, key| key.name != OWNER);
+        self.keys.insert(hash, Key { name: OWNER.to_owned(), role: Role::Owner, devices: None, expires_at: None });
+    }
+
+    pub(crate) fn add_key(&mut self, hash: String, key: Key, now: i64) -> Result<(), Problem> {
+        check_id("name", &key.name)?;
+        match (key.role, &key.devices) {
+            (Role::Guest, None) => return Err(invalid("devices", "list the devices that the guest may use")),
+            (Role::Guest, Some(devices)) => devices.iter().try_for_each(|device| check_text("devices", device))?,
+            (_, Some(_)) => {
+                return Err(invalid("devices", "this role uses all devices: omit the list, or use `guest`"));
+            }
+            (_, None) => {}
+        }
+        if key.expires_at.is_some_and(|end| end <= now) {
+            return Err(invalid("expires_at", format!("it has passed: use Unix milliseconds after {now}")));
+        }
+        if self.keys.values().any(|other| other.name == key.name) {
+            return Err(Problem::new(409, "name taken", "a key has this name: delete it, or use another").at("name"));
+        }
+        self.keys.insert(hash, key);
+        Ok(())
+    }
+
+    pub(crate) fn remove_key(&mut self, name: &str) -> Result<(), Problem> {
+        if name == OWNER {
+            let remedy = "to replace this key, delete the file owner-key and restart the module";
+            return Err(Problem::new(409, "the owner's key stays", remedy));
+        }
+        let before = self.keys.len();
+        self.keys.retain(|_, key| key.name != name);
+        if self.keys.len() < before { Ok(()) } else { Err(Problem::new(404, "no such key", "no key has this name")) }
+    }
+
+    pub(crate) fn relabel(&mut self, device: &str, change: Relabel) -> Result<(), Problem> {
+        let mut label = self.labels.get(device).cloned().unwrap_or_default();
+        for (field, old, new) in [("name", &mut label.name, change.name), ("room", &mut label.room, change.room)] {
+            if let Some(new) = new {
+                check_text(field, &new)?;
+                *old = Some(new.trim().to_owned()).filter(|text| !text.is_empty());
+            }
+        }
+        if label == Label::default() {
+            self.labels.remove(device);
+        } else {
+            self.labels.insert(device.to_owned(), label);
+        }
+        Ok(())
+    }
+
+    /// Completes a change: raises the version, and returns the JSON to store.
+    pub(crate) fn seal(&mut self, now: i64) -> Result<String, Problem> {
+        self.version = now.max(self.version + 1);
+        let json = serde_json::to_string(self).map_err(|error| Problem::new(500, "internal error", error))?;
+        if json.len() > SIZE_MAX {
+            let detail = format!("names, rooms, rules and keys may have {SIZE_MAX} bytes together: delete some");
+            return Err(Problem::new(413, "settings too large", detail));
+        }
+        Ok(json)
+    }
+}

@@ -1,0 +1,291 @@
+//! The thread that owns the house and the database. It commits, and only then acknowledges and publishes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gossip_node::http::Problem;
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::time::timeout;
+use tracing::info;
+
+use crate::house::{House, Outgoing};
+use crate::limits::Limits;
+use crate::model::Now;
+use crate::model::command::{Command, Order, State};
+use crate::model::settings::{Key, Settings};
+use crate::mqtt::{Event, Message};
+use crate::store::{Retention, Store};
+use crate::{Error, clock};
+
+/// Length of the driver's queue, and most inputs between two checks of its timers.
+pub(super) const QUEUE: usize = 512;
+
+/// Milliseconds for which changes may stay uncommitted if nobody waits for them.
+const COMMIT_DELAY: i64 = 700;
+
+/// Readings that cause a commit at once. A command waits for the readings before it.
+const COMMIT_READINGS: usize = 3000;
+
+/// Uncommitted bytes that cause a commit at once.
+const COMMIT_SIZE: usize = 1 << 20;
+
+/// Uncommitted bytes beyond which messages with QoS 0 are dropped. Only a failing database gets there.
+const BACKLOG_MAX: usize = 16 << 20;
+
+/// Milliseconds between checks for silent points, and between attempts to write to a failing database.
+const TICK: i64 = 1000;
+
+/// An input of the driver.
+pub(crate) enum Input {
+    Link(Event),
+    Request(Box<dyn FnOnce(&mut Driver) + Send>),
+    Stop,
+}
+
+/// What the driver tells the API without being asked.
+#[derive(Clone)]
+pub(crate) struct Notices {
+    pub(crate) settings: watch::Sender<Arc<Settings>>,
+    /// Changes with every device.
+    pub(crate) revision: watch::Sender<u64>,
+    pub(crate) commands: broadcast::Sender<Command>,
+}
+
+/// Drives a house.
+pub(crate) struct Driver {
+    pub(crate) house: House,
+    pub(crate) store: Store,
+    pub(crate) messages: u64,
+    /// Committed readings.
+    pub(crate) readings: u64,
+    retention: Retention,
+    limits: Limits,
+    notices: Notices,
+    link: Option<mpsc::UnboundedSender<Outgoing>>,
+    /// Senders whose acknowledgements wait for the next commit.
+    waiting: Vec<oneshot::Sender<()>>,
+    /// The error of the last write, if it failed.
+    failure: Option<String>,
+    /// Commands of the unsaved ones that streams have been told about.
+    announced: usize,
+    commit_due: Option<i64>,
+    tick_due: i64,
+    prune_due: i64,
+}
+
+impl Driver {
+    pub(super) fn new(house: House, store: Store, retention: Retention, limits: Limits) -> Self {
+        let notices = Notices {
+            settings: watch::Sender::new(Arc::clone(house.settings())),
+            revision: watch::Sender::new(0),
+            commands: broadcast::Sender::new(1024),
+        };
+        Self {
+            house,
+            store,
+            messages: 0,
+            readings: 0,
+            retention,
+            limits,
+            notices,
+            link: None,
+            waiting: Vec::new(),
+            failure: None,
+            announced: 0,
+            commit_due: None,
+            tick_due: 0,
+            prune_due: 0,
+        }
+    }
+
+    pub(super) fn notices(&self) -> Notices {
+        self.notices.clone()
+    }
+
+    /// Runs until [`Input::Stop`]. Fails if the last changes cannot be saved.
+    pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<Input>) -> Result<(), Error> {
+        let mut batch = Vec::new();
+        loop {
+            let wait = Duration::from_millis(self.advance(clock::now()).max(0) as u64);
+            let mut stop = timeout(wait, inputs.recv_many(&mut batch, QUEUE)).await == Ok(0);
+            for input in batch.drain(..) {
+                match input {
+                    Input::Link(event) => self.handle(event),
+                    Input::Request(request) => request(&mut self),
+                    Input::Stop => stop = true,
+                }
+            }
+            if stop {
+                self.house.set_connected(false);
+                return self
+                    .commit()
+                    .map_err(|problem| Error(format!("the last changes are lost: {}", problem.detail)));
+            }
+        }
+    }
+
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::Message(message) => self.receive(message),
+            Event::Connected(link) => {
+                self.link = Some(link);
+                self.house.set_connected(true);
+            }
+            Event::Disconnected => {
+                self.link = None;
+                self.house.set_connected(false);
+            }
+            Event::Will { client, will } => self.house.pending().set_will(client, will),
+        }
+    }
+
+    fn receive(&mut self, Message { publish, fresh, arrival, retained, committed }: Message) {
+        self.messages += 1;
+        if committed.is_none() && self.failure.is_some() && self.house.pending().size() > BACKLOG_MAX {
+            return self.limits.exceed("backlog", "dropped a message with QoS 0, because the database cannot write");
+        }
+        if let Some(payload) = retained {
+            self.house.pending().retain(publish.topic.to_string(), payload);
+        }
+        self.house.receive(&publish.topic, &publish.payload, fresh, arrival);
+        self.waiting.extend(committed);
+    }
+
+    /// Does what is due. Returns the milliseconds until more is.
+    fn advance(&mut self, now: Now) -> i64 {
+        self.house.expire_commands(now);
+        if now.ticks >= self.tick_due {
+            self.tick(now);
+        }
+        let pending = self.house.pending();
+        let is_large = pending.readings.len() >= COMMIT_READINGS || pending.size() >= COMMIT_SIZE;
+        let is_urgent = is_large || !pending.commands.is_empty() || !self.waiting.is_empty();
+        if self.failure.is_some() {
+            // The next tick tries again.
+            self.commit_due = None;
+            self.house.not_saved();
+        } else if is_urgent || self.commit_due.is_some_and(|due| now.ticks >= due) {
+            let _ = self.commit();
+        } else if self.house.has_unsaved() {
+            self.commit_due.get_or_insert(now.ticks + COMMIT_DELAY);
+        }
+        self.announce();
+        if now.ticks >= self.prune_due {
+            let pruned = self.store.prune(&mut self.retention, now);
+            // A pause between batches leaves time for messages.
+            self.prune_due = now.ticks + if self.check(pruned) == Ok(true) { 50 } else { self.retention.interval() };
+        }
+        let now = clock::now();
+        let due = self.tick_due.min(self.prune_due).min(self.commit_due.unwrap_or(i64::MAX));
+        (due - now.ticks).min(self.house.next_deadline(now).unwrap_or(i64::MAX))
+    }
+
+    fn tick(&mut self, now: Now) {
+        self.tick_due = now.ticks + TICK;
+        self.house.expire_points(now);
+        for (limit, count) in self.house.exceeded() {
+            self.limits.set(limit, count, "a limit was exceeded: see `skipped` in /api/devices, and the guide");
+        }
+        if self.failure.is_some() {
+            let probed = self.store.probe();
+            if self.check(probed).is_ok() && self.commit().is_ok() {
+                self.failure = None;
+                info!("the database can write again");
+            }
+            // An attempt may have taken as long as the interval.
+            self.tick_due = clock::now().ticks + TICK;
+        }
+    }
+
+    /// Commits all changes, then sends the acknowledgements and publishes the commands that waited for them.
+    pub(crate) fn commit(&mut self) -> Result<(), Problem> {
+        self.commit_due = None;
+        while self.house.has_unsaved() {
+            let saved = self.store.save(self.house.unsaved());
+            if self.check(saved).inspect_err(|_| self.house.not_saved())? {
+                self.limits.exceed("disk", "the disk has under 100 MB free: deleting the oldest readings");
+            }
+            self.announce();
+            self.announced = 0;
+            self.readings += self.house.saved(clock::now()).readings.len() as u64;
+            self.announce();
+        }
+        for sender in self.waiting.drain(..) {
+            let _ = sender.send(());
+        }
+        Ok(())
+    }
+
+    /// Publishes the outbox, and tells streams about changes.
+    fn announce(&mut self) {
+        for outgoing in self.house.take_outbox() {
+            self.link.iter().for_each(|link| drop(link.send(outgoing.clone())));
+        }
+        let commands = &self.house.pending().commands;
+        for command in &commands[std::mem::replace(&mut self.announced, commands.len())..] {
+            let _ = self.notices.commands.send(command.clone());
+        }
+        let revision = self.house.revision();
+        self.notices.revision.send_if_modified(|old| std::mem::replace(old, revision) != revision);
+    }
+
+    /// Notes the failure of a write.
+    fn check<T>(&mut self, result: rusqlite::Result<T>) -> Result<T, Problem> {
+        result.map_err(|error| {
+            let failure = self.failure.insert(format!("the database cannot write: {error}. Check the module's disk"));
+            self.limits.exceed("database", &failure);
+            Problem::new(503, "database failure", failure)
+        })
+    }
+
+    /// Fails while the database cannot write.
+    pub(crate) fn writable(&self) -> Result<(), Problem> {
+        self.failure.as_ref().map_or(Ok(()), |failure| Err(Problem::new(503, "database failure", failure)))
+    }
+
+    /// Returns the command with an id.
+    pub(crate) fn command(&self, id: &str) -> Result<Option<Command>, Problem> {
+        match self.house.unsaved_command(id) {
+            Some(command) => Ok(Some(command.clone())),
+            None => self.store.command(id).map_err(unreadable),
+        }
+    }
+
+    /// Handles a request for a command. Returns it, and whether it is new.
+    pub(crate) fn order(&mut self, id: &str, order: Order, key: &Key) -> Result<(Command, bool), Problem> {
+        self.writable()?;
+        let stored = self.store.command(id).map_err(unreadable)?;
+        let is_new = self.house.order(id, order, key, stored, clock::now()).inspect_err(|problem| {
+            if problem.status == 429 {
+                self.limits.exceed("open_commands", &problem.detail);
+            }
+        })?;
+        let committed = self.commit();
+        let command = self.command(id)?.ok_or_else(|| unreadable(rusqlite::Error::QueryReturnedNoRows))?;
+        // If only a later commit failed, the command has been published.
+        if command.state == State::Refused {
+            committed?;
+        }
+        Ok((command, is_new))
+    }
+
+    /// Changes the settings, once the change is committed.
+    pub(crate) fn configure<T>(
+        &mut self,
+        change: impl FnOnce(&mut Settings) -> Result<T, Problem>,
+    ) -> Result<T, Problem> {
+        let mut settings = Settings::clone(self.house.settings());
+        let result = change(&mut settings)?;
+        let json = settings.seal(clock::now().wall);
+        let json = json.inspect_err(|problem| self.limits.exceed("settings_size", &problem.detail))?;
+        let saved = self.store.save_settings(&json);
+        self.check(saved)?;
+        self.house.set_settings(settings);
+        self.notices.settings.send_replace(Arc::clone(self.house.settings()));
+        Ok(result)
+    }
+}
+
+pub(super) fn unreadable(error: impl std::fmt::Display) -> Problem {
+    Problem::new(503, "database failure", format!("the database cannot be read: {error}. Check the module's disk"))
+}

@@ -1,0 +1,275 @@
+//! The operations of a home, with their checks of rights. REST and gRPC only translate to and from these.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use gossip_node::http::{Problem, gauge};
+use serde::Serialize;
+use server_base::secret;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::task::spawn_blocking;
+
+use super::driver::{Driver, Input, Notices, unreadable};
+use crate::limits::Limits;
+use crate::model::command::{Command, Order};
+use crate::model::history::{History, Query};
+use crate::model::settings::{Key, Relabel, Role, Rule};
+use crate::model::view::{Device, DeviceList};
+use crate::model::{check_id, no_device};
+use crate::store::history;
+use crate::{clock, folder};
+
+pub(super) const STREAMS_MAX: usize = 32;
+
+/// Most queries of history that run at a time. Further ones wait.
+const READERS_MAX: usize = 2;
+
+/// A running home.
+#[derive(Clone)]
+pub(crate) struct Home {
+    driver: mpsc::Sender<Input>,
+    pub(super) notices: Notices,
+    pub(crate) limits: Limits,
+    pub(super) streams: Arc<Semaphore>,
+    readers: Arc<Semaphore>,
+    data: Arc<PathBuf>,
+}
+
+/// The holder of a valid key.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub(super) home: Home,
+    pub(super) key: Key,
+    hash: String,
+}
+
+/// A caller's own key, and the state of the module.
+#[derive(Serialize)]
+pub(crate) struct Session {
+    name: String,
+    role: Role,
+    now: i64,
+    connected: bool,
+    /// Whether the database can write.
+    writable: bool,
+}
+
+/// A rule with its name.
+#[derive(Serialize)]
+pub(crate) struct NamedRule {
+    name: String,
+    #[serde(flatten)]
+    rule: Rule,
+}
+
+/// A new key with its secret, which is not stored.
+#[derive(Serialize)]
+pub(crate) struct NewKey {
+    key: String,
+    #[serde(flatten)]
+    rights: Key,
+}
+
+impl Home {
+    pub(super) fn new(driver: mpsc::Sender<Input>, notices: Notices, limits: Limits, data: PathBuf) -> Self {
+        let [streams, readers] = [STREAMS_MAX, READERS_MAX].map(|count| Arc::new(Semaphore::new(count)));
+        Self { driver, notices, limits, streams, readers, data: Arc::new(data) }
+    }
+
+    /// Runs a function on the driver's thread.
+    pub(super) async fn ask<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Driver) -> Result<T, Problem> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let (sender, response) = oneshot::channel();
+        let _ = self.driver.send(Input::Request(Box::new(|driver| drop(sender.send(work(driver)))))).await;
+        response.await.map_err(|_| Problem::new(503, "stopping", "the module is stopping: try again later"))?
+    }
+
+    /// Checks the value of the header `authorization`.
+    pub(crate) fn admit(&self, authorization: Option<&str>) -> Result<Caller, Problem> {
+        let bearer = authorization.and_then(|value| value.split_once(' '));
+        let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+        let hash = secret::hash(bearer.map_or("", |(_, key)| key.trim()));
+        let key = self.notices.settings.borrow().admit(&hash, clock::now().wall)?.clone();
+        Ok(Caller { home: self.clone(), key, hash })
+    }
+
+    /// Fails while the database cannot write. Returns whether the broker is connected.
+    pub(crate) async fn health(&self) -> Result<bool, Problem> {
+        self.ask(|driver| driver.writable().map(|()| driver.house.is_connected())).await
+    }
+
+    /// Returns totals in the text format of Prometheus.
+    pub(crate) async fn metrics(&self) -> Result<String, Problem> {
+        let (messages, readings, points, connected) = self
+            .ask(|driver| {
+                Ok((driver.messages, driver.readings, driver.house.point_count(), driver.house.is_connected()))
+            })
+            .await?;
+        let mut text = String::new();
+        gauge(&mut text, "home_points", "Described points.", [("", points)]);
+        gauge(&mut text, "home_connected", "Whether the broker is connected.", [("", connected.into())]);
+        gauge(&mut text, "home_streams", "Open streams.", [("", STREAMS_MAX - self.streams.available_permits())]);
+        let limits = self.limits.counts().into_iter().map(|(limit, count)| (format!("{{limit=\"{limit}\"}}"), count));
+        for (name, about, values) in [
+            ("messages", "MQTT messages received.", vec![(String::new(), messages)]),
+            ("readings", "Readings committed.", vec![(String::new(), readings)]),
+            ("limit_exceeded", "Times that a limit was exceeded.", limits.collect()),
+        ] {
+            let name = format!("hearsay_home_{name}_total");
+            let _ = writeln!(text, "# HELP {name} {about}\n# TYPE {name} counter");
+            text.extend(values.iter().map(|(labels, count)| format!("{name}{labels} {count}\n")));
+        }
+        Ok(text)
+    }
+}
+
+impl Caller {
+    /// Fails if the key has been revoked or has expired.
+    pub(super) fn recheck(&self) -> Result<(), Problem> {
+        self.home.notices.settings.borrow().admit(&self.hash, clock::now().wall).map(drop)
+    }
+
+    pub(crate) fn require(&self, role: Role) -> Result<(), Problem> {
+        self.key.require(role)
+    }
+
+    /// Runs a function on the driver's thread, if the key has a role and is still valid.
+    pub(super) async fn ask<T: Send + 'static>(
+        &self,
+        role: Role,
+        work: impl FnOnce(&mut Driver, &Key) -> Result<T, Problem> + Send + 'static,
+    ) -> Result<T, Problem> {
+        self.require(role)?;
+        let caller = self.clone();
+        self.home.ask(move |driver| caller.recheck().and_then(|()| work(driver, &caller.key))).await
+    }
+
+    pub(crate) async fn session(&self) -> Result<Session, Problem> {
+        self.ask(Role::Guest, |driver, key| {
+            let (connected, writable) = (driver.house.is_connected(), driver.writable().is_ok());
+            Ok(Session { name: key.name.clone(), role: key.role, now: clock::now().wall, connected, writable })
+        })
+        .await
+    }
+
+    pub(crate) async fn devices(&self) -> Result<DeviceList, Problem> {
+        self.ask(Role::Guest, |driver, key| Ok(driver.house.list(key, clock::now()))).await
+    }
+
+    pub(crate) async fn device(&self, id: String) -> Result<Device, Problem> {
+        self.ask(Role::Guest, move |driver, key| driver.house.device(&id, key, clock::now())).await
+    }
+
+    /// Fails unless the caller may change a device. A guest does not learn whether others exist.
+    pub(crate) fn require_owner_of(&self, device: &str) -> Result<(), Problem> {
+        if self.key.sees(device) { self.require(Role::Owner) } else { Err(no_device(device)) }
+    }
+
+    pub(crate) async fn relabel(&self, id: String, change: Relabel) -> Result<Device, Problem> {
+        self.ask(Role::Owner, move |driver, key| {
+            driver.house.device(&id, key, clock::now())?;
+            driver.configure(|settings| settings.relabel(&id, change))?;
+            driver.house.device(&id, key, clock::now())
+        })
+        .await
+    }
+
+    pub(crate) async fn forget(&self, id: String) -> Result<(), Problem> {
+        self.ask(Role::Owner, move |driver, _| {
+            driver.writable()?;
+            driver.house.forget(&id, clock::now())?;
+            driver.commit()?;
+            driver.configure(|settings| Ok(drop(settings.labels.remove(&id))))
+        })
+        .await
+    }
+
+    /// Returns the command with an id, and whether this call created it.
+    pub(crate) async fn order(&self, id: String, order: Order) -> Result<(Command, bool), Problem> {
+        self.ask(Role::Guest, move |driver, key| driver.order(&id, order, key)).await
+    }
+
+    pub(crate) async fn command(&self, id: String) -> Result<Command, Problem> {
+        self.ask(Role::Guest, move |driver, key| {
+            let command = driver.command(&id)?.filter(|command| key.sees(&command.device));
+            command.ok_or_else(|| Problem::new(404, "no such command", "no command of the last 30 days has this id"))
+        })
+        .await
+    }
+
+    pub(crate) async fn commands(&self) -> Result<Vec<Command>, Problem> {
+        self.ask(Role::Guest, |driver, key| {
+            let stored = driver.store.recent_commands(key).map_err(unreadable)?.into_iter();
+            Ok(stored.map(|stored| driver.house.unsaved_command(&stored.id).cloned().unwrap_or(stored)).collect())
+        })
+        .await
+    }
+
+    pub(crate) async fn history(&self, query: Query) -> Result<History, Problem> {
+        let (series, period) = self
+            .ask(Role::Member, move |driver, _| {
+                let period = query.period(clock::now().wall + 1)?;
+                let series = driver.house.series(&query.device, &query.point)?;
+                // A caller who has seen a value expects its reading. Older ones are readable even if this fails.
+                let _ = driver.writable().and_then(|()| driver.commit());
+                Ok((series, period))
+            })
+            .await?;
+        let permit = Arc::clone(&self.home.readers).acquire_owned().await;
+        let data = Arc::clone(&self.home.data);
+        let read = spawn_blocking(move || (history::read(&data, series, period), permit).0);
+        read.await.map_err(unreadable)?.map_err(unreadable)
+    }
+
+    pub(crate) async fn rules(&self) -> Result<Vec<NamedRule>, Problem> {
+        self.ask(Role::Owner, |driver, _| {
+            Ok(driver.house.settings().rules.clone().into_iter().map(|(name, rule)| NamedRule { name, rule }).collect())
+        })
+        .await
+    }
+
+    /// Returns the rule, and whether its name is new.
+    pub(crate) async fn put_rule(&self, name: String, rule: Rule) -> Result<(NamedRule, bool), Problem> {
+        self.ask(Role::Owner, move |driver, _| {
+            check_id("name", &name)?;
+            driver.house.check_rule(&name, &rule)?;
+            let is_new =
+                driver.configure(|settings| Ok(settings.rules.insert(name.clone(), rule.clone()).is_none()))?;
+            Ok((NamedRule { name, rule }, is_new))
+        })
+        .await
+    }
+
+    pub(crate) async fn delete_rule(&self, name: String) -> Result<(), Problem> {
+        let missing = || Problem::new(404, "no such rule", "no rule has this name");
+        self.ask(Role::Owner, move |driver, _| {
+            driver.configure(|settings| settings.rules.remove(&name).map(drop).ok_or_else(missing))
+        })
+        .await
+    }
+
+    pub(crate) async fn keys(&self) -> Result<Vec<Key>, Problem> {
+        self.ask(Role::Owner, |driver, _| {
+            let mut keys: Vec<_> = driver.house.settings().keys.values().cloned().collect();
+            keys.sort_by(|one, other| one.name.cmp(&other.name));
+            Ok(keys)
+        })
+        .await
+    }
+
+    pub(crate) async fn add_key(&self, rights: Key) -> Result<NewKey, Problem> {
+        self.ask(Role::Owner, move |driver, _| {
+            let key = folder::random_text().map_err(|error| Problem::new(500, "internal error", error))?;
+            driver.configure(|settings| settings.add_key(secret::hash(&key), rights.clone(), clock::now().wall))?;
+            Ok(NewKey { key, rights })
+        })
+        .await
+    }
+
+    pub(crate) async fn delete_key(&self, name: String) -> Result<(), Problem> {
+        self.ask(Role::Owner, move |driver, _| driver.configure(|settings| settings.remove_key(&name))).await
+    }
+}

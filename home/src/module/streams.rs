@@ -1,0 +1,119 @@
+//! Streams of changes. Each checks its key again every second.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt as _, stream};
+use gossip_node::http::Problem;
+use tokio::sync::{OwnedSemaphorePermit, broadcast, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::service::{Caller, STREAMS_MAX};
+use crate::clock;
+use crate::house::Cursor;
+use crate::model::command::{Command, Order, State};
+use crate::model::settings::Role;
+use crate::model::view::Device;
+
+const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Shortest time between two reports of changed devices.
+const COALESCE: Duration = Duration::from_millis(50);
+
+/// An item of a stream.
+pub(crate) enum Update {
+    Device(Device),
+    Command(Command),
+}
+
+struct Watcher {
+    caller: Caller,
+    cursor: Cursor,
+    revision: watch::Receiver<u64>,
+    commands: broadcast::Receiver<Command>,
+    ready: VecDeque<Update>,
+    not_before: Instant,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Caller {
+    /// Returns all devices, then each change of a device or a command. An error ends the stream.
+    pub(crate) fn watch(self) -> Result<impl Stream<Item = Result<Update, Problem>>, Problem> {
+        let permit = Arc::clone(&self.home.streams).try_acquire_owned().map_err(|_| {
+            let detail = format!("{STREAMS_MAX} streams are open: close one");
+            self.home.limits.exceed("streams", &detail);
+            Problem::new(429, "too many streams", detail)
+        })?;
+        let (mut revision, commands) = (self.home.notices.revision.subscribe(), self.home.notices.commands.subscribe());
+        revision.mark_changed();
+        let (cursor, ready, not_before) = (Cursor::default(), VecDeque::new(), Instant::now());
+        let watcher = Watcher { caller: self, cursor, revision, commands, ready, not_before, _permit: permit };
+        Ok(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))
+    }
+
+    /// Issues a command. Returns its present state, then its final one if that differs.
+    pub(crate) async fn follow(
+        self,
+        id: String,
+        order: Order,
+    ) -> Result<impl Stream<Item = Result<Command, Problem>>, Problem> {
+        let changes = self.home.notices.commands.subscribe();
+        let (command, _) = self.order(id.clone(), order).await?;
+        let outcome = (command.state == State::Sent).then_some(self.outcome(id, changes));
+        let outcome = stream::iter(outcome).then(|outcome| outcome);
+        Ok(stream::iter([Ok(command)]).chain(outcome))
+    }
+
+    async fn outcome(self, id: String, mut changes: broadcast::Receiver<Command>) -> Result<Command, Problem> {
+        loop {
+            let command = match timeout(KEY_CHECK_INTERVAL, changes.recv()).await {
+                Ok(Ok(command)) => self.recheck().map(|()| command)?,
+                _ => self.command(id.clone()).await?,
+            };
+            if command.id == id && command.state != State::Sent {
+                return Ok(command);
+            }
+        }
+    }
+}
+
+impl Watcher {
+    async fn next(&mut self) -> Result<Update, Problem> {
+        loop {
+            self.caller.recheck()?;
+            if let Some(update) = self.ready.pop_front() {
+                return Ok(update);
+            }
+            let changed = async {
+                sleep_until(self.not_before).await;
+                self.revision.changed().await
+            };
+            tokio::select! {
+                _ = changed => self.fetch().await?,
+                command = self.commands.recv() => {
+                    let lagged = |_| Problem::new(503, "stream too slow", "it missed changes: open it again");
+                    let command = command.map_err(lagged)?;
+                    if self.caller.key.sees(&command.device) {
+                        // The value that confirms a command comes before its confirmation.
+                        self.fetch().await?;
+                        self.ready.push_back(Update::Command(command));
+                    }
+                }
+                () = sleep(KEY_CHECK_INTERVAL) => {}
+            }
+        }
+    }
+
+    async fn fetch(&mut self) -> Result<(), Problem> {
+        let mut cursor = mem::take(&mut self.cursor);
+        let fetch = self
+            .caller
+            .ask(Role::Guest, move |driver, key| Ok((driver.house.changes(&mut cursor, key, clock::now()), cursor)));
+        let (devices, cursor) = fetch.await?;
+        (self.cursor, self.not_before) = (cursor, Instant::now() + COALESCE);
+        self.ready.extend(devices.into_iter().map(Update::Device));
+        Ok(())
+    }
+}

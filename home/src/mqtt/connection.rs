@@ -1,0 +1,202 @@
+//! A client connection with MQTT 3.1.1 and QoS 0 that subscribes to all topics.
+//!
+//! It has no queue and never resends, so its owner can check a deadline right before a write. Unlike the usual client
+//! libraries, it skips an oversized packet instead of closing the connection, which a retained one would do forever.
+
+use std::io::{self, ErrorKind};
+use std::num::NonZeroU16;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf as _, BytesMut};
+use rmqtt::codec::error::DecodeError;
+use rmqtt::codec::types::{Publish, QoS};
+use rmqtt::codec::v3::{Codec, Connect, ConnectAckReason, Packet, SubscribeReturnCode};
+use server_base::certificate::provider;
+use socket2::SockRef;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_util::codec::{Decoder as _, Encoder as _};
+
+use super::PACKET_MAX;
+use super::url::BrokerUrl;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time for which the broker may leave a write unacknowledged. The kernel then drops it instead of delivering it late.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Time between pings. A broker that is silent for a whole interval after a ping counts as lost.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Seconds of silence after which the broker may close the connection.
+const KEEP_ALIVE: u16 = 60;
+
+const READ_SIZE: usize = 16 << 10;
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+/// What a connection receives.
+pub(crate) enum Incoming {
+    Message(Box<Publish>),
+    /// A packet of this size was skipped.
+    Oversized(u32),
+    /// The owner must call [`Connection::ping`].
+    PingDue,
+}
+
+/// A subscribed connection.
+pub(crate) struct Connection {
+    stream: Box<dyn Stream>,
+    codec: Codec,
+    input: BytesMut,
+    /// Remaining bytes of an oversized packet.
+    skip: usize,
+    next_ping: Instant,
+    /// Whether anything arrived since the last ping.
+    heard: bool,
+    /// A message that arrived before the subscription was acknowledged.
+    early: Option<Incoming>,
+}
+
+impl Connection {
+    /// Connects with a clean session, and subscribes.
+    pub(crate) async fn open(url: &BrokerUrl, client_id: &str) -> io::Result<Self> {
+        let open = async {
+            let mut connection = Self {
+                stream: connect(url).await?,
+                codec: Codec::new(PACKET_MAX),
+                input: BytesMut::new(),
+                skip: 0,
+                next_ping: Instant::now() + PING_INTERVAL,
+                heard: true,
+                early: None,
+            };
+            connection.log_in(url, client_id).await?;
+            connection.subscribe().await.map(|()| connection)
+        };
+        timeout(CONNECT_TIMEOUT, open).await.map_err(|_| io::Error::other("it does not respond"))?
+    }
+
+    async fn log_in(&mut self, url: &BrokerUrl, client_id: &str) -> io::Result<()> {
+        let connect = Connect {
+            clean_session: true,
+            keep_alive: KEEP_ALIVE,
+            client_id: client_id.into(),
+            username: url.user.as_deref().map(Into::into),
+            password: url.password.clone().map(Into::into),
+            ..Connect::default()
+        };
+        self.send(connect.into()).await?;
+        let Ok(Packet::ConnectAck(ack)) = self.read().await? else { return Err(io::Error::other("it is no broker")) };
+        match ack.return_code {
+            ConnectAckReason::ConnectionAccepted => Ok(()),
+            ConnectAckReason::BadUserNameOrPassword | ConnectAckReason::NotAuthorized => {
+                Err(io::Error::other("it refuses the user name or password"))
+            }
+            reason => Err(io::Error::other(reason.reason())),
+        }
+    }
+
+    /// Uses QoS 0, since brokers limit their queues for QoS 1 and would drop retained descriptions.
+    async fn subscribe(&mut self) -> io::Result<()> {
+        let topic_filters = vec![("#".into(), QoS::AtMostOnce)];
+        self.send(Packet::Subscribe { packet_id: NonZeroU16::MIN, topic_filters }).await?;
+        match self.read().await? {
+            Ok(Packet::SubscribeAck { status, .. }) if !status.contains(&SubscribeReturnCode::Failure) => {}
+            Ok(Packet::Publish(publish)) => self.early = Some(Incoming::Message(publish)),
+            Err(size) => self.early = Some(Incoming::Oversized(size)),
+            Ok(_) => return Err(io::Error::other("it refuses the subscription to `#`: allow this user all topics")),
+        }
+        Ok(())
+    }
+
+    /// Waits for the next input. Cancelling it loses nothing.
+    pub(crate) async fn receive(&mut self) -> io::Result<Incoming> {
+        if let Some(early) = self.early.take() {
+            return Ok(early);
+        }
+        loop {
+            if self.heard && Instant::now() >= self.next_ping {
+                return Ok(Incoming::PingDue);
+            }
+            match timeout_at(self.next_ping, self.read()).await {
+                Ok(packet) => match packet? {
+                    Ok(Packet::Publish(publish)) => return Ok(Incoming::Message(publish)),
+                    Ok(_) => {}
+                    Err(size) => return Ok(Incoming::Oversized(size)),
+                },
+                Err(_) if self.heard => {}
+                Err(_) => return Err(io::Error::other("it no longer responds")),
+            }
+        }
+    }
+
+    /// Returns the next packet, or the size of one that is skipped.
+    async fn read(&mut self) -> io::Result<Result<Packet, u32>> {
+        loop {
+            let skipped = self.skip.min(self.input.len());
+            self.input.advance(skipped);
+            self.skip -= skipped;
+            match self.codec.decode(&mut self.input) {
+                Ok(Some((packet, _))) => return Ok(Ok(packet)),
+                Ok(None) => {}
+                Err(DecodeError::MaxSizeExceeded { size, .. }) => {
+                    // The header has a type and a length of at least 2 MiB, which takes four bytes.
+                    self.skip = 5 + size as usize;
+                    return Ok(Err(size));
+                }
+                Err(error) => return Err(io::Error::other(format!("it does not speak MQTT 3.1.1: {error}"))),
+            }
+            self.input.reserve(READ_SIZE);
+            if self.stream.read_buf(&mut self.input).await? == 0 {
+                return Err(io::Error::new(ErrorKind::UnexpectedEof, "it closed the connection"));
+            }
+            self.heard = true;
+        }
+    }
+
+    pub(crate) async fn ping(&mut self) -> io::Result<()> {
+        (self.heard, self.next_ping) = (false, Instant::now() + PING_INTERVAL);
+        self.send(Packet::PingRequest).await
+    }
+
+    pub(crate) async fn publish(&mut self, publish: Box<Publish>) -> io::Result<()> {
+        self.send(Packet::Publish(publish)).await
+    }
+
+    async fn send(&mut self, packet: Packet) -> io::Result<()> {
+        let mut bytes = BytesMut::new();
+        self.codec.encode(packet, &mut bytes).map_err(io::Error::other)?;
+        let write = async {
+            self.stream.write_all(&bytes).await?;
+            self.stream.flush().await
+        };
+        timeout(WRITE_TIMEOUT, write).await.map_err(|_| io::Error::other("it no longer reads"))?
+    }
+}
+
+async fn connect(url: &BrokerUrl) -> io::Result<Box<dyn Stream>> {
+    let stream = TcpStream::connect((url.host.as_str(), url.port)).await?;
+    stream.set_nodelay(true)?;
+    // A closed socket must not go on sending.
+    SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
+    #[cfg(target_os = "linux")]
+    SockRef::from(&stream).set_tcp_user_timeout(Some(WRITE_TIMEOUT))?;
+    if !url.tls {
+        return Ok(Box::new(stream));
+    }
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let config = config.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth();
+    let name = ServerName::try_from(url.host.clone()).map_err(io::Error::other)?;
+    let encrypted = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
+    let explain = |error| io::Error::other(format!("TLS failed: {error}. SSL_CERT_FILE can name a private CA"));
+    Ok(Box::new(encrypted.map_err(explain)?))
+}

@@ -1,0 +1,313 @@
+//! The embedded broker: rmqtt, with hooks that hand every message to the driver.
+
+use std::collections::HashMap;
+use std::future::pending;
+use std::net::SocketAddr;
+use std::num::NonZeroU32;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use rmqtt::codec::types::QoS;
+use rmqtt::codec::v5::PublishProperties;
+use rmqtt::context::ServerContext;
+use rmqtt::hook::{Handler, HookResult, Parameter, ReturnType, Type};
+use rmqtt::retain::RetainStorage;
+use rmqtt::server::MqttServer;
+use rmqtt::session::{Session, SessionState};
+use rmqtt::types::{AuthResult, ConnectInfo, From, FromType, Id, Publish, Reason, Retain, TopicFilter, TopicName};
+use subtle::ConstantTimeEq as _;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+
+use super::retained::{COUNT_MAX, Retained};
+use super::{BIRTH, Event, LARGE, Message, PACKET_MAX, packet};
+use crate::house::Outgoing;
+use crate::limits::Limits;
+use crate::module::Input;
+use crate::{Error, clock};
+
+/// The only user.
+pub(crate) const USER: &str = "devices";
+
+const CONNECTIONS_MAX: usize = 1000;
+
+/// Most bytes of payloads from [`COUNTED`] on that wait for subscribers. Their queues only count messages.
+const QUEUED_MAX: usize = 64 << 20;
+const COUNTED: usize = 1 << 10;
+
+/// Time after which a subscriber that does not read is disconnected.
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Wildcards do not match this topic, so a message that is moved here reaches no subscriber.
+const DISCARD: &str = "$hearsay/discard";
+
+/// Lifetime in seconds that a message with a deadline states. Its time of creation is shifted to fit.
+const LIFETIME: NonZeroU32 = NonZeroU32::new(60).unwrap();
+
+const HOOKS: [Type; 5] = [
+    Type::ClientAuthenticate,
+    Type::ClientConnected,
+    Type::ClientDisconnected,
+    Type::MessagePublish,
+    Type::MessageDropped,
+];
+
+/// The state that the hooks share.
+#[derive(Clone)]
+struct Broker(Arc<Shared>);
+
+struct Shared {
+    password: String,
+    driver: mpsc::Sender<Input>,
+    limits: Limits,
+    retained: Mutex<Retained>,
+    /// The latest connection of each client.
+    clients: Mutex<HashMap<String, Id>>,
+    queued: Arc<Semaphore>,
+    /// The sender of retained messages and of the module's own.
+    origin: From,
+}
+
+/// Listens at an address. Returns it with its port, and the task that serves it.
+pub(crate) async fn start(
+    address: SocketAddr,
+    password: String,
+    saved: Vec<(String, Bytes)>,
+    driver: mpsc::Sender<Input>,
+    limits: Limits,
+) -> Result<(SocketAddr, impl Future<Output = ()> + use<>), Error> {
+    let failed = |error| {
+        Error(format!(
+            "cannot listen for MQTT at {address}: {error}. Use the broker there with --broker, or change --mqtt"
+        ))
+    };
+    let listener = listener(address).bind().map_err(failed)?;
+    let address = listener.local_addr().map_err(failed)?;
+    let mut retained = Retained::default();
+    for (topic, payload) in saved.into_iter().chain([(BIRTH.0.to_owned(), BIRTH.1.into())]) {
+        retained.set(&topic, payload);
+    }
+    let (sender, outbox) = mpsc::unbounded_channel();
+    let _ = driver.send(Input::Link(Event::Connected(sender))).await;
+    let broker = Broker(Arc::new(Shared {
+        password,
+        driver,
+        limits,
+        retained: Mutex::new(retained),
+        clients: Mutex::default(),
+        queued: Arc::new(Semaphore::new(QUEUED_MAX)),
+        origin: From::from_system(Id::new(0, 0, None, None, "hearsay-home".into(), None)),
+    }));
+    let context = ServerContext::new().busy_check_enable(false).build().await;
+    *context.extends.retain_mut().await = Box::new(broker.clone());
+    let register = context.extends.hook_mgr().register();
+    for hook in HOOKS {
+        register.add(hook, Box::new(broker.clone())).await;
+    }
+    register.start().await;
+    let server = MqttServer::new(context.clone()).listener_by_id(listener, 1).build();
+    Ok((address, async move {
+        tokio::select! {
+            _ = server.run() => {}
+            () = broker.0.publish(&context, outbox) => {}
+        }
+    }))
+}
+
+fn listener(address: SocketAddr) -> rmqtt::net::Builder {
+    rmqtt::net::Builder::new()
+        .laddr(address)
+        .reuseaddr(Some(true))
+        .nodelay(true)
+        .backlog(1024)
+        .allow_anonymous(false)
+        .max_packet_size(PACKET_MAX)
+        // A new subscriber must be able to get every retained message.
+        .max_mqueue_len(COUNT_MAX)
+        .send_timeout(SEND_TIMEOUT)
+        // The tree of subscriptions is recursive.
+        .max_topic_levels(128)
+        // A kept session would deliver old commands. A maximum of zero means that there is none.
+        .session_expiry_interval(Duration::ZERO)
+        .max_session_expiry_interval(Duration::from_millis(1))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Shared {
+    /// Publishes the module's messages. They do not pass the hooks.
+    async fn publish(&self, context: &ServerContext, mut outbox: mpsc::UnboundedReceiver<Outgoing>) {
+        while let Some(Outgoing { message, retain, deadline }) = outbox.recv().await {
+            let mut publish = Publish::from(packet(&message.topic, message.payload.into(), retain));
+            if retain {
+                lock(&self.retained).set(&message.topic, publish.payload.clone());
+            }
+            if let Some(deadline) = deadline {
+                // rmqtt checks this when the message leaves a subscriber's queue.
+                let now = clock::now();
+                publish.create_time = Some(now.wall + now.until(deadline) - i64::from(LIFETIME.get()) * 1000);
+                let message_expiry_interval = Some(LIFETIME);
+                publish.properties = Some(PublishProperties { message_expiry_interval, ..Default::default() });
+            }
+            let _ = SessionState::forwards(context, self.origin.clone(), publish, false, None).await;
+        }
+    }
+
+    fn authenticate(&self, client: &ConnectInfo) -> AuthResult {
+        let has_password = client.password().is_some_and(|password| password.ct_eq(self.password.as_bytes()).into());
+        if !has_password || client.username().is_none_or(|user| user != USER) {
+            let from = client.ipaddress().map(|address| address.ip().to_string()).unwrap_or_default();
+            let remedy = "it needs the user `devices` and the password in the file mqtt-password";
+            self.limits.exceed("mqtt_login", format_args!("refused the MQTT client at {from}: {remedy}"));
+            return AuthResult::BadUsernameOrPassword;
+        }
+        let clients = lock(&self.clients);
+        if clients.len() >= CONNECTIONS_MAX && !clients.contains_key(&**client.client_id()) {
+            self.limits.exceed("connections", format_args!("refused an MQTT client: {CONNECTIONS_MAX} are connected"));
+            return AuthResult::NotAuthorized;
+        }
+        AuthResult::Allow(false, None)
+    }
+
+    /// Saves a client's will, so that a device that does not return after a restart becomes unavailable.
+    async fn connected(&self, session: &Session) {
+        let client = session.id.client_id.to_string();
+        lock(&self.clients).insert(client.clone(), session.id.clone());
+        let info = session.connect_info().await.ok();
+        let will = info.as_ref().and_then(|info| Publish::try_from(info.last_will()?).ok());
+        let will = will.filter(|will| will.retain).map(|will| (will.topic.to_string(), will.payload.clone()));
+        let _ = self.driver.send(Input::Link(Event::Will { client, will })).await;
+    }
+
+    async fn disconnected(&self, id: &Id, reason: &Reason) {
+        // rmqtt passes on only the text of the decoder's error.
+        if reason.to_string().replace(' ', "").to_lowercase().contains("maxsizeexceeded") {
+            let client = &*id.client_id;
+            self.limits.exceed("packet_size", format_args!("disconnected {client:?}: it sent a packet over 4 MiB"));
+        }
+        if !self.is_replaced(id) {
+            lock(&self.clients).remove(&*id.client_id);
+            let _ = self.driver.send(Input::Link(Event::Will { client: id.client_id.to_string(), will: None })).await;
+        }
+    }
+
+    fn is_replaced(&self, id: &Id) -> bool {
+        lock(&self.clients).get(&*id.client_id).is_some_and(|latest| latest != id)
+    }
+
+    /// Hands a message to the driver, and delays its acknowledgement until its effects are committed. Returns what
+    /// subscribers get in its place.
+    async fn receive(&self, from: &From, publish: &Publish) -> Option<Publish> {
+        let is_will = matches!(from.typ(), FromType::LastWill);
+        let Ok(slot) = self.driver.reserve().await else { return pending().await };
+        // A late will would mark a device as offline after it has returned.
+        if (is_will && self.is_replaced(&from.id)) || publish.topic.contains(['+', '#']) {
+            return Some(discarded());
+        }
+        let waits = !is_will && (publish.qos != QoS::AtMostOnce || publish.payload.len() >= LARGE);
+        let (committed, done) = waits.then(oneshot::channel).unzip();
+        let (retained, arrival) = (publish.retain.then(|| self.retain(publish)), clock::now());
+        let message = Message { publish: publish.inner.clone(), fresh: true, arrival, retained, committed };
+        slot.send(Input::Link(Event::Message(message)));
+        if let Some(done) = done
+            && done.await.is_err()
+        {
+            // The module is stopping. Returning would acknowledge the message.
+            return pending().await;
+        }
+        (publish.payload.len() >= COUNTED).then(|| self.count(publish))
+    }
+
+    /// Retains a message. Returns the payload that its topic has now.
+    fn retain(&self, publish: &Publish) -> Bytes {
+        // A slice would keep the connection's whole buffer.
+        let payload = Bytes::copy_from_slice(&publish.payload);
+        if lock(&self.retained).set(&publish.topic, payload.clone()) {
+            return payload;
+        }
+        self.limits.exceed("retained", "a retained message was not kept: the limits are 20,000 messages and 64 MiB");
+        Bytes::new()
+    }
+
+    /// Returns a message whose payload counts against [`QUEUED_MAX`] until every subscriber has it.
+    fn count(&self, publish: &Publish) -> Publish {
+        let Ok(permit) = Arc::clone(&self.queued).try_acquire_many_owned(publish.payload.len() as u32) else {
+            self.limits.exceed("subscriber_queue", "a large message was not forwarded: 64 MiB wait for subscribers");
+            return discarded();
+        };
+        let mut counted = publish.clone();
+        counted.payload = Bytes::from_owner(Counted { payload: publish.payload.clone(), _permit: permit });
+        counted
+    }
+}
+
+fn discarded() -> Publish {
+    packet(DISCARD, Bytes::new(), false).into()
+}
+
+struct Counted {
+    payload: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.payload
+    }
+}
+
+#[async_trait]
+impl Handler for Broker {
+    #[allow(elided_lifetimes_in_paths, reason = "the signature must be that of the trait")]
+    async fn hook(&self, parameter: &Parameter, _: Option<HookResult>) -> ReturnType {
+        match parameter {
+            Parameter::ClientAuthenticate(client) => {
+                return (false, Some(HookResult::AuthResult(self.0.authenticate(client))));
+            }
+            Parameter::MessagePublish(_, from, publish) => {
+                return (false, self.0.receive(from, publish).await.map(HookResult::Publish));
+            }
+            Parameter::ClientConnected(session) => self.0.connected(session).await,
+            Parameter::ClientDisconnected(session, reason) => self.0.disconnected(&session.id, reason).await,
+            Parameter::MessageDropped(Some(to), _, _, Reason::MessageQueueFull) => {
+                let client = &*to.client_id;
+                self.0
+                    .limits
+                    .exceed("subscriber_queue", format_args!("dropped a message: {client:?} reads too slowly"));
+            }
+            _ => {}
+        }
+        (true, None)
+    }
+}
+
+#[async_trait]
+impl RetainStorage for Broker {
+    fn enable(&self) -> bool {
+        true
+    }
+
+    /// The hook has retained the message already, in the order in which the driver saves it.
+    async fn set(&self, _: &TopicName, _: Retain, _: Option<Duration>) -> rmqtt::Result<()> {
+        Ok(())
+    }
+
+    async fn get(&self, filter: &TopicFilter) -> rmqtt::Result<Vec<(TopicName, Retain)>> {
+        let retain = |(topic, payload): (&str, &Bytes)| {
+            let publish = packet(topic, payload.clone(), true).into();
+            (topic.into(), Retain { msg_id: None, from: self.0.origin.clone(), publish })
+        };
+        Ok(lock(&self.0.retained).matching(filter).into_iter().map(retain).collect())
+    }
+
+    async fn count(&self) -> isize {
+        lock(&self.0.retained).len() as isize
+    }
+
+    async fn max(&self) -> isize {
+        COUNT_MAX as isize
+    }
+}

@@ -1,0 +1,119 @@
+//! A backup is a copy of the database with one more table, `files`, which holds the folder's secrets.
+
+use std::fmt::Display;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use rusqlite::{Connection, OptionalExtension as _};
+use server_base::folder::{is_missing, lock, write_secret};
+
+use super::{FILE, open_reader, version};
+use crate::Error;
+use crate::folder::SECRETS;
+
+/// Writes a backup of a data folder, whether or not a module is running there.
+pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
+    let (database, target) = (data.join(FILE), file.display());
+    let failed = |error: &dyn Display| Error(format!("cannot write the backup {target}: {error}"));
+    if !is_missing(file) {
+        return Err(failed(&"the file exists. Name another, or delete it"));
+    }
+    let unreadable = |error: &dyn Display| {
+        Error(format!("cannot read {}: {error}. Name the module's folder with --data", database.display()))
+    };
+    File::open(&database).map_err(|error| unreadable(&error))?;
+    let source = open_reader(&database).map_err(|error| unreadable(&error))?;
+    if version(&source, &database)? == 0 {
+        return Err(unreadable(&"it is empty"));
+    }
+    let mut secrets = Vec::new();
+    for name in SECRETS {
+        match fs::read_to_string(data.join(name)) {
+            Ok(text) => secrets.push((name, text)),
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(Error(format!("cannot read {}: {error}", data.join(name).display()))),
+        }
+    }
+    let draft = Draft::copy(&source, file).map_err(|error| failed(&error))?;
+    let add_secrets = || {
+        let copy = Connection::open(&draft.0)?;
+        copy.execute_batch("CREATE TABLE files (name TEXT PRIMARY KEY, text TEXT NOT NULL)")?;
+        secrets
+            .iter()
+            .try_for_each(|(name, text)| copy.execute("INSERT INTO files VALUES (?1, ?2)", (name, text)).map(drop))
+    };
+    add_secrets().map_err(|error| failed(&error))?;
+    draft.publish(file).map_err(|error| failed(&error))
+}
+
+/// Restores a backup into a folder that has no database.
+pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
+    let (source, secrets) = open_backup(file)?;
+    let _lock = lock(data)?;
+    let database = data.join(FILE);
+    let failed = |error: &dyn Display| Error(format!("cannot restore into {}: {error}", data.display()));
+    // SQLite would apply a log that is left over to the restored file.
+    if let Some(name) = [FILE, "home.db-wal"].into_iter().find(|name| !is_missing(&data.join(name))) {
+        return Err(failed(&format!("it has a database ({name}). Move the folder away, or name another with --data")));
+    }
+    let draft = Draft::copy(&source, &database).map_err(|error| failed(&error))?;
+    Connection::open(&draft.0)
+        .and_then(|copy| copy.execute_batch("DROP TABLE files"))
+        .map_err(|error| failed(&error))?;
+    secrets.iter().try_for_each(|(name, text)| write_secret(&data.join(name), text))?;
+    draft.publish(&database).map_err(|error| failed(&error))
+}
+
+type Secrets = Vec<(&'static str, String)>;
+
+/// Opens and checks a backup, and reads its secrets.
+fn open_backup(file: &Path) -> Result<(Connection, Secrets), Error> {
+    let invalid = |error: &dyn Display| {
+        Error(format!("cannot restore {}: {error}. Name a file that `hearsay-home backup` wrote", file.display()))
+    };
+    File::open(file).map_err(|error| invalid(&error))?;
+    let source = open_reader(file).map_err(|error| invalid(&error))?;
+    let check = source.query_row("PRAGMA integrity_check(1)", [], |row| row.get::<_, String>(0));
+    if check.map_err(|error| invalid(&error))? != "ok" {
+        return Err(invalid(&"it is damaged"));
+    }
+    if version(&source, file)? == 0 || !source.table_exists(None, "files").map_err(|error| invalid(&error))? {
+        return Err(invalid(&"it is not a backup"));
+    }
+    let mut secrets = Vec::new();
+    for name in SECRETS {
+        let text = source.query_row("SELECT text FROM files WHERE name = ?1", [name], |row| row.get(0)).optional();
+        secrets.extend(text.map_err(|error| invalid(&error))?.map(|text| (name, text)));
+    }
+    Ok((source, secrets))
+}
+
+/// An unfinished copy beside its final place. It is deleted unless it is published.
+struct Draft(PathBuf);
+
+impl Draft {
+    fn copy(source: &Connection, target: &Path) -> io::Result<Self> {
+        // A relative name could be taken for a URI.
+        let mut path = std::path::absolute(target)?.into_os_string();
+        path.push(format!(".{}.new", std::process::id()));
+        OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+        let draft = Self(path.into());
+        let name = draft.0.to_str().ok_or_else(|| io::Error::other("its path is not UTF-8"))?;
+        source.execute("VACUUM INTO ?1", [name]).map_err(io::Error::other)?;
+        Ok(draft)
+    }
+
+    fn publish(self, target: &Path) -> io::Result<()> {
+        File::open(&self.0)?.sync_all()?;
+        fs::rename(&self.0, target)?;
+        self.0.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.0);
+    }
+}

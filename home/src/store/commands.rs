@@ -1,0 +1,69 @@
+//! Commands in the database.
+
+use std::cmp::Reverse;
+
+use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ValueRef};
+use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
+
+use super::Store;
+use crate::model::command::{Command, State};
+use crate::model::settings::Key;
+
+/// Length of the list of recent commands.
+const RECENT: usize = 100;
+
+const SELECT: &str = "SELECT id, device, point, value, at, expires_at, state, issuer, reason, n FROM commands";
+
+impl Store {
+    pub(crate) fn command(&self, id: &str) -> Result<Option<Command>> {
+        self.connection.prepare_cached(&format!("{SELECT} WHERE id = ?1"))?.query_row([id], read).optional()
+    }
+
+    /// Returns the latest commands for the devices that a key sees, newest first.
+    pub(crate) fn recent_commands(&self, key: &Key) -> Result<Vec<Command>> {
+        let Some(devices) = &key.devices else {
+            return self.all(&format!("{SELECT} ORDER BY n DESC LIMIT {RECENT}"), read);
+        };
+        let mut select =
+            self.connection.prepare(&format!("{SELECT} WHERE device = ?1 ORDER BY n DESC LIMIT {RECENT}"))?;
+        let mut found: Vec<(i64, Command)> = Vec::new();
+        for device in devices {
+            for row in select.query_map([device], |row| Ok((row.get(9)?, read(row)?)))? {
+                found.push(row?);
+            }
+            found.sort_by_key(|(n, _)| Reverse(*n));
+            found.truncate(RECENT);
+        }
+        Ok(found.into_iter().map(|(_, command)| command).collect())
+    }
+}
+
+pub(super) fn save(connection: &Connection, command: &Command) -> Result<()> {
+    let Command { id, device, point, value, at, expires_at, state, by, reason } = command;
+    let mut save = connection.prepare_cached(
+        "INSERT INTO commands VALUES (NULL, ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
+        ON CONFLICT (id) DO UPDATE SET state = ?7, reason = ?9",
+    )?;
+    save.execute(params![id, device, point, value, at, expires_at, state.name(), by, reason]).map(drop)
+}
+
+fn read(row: &Row<'_>) -> Result<Command> {
+    Ok(Command {
+        id: row.get(0)?,
+        device: row.get(1)?,
+        point: row.get(2)?,
+        value: row.get(3)?,
+        at: row.get(4)?,
+        expires_at: row.get(5)?,
+        state: row.get(6)?,
+        by: row.get(7)?,
+        reason: row.get(8)?,
+    })
+}
+
+impl FromSql for State {
+    fn column_result(value: ValueRef<'_>) -> FromSqlResult<Self> {
+        let name = value.as_str()?;
+        Self::ALL.into_iter().find(|state| state.name() == name).ok_or(FromSqlError::InvalidType)
+    }
+}

@@ -1,0 +1,219 @@
+//! The module's SQLite database. A change is durable when its transaction commits.
+
+pub(crate) mod backup;
+mod commands;
+pub(crate) mod history;
+mod prune;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use rusqlite::types::{Assign, FromSql, FromSqlError, FromSqlResult, ToSql, Type, ValueRef};
+use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Result, Row, TransactionBehavior, params};
+
+use crate::Error;
+use crate::house::{Saved, SavedPoint, Series, Unsaved};
+use crate::model::point::Value;
+pub(crate) use prune::Retention;
+
+/// Name of the database in the data folder.
+pub(crate) const FILE: &str = "home.db";
+
+/// Version of the tables, in `PRAGMA user_version`.
+const VERSION: i64 = 1;
+
+/// Time for which a statement waits for another process. The whole home waits with it.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The only connection that writes.
+pub(crate) struct Store {
+    connection: Connection,
+    folder: PathBuf,
+}
+
+impl Store {
+    /// Opens the database of a folder. It is created only if the folder `is_new`.
+    pub(crate) fn open(folder: &Path, is_new: bool) -> Result<Self, Error> {
+        let path = folder.join(FILE);
+        let failed = |error| unusable(&path, &error);
+        let lost = || {
+            let path = path.display();
+            Error(format!("{path} is missing or empty: restore a backup, or name a new folder with --data"))
+        };
+        if !is_new && !path.exists() {
+            return Err(lost());
+        }
+        let connection = Connection::open(&path).map_err(failed)?;
+        connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
+        let version = version(&connection, &path)?;
+        if version == 0 && !is_new {
+            return Err(lost());
+        }
+        let pragmas = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 8388608;
+            PRAGMA temp_store = MEMORY; PRAGMA cache_size = -8192;";
+        connection.execute_batch(pragmas).map_err(failed)?;
+        if version == 0 {
+            let schema = format!("BEGIN; {} PRAGMA user_version = {VERSION}; COMMIT;", include_str!("schema.sql"));
+            connection.execute_batch(&schema).map_err(failed)?;
+        }
+        connection.set_prepared_statement_cache_capacity(32);
+        Ok(Self { connection, folder: folder.to_owned() })
+    }
+
+    /// Ends what the last process left open, and reads what a house starts with. Retained messages are read only for
+    /// the `embedded` broker.
+    pub(crate) fn load(&self, embedded: bool) -> Result<Saved, Error> {
+        let load = || {
+            // Every client lost its connection with the last process, so its will is due.
+            self.connection.execute_batch(
+                "BEGIN IMMEDIATE;
+                UPDATE commands SET state = 'unconfirmed',
+                    reason = 'the module restarted before the device reported the value, but it may have acted'
+                    WHERE state = 'sent';
+                INSERT OR REPLACE INTO retained SELECT topic, payload FROM wills;
+                DELETE FROM retained WHERE length(payload) = 0;
+                DELETE FROM wills WHERE true;
+                COMMIT;",
+            )?;
+            let message = |row: &Row<'_>| Ok((row.get(0)?, Bytes::from(row.get::<_, Vec<u8>>(1)?)));
+            let settings = self.connection.query_row("SELECT json FROM settings", [], |row| {
+                serde_json::from_str(row.get_ref(0)?.as_str()?)
+                    .map_err(|error| rusqlite::Error::FromSqlConversionFailure(0, Type::Text, error.into()))
+            });
+            Ok(Saved {
+                settings: settings.optional()?.unwrap_or_default(),
+                points: self.all("SELECT id, device, point, value, at, stored_value, stored_at FROM points", point)?,
+                descriptions: self.all("SELECT topic, payload FROM descriptions ORDER BY n", message)?,
+                retained: if embedded { self.all("SELECT topic, payload FROM retained", message)? } else { Vec::new() },
+            })
+        };
+        load().map_err(|error| unusable(&self.folder.join(FILE), &error))
+    }
+
+    fn all<T>(&self, sql: &str, read: impl Fn(&Row<'_>) -> Result<T>) -> Result<Vec<T>> {
+        self.connection.prepare(sql)?.query_map([], read)?.collect()
+    }
+
+    pub(crate) fn save_settings(&self, json: &str) -> Result<()> {
+        self.connection.execute("INSERT OR REPLACE INTO settings VALUES (1, ?1)", [json]).map(drop)
+    }
+
+    /// Writes to the database without changing it, to find out whether that works.
+    pub(crate) fn probe(&self) -> Result<()> {
+        self.connection.pragma_update(None, "user_version", VERSION)
+    }
+
+    /// Commits changes. Returns whether old readings had to make room for them.
+    pub(crate) fn save(&mut self, unsaved: &Unsaved) -> Result<bool> {
+        let transaction = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let made_room = prune::make_room(&transaction, &self.folder, unsaved.readings.len())?;
+        save_readings(&transaction, unsaved)?;
+        save_messages(&transaction, unsaved)?;
+        unsaved.commands.iter().try_for_each(|command| commands::save(&transaction, command))?;
+        transaction.commit().map(|()| made_room)
+    }
+}
+
+fn save_readings(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
+    let mut save = connection.prepare_cached(
+        "INSERT INTO points VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
+        ON CONFLICT (id) DO UPDATE SET value = ?4, at = ?5, stored_value = ?6, stored_at = ?7",
+    )?;
+    for (id, SavedPoint { device, point, series }) in &unsaved.points {
+        save.execute(params![id, device, point, series.value, series.at, series.stored_value, series.stored_at])?;
+    }
+    let mut insert =
+        connection.prepare_cached("INSERT OR IGNORE INTO readings (point, at, value) VALUES (?1, ?2, ?3)")?;
+    for (series, at, value) in &unsaved.readings {
+        // A time can be taken after the clock has stepped back.
+        let mut at = *at;
+        while insert.execute(params![series, at, value])? == 0 {
+            at += 1;
+        }
+    }
+    Ok(())
+}
+
+fn save_messages(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
+    let descriptions = unsaved.descriptions.iter().map(|(topic, payload)| ("descriptions", topic, &payload[..]));
+    let retained = unsaved.retained.iter().map(|(topic, payload)| ("retained", topic, &payload[..]));
+    for (table, topic, payload) in descriptions.chain(retained) {
+        if payload.is_empty() {
+            connection.prepare_cached(&format!("DELETE FROM {table} WHERE topic = ?1"))?.execute([topic])?;
+        } else {
+            let sql = format!(
+                "INSERT INTO {table} (topic, payload) VALUES (?1, ?2) ON CONFLICT (topic) DO UPDATE SET payload = ?2"
+            );
+            connection.prepare_cached(&sql)?.execute(params![topic, payload])?;
+        }
+    }
+    for (client, will) in &unsaved.wills {
+        match will {
+            None => connection.prepare_cached("DELETE FROM wills WHERE client = ?1")?.execute([client])?,
+            Some((topic, payload)) => connection
+                .prepare_cached("INSERT OR REPLACE INTO wills VALUES (?1, ?2, ?3)")?
+                .execute(params![client, topic, &payload[..]])?,
+        };
+    }
+    Ok(())
+}
+
+fn point(row: &Row<'_>) -> Result<SavedPoint> {
+    let series = Series {
+        id: row.get(0)?,
+        value: row.get(3)?,
+        at: row.get(4)?,
+        stored_value: row.get(5)?,
+        stored_at: row.get(6)?,
+    };
+    Ok(SavedPoint { device: row.get(1)?, point: row.get(2)?, series })
+}
+
+/// Opens a database for reading only.
+fn open_reader(path: &Path) -> Result<Connection> {
+    let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+    connection.busy_timeout(BUSY_TIMEOUT)?;
+    Ok(connection)
+}
+
+/// Returns the version of a database, which is 0 if it is empty. Fails if this release cannot use it.
+fn version(connection: &Connection, path: &Path) -> Result<i64, Error> {
+    let sql = "SELECT user_version, (SELECT count(*) FROM sqlite_schema),
+        EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'readings') FROM pragma_user_version";
+    let found = connection.query_row(sql, [], |row| Ok((row.get(0)?, row.get::<_, i64>(1)?, row.get(2)?)));
+    let (found, path) = (found.map_err(|error| unusable(path, &error))?, path.display());
+    match found {
+        (0, 0, _) => Ok(0),
+        (version @ 1..=VERSION, _, true) => Ok(version),
+        (version, _, true) if version > VERSION => Err(Error(format!(
+            "{path} has version {version}, and this release reads up to version {VERSION}: use a newer hearsay-home"
+        ))),
+        _ => Err(Error(format!("{path} is not a database of hearsay-home: name another file or folder"))),
+    }
+}
+
+fn unusable(path: &Path, error: &rusqlite::Error) -> Error {
+    Error(format!("cannot use {}: {error}. Check its permissions and the disk, or use a backup", path.display()))
+}
+
+impl ToSql for Value {
+    fn to_sql(&self, target: Assign<'_>) -> Result<()> {
+        match self {
+            Self::Bool(value) => value.to_sql(target),
+            Self::Number(number) => number.to_sql(target),
+            Self::Text(text) => text.to_sql(target),
+        }
+    }
+}
+
+impl FromSql for Value {
+    fn column_result(value: ValueRef<'_>) -> FromSqlResult<Self> {
+        match value {
+            ValueRef::Integer(value) => Ok(Self::Bool(value != 0)),
+            ValueRef::Real(number) => Ok(Self::Number(number)),
+            ValueRef::Text(_) => String::column_result(value).map(Self::Text),
+            ValueRef::Null | ValueRef::Blob(_) => Err(FromSqlError::InvalidType),
+        }
+    }
+}
