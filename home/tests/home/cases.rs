@@ -119,7 +119,7 @@ impl Player {
         let mosquitto = Mosquitto::from_environment();
         let module = match &mosquitto {
             Some(mosquitto) => Module::with(&["--broker", &format!("mqtt://{}", mosquitto.address)]),
-            None => Module::with(&[]),
+            None => Module::start(),
         };
         let mut client = match &mosquitto {
             Some(mosquitto) => Mqtt::connect(&mosquitto.address, Mqtt::anonymous()).unwrap(),

@@ -1,4 +1,13 @@
 //! Black-box tests of `hearsay-home`: each runs the program on loopback, and plays its devices and users.
 
+mod api;
+mod backup;
+mod broker;
 mod cases;
+mod client;
+mod durability;
+mod history;
+mod registry;
+mod rights;
+mod rules;
 mod support;

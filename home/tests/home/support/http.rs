@@ -1,12 +1,13 @@
 //! A client of the REST API.
 
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
+use std::time::Instant;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::{SOON, column, items};
+use super::{SOON, becomes, column, fits, items};
 
 /// A client with one key, or none.
 #[derive(Clone)]
@@ -26,6 +27,16 @@ pub(crate) fn history_path(device: &str, point: &str, parameters: &str) -> Strin
 }
 
 impl Api {
+    pub(crate) fn with_key(&self, key: Option<&str>) -> Self {
+        Self { address: self.address.clone(), key: key.map(str::to_owned) }
+    }
+
+    /// Creates a key, and returns a client that holds it.
+    #[track_caller]
+    pub(crate) fn create_key(&self, key: &Value) -> Self {
+        self.with_key(Some(self.expect(201, "POST", "/api/keys", key)["key"].as_str().unwrap()))
+    }
+
     /// Sends a request. With HTTP/1.0, the response has no chunks and ends with the connection.
     pub(crate) fn open(&self, method: &str, path: &str, body: &str) -> TcpStream {
         let mut socket = TcpStream::connect(&self.address).unwrap();
@@ -71,6 +82,19 @@ impl Api {
         self.expect(200, "GET", path, &Value::Null)
     }
 
+    #[track_caller]
+    pub(crate) fn status(&self, method: &str, path: &str) -> u16 {
+        self.text(method, path, "").0
+    }
+
+    /// Checks that a request is refused with 400, and that the problem names the field.
+    #[track_caller]
+    pub(crate) fn refuses(&self, field: &str, method: &str, path: &str, body: &Value) {
+        let problem = self.expect(400, method, path, body);
+        assert_eq!(problem["field"], field, "{method} {path} {:.300}: {problem}", body.to_string());
+        assert!(problem["detail"].as_str().is_some_and(|detail| !detail.is_empty()), "{problem}");
+    }
+
     /// Returns the time on the module's clock.
     pub(crate) fn now(&self) -> i64 {
         self.get("/api/session")["now"].as_i64().unwrap()
@@ -78,6 +102,12 @@ impl Api {
 
     pub(crate) fn devices(&self) -> Value {
         self.get("/api/devices")["devices"].take()
+    }
+
+    /// Returns the devices, commands, rules and keys.
+    pub(crate) fn everything(&self) -> Value {
+        let [commands, rules, keys] = ["commands", "rules", "keys"].map(|list| self.get(&format!("/api/{list}")));
+        json!({ "devices": self.devices(), "commands": commands, "rules": rules, "keys": keys })
     }
 
     /// Returns a point, or null.
@@ -111,6 +141,80 @@ impl Api {
     #[track_caller]
     pub(crate) fn command(&self, id: &str) -> Value {
         self.get(&format!("/api/commands/{id}"))
+    }
+
+    /// Waits until a point has these fields, and returns it.
+    #[track_caller]
+    pub(crate) fn await_point(&self, device: &str, point: &str, fields: &Value) -> Value {
+        becomes(fields, || self.point(device, point))
+    }
+
+    #[track_caller]
+    pub(crate) fn await_state(&self, command: &str, state: &str) -> Value {
+        becomes(&json!({ "state": state }), || self.command(command))
+    }
+
+    /// Returns a sample of `/metrics`, whose name includes its labels.
+    #[track_caller]
+    pub(crate) fn metric(&self, name: &str) -> f64 {
+        let (status, text) = self.with_key(None).text("GET", "/metrics", "");
+        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+        let (200, Some(value)) = (status, value) else { panic!("no {name} in {status} {text}") };
+        value
+    }
+
+    /// Opens `/api/stream`, or returns the status of the refusal.
+    pub(crate) fn stream(&self) -> Result<Stream, u16> {
+        let mut reader = BufReader::new(self.open("GET", "/api/stream", ""));
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            assert_ne!(reader.read_line(&mut head).unwrap(), 0, "the response ends after {head:?}");
+        }
+        match status(&head) {
+            200 => {
+                assert!(head.contains("text/event-stream"), "{head}");
+                Ok(Stream(reader))
+            }
+            refusal => Err(refusal),
+        }
+    }
+}
+
+/// Server-sent events.
+pub(crate) struct Stream(BufReader<TcpStream>);
+
+impl Stream {
+    /// Returns the next event as `{NAME: DATA}`, or nothing at the end of the stream.
+    #[track_caller]
+    fn event(&mut self, start: Instant) -> Option<Value> {
+        let mut name = String::new();
+        for line in (&mut self.0).lines() {
+            assert!(start.elapsed() < SOON, "the stream goes on without the expected event");
+            match line.expect("the stream has an event or ends").split_once(':') {
+                Some(("event", text)) => text.trim().clone_into(&mut name),
+                Some(("data", text)) => return Some(json!({ name: serde_json::from_str::<Value>(text).unwrap() })),
+                _ => {}
+            }
+        }
+        None
+    }
+
+    /// Returns the events up to and including the first that fits.
+    #[track_caller]
+    pub(crate) fn through(&mut self, expected: &Value) -> Vec<Value> {
+        let (start, mut events) = (Instant::now(), Vec::new());
+        while !events.last().is_some_and(|event| fits(event, expected)) {
+            let Some(event) = self.event(start) else { panic!("the stream ended before {expected}: {events:?}") };
+            events.push(event);
+        }
+        events
+    }
+
+    /// Waits for the end of the stream, and returns the remaining events.
+    #[track_caller]
+    pub(crate) fn rest(mut self) -> Vec<Value> {
+        let start = Instant::now();
+        std::iter::from_fn(|| self.event(start)).collect()
     }
 }
 

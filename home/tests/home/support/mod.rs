@@ -1,10 +1,13 @@
 //! The program, and the clients and servers around it.
 
+pub(crate) mod house;
 pub(crate) mod http;
+pub(crate) mod load;
 pub(crate) mod module;
 pub(crate) mod mosquitto;
 pub(crate) mod mqtt;
 pub(crate) mod process;
+pub(crate) mod relay;
 
 use std::fmt::Debug;
 use std::thread::sleep;
@@ -38,6 +41,17 @@ pub(crate) fn within<T: Debug>(
 #[track_caller]
 pub(crate) fn until<T: Debug>(what: &str, observe: impl FnMut() -> T, accept: impl Fn(&T) -> bool) -> T {
     within(SOON, what, observe, accept)
+}
+
+/// Observes until the result fits the expected one, and returns it.
+#[track_caller]
+pub(crate) fn becomes(expected: &Value, observe: impl FnMut() -> Value) -> Value {
+    until(&expected.to_string(), observe, |seen| fits(seen, expected))
+}
+
+#[track_caller]
+pub(crate) fn assert_fits(value: &Value, expected: &Value) {
+    assert!(fits(value, expected), "expected {expected}, got {value}");
 }
 
 /// Whether a value is the expected one. Objects may have further fields, and numbers are compared as numbers.

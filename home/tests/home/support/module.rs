@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::http::Api;
+use super::http::{Api, encode};
 use super::mqtt::Mqtt;
 use super::process::{Process, program};
 use super::until;
@@ -27,6 +27,10 @@ pub(crate) struct Module {
 }
 
 impl Module {
+    pub(crate) fn start() -> Self {
+        Self::with(&[])
+    }
+
     pub(crate) fn with(flags: &[&str]) -> Self {
         Self::open(tempfile::tempdir().unwrap(), flags)
     }
@@ -36,6 +40,10 @@ impl Module {
         let flags: Vec<String> = flags.iter().map(|&flag| flag.to_owned()).collect();
         let (process, ready, api) = launch(folder.path(), &flags);
         Self { process, folder, earlier_log: String::new(), flags, ready, api }
+    }
+
+    pub(crate) fn data(&self) -> &Path {
+        self.folder.path()
     }
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
@@ -54,6 +62,16 @@ impl Module {
     /// Returns the host and port of `http`, `grpc` or `mqtt`.
     pub(crate) fn address(&self, protocol: &str) -> &str {
         address(self.url(protocol))
+    }
+
+    /// Returns the value of `--broker` for another module that reaches this one's broker at `address`.
+    pub(crate) fn broker_url(&self, address: &str) -> String {
+        format!("mqtt://devices:{}@{address}", encode(&self.mqtt_password()))
+    }
+
+    /// Returns a command of the client, with the owner's key and this module as the direct path.
+    pub(crate) fn client(&self, arguments: &[&str]) -> Command {
+        client(&self.api, self.url("grpc"), arguments)
     }
 
     /// Returns what all its runs have logged.
@@ -78,6 +96,11 @@ impl Module {
         assert_eq!(self.process.end(Signal::TERM).code(), Some(0), "exit code after SIGTERM");
     }
 
+    #[track_caller]
+    pub(crate) fn kill(&mut self) {
+        self.process.end(Signal::KILL);
+    }
+
     /// Starts again after the process has ended.
     pub(crate) fn resume(&mut self) {
         assert!(self.process.has_ended());
@@ -99,6 +122,13 @@ pub(crate) fn module_command(data: &Path, flags: &[String]) -> Command {
     if !flags.iter().any(|flag| flag == "--broker") {
         command.args(["--mqtt", "127.0.0.1:0"]);
     }
+    command
+}
+
+/// Returns a command of the client with the key of `holder`.
+pub(crate) fn client(holder: &Api, direct: &str, arguments: &[&str]) -> Command {
+    let mut command = program();
+    command.args(arguments).arg(format!("--key={}", holder.key.as_ref().unwrap())).args(["--direct", direct]);
     command
 }
 

@@ -99,6 +99,18 @@ impl Mqtt {
         true
     }
 
+    /// Publishes with QoS 1 and waits for the acknowledgement.
+    #[track_caller]
+    pub(crate) fn publish(&mut self, topic: &str, payload: &str) {
+        assert!(self.offer(topic, payload, QoS::AtLeastOnce, false), "the broker acknowledges");
+    }
+
+    /// Publishes a retained message with QoS 1 and waits for the acknowledgement.
+    #[track_caller]
+    pub(crate) fn retain(&mut self, topic: &str, payload: &str) {
+        assert!(self.offer(topic, payload, QoS::AtLeastOnce, true), "the broker acknowledges");
+    }
+
     #[track_caller]
     pub(crate) fn subscribe(&mut self, filter: &str, qos: QoS) {
         let pkid = self.next_id();

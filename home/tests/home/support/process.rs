@@ -17,6 +17,35 @@ pub(crate) fn program() -> Command {
     command
 }
 
+/// What a program left at its end.
+#[derive(Debug)]
+pub(crate) struct Outcome {
+    pub(crate) code: Option<i32>,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
+}
+
+impl Outcome {
+    /// Checks that the program succeeded, and returns its output.
+    #[track_caller]
+    pub(crate) fn success(self) -> String {
+        assert_eq!(self.code, Some(0), "{self:?}");
+        self.stdout
+    }
+
+    /// Checks that the program failed with this code and an explanation that has these words.
+    #[track_caller]
+    pub(crate) fn failure(&self, code: i32, words: &str) {
+        assert!(self.code == Some(code) && self.stderr.contains(words), "expected {code} and {words:?}, got {self:?}");
+    }
+}
+
+/// Runs a program to its end.
+#[track_caller]
+pub(crate) fn run(command: &mut Command) -> Outcome {
+    Process::start(command).finish()
+}
+
 /// A running program. Its output goes to files, so that it never waits for a reader.
 pub(crate) struct Process {
     child: Child,
@@ -29,6 +58,13 @@ impl Process {
         let stdout = NamedTempFile::new().unwrap();
         command.stdout(stdout.reopen().unwrap());
         Self::spawn(command, stdout)
+    }
+
+    /// Starts a program whose output is a pipe without a reader.
+    pub(crate) fn start_unread(command: &mut Command) -> Self {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        Self::spawn(command.stdout(writer), NamedTempFile::new().unwrap())
     }
 
     fn spawn(command: &mut Command, stdout: NamedTempFile) -> Self {
@@ -52,6 +88,11 @@ impl Process {
     #[track_caller]
     pub(crate) fn wait(&mut self) -> ExitStatus {
         until("the program to end", || self.child.try_wait().unwrap(), Option::is_some).unwrap()
+    }
+
+    #[track_caller]
+    pub(crate) fn finish(mut self) -> Outcome {
+        Outcome { code: self.wait().code(), stdout: self.stdout(), stderr: self.stderr() }
     }
 
     /// Sends a signal and waits for the end.

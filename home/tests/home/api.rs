@@ -1,0 +1,254 @@
+//! Bad requests, limits, and the routes that need no key.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use crate::support::house::{LEVEL, POWER, house, switch, switch_on};
+use crate::support::http::Api;
+use crate::support::module::Module;
+use crate::support::{assert_fits, becomes, column, items, until};
+
+/// Returns a copy of an object with one field replaced.
+fn with(object: &Value, field: &str, value: Value) -> Value {
+    let mut object = object.clone();
+    object[field] = value;
+    object
+}
+
+#[test]
+fn bad_commands_name_their_field() {
+    let (module, mut devices) = house();
+    let api = &module.api;
+    devices.describe("oven", "number.heat", json!({ "cmd_t": "oven/heat/set", "min": 50, "max": 250 }));
+    devices.describe("oven", "select.mode", json!({ "cmd_t": "oven/mode/set", "options": ["bake", "grill"] }));
+    let on = switch("lamp", true);
+    let oven = |point: &str, value: Value| json!({ "device": "oven", "point": point, "value": value });
+    let wrong = [
+        ("value", with(&on, "value", json!("true"))),
+        ("value", with(&on, "value", json!(1))),
+        ("value", with(&on, "value", Value::Null)),
+        ("value", with(&on, "value", json!([true]))),
+        ("value", json!({ "device": "lamp", "point": POWER })),
+        ("value", oven("number.heat", json!(49.5))),
+        ("value", oven("number.heat", json!(251))),
+        ("value", oven("number.heat", json!("100"))),
+        ("value", oven("select.mode", json!("steam"))),
+        ("device", with(&on, "device", json!(7))),
+        ("point", json!({ "device": "meter", "point": LEVEL, "value": 1 })),
+        ("expires_at", with(&on, "expires_at", json!(api.now() + 600_000))),
+        ("expires_at", with(&on, "expires_at", json!(i64::MAX))),
+        ("expires_at", with(&on, "expires_at", json!("soon"))),
+        ("expires", with(&on, "expires", json!(1))),
+    ];
+    for (field, command) in wrong {
+        api.refuses(field, "PUT", "/api/commands/c1", &command);
+    }
+    for id in ["Upper", "a.b", "a%20b", &"a".repeat(65)] {
+        api.refuses("id", "PUT", &format!("/api/commands/{id}"), &on);
+    }
+    for body in ["", "{", "[]", "null"] {
+        assert_eq!(api.text("PUT", "/api/commands/c1", body).0, 400, "{body:?}");
+    }
+    api.expect(404, "PUT", "/api/commands/c1", &with(&on, "point", json!("switch.absent")));
+    assert_eq!(api.get("/api/commands"), json!([]));
+
+    let past = api.expect(201, "PUT", "/api/commands/past", &with(&on, "expires_at", json!(0)));
+    assert!(past["state"] == "expired" && past["reason"].is_string(), "{past}");
+    api.expect(201, "PUT", "/api/commands/c1", &oven("number.heat", json!(250)));
+    let command =
+        api.expect(201, "PUT", &format!("/api/commands/{}", "a".repeat(64)), &oven("select.mode", json!("bake")));
+    assert_eq!(command["expires_at"], command["at"].as_i64().unwrap() + 10_000);
+    assert_eq!(devices.commands(2), ["oven/heat/set 250", "oven/mode/set bake"]);
+}
+
+#[test]
+fn bad_settings_name_their_field() {
+    let (module, _devices) = house();
+    let api = &module.api;
+    let before = api.everything();
+    for field in ["name", "room"] {
+        api.refuses(field, "PATCH", "/api/devices/lamp", &json!({ field: "ä".repeat(128) }));
+        api.refuses(field, "PATCH", "/api/devices/lamp", &json!({ field: 5 }));
+    }
+    api.refuses("floor", "PATCH", "/api/devices/lamp", &json!({ "room": "Hall", "floor": 1 }));
+
+    let keys = [
+        ("name", json!({ "name": "Mia Smith", "role": "member" })),
+        ("name", json!({ "name": "", "role": "member" })),
+        ("role", json!({ "name": "mia", "role": "admin" })),
+        ("role", json!({ "name": "mia" })),
+        ("devices", json!({ "name": "gus", "role": "guest" })),
+        ("devices", json!({ "name": "mia", "role": "member", "devices": ["lamp"] })),
+        ("expires_at", json!({ "name": "mia", "role": "member", "expires_at": "never" })),
+    ];
+    for (field, key) in keys {
+        api.refuses(field, "POST", "/api/keys", &key);
+    }
+
+    let (point, then) = (json!({ "device": "meter", "point": LEVEL }), switch("lamp", true));
+    let when = with(&point, "above", json!(5));
+    let rule = |when: &Value, then: &Value| json!({ "when": when, "then": then });
+    let rules = [
+        ("when", rule(&point, &then)),
+        ("when", rule(&with(&when, "is", json!(1)), &then)),
+        ("when.above", rule(&with(&point, "above", json!("5")), &then)),
+        ("when.above", rule(&json!({ "device": "lamp", "point": POWER, "above": 0 }), &then)),
+        ("when.is", rule(&with(&point, "is", json!(true)), &then)),
+        ("then", json!({ "when": when })),
+        ("then.value", rule(&when, &with(&then, "value", json!(3)))),
+        ("then.point", rule(&when, &with(&point, "value", json!(3)))),
+    ];
+    for (field, rule) in rules {
+        api.refuses(field, "PUT", "/api/rules/r", &rule);
+    }
+    api.refuses("name", "PUT", "/api/rules/Night%20light", &rule(&when, &then));
+    assert_eq!(api.everything(), before);
+}
+
+#[test]
+fn large_bodies_and_settings_are_refused() {
+    let (module, _devices) = house();
+    let api = &module.api;
+    let padded = |bytes: usize| format!("{{}}{}", " ".repeat(bytes - 2));
+    assert_eq!(api.text("PATCH", "/api/devices/lamp", &padded(1 << 20)).0, 200);
+    assert_eq!(api.text("PATCH", "/api/devices/lamp", &padded((1 << 20) + 1)).0, 413);
+
+    // Each key has about 100 kB, so the third exceeds the 256 KiB of all settings.
+    let devices: Vec<String> = (0..400).map(|n| format!("{n:0250}")).collect();
+    let key = |name: &str| json!({ "name": name, "role": "guest", "devices": devices });
+    api.create_key(&key("a"));
+    api.create_key(&key("b"));
+    api.expect(413, "POST", "/api/keys", &key("c"));
+    assert_eq!(column(&api.get("/api/keys"), "name"), json!(["a", "b", "owner"]));
+    api.expect(204, "DELETE", "/api/keys/a", &Value::Null);
+    api.create_key(&key("c"));
+}
+
+fn exceeded(api: &Api, limit: &str) -> f64 {
+    api.metric(&format!("hearsay_home_limit_exceeded_total{{limit=\"{limit}\"}}"))
+}
+
+#[test]
+fn at_most_100_commands_are_open() {
+    let (module, mut devices) = house();
+    let api = &module.api;
+    for n in 0..100 {
+        assert_eq!(switch_on(api, &format!("c{n}"), "lamp")["state"], "sent");
+    }
+    api.expect(429, "PUT", "/api/commands/more", &switch("lamp", false));
+    assert_eq!(exceeded(api, "open_commands"), 1.0);
+    api.expect(200, "PUT", "/api/commands/c0", &switch("lamp", true));
+    assert_eq!(api.status("GET", "/api/commands/more"), 404);
+    assert_eq!(devices.commands(100), ["lamp/power/set ON"; 100]);
+
+    devices.0.publish("lamp/power", "ON");
+    api.await_state("c99", "confirmed");
+    api.expect(201, "PUT", "/api/commands/more", &switch("lamp", false));
+    let listed = column(&api.get("/api/commands"), "id");
+    let latest: Value = ["more".to_owned()].into_iter().chain((1..100).rev().map(|n| format!("c{n}"))).collect();
+    assert_eq!(listed, latest);
+    assert_eq!(api.command("c0")["state"], "confirmed");
+}
+
+#[test]
+fn at_most_32_streams_are_open() {
+    let (module, _devices) = house();
+    let api = &module.api;
+    let mut streams: Vec<_> = (0..32).map(|_| api.stream().unwrap()).collect();
+    assert_eq!(api.stream().err(), Some(429));
+    assert_eq!(exceeded(api, "streams"), 1.0);
+    api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "room": "Hall" }));
+    for stream in &mut streams {
+        stream.through(&json!({ "device": { "room": "Hall" } }));
+    }
+    streams.pop();
+    until("room for a stream", || api.stream().err(), Option::is_none);
+}
+
+const METHODS: [&str; 5] = ["DELETE", "GET", "PATCH", "POST", "PUT"];
+
+const ROUTES: [(&str, &[&str]); 14] = [
+    ("/api/commands", &["GET"]),
+    ("/api/commands/*", &["GET", "PUT"]),
+    ("/api/devices", &["GET"]),
+    ("/api/devices/*", &["DELETE", "GET", "PATCH"]),
+    ("/api/history", &["GET"]),
+    ("/api/keys", &["GET", "POST"]),
+    ("/api/keys/*", &["DELETE"]),
+    ("/api/openapi.json", &["GET"]),
+    ("/api/rules", &["GET"]),
+    ("/api/rules/*", &["DELETE", "PUT"]),
+    ("/api/session", &["GET"]),
+    ("/api/stream", &["GET"]),
+    ("/health", &["GET"]),
+    ("/metrics", &["GET"]),
+];
+
+#[test]
+fn openapi_lists_exactly_the_routes_that_respond() {
+    let module = Module::start();
+    let (api, stranger) = (&module.api, module.api.with_key(None));
+    let document = stranger.get("/api/openapi.json");
+    assert!(document["openapi"].as_str().unwrap().starts_with("3."));
+    let mut listed = BTreeSet::new();
+    for (path, operations) in document["paths"].as_object().unwrap() {
+        let path = path.split_once('{').map_or_else(|| path.clone(), |(start, _)| format!("{start}*"));
+        for method in METHODS {
+            let Some(operation) = operations.get(method.to_lowercase()) else { continue };
+            let open = operation.get("security").or(document.get("security")).is_none_or(|keys| items(keys).is_empty());
+            let status = stranger.status(method, &path.replace('*', "x"));
+            assert_eq!(status, if open { 200 } else { 401 }, "{method} {path} without a key");
+            listed.insert((path.clone(), method));
+        }
+    }
+    let pairs = |(path, methods): (&str, &[&'static str])| -> Vec<_> {
+        methods.iter().map(|&method| (path.to_owned(), method)).collect()
+    };
+    assert_eq!(listed, ROUTES.into_iter().flat_map(pairs).collect());
+
+    let unknown = api.expect(404, "GET", "/api/homes", &Value::Null);
+    for (path, methods) in ROUTES {
+        for method in METHODS {
+            if (method, path) == ("GET", "/api/stream") {
+                assert!(api.stream().is_ok());
+                continue;
+            }
+            let (status, body) = api.send(method, &path.replace('*', "x"), &Value::Null);
+            let responds = status != 405 && (status, &body["title"]) != (404, &unknown["title"]);
+            assert!(responds == methods.contains(&method) && status < 500, "{method} {path}: {status} {body}");
+        }
+    }
+    check_references(&document, &document);
+}
+
+fn check_references(document: &Value, part: &Value) {
+    if let Some(reference) = part["$ref"].as_str() {
+        assert!(document.pointer(&reference[1..]).is_some(), "{reference} is not defined");
+    }
+    let fields = part.as_object().into_iter().flat_map(|fields| fields.values());
+    for child in fields.chain(part.as_array().into_iter().flatten()) {
+        check_references(document, child);
+    }
+}
+
+#[test]
+fn health_metrics_and_the_page_need_no_key_and_name_no_device() {
+    let (module, mut devices) = house();
+    let stranger = module.api.with_key(None);
+    let messages = stranger.metric("hearsay_home_messages_total");
+    devices.levels("meter", [1, 1, 2]);
+    devices.0.publish("unrelated", "");
+    let names = ["messages_total", "readings_total", "points"];
+    becomes(&json!([messages + 4.0, 2, 2]), || {
+        json!(names.map(|name| stranger.metric(&format!("hearsay_home_{name}"))))
+    });
+    for path in ["/health", "/metrics"] {
+        let (status, text) = stranger.text("GET", path, "");
+        assert!(status == 200 && !text.contains("lamp"), "{path}: {status} {text}");
+    }
+    let (status, page) = stranger.text("GET", "/", "");
+    assert!(status == 200 && page.contains("<title>") && !page.contains(module.api.key.as_ref().unwrap()), "{page}");
+    let session = json!({ "name": "owner", "role": "owner", "connected": true, "writable": true });
+    assert_fits(&module.api.get("/api/session"), &session);
+}

@@ -1,0 +1,140 @@
+//! `backup` and `restore`.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use rumqttc::QoS;
+use rusqlite::Connection;
+use serde_json::{Value, json};
+
+use crate::support::house::{Devices, LEVEL, house, switch, switch_on};
+use crate::support::items;
+use crate::support::load::Counter;
+use crate::support::module::{Module, module_command};
+use crate::support::process::{Outcome, program, run};
+
+fn backup(file: &Path, data: &Path) -> Outcome {
+    run(program().arg("backup").arg(file).arg("--data").arg(data))
+}
+
+fn restore(file: &Path, data: &Path) -> Outcome {
+    run(program().arg("restore").arg(file).arg("--data").arg(data))
+}
+
+fn files(folder: &Path) -> Vec<String> {
+    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+}
+
+#[test]
+fn a_backup_under_load_restores_the_home() {
+    let (module, mut devices) = house();
+    let api = &module.api;
+    switch_on(api, "done", "lamp");
+    devices.0.publish("lamp/power", "ON");
+    api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "name": "Top", "room": "Hall" }));
+    let rule = json!({ "when": { "device": "meter", "point": LEVEL, "below": 0 }, "then": switch("lamp", false) });
+    api.expect(201, "PUT", "/api/rules/empty", &rule);
+    let member = api.create_key(&json!({ "name": "mia", "role": "member" }));
+    let (shelf, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let file = shelf.path().join("it's a backup");
+
+    let counter = Counter::start(&module, "meter", QoS::AtLeastOnce, 1);
+    let before = counter.advance(20);
+    backup(&file, module.data()).success();
+    counter.advance(5);
+    counter.finish();
+    assert_eq!(files(shelf.path()), ["it's a backup"]);
+    restore(&file, target.path()).success();
+    for secret in [file, target.path().join("owner-key"), target.path().join("home.db")] {
+        assert_eq!(fs::metadata(&secret).unwrap().permissions().mode() & 0o777, 0o600, "{secret:?}");
+    }
+
+    let restored = Module::open(target, &[]);
+    assert_eq!((&restored.api.key, restored.mqtt_password()), (&api.key, module.mqtt_password()));
+    assert_eq!(fs::read(restored.file("certificate.pem")).ok(), fs::read(module.file("certificate.pem")).ok());
+    let copied = restored.api.with_key(member.key.as_deref()).readings("meter", LEVEL);
+    assert!(items(&copied).len() >= before.try_into().unwrap(), "{before} were acknowledged, but it has {copied}");
+    assert!(items(&api.readings("meter", LEVEL)).starts_with(items(&copied)));
+    let [copy, original] = [&restored.api, api].map(|api| {
+        let mut everything = api.everything();
+        everything["devices"][1]["points"] = Value::Null;
+        everything
+    });
+    assert_eq!(copy, original);
+    let mut devices = Devices::connect(&restored);
+    devices.levels("meter", [-1]);
+    assert_eq!(devices.commands(1), ["lamp/power/set OFF"]);
+}
+
+#[test]
+fn backup_and_restore_overwrite_nothing() {
+    let (mut module, mut devices) = house();
+    let shelf = tempfile::tempdir().unwrap();
+    let (file, taken) = (shelf.path().join("backup"), shelf.path().join("taken"));
+    fs::write(&taken, "mine").unwrap();
+    backup(&taken, module.data()).failure(1, "taken");
+    assert_eq!(fs::read_to_string(&taken).unwrap(), "mine");
+    backup(&file, &shelf.path().join("absent")).failure(1, "absent");
+    assert_eq!(files(shelf.path()), ["taken"]);
+
+    backup(&file, module.data()).success();
+    devices.levels("meter", [1]);
+    let folder = module.data().to_str().unwrap().to_owned();
+    restore(&file, module.data()).failure(1, &folder);
+    module.kill();
+    restore(&file, module.data()).failure(1, &folder);
+
+    // After a kill, the newest readings are only in the write-ahead log.
+    let (later, target) = (shelf.path().join("later"), tempfile::tempdir().unwrap());
+    backup(&later, module.data()).success();
+    restore(&later, target.path()).success();
+    assert_eq!(Module::open(target, &[]).api.history("meter", LEVEL), json!([1]));
+    module.resume();
+    assert_eq!(module.api.history("meter", LEVEL), json!([1]));
+}
+
+#[test]
+fn restore_refuses_a_file_that_is_no_backup() {
+    let (module, _devices) = house();
+    let shelf = tempfile::tempdir().unwrap();
+    let path = |name: &str| shelf.path().join(name);
+    backup(&path("good"), module.data()).success();
+    let good = fs::read(path("good")).unwrap();
+    fs::write(path("empty"), "").unwrap();
+    fs::write(path("text"), "milk, eggs\n".repeat(100)).unwrap();
+    fs::write(path("half"), &good[..good.len() / 2]).unwrap();
+    Connection::open(path("foreign")).unwrap().execute_batch("CREATE TABLE t (a); PRAGMA user_version = 1").unwrap();
+    let target = path("new/home");
+    for name in ["absent", "empty", "text", "half", "foreign"] {
+        restore(&path(name), &target).failure(1, name);
+        assert!(!target.join("home.db").exists() && !target.join("owner-key").exists(), "{name} left files");
+    }
+    assert!(!path("absent").exists());
+    restore(&path("good"), &target).success();
+    assert_eq!(fs::read(path("good")).unwrap(), good, "restoring changes the backup");
+}
+
+#[test]
+fn a_database_of_a_newer_version_is_refused_and_left_alone() {
+    let (mut module, _devices) = house();
+    let (shelf, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let file = shelf.path().join("backup");
+    backup(&file, module.data()).success();
+    module.stop();
+    let set_version = |file: &Path, version: i64| {
+        let database = Connection::open(file).unwrap();
+        let old: i64 = database.pragma_query_value(None, "user_version", |row| row.get(0)).unwrap();
+        database.pragma_update(None, "user_version", version).unwrap();
+        old
+    };
+    set_version(&file, 1000);
+    restore(&file, target.path()).failure(1, "newer");
+    assert!(!target.path().join("home.db").exists());
+
+    let version = set_version(&module.file("home.db"), 1000);
+    run(&mut module_command(module.data(), &[])).failure(1, "newer");
+    assert_eq!(set_version(&module.file("home.db"), version), 1000);
+    module.resume();
+    assert_eq!(items(&module.api.devices()).len(), 2);
+}

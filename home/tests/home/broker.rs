@@ -1,0 +1,79 @@
+//! `--broker`, with the embedded broker of a second module as the existing one.
+
+use rumqttc::QoS;
+use serde_json::json;
+
+use crate::support::house::{Devices, LEVEL, POWER, house, switch, switch_on};
+use crate::support::module::Module;
+use crate::support::relay::{Relay, Route};
+use crate::support::{assert_fits, becomes, until};
+
+fn await_connected(module: &Module, connected: bool) {
+    becomes(&json!({ "connected": connected }), || module.api.get("/api/devices"));
+}
+
+#[test]
+fn a_module_works_through_an_existing_broker() {
+    let (broker, mut devices) = house();
+    devices.0.retain("meter/level", "3");
+    let mut watcher = broker.connect();
+    watcher.subscribe("homeassistant/status", QoS::AtMostOnce);
+    let announced = watcher.drain().len();
+    let module = Module::with(&["--broker", &broker.broker_url(broker.address("mqtt"))]);
+    assert_eq!(module.url("mqtt"), broker.url("mqtt"));
+    until(
+        "an announcement",
+        || watcher.messages(),
+        |all| all.iter().filter(|one| one.payload == "online").count() > announced,
+    );
+    module.api.await_point("meter", LEVEL, &json!({ "value": 3, "at": null }));
+
+    devices.0.retain("meter/level", "4");
+    becomes(&json!([4]), || module.api.history("meter", LEVEL));
+    module.api.await_point("lamp", POWER, &json!({ "available": true }));
+    switch_on(&module.api, "c1", "lamp");
+    assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
+    devices.0.publish("lamp/power", "ON");
+    module.api.await_state("c1", "confirmed");
+    assert_eq!(Devices::connect(&broker).commands(0), [""; 0], "a command is not retained");
+    assert!(!module.log().contains(&broker.mqtt_password()));
+}
+
+#[test]
+fn commands_are_refused_while_the_broker_is_lost() {
+    let (broker, mut devices) = house();
+    let route = Route::To(broker.address("mqtt").to_owned());
+    let relay = Relay::start(route.clone());
+    let module = Module::with(&["--broker", &broker.broker_url(&relay.address)]);
+    module.api.await_point("meter", LEVEL, &json!({}));
+    module.api.await_point("lamp", POWER, &json!({ "available": true }));
+    devices.levels("meter", [1]);
+    becomes(&json!([1]), || module.api.history("meter", LEVEL));
+
+    relay.switch(Route::Close);
+    await_connected(&module, false);
+    let command = switch_on(&module.api, "lost", "lamp");
+    assert!(command["state"] == "refused" && command["reason"].is_string(), "{command}");
+    devices.0.retain("meter/level", "2");
+    devices.lamp("new");
+
+    relay.switch(route);
+    await_connected(&module, true);
+    module.api.await_point("meter", LEVEL, &json!({ "value": 2 }));
+    module.api.await_point("new", POWER, &json!({}));
+    assert_eq!(module.api.expect(200, "PUT", "/api/commands/lost", &switch("lamp", true))["state"], "refused");
+    module.api.expect(201, "PUT", "/api/commands/back", &switch("lamp", false));
+    assert_eq!(devices.commands(1), ["lamp/power/set OFF"]);
+    devices.levels("meter", [3]);
+    becomes(&json!([1, 3]), || module.api.history("meter", LEVEL));
+}
+
+#[test]
+fn a_wrong_password_for_the_broker_is_reported() {
+    let broker = Module::start();
+    let mut module = Module::with(&["--broker", &format!("mqtt://devices:not-this-one@{}", broker.address("mqtt"))]);
+    assert_fits(&module.api.get("/api/session"), &json!({ "connected": false }));
+    let log = until("a word about the password", || module.log(), |log| log.contains("password"));
+    assert!(!log.contains("not-this-one") && !module.ready.to_string().contains("not-this-one"), "{log}");
+    module.stop();
+}

@@ -1,0 +1,245 @@
+//! The command-line client, and the simulated devices.
+
+use std::io::Read as _;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tokio::net::TcpSocket;
+
+use crate::support::house::{Devices, LEVEL, POWER, house};
+use crate::support::module::{Module, client};
+use crate::support::process::{Outcome, Process, program, run};
+use crate::support::relay::{Relay, Route};
+use crate::support::{assert_fits, becomes, column, items, until};
+
+const SET: [&str; 6] = ["set", "lamp", POWER, "true", "--expires-in", "50s"];
+
+#[track_caller]
+fn json_of(outcome: Outcome) -> Value {
+    serde_json::from_str(&outcome.success()).unwrap()
+}
+
+/// Runs a client while the lamp obeys its `nth` command.
+#[track_caller]
+fn obeyed(command: &mut Command, devices: &mut Devices, nth: usize) -> Outcome {
+    let process = Process::start(command);
+    devices.commands(nth);
+    devices.0.publish("lamp/power", "ON");
+    process.finish()
+}
+
+#[test]
+fn devices_and_history_are_printed_as_text_or_json() {
+    let (module, mut devices) = house();
+    module.api.expect(200, "PATCH", "/api/devices/meter", &json!({ "room": "Cellar" }));
+    devices.levels("meter", [4711, 4713]);
+    let readings = module.api.readings("meter", LEVEL);
+    until("a later time", || module.api.now(), |&now| Some(now) > readings[1][0].as_i64());
+    let ask = |arguments: &[&str]| run(&mut module.client(arguments));
+
+    let text = ask(&["devices"]).success();
+    for word in ["lamp", POWER, "The meter", "Cellar", LEVEL, "4713"] {
+        assert!(text.contains(word), "no {word} in {text}");
+    }
+    assert_fits(&json_of(ask(&["devices", "--json"])), &json!({ "connected": true, "devices": module.api.devices() }));
+
+    let text = ask(&["history", "meter", LEVEL]).success();
+    assert!(text.contains("4711") && text.contains("4713"), "{text}");
+    assert_eq!(json_of(ask(&["history", "meter", LEVEL, "--json"]))["readings"], readings);
+    let buckets =
+        json_of(ask(&["history", "meter", LEVEL, "--since", "1h", "--step", "1000years", "--json"]))["buckets"].take();
+    assert_fits(&json!([1, 2, 3].map(|index| column(&buckets, index))), &json!([[4711], [4712], [4713]]));
+    ask(&["history", "meter", "sensor.absent"]).failure(1, "sensor.absent");
+
+    let mut by_variables = program();
+    by_variables
+        .env("HEARSAY_HOME_KEY", module.api.key.as_ref().unwrap())
+        .env("HEARSAY_HOME_DIRECT", module.url("grpc"));
+    assert!(run(by_variables.arg("devices")).success().contains("Cellar"));
+}
+
+#[test]
+fn set_succeeds_only_if_the_device_confirms() {
+    let (module, mut devices) = house();
+    let confirmed = json_of(obeyed(module.client(&SET).args(["--id", "once", "--json"]), &mut devices, 1));
+    assert_fits(&confirmed, &json!({ "id": "once", "device": "lamp", "value": true, "state": "confirmed" }));
+    assert!(run(module.client(&SET).args(["--id", "once"])).success().contains("confirmed"));
+    run(&mut module.client(&["set", "lamp", POWER, "false", "--id", "once"])).failure(1, "once");
+    assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
+
+    let ignored = run(&mut module.client(&["set", "lamp", POWER, "false", "--expires-in", "300ms", "--json"]));
+    let command: Value = serde_json::from_str(&ignored.stdout).unwrap();
+    assert_eq!(ignored.code, Some(1));
+    // A slow machine may let the command expire on its way.
+    assert!(command["state"] == "unconfirmed" || command["state"] == "expired", "{command}");
+    run(&mut module.client(&["set", "absent", POWER, "true"])).failure(1, "absent");
+    run(&mut module.client(&["set", "meter", LEVEL, "1"])).failure(1, LEVEL);
+    assert_eq!(items(&module.api.get("/api/commands")).len(), 2);
+}
+
+#[test]
+fn set_reads_a_value_by_the_type_of_its_point() {
+    let (module, mut devices) = house();
+    devices.describe("fridge", "number.cold", json!({ "cmd_t": "fridge/cold/set", "min": -30, "max": 8, "step": 0.5 }));
+    devices.describe("fridge", "select.level", json!({ "cmd_t": "fridge/level/set", "options": ["1", "true"] }));
+    for (nth, (point, value)) in
+        [("number.cold", "-18.5"), ("select.level", "1"), ("select.level", "true")].into_iter().enumerate()
+    {
+        let process = Process::start(&mut module.client(&["set", "fridge", point, value, "--expires-in", "50s"]));
+        let topic = format!("fridge/{}", point.split_once('.').unwrap().1);
+        assert_eq!(devices.commands(nth + 1)[nth], format!("{topic}/set {value}"));
+        devices.0.publish(&topic, value);
+        process.finish().success();
+    }
+}
+
+#[test]
+fn wrong_usage_exits_with_2() {
+    let (module, _devices) = house();
+    run(&mut module.client(&["set", "lamp", POWER])).failure(2, "VALUE");
+    run(&mut module.client(&["set", "lamp", POWER, "true", "--expires-in", "soon"])).failure(2, "--expires-in");
+    run(&mut module.client(&["history", "lamp", POWER, "--step", "often"])).failure(2, "--step");
+    run(program().args(["devices", "--direct", module.url("grpc")])).failure(2, "--key");
+    assert_eq!(module.api.get("/api/commands"), json!([]));
+}
+
+#[test]
+fn the_reserve_path_takes_over_and_switches_once() {
+    let (module, mut devices) = house();
+    // A socket that is bound but does not listen refuses connections, and no other test can take its port.
+    let down = TcpSocket::new_v4().unwrap();
+    down.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let down_address = down.local_addr().unwrap().to_string();
+    let hanging = Relay::start(Route::Hang);
+
+    for (earlier, direct) in [&down_address, &hanging.address].into_iter().enumerate() {
+        let mut command = client(&module.api, &format!("http://{direct}"), &SET);
+        obeyed(command.args(["--reserve", module.url("grpc")]), &mut devices, earlier + 1).success();
+        assert_eq!(devices.commands(0).len(), earlier + 1);
+    }
+    assert_eq!(column(&module.api.get("/api/commands"), "state"), json!(["confirmed", "confirmed"]));
+
+    let mut command = client(&module.api, &format!("http://{down_address}"), &["devices"]);
+    run(&mut command).failure(1, &down_address);
+    assert!(run(command.args(["--reserve", module.url("grpc")])).success().contains("lamp"));
+}
+
+#[test]
+fn a_command_whose_direct_path_breaks_after_sending_switches_once() {
+    let (module, mut devices) = house();
+    let direct = Relay::start(Route::To(module.address("grpc").to_owned()));
+    let mut command = client(&module.api, &format!("http://{}", direct.address), &SET);
+    let process = Process::start(command.args(["--reserve", module.url("grpc")]));
+    devices.commands(1);
+    direct.switch(Route::Close);
+    devices.0.publish("lamp/power", "ON");
+    process.finish().success();
+    assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
+    assert_eq!(column(&module.api.get("/api/commands"), "state"), json!(["confirmed"]));
+}
+
+#[test]
+fn a_slow_device_is_asked_on_both_paths_and_switches_once() {
+    let (module, mut devices) = house();
+    let [direct, reserve] = [(); 2].map(|()| Relay::start(Route::To(module.address("grpc").to_owned())));
+    let mut command = client(&module.api, &format!("http://{}", direct.address), &SET);
+    let process = Process::start(command.args(["--reserve", &format!("http://{}", reserve.address)]));
+    devices.commands(1);
+    until("a call on the reserve path", || reserve.is_used(), |&used| used);
+    // Only the reserve can now deliver the result.
+    direct.switch(Route::Hang);
+    devices.0.publish("lamp/power", "ON");
+    process.finish().success();
+    assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
+    assert_eq!(column(&module.api.get("/api/commands"), "state"), json!(["confirmed"]));
+}
+
+#[test]
+fn tls_needs_a_trusted_certificate() {
+    let other = Module::start();
+    let [certificate, key] = ["certificate.pem", "identity.pem"].map(|name| other.file(name));
+    let module =
+        Module::with(&["--certificate", certificate.to_str().unwrap(), "--certificate-key", key.to_str().unwrap()]);
+    assert!(module.url("http").starts_with("https://") && module.url("grpc").starts_with("https://"));
+    let devices = || module.client(&["devices", "--json"]);
+    assert_eq!(json_of(run(devices().arg("--trust").arg(&certificate)))["devices"], json!([]));
+    run(&mut devices()).failure(1, "--trust");
+    run(devices().arg("--trust").arg(module.file("certificate.pem"))).failure(1, "cannot trust");
+    run(devices().arg("--trust").arg(module.file("owner-key"))).failure(1, "PEM");
+    run(&mut client(&module.api, &format!("http://{}", module.address("grpc")), &["devices"]))
+        .failure(1, "cannot reach");
+    let mut response = Vec::new();
+    let _ = module.api.open("GET", "/api/devices", "").read_to_end(&mut response);
+    assert!(!String::from_utf8_lossy(&response).contains("\"devices\""), "REST responds without TLS");
+}
+
+#[test]
+fn a_closed_pipe_ends_the_output_quietly() {
+    let (module, mut devices) = house();
+    devices.levels("meter", [1, 2]);
+    for arguments in [&["devices"][..], &["devices", "--json"], &["history", "meter", LEVEL]] {
+        let outcome = Process::start_unread(&mut module.client(arguments)).finish();
+        assert_eq!((outcome.code, outcome.stderr.as_str()), (Some(0), ""), "{arguments:?}");
+    }
+}
+
+#[test]
+fn control_characters_from_devices_do_not_reach_the_terminal() {
+    let (module, mut devices) = house();
+    let odd = |word: &str| format!("{word}\u{1b}[2J\u{7}\r\u{9b}1m\u{7f}\nforged");
+    let device = json!({ "ids": odd("id"), "name": odd("device"), "sa": odd("room") });
+    devices.describe("odd", "sensor.note", json!({ "name": odd("point"), "dev": device }));
+    devices.describe("odd", LEVEL, json!({ "unit_of_meas": odd("unit"), "dev": device }));
+    devices.describe(
+        "odd",
+        "select.mode",
+        json!({ "cmd_t": "odd/mode/set", "options": [odd("option")], "dev": device }),
+    );
+    devices.0.publish("odd/note", &odd("note"));
+    devices.levels("odd", [1]);
+    let listed = module.api.devices();
+    let id = items(&listed).iter().find(|device| device["points"]["sensor.note"].is_object()).unwrap()["id"]
+        .as_str()
+        .unwrap();
+    let requests = [
+        (&["devices"][..], "device"),
+        (&["history", id, "sensor.note"], "note"),
+        (&["set", id, "select.mode", "other"], "option"),
+    ];
+    for (arguments, word) in requests {
+        let print = || {
+            let outcome = run(&mut module.client(arguments));
+            outcome.stdout + &outcome.stderr
+        };
+        let text = until(word, print, |text| text.contains(word));
+        assert!(!text.contains(|next: char| next.is_control() && next != '\n'), "{text:?}");
+        assert!(!text.contains("\nforged"), "{text:?}");
+    }
+    assert!(!module.log().contains(|next: char| next.is_control() && next != '\n'), "{:?}", module.log());
+}
+
+#[test]
+fn the_demo_has_devices_that_obey() {
+    let module = Module::with(&["--demo"]);
+    let api = &module.api;
+    let switches = || -> Vec<(String, String, bool)> {
+        let mut switches = Vec::new();
+        for device in items(&api.devices()) {
+            for (id, point) in device["points"].as_object().unwrap() {
+                if point["writable"] == true
+                    && point["available"] == true
+                    && let Some(on) = point["value"].as_bool()
+                {
+                    switches.push((device["id"].as_str().unwrap().to_owned(), id.clone(), on));
+                }
+            }
+        }
+        switches
+    };
+    for (device, point, on) in until("three switches", switches, |switches| switches.len() >= 3) {
+        let wanted = (!on).to_string();
+        run(&mut module.client(&["set", &device, &point, &wanted, "--expires-in", "25s"])).success();
+        assert_eq!(api.point(&device, &point)["value"], !on, "{device} {point}");
+        becomes(&json!(!on), || items(&api.history(&device, &point)).last().cloned().unwrap_or_default());
+    }
+}

@@ -1,0 +1,162 @@
+//! What survives the end of the module, or of a device.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::Xoshiro256PlusPlus;
+use rumqttc::{Connect, LastWill, QoS};
+use serde_json::{Value, json};
+
+use crate::support::house::{Devices, LEVEL, POWER, house, switch, switch_on};
+use crate::support::load::Counter;
+use crate::support::module::{Module, module_command};
+use crate::support::mqtt::Mqtt;
+use crate::support::process::run;
+use crate::support::{assert_fits, column, items, until};
+
+/// `HOME_TEST_KILLS` sets the number of rounds.
+#[test]
+fn kills_under_load_lose_no_acknowledged_reading() {
+    let rounds: u32 = std::env::var("HOME_TEST_KILLS").map_or(3, |rounds| rounds.parse().expect("a number of kills"));
+    let meters = [("a", QoS::AtLeastOnce), ("b", QoS::AtLeastOnce), ("c", QoS::AtLeastOnce), ("d", QoS::ExactlyOnce)];
+    let mut module = Module::start();
+    let mut devices = Devices::connect(&module);
+    for (meter, _) in meters {
+        devices.meter(meter);
+    }
+    let mut random = Xoshiro256PlusPlus::seed_from_u64(1);
+    let mut stored = [0; 4];
+    for round in 1..=rounds {
+        let start = |(&(meter, qos), stored): (&(&str, QoS), i64)| Counter::start(&module, meter, qos, stored + 1);
+        let counters: Vec<Counter> = meters.iter().zip(stored).map(start).collect();
+        for counter in &counters {
+            counter.advance(5);
+        }
+        sleep(Duration::from_micros(random.random_range(0..150_000)));
+        module.kill();
+        let acknowledged: Vec<i64> = counters.into_iter().map(Counter::finish).collect();
+        module.resume();
+        for (((meter, _), acknowledged), stored) in meters.into_iter().zip(acknowledged).zip(&mut stored) {
+            let history = module.api.history(meter, LEVEL);
+            *stored = items(&history).len().try_into().unwrap();
+            assert_eq!(history, (1..=*stored).collect::<Value>(), "round {round}, meter {meter}");
+            // The message in flight may have been saved without an acknowledgement.
+            let expected = acknowledged..=acknowledged + 1;
+            assert!(expected.contains(stored), "round {round}, meter {meter}: {stored} stored, not {expected:?}");
+            assert_eq!(module.api.point(meter, LEVEL)["value"], *stored, "round {round}, meter {meter}");
+        }
+    }
+    println!("{rounds} kills, {} readings", stored.iter().sum::<i64>());
+}
+
+#[test]
+fn readings_with_qos_0_are_saved_unasked_and_at_a_stop() {
+    let (mut module, mut devices) = house();
+    assert!(devices.0.offer("meter/level", "1", QoS::AtMostOnce, false));
+    until("a commit", || module.api.metric("hearsay_home_readings_total"), |&readings| readings == 1.0);
+    module.kill();
+    module.resume();
+    let mut client = module.connect();
+    assert!(client.offer("meter/level", "2", QoS::AtMostOnce, false));
+    module.api.await_point("meter", LEVEL, &json!({ "value": 2 }));
+    module.restart();
+    assert_eq!(module.api.history("meter", LEVEL), json!([1, 2]));
+}
+
+#[test]
+fn a_command_that_is_open_at_a_kill_is_never_published_again() {
+    // The device stays connected to the broker of a second module, where it would see a repeat at any time.
+    let (broker, mut devices) = house();
+    let mut module = Module::with(&["--broker", &broker.broker_url(broker.address("mqtt"))]);
+    module.api.await_point("lamp", POWER, &json!({ "available": true }));
+    let command = switch_on(&module.api, "open", "lamp");
+    assert_eq!(command["state"], "sent");
+    devices.commands(1);
+    module.kill();
+    module.resume();
+    assert_fits(&module.api.command("open"), &json!({ "state": "unconfirmed", "at": command["at"], "by": "owner" }));
+
+    let repeat = module.api.expect(200, "PUT", "/api/commands/open", &switch("lamp", true));
+    assert!(repeat["state"] == "unconfirmed" && repeat["reason"].is_string(), "{repeat}");
+    module.api.expect(409, "PUT", "/api/commands/open", &switch("lamp", false));
+    module.api.await_point("lamp", POWER, &json!({ "available": true }));
+    devices.0.publish("lamp/power", "ON");
+    module.api.await_point("lamp", POWER, &json!({ "value": true }));
+    assert_eq!(module.api.command("open")["state"], "unconfirmed");
+    module.api.expect(201, "PUT", "/api/commands/next", &switch("lamp", false));
+    assert_eq!(devices.commands(2), ["lamp/power/set ON", "lamp/power/set OFF"]);
+}
+
+#[test]
+fn settings_values_and_commands_survive_a_kill() {
+    let (mut module, mut devices) = house();
+    let api = module.api.clone();
+    devices.levels("meter", [3]);
+    devices.0.retain("notes/kept", "yes");
+    devices.0.retain("notes/cleared", "yes");
+    devices.0.retain("notes/cleared", "");
+    switch_on(&api, "done", "lamp");
+    devices.0.publish("lamp/power", "ON");
+    api.await_state("done", "confirmed");
+    api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "name": "Läslampa", "room": "Study" }));
+    let rule = json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch("lamp", false) });
+    api.expect(201, "PUT", "/api/rules/full", &rule);
+    api.expect(201, "PUT", "/api/rules/gone", &rule);
+    api.expect(204, "DELETE", "/api/rules/gone", &Value::Null);
+    let guest = api.create_key(&json!({ "name": "gus", "role": "guest", "devices": ["lamp"] }));
+    let revoked = api.create_key(&json!({ "name": "mia", "role": "member" }));
+    api.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
+    let before = api.everything();
+    switch_on(&api, "open", "lamp");
+
+    module.kill();
+    module.resume();
+    let mut after = module.api.everything();
+    assert_fits(&after["commands"].as_array_mut().unwrap().remove(0), &json!({ "id": "open", "state": "unconfirmed" }));
+    assert_eq!((after, &module.api.key), (before, &api.key));
+    assert_eq!(column(&module.api.with_key(guest.key.as_deref()).devices(), "name"), json!(["Läslampa"]));
+    assert_eq!(module.api.with_key(revoked.key.as_deref()).status("GET", "/api/devices"), 401);
+    let mut reader = module.connect();
+    reader.subscribe("notes/#", QoS::AtMostOnce);
+    assert_eq!(reader.drain().iter().map(|message| &message.topic).collect::<Vec<_>>(), ["notes/kept"]);
+    let mut devices = Devices::connect(&module);
+    devices.levels("meter", [6]);
+    assert_eq!(devices.commands(1), ["lamp/power/set OFF"]);
+}
+
+#[test]
+fn a_will_makes_its_device_unavailable() {
+    let (mut module, mut devices) = house();
+    devices.describe("pump", POWER, json!({ "cmd_t": "pump/power/set", "avty_t": "pump/status" }));
+    let arrive = |module: &Module| {
+        let last_will = Some(LastWill::new("pump/status", "offline", QoS::AtLeastOnce, true));
+        let mut pump = Mqtt::connect(module.address("mqtt"), Connect { last_will, ..module.login() }).unwrap();
+        pump.retain("pump/status", "online");
+        pump.publish("pump/power", "ON");
+        module.api.await_point("pump", POWER, &json!({ "available": true, "value": true }));
+        pump
+    };
+    drop(arrive(&module));
+    module.api.await_point("pump", POWER, &json!({ "available": false, "value": true }));
+    let command = switch_on(&module.api, "c1", "pump");
+    assert!(command["state"] == "refused" && command["reason"].is_string(), "{command}");
+    assert_eq!(devices.commands(0), [""; 0]);
+
+    module.restart();
+    assert_fits(&module.api.point("pump", POWER), &json!({ "available": false, "value": true }));
+    let _pump = arrive(&module);
+    assert_eq!(switch_on(&module.api, "c2", "pump")["state"], "sent");
+}
+
+#[test]
+fn a_second_module_on_the_same_folder_is_refused() {
+    let (module, mut devices) = house();
+    switch_on(&module.api, "open", "lamp");
+    let second = run(&mut module_command(module.data(), &[]));
+    second.failure(1, module.data().to_str().unwrap());
+    assert_eq!(second.stdout, "");
+    assert_eq!(module.api.command("open")["state"], "sent");
+    devices.levels("meter", [1]);
+    assert_eq!(module.api.history("meter", LEVEL), json!([1]));
+}

@@ -1,0 +1,230 @@
+//! Keys, roles and the password of the broker.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use rumqttc::ConnectReturnCode;
+use serde_json::{Value, json};
+
+use crate::support::house::{LEVEL, POWER, house, switch, switch_on};
+use crate::support::http::{Api, history_path};
+use crate::support::module::{Module, client};
+use crate::support::mqtt::Mqtt;
+use crate::support::process::run;
+use crate::support::{assert_fits, becomes, column};
+
+fn member(owner: &Api) -> Api {
+    owner.create_key(&json!({ "name": "mia", "role": "member" }))
+}
+
+fn guest(owner: &Api) -> Api {
+    owner.create_key(&json!({ "name": "gus", "role": "guest", "devices": ["lamp"] }))
+}
+
+#[test]
+fn each_route_admits_its_roles() {
+    let (module, mut devices) = house();
+    let owner = &module.api;
+    devices.lamp("safe");
+    owner.await_point("safe", POWER, &json!({}));
+    let (guest, member) = (guest(owner), member(owner));
+    let rule = json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch("lamp", true) });
+    let (history, none) = (history_path("lamp", POWER, ""), Value::Null);
+    // The statuses for a guest, a member and the owner, who ask in this order.
+    let routes = [
+        ("GET", "/api/session", &none, [200, 200, 200]),
+        ("GET", "/api/devices", &none, [200, 200, 200]),
+        ("GET", "/api/devices/lamp", &none, [200, 200, 200]),
+        ("GET", "/api/devices/safe", &none, [404, 200, 200]),
+        ("GET", "/api/devices/absent", &none, [404, 404, 404]),
+        ("PATCH", "/api/devices/lamp", &json!({ "room": "Hall" }), [403, 403, 200]),
+        ("PUT", "/api/commands/c1", &switch("lamp", true), [201, 200, 200]),
+        ("PUT", "/api/commands/c2", &switch("safe", true), [404, 201, 200]),
+        ("PUT", "/api/commands/c2", &switch("safe", true), [404, 200, 200]),
+        ("PUT", "/api/commands/c3", &switch("absent", true), [404, 404, 404]),
+        ("GET", "/api/commands", &none, [200, 200, 200]),
+        ("GET", "/api/commands/c1", &none, [200, 200, 200]),
+        ("GET", "/api/commands/c2", &none, [404, 200, 200]),
+        ("GET", "/api/commands/c3", &none, [404, 404, 404]),
+        ("GET", &history, &none, [403, 200, 200]),
+        ("PUT", "/api/rules/r", &rule, [403, 403, 201]),
+        ("GET", "/api/rules", &none, [403, 403, 200]),
+        ("DELETE", "/api/rules/r", &none, [403, 403, 204]),
+        ("DELETE", "/api/rules/r", &none, [403, 403, 404]),
+        ("POST", "/api/keys", &json!({ "name": "k", "role": "owner" }), [403, 403, 201]),
+        ("GET", "/api/keys", &none, [403, 403, 200]),
+        ("DELETE", "/api/keys/k", &none, [403, 403, 204]),
+        ("DELETE", "/api/keys/k", &none, [403, 403, 404]),
+        ("DELETE", "/api/devices/lamp", &none, [403, 403, 204]),
+    ];
+    let cut = &owner.key.as_ref().unwrap()[1..];
+    let strangers = [None, Some(""), Some(cut)].map(|key| owner.with_key(key));
+    for (method, path, body, statuses) in routes {
+        for stranger in &strangers {
+            assert_eq!(stranger.expect(401, method, path, body)["status"], 401);
+        }
+        for (holder, status) in [&guest, &member, owner].into_iter().zip(statuses) {
+            holder.expect(status, method, path, body);
+        }
+    }
+    assert_eq!(strangers.map(|stranger| stranger.stream().err()), [Some(401); 3]);
+    assert_eq!([&guest, &member, owner].map(|holder| holder.stream().err()), [None; 3]);
+    assert_eq!(devices.commands(2), ["lamp/power/set ON", "safe/power/set ON"]);
+    assert_eq!(column(&owner.get("/api/commands"), "by"), json!(["mia", "gus"]));
+    assert_fits(&guest.get("/api/session"), &json!({ "name": "gus", "role": "guest" }));
+}
+
+#[test]
+fn a_guest_learns_nothing_of_other_devices() {
+    let (module, mut devices) = house();
+    let (owner, guest) = (&module.api, guest(&module.api));
+    let mut stream = guest.stream().unwrap();
+    devices.lamp("safe");
+    devices.describe("safe", "fan.vent", json!({}));
+    becomes(&json!([{}]), || owner.get("/api/devices")["skipped"].take());
+    switch_on(owner, "hidden", "safe");
+    devices.0.publish("safe/power", "ON");
+    owner.await_state("hidden", "confirmed");
+
+    assert_fits(&guest.get("/api/devices"), &json!({ "devices": [{ "id": "lamp" }], "skipped": [] }));
+    assert_eq!(guest.get("/api/commands"), json!([]));
+    for method in ["GET", "PATCH", "DELETE"] {
+        let ask = |id| guest.text(method, &format!("/api/devices/{id}"), "{}").1.replace(id, "ID");
+        assert_eq!(ask("safe"), ask("absent"), "{method} tells a hidden device from an absent one");
+    }
+    let conflict = guest.expect(409, "PUT", "/api/commands/hidden", &switch("lamp", true));
+    assert!(!conflict.to_string().contains("safe"), "{conflict}");
+
+    owner.expect(204, "DELETE", "/api/devices/safe", &Value::Null);
+    switch_on(owner, "shown", "lamp");
+    let mut events = stream.through(&json!({ "command": { "id": "shown" } }));
+    devices.0.publish("lamp/power", "ON");
+    events.extend(stream.through(&json!({ "device": { "points": { POWER: { "value": true } } } })));
+    owner.expect(204, "DELETE", "/api/keys/gus", &Value::Null);
+    events.extend(stream.rest());
+    for event in events {
+        assert!(event["device"]["id"] == "lamp" || event["command"]["device"] == "lamp", "{event}");
+    }
+}
+
+#[test]
+fn revoked_and_expired_keys_end_their_streams() {
+    let (module, mut devices) = house();
+    let owner = &module.api;
+    let revoked = member(owner);
+    let (mut kept, revoked_stream) = (owner.stream().unwrap(), revoked.stream().unwrap());
+    // A slow machine may let the key expire before its stream is open. It then gets more time.
+    let (expiring, expires_at, expiring_stream) = (0..6)
+        .find_map(|attempt| {
+            let expires_at = owner.now() + (700 << attempt);
+            let key = json!({ "name": format!("brief-{attempt}"), "role": "member", "expires_at": expires_at });
+            let holder = owner.with_key(owner.send("POST", "/api/keys", &key).1["key"].as_str());
+            holder.stream().ok().map(|stream| (holder, expires_at, stream))
+        })
+        .expect("a key works until it expires");
+    owner.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
+    assert_eq!(revoked.status("GET", "/api/devices"), 401);
+    revoked_stream.rest();
+    expiring_stream.rest();
+    assert!(owner.now() >= expires_at, "the stream ended before its key");
+    assert_eq!((expiring.status("GET", "/api/devices"), expiring.stream().err()), (401, Some(401)));
+
+    member(owner);
+    assert_eq!(revoked.status("GET", "/api/devices"), 401, "a new key of the same name revives the old one");
+    devices.levels("meter", [7]);
+    kept.through(&json!({ "device": { "points": { LEVEL: { "value": 7 } } } }));
+}
+
+#[test]
+fn keys_are_listed_and_stored_without_their_secrets() {
+    let module = Module::start();
+    let owner = &module.api;
+    let expires_at = owner.now() + 3_600_000;
+    let key = json!({ "name": "visitor", "role": "guest", "devices": ["lamp"], "expires_at": expires_at });
+    let secret = owner.create_key(&key).key.unwrap();
+    assert_eq!(owner.get("/api/keys"), json!([{ "name": "owner", "role": "owner" }, key]));
+    owner.expect(409, "POST", "/api/keys", &json!({ "name": "visitor", "role": "member" }));
+    owner.expect(409, "POST", "/api/keys", &json!({ "name": "owner", "role": "member" }));
+    owner.expect(409, "DELETE", "/api/keys/owner", &Value::Null);
+    for entry in fs::read_dir(module.data()).unwrap().map(Result::unwrap) {
+        let content = fs::read(entry.path()).unwrap();
+        assert!(!String::from_utf8_lossy(&content).contains(&secret), "{entry:?} has the key");
+    }
+    assert!(!module.log().contains(&secret) && !module.log().contains(&module.mqtt_password()));
+    for file in ["owner-key", "mqtt-password", "home.db"] {
+        assert_eq!(fs::metadata(module.file(file)).unwrap().permissions().mode() & 0o777, 0o600, "{file}");
+    }
+}
+
+#[test]
+fn grpc_checks_the_same_rights() {
+    let (module, mut devices) = house();
+    let owner = &module.api;
+    devices.lamp("safe");
+    owner.await_point("safe", POWER, &json!({}));
+    let (guest, member, stranger) = (guest(owner), member(owner), owner.with_key(Some("wrong")));
+    let ask = |holder: &Api, arguments: &[&str]| run(&mut client(holder, module.url("grpc"), arguments));
+
+    for arguments in [&["devices"][..], &["set", "lamp", POWER, "true"], &["history", "lamp", POWER]] {
+        ask(&stranger, arguments).failure(1, "key");
+    }
+    let listed = ask(&guest, &["devices"]).success();
+    assert!(listed.contains("lamp") && !listed.contains("safe") && !listed.contains("meter"), "{listed}");
+    assert!(ask(&member, &["devices"]).success().contains("safe"));
+    ask(&guest, &["history", "lamp", POWER]).failure(1, "member");
+    ask(&member, &["history", "lamp", POWER]).success();
+    let [hidden, absent] = ["safe", "absent"].map(|id| {
+        let outcome = ask(&guest, &["set", id, POWER, "true"]);
+        (outcome.code, outcome.stderr.replace(id, "ID"))
+    });
+    assert_eq!((hidden.0, &hidden.1), (Some(1), &absent.1));
+    assert_eq!(owner.get("/api/commands"), json!([]));
+
+    ask(&guest, &["set", "lamp", POWER, "true", "--expires-in", "500ms"]);
+    assert_fits(&owner.get("/api/commands"), &json!([{ "device": "lamp", "by": "gus" }]));
+    owner.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
+    ask(&member, &["devices"]).failure(1, "key");
+}
+
+fn log_in(module: &Module, login: Option<(&str, &str)>) -> Result<(), ConnectReturnCode> {
+    let mut connect = Mqtt::anonymous();
+    if let Some((user, password)) = login {
+        connect.set_login(user, password);
+    }
+    Mqtt::connect(module.address("mqtt"), connect).map(drop)
+}
+
+#[test]
+fn the_broker_admits_only_its_user_with_its_password() {
+    let module = Module::start();
+    let (password, key) = (module.mqtt_password(), module.api.key.as_deref().unwrap());
+    let logins =
+        [("devices", ""), ("devices", &password[1..]), ("devices", key), ("other", &password), ("", &password)];
+    for login in logins.map(Some).into_iter().chain([None]) {
+        let refusal = log_in(&module, login).expect_err("a refusal");
+        assert!(matches!(refusal, ConnectReturnCode::BadUserNamePassword | ConnectReturnCode::NotAuthorized));
+    }
+    assert_eq!(log_in(&module, Some(("devices", &password))), Ok(()));
+    assert_eq!(module.api.with_key(Some(&password)).status("GET", "/api/devices"), 401);
+}
+
+#[test]
+fn deleting_the_file_of_a_secret_replaces_only_that_secret() {
+    let mut module = Module::start();
+    let (old_key, old_password, member_key) = (module.api.key.clone(), module.mqtt_password(), member(&module.api).key);
+    let status =
+        |module: &Module, key: &Option<String>| module.api.with_key(key.as_deref()).status("GET", "/api/devices");
+
+    fs::remove_file(module.file("owner-key")).unwrap();
+    module.restart();
+    let new_key = module.api.key.clone();
+    assert_eq!([&old_key, &new_key, &member_key].map(|key| status(&module, key)), [401, 200, 200]);
+    assert_eq!(column(&module.api.get("/api/keys"), "name"), json!(["mia", "owner"]));
+    assert_eq!(log_in(&module, Some(("devices", &old_password))), Ok(()));
+
+    fs::remove_file(module.file("mqtt-password")).unwrap();
+    module.restart();
+    assert!(log_in(&module, Some(("devices", &old_password))).is_err());
+    assert_eq!(log_in(&module, Some(("devices", &module.mqtt_password()))), Ok(()));
+    assert_eq!([&old_key, &new_key].map(|key| status(&module, key)), [401, 200]);
+}

@@ -1,0 +1,92 @@
+//! Simple devices that describe themselves by Home Assistant's discovery.
+
+use rumqttc::QoS;
+use serde_json::{Value, json};
+
+use super::http::Api;
+use super::module::Module;
+use super::mqtt::Mqtt;
+use super::until;
+
+/// The point of a lamp, which reports on `ID/power` and listens on `ID/power/set`.
+pub(crate) const POWER: &str = "switch.power";
+/// The point of a meter, which reports on `ID/level`.
+pub(crate) const LEVEL: &str = "sensor.level";
+/// The point of a button, which reports `single` on `ID/press`.
+pub(crate) const PRESS: &str = "device_automation.press";
+
+/// Returns a command for a lamp.
+pub(crate) fn switch(lamp: &str, on: bool) -> Value {
+    json!({ "device": lamp, "point": POWER, "value": on })
+}
+
+/// Switches a lamp on, with time for its report even on a slow machine. Returns the new command.
+#[track_caller]
+pub(crate) fn switch_on(api: &Api, id: &str, lamp: &str) -> Value {
+    let mut command = switch(lamp, true);
+    command["expires_at"] = json!(api.now() + 59_000);
+    api.expect(201, "PUT", &format!("/api/commands/{id}"), &command)
+}
+
+/// One connection that plays any number of devices. They report only when told to.
+pub(crate) struct Devices(pub(crate) Mqtt);
+
+impl Devices {
+    /// Connects to the embedded broker of a module.
+    pub(crate) fn connect(module: &Module) -> Self {
+        let mut client = module.connect();
+        client.subscribe("+/+/set", QoS::AtMostOnce);
+        Self(client)
+    }
+
+    /// Describes the point `KIND.OBJECT`, with its state on `DEVICE/OBJECT`.
+    pub(crate) fn describe(&mut self, device: &str, point: &str, mut description: Value) {
+        let (kind, object) = point.split_once('.').unwrap();
+        description["stat_t"] = json!(format!("{device}/{object}"));
+        if description["dev"].is_null() {
+            description["dev"] = json!({ "ids": device, "name": format!("The {device}") });
+        }
+        self.0.retain(&format!("homeassistant/{kind}/{device}/{object}/config"), &description.to_string());
+    }
+
+    pub(crate) fn lamp(&mut self, id: &str) {
+        self.describe(id, POWER, json!({ "name": "Power", "cmd_t": format!("{id}/power/set") }));
+    }
+
+    pub(crate) fn meter(&mut self, id: &str) {
+        self.describe(id, LEVEL, json!({ "name": "Level", "unit_of_meas": "L" }));
+    }
+
+    pub(crate) fn button(&mut self, id: &str) {
+        let trigger = json!({
+            "automation_type": "trigger", "type": "action", "subtype": "single", "payload": "single",
+            "topic": format!("{id}/press"), "dev": { "ids": id },
+        });
+        self.0.retain(&format!("homeassistant/device_automation/{id}/press/config"), &trigger.to_string());
+    }
+
+    /// Reports the levels of a meter, each after the acknowledgement of the one before.
+    pub(crate) fn levels(&mut self, meter: &str, levels: impl IntoIterator<Item = i32>) {
+        for level in levels {
+            self.0.publish(&format!("{meter}/level"), &level.to_string());
+        }
+    }
+
+    /// Waits for at least `count` commands, and returns all that this connection got, as `TOPIC PAYLOAD`.
+    #[track_caller]
+    pub(crate) fn commands(&mut self, count: usize) -> Vec<String> {
+        let received = || self.0.messages().iter().filter(|message| message.topic.ends_with("/set")).count();
+        until(&format!("{count} commands"), received, |&received| received >= count);
+        self.0.drain().iter().map(|message| format!("{} {}", message.topic, message.payload)).collect()
+    }
+}
+
+/// Starts a module that has the devices `lamp` and `meter`.
+pub(crate) fn house() -> (Module, Devices) {
+    let module = Module::start();
+    let mut devices = Devices::connect(&module);
+    devices.lamp("lamp");
+    devices.meter("meter");
+    module.api.await_point("meter", LEVEL, &json!({ "available": true }));
+    (module, devices)
+}

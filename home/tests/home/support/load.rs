@@ -1,0 +1,46 @@
+//! Meters that report as fast as the broker acknowledges.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
+use std::thread::{self, JoinHandle};
+
+use rumqttc::QoS;
+
+use super::module::Module;
+use super::until;
+
+/// A meter that counts upwards on its own connection, until that ends.
+pub(crate) struct Counter {
+    acknowledged: Arc<AtomicI64>,
+    stop: Arc<AtomicBool>,
+    thread: JoinHandle<()>,
+}
+
+impl Counter {
+    /// Starts with the level `first`.
+    pub(crate) fn start(module: &Module, meter: &str, qos: QoS, first: i64) -> Self {
+        let (mut client, topic) = (module.connect(), format!("{meter}/level"));
+        let (acknowledged, stop) = (Arc::new(AtomicI64::new(first - 1)), Arc::new(AtomicBool::new(false)));
+        let (last, stopped) = (Arc::clone(&acknowledged), Arc::clone(&stop));
+        let thread = thread::spawn(move || {
+            while !stopped.load(SeqCst) && client.offer(&topic, &(last.load(SeqCst) + 1).to_string(), qos, false) {
+                last.fetch_add(1, SeqCst);
+            }
+        });
+        Self { acknowledged, stop, thread }
+    }
+
+    /// Waits until `more` further levels are acknowledged, and returns the last one.
+    #[track_caller]
+    pub(crate) fn advance(&self, more: i64) -> i64 {
+        let goal = self.acknowledged.load(SeqCst) + more;
+        until("acknowledgements", || self.acknowledged.load(SeqCst), |&last| last >= goal)
+    }
+
+    /// Returns the last acknowledged level.
+    pub(crate) fn finish(self) -> i64 {
+        self.stop.store(true, SeqCst);
+        self.thread.join().unwrap();
+        self.acknowledged.load(SeqCst)
+    }
+}
