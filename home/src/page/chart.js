@@ -1,7 +1,7 @@
 // Draws a series with uPlot. Its legend is off: texts from devices reach only Vue's text nodes.
 import { computed, onMounted, onUnmounted, ref, watch } from './vendor/vue.js'
 import { isFresh } from './point.js'
-import { DAY, HOUR, boolWords, clock, day, exactMoment, moment, numberText, valueText } from './texts.js'
+import { DAY, HOUR, MINUTE, boolWords, clock, day, exactMoment, moment, numberText, valueText } from './texts.js'
 
 const HEIGHT = 200
 const FONT = '12px system-ui, sans-serif'
@@ -18,7 +18,8 @@ function drawnRows({ rows, from, to, before, step }, point) {
 }
 
 function timeLabels(_plot, times, _axis, _space, increment) {
-  return times.map(time => increment >= DAY || new Date(time).setHours(0, 0, 0, 0) === time ? day(time) : clock(time))
+  const isDay = time => increment >= DAY || new Date(time).setHours(0, 0, 0, 0) === time
+  return times.map(time => time % MINUTE ? '' : isDay(time) ? day(time) : clock(time))
 }
 
 function valueRange(_plot, min, max) {
@@ -40,14 +41,15 @@ function options(props, onCursor) {
   return {
     ms: 1,
     height: HEIGHT,
-    padding: [10, 14, 0, 0],
+    padding: [10, 26, 0, 0],
     legend: { show: false },
-    cursor: { y: false, drag: { x: false, y: false }, points: { show: false } },
+    // The cursor stays where a finger or the mouse left it.
+    cursor: { y: false, drag: { x: false, y: false }, points: { show: false }, bind: { mouseleave: () => null } },
     scales: {
       x: { range: () => [props.series.from, props.series.to] },
       y: { range: isBool ? [-0.1, 1.1] : valueRange },
     },
-    axes: [{ ...axis, size: 28, space: 70, values: timeLabels }, { ...axis, ...labels, size }],
+    axes: [{ ...axis, size: 28, space: 64, values: timeLabels }, { ...axis, ...labels, size }],
     series: [{}, edge, { paths, stroke: colour('--accent'), width: 2, points: { show: false }, ...fill }, edge],
     bands: [{ series: [3, 1], fill: colour('--band') }],
     hooks: { setCursor: [plot => onCursor(plot.cursor.left < 0 ? null : plot.posToVal(plot.cursor.left, 'x'))] },
@@ -62,7 +64,7 @@ function summarize({ rows, before, step, startsLate }, point) {
   if (!rows.length) sentences.push(`No new reading in this period. The last one before it was ${text(min)}.`)
   else if (min === max) sentences.push(`Unchanged at ${text(min)}.`)
   else if (point.type !== 'bool') sentences.push(`Lowest ${text(min)}, highest ${text(max)}.`)
-  if (startsLate) sentences.push(`The readings begin ${moment(rows[0][0])}.`)
+  if (startsLate) sentences.push(`This period has no readings before ${moment(rows[0][0])}.`)
   if (step && rows.some(([, low, , high]) => low !== high)) sentences.push('Line: mean. Band: lowest to highest.')
   const hasPause = rows.some(([time], index) => index && time - rows[index - 1][0] > step + HOUR)
   if (hasPause && min !== max) sentences.push('Where readings pause, the line keeps the last value.')

@@ -85,8 +85,8 @@ export const Device = {
   template: `
     <a class="back" href="#/devices">All devices</a>
     <template v-if="device">
-      <h1><bdi>{{ device.name }}</bdi></h1>
-      <p v-if="device.room" class="quiet"><bdi>{{ device.room }}</bdi></p>
+      <h1><bdi class="clamp">{{ device.name }}</bdi></h1>
+      <p v-if="device.room" class="quiet"><bdi class="clamp">{{ device.room }}</bdi></p>
       <div class="columns">
         <section aria-label="Points">
           <input v-if="device.points.size > 10 || search" v-model="search" type="search" class="search"

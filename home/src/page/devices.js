@@ -38,7 +38,7 @@ const Card = {
 }
 
 const Welcome = {
-  setup: () => ({ session, skipped, count, host: location.hostname }),
+  setup: () => ({ session, skipped, count }),
   template: `
     <section v-if="session.role === 'guest'" class="card narrow">
       <h2>No devices</h2>
@@ -49,7 +49,7 @@ const Welcome = {
       <p>Devices appear here by themselves once they connect to the module's MQTT broker.</p>
       <dl>
         <dt>Broker</dt>
-        <dd>The module's machine (<code>{{ host }}</code> from here), port <code>1883</code> by default</dd>
+        <dd>The network address of the module's machine, port <code>1883</code> by default</dd>
         <dt>User</dt><dd><code>devices</code></dd>
         <dt>Password</dt><dd>In the file <code>mqtt-password</code> in the module's data folder</dd>
       </dl>

@@ -64,7 +64,7 @@ export const Outcome = {
     <span v-else :class="['outcome', isSentOnly ? 'quiet' : tone]">
       <template v-if="isSentOnly">Sent “<bdi>{{ wanted }}</bdi>”; the device does not confirm</template>
       <template v-else-if="tone === 'done'">Confirmed: <bdi>{{ wanted }}</bdi></template>
-      <template v-else>Requested <bdi>{{ wanted }}</bdi>…</template>
+      <template v-else>Requested “<bdi>{{ wanted }}</bdi>”…</template>
     </span>`,
 }
 

@@ -11,7 +11,8 @@ export const periods = [
 
 // A point that keeps reporting has a reading at least this often.
 const READING_INTERVAL = 16 * MINUTE
-const FEW_BUCKETS = 10
+const FEW_BUCKETS = 20
+const SPAN_MIN = 2 * MINUTE
 
 const query = (source, range) => request('GET', `history?${new URLSearchParams({ ...source, ...range })}`)
 
@@ -49,7 +50,9 @@ export async function loadSeries(source, type, { length, step }, to) {
   const series = await loadRows(source, type, from, to, step)
   const first = series.rows[0]?.[0] ?? to
   const before = first - from > READING_INTERVAL ? await valueBefore(source, from) : null
-  return { ...series, from, to, before, startsLate: before === null && first - from > READING_INTERVAL }
+  const startsLate = before === null && first - from > READING_INTERVAL
+  // The first minutes of a new point would be less than a pixel of a day.
+  return { ...series, from: startsLate ? Math.min(first, to - SPAN_MIN) : from, to, before, startsLate }
 }
 
 // Returns the readings of a text or an event, newest first. If there are too many, `from` moves closer to `to`.

@@ -25,13 +25,18 @@ export const numberText = number =>
   number && (Math.abs(number) >= 1e12 || Math.abs(number) < 0.001) ? number.toExponential(2) : fixed(number)
 
 // The words for false and true.
-export const boolWords = point => point?.id.startsWith('lock.') ? ['Unlocked', 'Locked'] : ['Off', 'On']
+export function boolWords(point) {
+  if (point?.id.startsWith('lock.')) return ['Unlocked', 'Locked']
+  return point?.id.startsWith('binary_sensor.') ? ['No', 'Yes'] : ['Off', 'On']
+}
+
+const shorten = unit => unit.replace(/^(.{16}).+/su, '$1…')
 
 // The point is undefined if it no longer exists.
 export function valueText(point, value) {
   if (value === null || value === undefined) return 'Unknown'
   if (typeof value === 'boolean') return point?.type === 'event' ? 'Triggered' : boolWords(point)[Number(value)]
-  if (typeof value === 'number') return point?.unit ? `${numberText(value)}\u00a0${point.unit}` : numberText(value)
+  if (typeof value === 'number') return numberText(value) + (point?.unit ? `\u00a0${shorten(point.unit)}` : '')
   return value === '' ? '(empty)' : value
 }
 
