@@ -336,3 +336,57 @@ fn kettle_description() -> Json {
         "state": ["OFF", "ON", "TOGGLE", "HOLD"], "rl": [1], "lt_st": 0, "ver": 1,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+    use super::{House, Outgoing, message};
+    use crate::devices::{Change, Devices};
+    use crate::model::point::{Kind, Value};
+
+    /// Delivers messages, and all that they cause, to both sides. Returns the changes.
+    fn exchange(house: &mut House, devices: &mut Devices, messages: Vec<Outgoing>) -> Vec<Change> {
+        let (mut queue, mut changes) = (VecDeque::from(messages), Vec::new());
+        while let Some(Outgoing { topic, payload, .. }) = queue.pop_front() {
+            let known = changes.len();
+            devices.receive(&topic, payload.as_bytes(), true, &mut changes);
+            for change in &changes[known..] {
+                if let Change::Ask(request) = change {
+                    queue.push_back(message(&request.topic, &request.payload));
+                }
+            }
+            queue.extend(house.receive(&topic, payload.as_bytes()));
+        }
+        changes
+    }
+
+    #[test]
+    fn all_devices_report_and_all_but_the_pump_obey() {
+        let (mut house, mut devices) = (House::new(), Devices::default());
+        let mut messages = house.announce();
+        messages.extend((1000..1100).flat_map(|seconds| house.tick(seconds)));
+        let (mut points, mut reported) = (BTreeMap::new(), BTreeSet::new());
+        for change in exchange(&mut house, &mut devices, messages) {
+            match change {
+                Change::Described(handle, description) => drop(points.insert(handle, description)),
+                Change::Report { point, .. } => drop(reported.insert(point)),
+                _ => {}
+            }
+        }
+        assert_eq!(devices.skipped(), []);
+        assert_eq!(points.values().map(|point| &point.device).collect::<BTreeSet<_>>().len(), 10);
+        assert!(points.iter().all(|(handle, point)| reported.contains(handle) || point.kind == Kind::Action));
+        for (&handle, point) in points.iter().filter(|(_, point)| point.writable && point.reports) {
+            let option = point.options.first().cloned().map(Value::Text);
+            let value = option.or(point.min.map(Value::Number)).unwrap_or(Value::Bool(true));
+            let commands = devices.encode(handle, &value).unwrap().messages;
+            let commands = commands.iter().map(|command| message(&command.topic, &command.payload)).collect();
+            let mut changes = exchange(&mut house, &mut devices, commands);
+            let later = (1100..1105).flat_map(|seconds| house.tick(seconds)).collect();
+            changes.extend(exchange(&mut house, &mut devices, later));
+            let confirmed = changes.contains(&Change::Report { point: handle, value: Some(value), fresh: true });
+            assert_eq!(confirmed, point.device != "demo-pump", "{point:?}");
+        }
+    }
+}

@@ -10,7 +10,7 @@ use super::template::{self, Template};
 use super::{Encoded, Publish};
 use crate::model::point::{Value, whole};
 
-/// How a value becomes a payload.
+/// Conversion of a value to a payload.
 #[derive(PartialEq)]
 pub(super) enum Encode {
     /// Values with their payloads.
@@ -26,7 +26,7 @@ impl Encode {
     }
 }
 
-/// How a point is set.
+/// The messages that set a point.
 #[derive(PartialEq)]
 pub(super) struct Command {
     pub(super) topic: String,

@@ -71,12 +71,12 @@ pub(crate) enum Change {
 /// A message that describes points.
 struct Source {
     payload: Box<[u8]>,
-    points: Vec<Handle>,
-    /// Why parts of the message are not used.
+    points: Box<[Handle]>,
+    /// Reasons for which parts of the message are not used.
     problems: Option<String>,
     /// Estimated memory of the message and its points, in bytes.
     weight: usize,
-    /// Whether a limit cut it short, so that a repeat may yield more.
+    /// True if a limit cut it short, so that a repeat may yield more.
     partial: bool,
     request: Option<Publish>,
 }
@@ -120,9 +120,7 @@ impl Devices {
         match shelly::notice(topic, &message, &mut self.meter) {
             Some(shelly::Notice::Online(request)) => changes.push(Change::Ask(request)),
             Some(shelly::Notice::Status { topic, device, outline }) => {
-                if self.describe(&topic, &outline, changes) && self.sources.contains_key(&*topic) {
-                    self.drop_former_prefixes(&device, &topic, changes);
-                }
+                self.describe_shelly(&topic, &device, &outline, changes);
             }
             None => {}
         }
@@ -262,7 +260,7 @@ impl Devices {
         let partial = found.exceeded.is_some() || self.meter.is_spent();
         let (topic, former) = match self.sources.remove_entry(topic) {
             Some((topic, source)) => (topic, source.points),
-            None => (Arc::from(topic), Vec::new()),
+            None => (Arc::from(topic), Box::default()),
         };
         let points = self.registry.replace(&topic, &former, found.specs, &mut self.meter, changes);
         let Found { problems, request, .. } = found;
@@ -280,8 +278,11 @@ impl Devices {
         true
     }
 
-    /// Removes what a Shelly described under other prefixes, since it never withdraws that itself.
-    fn drop_former_prefixes(&mut self, device: &str, present: &str, changes: &mut Vec<Change>) {
+    /// Describes a Shelly, and removes what it described under other prefixes, since it never withdraws that itself.
+    fn describe_shelly(&mut self, present: &str, device: &str, outline: &[u8], changes: &mut Vec<Change>) {
+        if !self.describe(present, outline, changes) {
+            return;
+        }
         for topic in self.registry.sources_of(device) {
             if *topic != *present && shelly::online_topic(&topic).is_some() {
                 self.remove(&topic, changes);

@@ -54,7 +54,8 @@ pub(super) fn same(left: &str, right: &str) -> bool {
 
 /// A payload, which is parsed at most once however many points read it.
 pub(super) struct Message<'a> {
-    pub(super) payload: &'a [u8],
+    /// Without surrounding white space.
+    payload: &'a [u8],
     text: OnceCell<Option<Cow<'a, str>>>,
     json: OnceCell<Option<Json>>,
     variables: OnceCell<minijinja::Value>,
@@ -62,18 +63,23 @@ pub(super) struct Message<'a> {
 
 impl<'a> Message<'a> {
     pub(super) fn new(payload: &'a [u8]) -> Self {
-        Self { payload, text: OnceCell::new(), json: OnceCell::new(), variables: OnceCell::new() }
+        Self { payload: trim(payload), text: OnceCell::new(), json: OnceCell::new(), variables: OnceCell::new() }
     }
 
-    /// Returns the payload without surrounding white space, unless it is too large. Invalid UTF-8 is replaced.
+    /// Returns what is worth remembering: nothing, if the payload is too large to be read.
+    pub(super) fn readable(&self) -> &'a [u8] {
+        if self.payload.len() > limits::STATE_BYTES { &[] } else { self.payload }
+    }
+
+    /// Returns the payload, unless it is too large. Invalid UTF-8 is replaced.
     pub(super) fn text(&self, meter: &mut Meter) -> Option<&str> {
         let read = || {
-            meter.spend(self.payload.len() / 64);
-            let bytes = trim(self.payload);
+            let bytes = self.payload;
             if bytes.len() > limits::STATE_BYTES {
                 meter.exceed(Limit::StateSize);
                 return None;
             }
+            meter.spend(bytes.len() / 64);
             Some(str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed))
         };
         self.text.get_or_init(read).as_deref()
@@ -123,19 +129,23 @@ impl Extract {
         let part = match self {
             Self::Whole => Cow::Borrowed(message.text(meter)?),
             Self::Path(path) => leaf(follow(message.json(meter)?, path)?)?,
-            Self::Template(template) | Self::TemplateWith(template, _) => {
-                if let Some(path) = template.path()
-                    && let Some(part) = leaf(follow(message.json(meter)?, path)?)
-                {
-                    part
-                } else {
+            Self::Template(template) | Self::TemplateWith(template, _) => match template.path() {
+                Some(path) => {
+                    let json = follow(message.json(meter)?, path)?;
+                    leaf(json).unwrap_or_else(|| {
+                        let printed = template::print(json);
+                        meter.spend(4 * printed.len());
+                        Cow::Owned(printed)
+                    })
+                }
+                None => {
                     let mut variables = message.variables(meter)?.clone();
                     if let Self::TemplateWith(_, further) = self {
                         variables = minijinja::value::merge_maps([further.clone(), variables]);
                     }
                     Cow::Owned(template.render(variables, meter).ok()?)
                 }
-            }
+            },
         };
         meter.spend(part.len() / 16);
         Some(part)
@@ -215,7 +225,7 @@ impl Scale {
     }
 }
 
-/// How a text becomes a value.
+/// Conversion of a text to a value.
 #[derive(PartialEq)]
 pub(super) enum Decode {
     Text,

@@ -6,11 +6,15 @@ use std::sync::Arc;
 use super::limits::{self, Limit, Meter};
 use super::reading::{Message, same};
 use super::spec::{Found, Mode, Spec};
+use super::template::Template;
 use super::topics::{Listener, Topics};
 use super::{Change, Handle, Publish};
 use crate::model::point::{Kind, Value};
 
-/// A description's wish for a point.
+/// Number of the latest messages that are replayed for a topic with wildcards.
+const REPLAYS_PER_FILTER: usize = 8;
+
+/// A point as one description gives it.
 struct Claim {
     /// Topic of the description.
     source: Arc<str>,
@@ -137,7 +141,7 @@ impl Registry {
             let id = &spec.description.point;
             let command = spec.command.as_ref().and_then(|command| command.template.as_deref());
             let mut templates = spec.slots().filter_map(|input| input.extract.template()).chain(command);
-            let stopped = templates.any(|template| template.is_stopped()).then(|| {
+            let stopped = templates.any(Template::is_stopped).then(|| {
                 (
                     &**source,
                     format!("A template of {id} used more than its 10,000 units of fuel, and is not run again."),
@@ -158,7 +162,7 @@ impl Registry {
         changes: &mut Vec<Change>,
     ) {
         let mut delivery = Delivery { points: &mut self.points, message, fresh, changes, requests: BTreeMap::new() };
-        self.topics.publish(topic, message.payload, meter, |listener, meter| delivery.apply(listener, meter));
+        self.topics.publish(topic, message.readable(), meter, |listener, meter| delivery.apply(listener, meter));
         delivery.finish();
     }
 
@@ -194,7 +198,7 @@ impl Registry {
         specs: Vec<Spec>,
         meter: &mut Meter,
         changes: &mut Vec<Change>,
-    ) -> Vec<Handle> {
+    ) -> Box<[Handle]> {
         let remaining: BTreeSet<_> = specs.iter().filter_map(|spec| self.handle_of(spec)).collect();
         let mut replays = Vec::new();
         for &handle in former.iter().filter(|handle| !remaining.contains(handle)) {
@@ -265,7 +269,8 @@ impl Registry {
         }
         for (slot, input) in new.slots().enumerate() {
             self.topics.listen(&input.topic, (handle, slot));
-            if if slot < new.inputs.len() { values } else { signals } {
+            let changed = if slot < new.inputs.len() { values } else { signals };
+            if changed {
                 replays.push((handle, slot));
             }
         }
@@ -332,6 +337,3 @@ impl Registry {
         }
     }
 }
-
-/// How many of the latest messages that match a wildcard are replayed.
-const REPLAYS_PER_FILTER: usize = 8;

@@ -9,7 +9,7 @@ use super::limits::Meter;
 use super::reading::{Decode, Extract, Message, Object, Scale};
 use super::spec::{Availability, Device, Found, Input, Signal, Spec, cut, readable};
 use super::{Publish, topics};
-use crate::model::point::Kind;
+use crate::model::point::{Kind, TEXT_MAX};
 
 /// Start of the `src` of requests. A device answers on `SRC/rpc`.
 const CALLER: &str = "hearsay/shelly/";
@@ -41,7 +41,7 @@ const FIELDS: [Field; 10] = [
 /// Numbered components that neither measure nor switch anything.
 const SERVICES: [&str; 3] = ["script", "bthomedevice", "group"];
 
-/// What a message means for the discovery of Shelly devices.
+/// A message that matters for the discovery of Shelly devices.
 pub(super) enum Notice {
     /// Something came online, and gets this request in case it is a Shelly.
     Online(Publish),
@@ -52,7 +52,7 @@ pub(super) enum Notice {
 
 pub(super) fn notice(topic: &str, message: &Message<'_>, meter: &mut Meter) -> Option<Notice> {
     if let Some(prefix) = topic.strip_suffix("/online") {
-        let request = (message.payload.trim_ascii() == b"true").then(|| status_request(prefix))?;
+        let request = (message.readable() == b"true").then(|| status_request(prefix))?;
         return is_prefix(prefix).then_some(Notice::Online(request));
     }
     let start = topic.strip_suffix("/rpc")?;
@@ -84,7 +84,7 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
     else {
         return Err("The status lacks src or result.".to_owned());
     };
-    if id.len() > crate::model::point::TEXT_MAX {
+    if id.len() > TEXT_MAX {
         return Err("The id of the device is longer than 255 bytes.".to_owned());
     }
     let period = wakeup_period(status);

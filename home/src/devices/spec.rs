@@ -1,4 +1,4 @@
-//! What the families make of a description: points with their inputs, availability and command.
+//! The form into which all families translate descriptions: points with their inputs, availability and command.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(super) struct Signal {
     pub(super) offline: String,
 }
 
-/// Which signals must say that a point is available.
+/// The signals that must say that a point is available.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Mode {
     All,
@@ -34,12 +34,12 @@ pub(super) enum Mode {
     Latest,
 }
 
-/// When a point is available. Without signals, it always is.
+/// The condition for a point to be available. Without signals, it always is.
 #[derive(PartialEq, Default)]
 pub(super) struct Availability {
     pub(super) signals: Vec<Signal>,
     pub(super) mode: Mode,
-    /// Whether the point is available before the first signal.
+    /// The availability before the first signal.
     pub(super) presumed: bool,
     /// Request for state to publish when a signal says online.
     pub(super) request: Option<Publish>,
@@ -107,7 +107,7 @@ impl Spec {
     }
 }
 
-/// What the points of a device have in common.
+/// The properties that the points of a device share.
 pub(super) struct Device {
     pub(super) id: String,
     pub(super) name: Option<String>,
@@ -142,7 +142,7 @@ impl Device {
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) specs: Vec<Spec>,
-    /// Why parts of the description are not used.
+    /// Reasons for which parts of the description are not used.
     pub(super) problems: Option<String>,
     /// The limit that cut the description short.
     pub(super) exceeded: Option<Limit>,
@@ -150,7 +150,7 @@ pub(super) struct Found {
     pub(super) weight: usize,
     /// Request for state to publish after each connection to the broker.
     pub(super) request: Option<Publish>,
-    /// Whether the description is needed even without points.
+    /// True if the description is needed even without points.
     pub(super) keep_empty: bool,
     ids: BTreeSet<(String, String)>,
 }

@@ -239,8 +239,9 @@ pub(super) fn describe_sensors(mac: &str, config: Option<&Object>, root: &Object
     let Some(json @ Json::Object(sample)) = root.get("sn") else { return Err("The description lacks sn.".to_owned()) };
     let mut found = Found::default();
     found.keep_empty = true;
-    if let Some(config) = config {
-        Tasmota::new(mac, config)?.add_sensors(json, &mut Vec::new(), sample, &mut found);
+    match config {
+        Some(config) => Tasmota::new(mac, config)?.add_sensors(json, &mut Vec::new(), sample, &mut found),
+        None => found.note("The config of the device has not arrived."),
     }
     Ok(found)
 }

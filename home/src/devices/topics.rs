@@ -192,3 +192,17 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
     }
     check_filter(name)
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn wildcards_match_as_in_mqtt() {
+        for (filter, name) in [("a/+/c", "a/b/c"), ("a/+", "a/"), ("a/#", "a"), ("+/#", "a/b/c"), ("$SYS/#", "$SYS/a")]
+        {
+            assert!(super::matches(filter, name), "{filter} {name}");
+        }
+        for (filter, name) in [("a/+", "a"), ("a/+", "a/b/c"), ("a/#", "ab"), ("+/b", "a/bc"), ("#", "$SYS/a")] {
+            assert!(!super::matches(filter, name), "{filter} {name}");
+        }
+    }
+}

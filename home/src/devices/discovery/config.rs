@@ -56,6 +56,7 @@ const SHORT: &[(&str, &str)] = &[
     ("mode_command_topic", "mode_cmd_t"),
     ("mode_state_template", "mode_stat_tpl"),
     ("mode_state_topic", "mode_stat_t"),
+    ("off_delay", "off_dly"),
     ("on_command_type", "on_cmd_type"),
     ("options", "ops"),
     ("payload", "pl"),

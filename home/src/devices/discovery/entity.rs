@@ -1,4 +1,4 @@
-//! What components of all kinds have in common: ids, name, availability, topics with templates.
+//! The parts that components of all kinds share: ids, name, availability, topics with templates.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(super) struct Entity<'a> {
     /// Id of the main point.
     pub(super) id: String,
     pub(super) name: String,
-    /// Whether the name tells the component from others of its kind in the device.
+    /// True if the description gives a name, which then starts the names of further points.
     named: bool,
     templates: &'a mut Templates,
     meter: &'a mut Meter,

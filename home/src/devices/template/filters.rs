@@ -1,8 +1,7 @@
 //! The filters, functions and tests that Home Assistant adds to Jinja or changes.
 
-use minijinja::value::{Kwargs, Rest, Serde, ValueKind, ValueOrKwargs, from_args};
+use minijinja::value::{Rest, Serde, ValueKind, ValueOrKwargs};
 use minijinja::{Environment, Error, ErrorKind, State, Value};
-use regex::{Regex, RegexBuilder};
 
 use crate::devices::reading;
 
@@ -13,17 +12,29 @@ pub(super) const FILTERS: &[&str] = &[
     "float", "format", "from_json", "iif", "int", "is_defined", "is_number", "items", "join", "last", "length", "list",
     "log", "lower", "map", "max", "min", "multiply", "regex_findall", "regex_findall_index", "regex_match",
     "regex_replace", "regex_search", "reject", "rejectattr", "replace", "reverse", "round", "safe", "select",
-    "selectattr", "sort", "split", "sqrt", "string", "sum", "title", "to_json", "tojson", "trim", "unique", "upper",
+    "selectattr", "sort", "split", "sqrt", "string", "sum", "title", "to_json", "tojson", "trim", "truncate", "unique",
+    "upper",
 ];
 
 /// The functions that a template may call.
 pub(super) const FUNCTIONS: &[&str] =
     &["bool", "dict", "float", "iif", "int", "is_number", "log", "max", "min", "range", "sqrt"];
 
-const PATTERN_BYTES: usize = 256;
-/// Largest compiled regular expression, in bytes.
-const REGEX_BYTES: usize = 256 << 10;
+/// The tests that a template may use.
+#[rustfmt::skip]
+pub(super) const TESTS: &[&str] = &[
+    "boolean", "defined", "divisibleby", "eq", "equalto", "even", "false", "float", "ge", "gt", "in", "integer",
+    "is_number", "iterable", "le", "lt", "mapping", "match", "ne", "none", "number", "odd", "sameas", "search",
+    "sequence", "string", "true", "undefined",
+];
 
+/// Fuel for a field of a format, since printing all digits of a large number is slow.
+pub(super) const FIELD_FUEL: u64 = 200;
+
+/// Filters of the engine that are not offered, and that `map` could still name.
+const REMOVED: [&str; 8] = ["batch", "chain", "dictsort", "groupby", "indent", "pprint", "slice", "zip"];
+
+pub(super) type Arguments = Rest<ValueOrKwargs>;
 type Outcome = Result<Value, Error>;
 
 pub(super) fn register(environment: &mut Environment<'static>) {
@@ -38,13 +49,15 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     );
     environment.add_function("min", |state: &mut State<'_, '_>, items: Rest<Value>| extreme(state, "min", items));
     environment.add_function("max", |state: &mut State<'_, '_>, items: Rest<Value>| extreme(state, "max", items));
-    environment.add_filter("_present", present);
+    REMOVED.into_iter().for_each(|name| environment.remove_filter(name));
+    environment.remove_global("debug");
+    environment.remove_global("namespace");
     environment.add_filter("is_defined", |value: &Value| defined(value).cloned());
     environment.add_filter("round", round);
-    environment.add_filter("multiply", |value: &Value, by: f64, default: Rest<ValueOrKwargs>| {
+    environment.add_filter("multiply", |value: &Value, by: f64, default: Arguments| {
         or_default(value, to_float(value).map(|number| Value::from(number * by)), &default)
     });
-    environment.add_filter("add", |value: &Value, by: f64, default: Rest<ValueOrKwargs>| {
+    environment.add_filter("add", |value: &Value, by: f64, default: Arguments| {
         or_default(value, to_float(value).map(|number| Value::from(number + by)), &default)
     });
     environment.add_filter("bitwise_and", |left: i64, right: i64| left & right);
@@ -53,17 +66,14 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_filter("trim", |state: &mut State<'_, '_>, text: String, rest: Rest<Value>| {
         super::methods::call(state, &Value::from(text), "strip", &rest)
     });
-    environment.add_filter("to_json", |state: &mut State<'_, '_>, value: &Value, _: Kwargs| {
-        state.apply_filter("tojson", &[defined(value)?.clone()])
+    environment.add_filter("format", |state: &mut State<'_, '_>, pattern: &Value, arguments: Arguments| {
+        state.consume_fuel(FIELD_FUEL * pattern.as_str().map_or(0, |pattern| pattern.matches('%').count()) as u64)?;
+        minijinja::filters::format(state, pattern, arguments)
     });
+    environment.add_filter("truncate", truncate_text);
+    environment.add_filter("to_json", to_json);
+    environment.add_filter("tojson", to_json);
     environment.add_filter("from_json", from_json);
-    environment.add_filter("regex_replace", regex_replace);
-    environment.add_filter("regex_findall", regex_findall);
-    environment.add_filter("regex_findall_index", regex_findall_index);
-    environment.add_filter("regex_match", regex_match);
-    environment.add_filter("regex_search", regex_search);
-    environment.add_test("match", regex_match);
-    environment.add_test("search", regex_search);
     environment.add_test("is_number", is_number);
 }
 
@@ -71,12 +81,8 @@ pub(super) fn invalid(detail: &'static str) -> Error {
     Error::new(ErrorKind::InvalidOperation, detail)
 }
 
-fn defined(value: &Value) -> Result<&Value, Error> {
+pub(super) fn defined(value: &Value) -> Result<&Value, Error> {
     if value.is_undefined() { Err(ErrorKind::UndefinedError.into()) } else { Ok(value) }
-}
-
-fn present(value: &Value) -> Outcome {
-    if value.is_none() { Err(invalid("None has no order")) } else { defined(value).cloned() }
 }
 
 fn to_float(value: &Value) -> Result<f64, Error> {
@@ -89,7 +95,7 @@ fn to_float(value: &Value) -> Result<f64, Error> {
 }
 
 /// Returns an argument that is given by position or by name.
-fn argument(arguments: &[ValueOrKwargs], position: usize, name: &str) -> Option<Value> {
+pub(super) fn argument(arguments: &[ValueOrKwargs], position: usize, name: &str) -> Option<Value> {
     let named = arguments.last().filter(|last| last.is_kwargs());
     let positional = arguments.get(position).filter(|argument| !argument.is_kwargs());
     positional.map(|value| Value::clone(value)).or_else(|| named?.get_attr(name).ok().filter(|v| !v.is_undefined()))
@@ -101,7 +107,7 @@ fn or_default(value: &Value, converted: Outcome, arguments: &[ValueOrKwargs]) ->
     converted.or_else(|error| argument(arguments, 0, "default").ok_or(error))
 }
 
-fn float(value: &Value, arguments: Rest<ValueOrKwargs>) -> Outcome {
+fn float(value: &Value, Rest(arguments): Arguments) -> Outcome {
     or_default(value, to_float(value).map(Value::from), &arguments)
 }
 
@@ -109,7 +115,7 @@ fn truncate(number: f64) -> Outcome {
     if number.abs() < 1e38 { Ok(Value::from(number as i128)) } else { Err(invalid("not a finite number")) }
 }
 
-fn int(value: &Value, arguments: Rest<ValueOrKwargs>) -> Outcome {
+fn int(value: &Value, Rest(arguments): Arguments) -> Outcome {
     let base = argument(&arguments, 1, "base").map_or(Ok(10), u32::try_from)?;
     let exact = value.as_str().filter(|text| text.len() <= 160 && (2..=36).contains(&base)).and_then(|text| {
         let text = text.trim().to_ascii_lowercase();
@@ -124,7 +130,7 @@ fn int(value: &Value, arguments: Rest<ValueOrKwargs>) -> Outcome {
     or_default(value, converted, &arguments)
 }
 
-fn boolean(value: &Value, arguments: Rest<ValueOrKwargs>) -> Outcome {
+fn boolean(value: &Value, Rest(arguments): Arguments) -> Outcome {
     let among =
         |words: [&str; 5]| value.as_str().is_some_and(|v| words.iter().any(|w| v.trim().eq_ignore_ascii_case(w)));
     let converted = match value.kind() {
@@ -136,12 +142,13 @@ fn boolean(value: &Value, arguments: Rest<ValueOrKwargs>) -> Outcome {
     converted.map(Value::from).or_else(|error| argument(&arguments, 0, "default").ok_or(error))
 }
 
-fn round(value: &Value, arguments: Rest<ValueOrKwargs>) -> Outcome {
+fn round(value: &Value, Rest(arguments): Arguments) -> Outcome {
     let precision = argument(&arguments, 0, "precision").map_or(Ok(0), i32::try_from)?.clamp(-20, 20);
     let method = argument(&arguments, 1, "method");
     let factor = 10_f64.powi(precision);
     let rounded = to_float(value).and_then(|number| {
         let rounded = match method.as_ref().and_then(Value::as_str) {
+            _ if number.abs() > 1e16 => number,
             Some("ceil") => (number * factor).ceil() / factor,
             Some("floor") => (number * factor).floor() / factor,
             Some("half") => (number * 2.0).round_ties_even() / 2.0,
@@ -160,7 +167,7 @@ fn log(value: &Value, base: Option<f64>) -> Result<f64, Error> {
     Ok(base.map_or(number.ln(), |base| number.log(base)))
 }
 
-fn iif(value: &Value, arguments: Rest<ValueOrKwargs>) -> Value {
+fn iif(value: &Value, Rest(arguments): Arguments) -> Value {
     let if_none = argument(&arguments, 2, "if_none").filter(|_| value.is_none());
     let (position, name) = if value.is_true() { (0, "if_true") } else { (1, "if_false") };
     if_none.or_else(|| argument(&arguments, position, name)).unwrap_or_else(|| Value::from(value.is_true()))
@@ -176,74 +183,25 @@ fn extreme(state: &mut State<'_, '_>, filter: &str, Rest(mut items): Rest<Value>
     state.apply_filter(filter, &[list])
 }
 
-fn from_json(state: &State<'_, '_>, value: &Value, arguments: Rest<ValueOrKwargs>) -> Outcome {
+/// Shortens a text. Unlike in Jinja, it is always cut within a word, and without leeway.
+fn truncate_text(text: &str, Rest(arguments): Arguments) -> Result<String, Error> {
+    let length = argument(&arguments, 0, "length").map_or(Ok(255), usize::try_from)?;
+    let end = argument(&arguments, 2, "end").unwrap_or(Value::from("..."));
+    let end = end.as_str().unwrap_or_default();
+    if text.chars().count() <= length {
+        return Ok(text.to_owned());
+    }
+    Ok(text.chars().take(length.saturating_sub(end.chars().count())).chain(end.chars()).collect())
+}
+
+/// Writes compact JSON, whatever the options.
+fn to_json(value: &Value, _: Arguments) -> Result<String, Error> {
+    serde_json::to_string(defined(value)?).map_err(|_| invalid("not representable as JSON"))
+}
+
+fn from_json(state: &State<'_, '_>, value: &Value, Rest(arguments): Arguments) -> Outcome {
     let text = value.as_str().unwrap_or_default();
     state.consume_fuel(text.len() as u64 / 2)?;
     let parsed = serde_json::from_str::<serde_json::Value>(text).map_err(|_| invalid("not JSON"));
     or_default(value, parsed.map(|json| Value::from(Serde(json))), &arguments)
-}
-
-/// Compiles the pattern in the first argument, and pays for one search of a text.
-fn regex(state: &State<'_, '_>, text: &str, arguments: &[ValueOrKwargs], flag: usize) -> Result<Regex, Error> {
-    let pattern = argument(arguments, 0, "find").unwrap_or_default();
-    let pattern = pattern.as_str().filter(|pattern| pattern.len() <= PATTERN_BYTES);
-    let pattern = pattern.ok_or_else(|| invalid("the pattern is missing or too long"))?;
-    state.consume_fuel(2400 + 8 * text.len() as u64)?;
-    let ignore_case = argument(arguments, flag, "ignorecase").is_some_and(|flag| flag.is_true());
-    let mut builder = RegexBuilder::new(pattern);
-    builder.case_insensitive(ignore_case).size_limit(REGEX_BYTES).nest_limit(16);
-    builder.build().map_err(|_| invalid("the pattern is not supported"))
-}
-
-fn regex_search(state: &State<'_, '_>, text: String, arguments: Rest<ValueOrKwargs>) -> Result<bool, Error> {
-    Ok(regex(state, &text, &arguments, 1)?.is_match(&text))
-}
-
-fn regex_match(state: &State<'_, '_>, text: String, arguments: Rest<ValueOrKwargs>) -> Result<bool, Error> {
-    Ok(regex(state, &text, &arguments, 1)?.find(&text).is_some_and(|found| found.start() == 0))
-}
-
-/// Returns for each match its only group, or its groups, or else the whole of it.
-fn find_all(state: &State<'_, '_>, text: &str, regex: &Regex) -> Result<Vec<Value>, Error> {
-    let each = |captures: regex::Captures<'_>| {
-        // Each search may read the rest of the text.
-        state.consume_fuel((captures.len() + text.len()) as u64)?;
-        let mut groups: Vec<_> = captures.iter().map(|group| Value::from(group.map_or("", |g| g.as_str()))).collect();
-        Ok(if groups.len() <= 2 { groups.pop().unwrap_or_default() } else { Value::from(groups.split_off(1)) })
-    };
-    regex.captures_iter(text).map(each).collect()
-}
-
-fn regex_findall(state: &State<'_, '_>, text: String, arguments: Rest<ValueOrKwargs>) -> Outcome {
-    find_all(state, &text, &regex(state, &text, &arguments, 1)?).map(Value::from)
-}
-
-fn regex_findall_index(state: &State<'_, '_>, text: String, arguments: Rest<ValueOrKwargs>) -> Outcome {
-    let found = Value::from(find_all(state, &text, &regex(state, &text, &arguments, 2)?)?);
-    defined(&found.get_item(&argument(&arguments, 1, "index").unwrap_or(Value::from(0)))?).cloned()
-}
-
-fn regex_replace(state: &State<'_, '_>, text: String, arguments: Rest<ValueOrKwargs>) -> Result<String, Error> {
-    let regex = regex(state, &text, &arguments, 2)?;
-    let replacement = [argument(&arguments, 1, "replace").unwrap_or(Value::from(""))];
-    let (replacement,): (&str,) = from_args(&replacement)?;
-    let (mut output, mut copied) = (String::new(), 0);
-    for captures in regex.captures_iter(&text) {
-        state.consume_fuel((1 + text.len() + replacement.len()) as u64)?;
-        let whole = captures.get_match();
-        output.push_str(&text[copied..whole.start()]);
-        copied = whole.end();
-        // A backslash and a digit stand for a group.
-        let mut parts = replacement.split('\\');
-        output.push_str(parts.next().unwrap_or_default());
-        for part in parts {
-            let group = part.chars().next().and_then(|digit| digit.to_digit(10));
-            let inserted = group.map_or("\\", |group| captures.get(group as usize).map_or("", |found| found.as_str()));
-            state.consume_fuel(inserted.len() as u64 / 64)?;
-            output.push_str(inserted);
-            output.push_str(&part[usize::from(group.is_some())..]);
-        }
-    }
-    output.push_str(&text[copied..]);
-    Ok(output)
 }

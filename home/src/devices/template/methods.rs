@@ -4,7 +4,14 @@ use minijinja::formatting::{self, FormatStyle};
 use minijinja::value::{ValueKind, from_args};
 use minijinja::{Error, ErrorKind, State, Value};
 
-use super::filters::invalid;
+use super::filters::{FIELD_FUEL, invalid};
+
+/// The methods that a template may call.
+#[rustfmt::skip]
+pub(super) const METHODS: &[&str] = &[
+    "capitalize", "endswith", "find", "format", "get", "index", "isalpha", "isdecimal", "isdigit", "isnumeric", "items",
+    "join", "keys", "lower", "lstrip", "replace", "rstrip", "split", "startswith", "strip", "title", "upper", "values",
+];
 
 pub(super) fn call(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value]) -> Result<Value, Error> {
     match (value.kind(), name) {
@@ -22,11 +29,7 @@ pub(super) fn call(state: &mut State<'_, '_>, value: &Value, name: &str, argumen
         }
         (ValueKind::Seq, "index") => {
             let (wanted,): (&Value,) = from_args(arguments)?;
-            if wanted.as_object().is_some() {
-                return Err(invalid("only texts and numbers can be searched"));
-            }
-            let each = 1 + wanted.as_str().map_or(0, str::len) / 64;
-            state.consume_fuel(value.len().unwrap_or(usize::MAX).saturating_mul(each) as u64)?;
+            super::guard::pay(state, value, 0)?;
             value
                 .try_iter()?
                 .position(|item| item == *wanted)
@@ -57,7 +60,7 @@ fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value
             let has = |part: &str| if name == "startswith" { text.starts_with(part) } else { text.ends_with(part) };
             match wanted.as_str() {
                 Some(part) => Ok(Value::from(has(part))),
-                None => Ok(Value::from(wanted.try_iter()?.take(16).any(|part| part.as_str().is_some_and(has)))),
+                None => Ok(Value::from(wanted.try_iter()?.any(|part| part.as_str().is_some_and(has)))),
             }
         }
         "find" => {
@@ -84,9 +87,9 @@ fn format(state: &State<'_, '_>, pattern: &str, arguments: &[Value]) -> Result<V
     let mut fuel = 0_u64;
     for field in pattern.split('{').skip(1) {
         // Width and precision are among the numbers in a field. Its fill character may be a brace.
-        let numbers = field.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty()).take(3);
+        let numbers = field.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty());
         let widths = numbers.map(|digits| digits.parse::<u32>().map_or(u64::from(u32::MAX), u64::from)).sum::<u64>();
-        fuel = fuel.saturating_add(8 + (4 * widths + longest) / 64);
+        fuel = fuel.saturating_add(FIELD_FUEL + (4 * widths + longest) / 64);
     }
     state.consume_fuel(fuel)?;
     formatting::format(FormatStyle::StrFormat, pattern, arguments).map(Value::from)

@@ -1,7 +1,9 @@
 //! The Jinja templates of descriptions: compiled once, shared, and run within limits.
 
 mod filters;
+mod guard;
 mod methods;
+mod patterns;
 mod scan;
 
 use std::collections::HashMap;
@@ -23,29 +25,61 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     environment.set_fuel(Some(limits::TEMPLATE_FUEL));
     environment.set_unknown_method_callback(methods::call);
     filters::register(&mut environment);
+    guard::register(&mut environment);
+    patterns::register(&mut environment);
     environment
 });
 
 const NAME: &str = "template";
 
-/// A compiled template. Two are equal if they are the same object, as [`Templates`] makes those of equal text.
+/// A compiled template, which all uses of its text share.
+enum Compiled {
+    /// The template does nothing but print this part of `value_json`, which needs no engine.
+    Path(Box<[Step]>),
+    Program(Box<Environment<'static>>),
+}
+
+impl Compiled {
+    fn new(source: &str) -> Result<Self, String> {
+        let tags = scan::tags(source)?;
+        if let Some(path) = scan::path(source, &tags) {
+            return Ok(Self::Path(path));
+        }
+        let mut environment = ENVIRONMENT.clone();
+        environment.add_template_owned(NAME, guard::rewrite(source, &tags)?).map_err(|error| explain(&error))?;
+        Ok(Self::Program(Box::new(environment)))
+    }
+
+    /// Estimates the memory in bytes.
+    fn weight(&self, source: &str) -> usize {
+        match self {
+            Self::Path(_) => 256 + 24 * source.len(),
+            Self::Program(_) => 8192 + 96 * source.len(),
+        }
+    }
+}
+
+/// One use of a template. Each is stopped by itself, so that the payloads of one device cannot disable others.
 pub(super) struct Template {
-    environment: Environment<'static>,
-    path: Option<Box<[Step]>>,
-    /// Whether it once ran out of fuel.
+    compiled: Arc<Compiled>,
+    /// Set when it runs out of fuel.
     stopped: AtomicBool,
 }
 
 impl PartialEq for Template {
     fn eq(&self, other: &Self) -> bool {
-        std::ptr::eq(self, other)
+        Arc::ptr_eq(&self.compiled, &other.compiled)
     }
 }
 
 impl Template {
+    fn new(compiled: Arc<Compiled>) -> Arc<Self> {
+        Arc::new(Self { compiled, stopped: AtomicBool::new(false) })
+    }
+
     /// Returns the path within `value_json`, if the template does nothing but print what is there.
     pub(super) fn path(&self) -> Option<&[Step]> {
-        self.path.as_deref()
+        if let Compiled::Path(path) = &*self.compiled { Some(path) } else { None }
     }
 
     pub(super) fn is_stopped(&self) -> bool {
@@ -57,7 +91,10 @@ impl Template {
         if self.is_stopped() {
             return Err("it ran out of fuel before".to_owned());
         }
-        match self.environment.get_template(NAME).and_then(|template| template.render_captured(variables)) {
+        let Compiled::Program(environment) = &*self.compiled else {
+            return Err("value_json is not defined".to_owned());
+        };
+        match environment.get_template(NAME).and_then(|template| template.render_captured(variables)) {
             Ok(captured) => {
                 meter.spend(32 + captured.state().fuel_levels().map_or(0, |(used, _)| used as usize));
                 Ok(captured.output().trim().to_owned())
@@ -85,7 +122,7 @@ fn explain(error: &minijinja::Error) -> String {
 /// The compiled templates, by their text.
 #[derive(Default)]
 pub(super) struct Templates {
-    compiled: HashMap<Box<str>, Arc<Template>>,
+    compiled: HashMap<Box<str>, Arc<Compiled>>,
     /// Estimated memory of `compiled`, in bytes.
     weight: usize,
     /// The weight after the last removal of unused templates.
@@ -99,33 +136,31 @@ impl Templates {
             return Err("the template is longer than 8 KiB".to_owned());
         }
         meter.spend(source.len() / 16);
-        if let Some(template) = self.compiled.get(source) {
-            return Ok(template.clone());
+        if let Some(compiled) = self.compiled.get(source) {
+            return Ok(Template::new(compiled.clone()));
         }
         meter.spend(100 + 4 * source.len());
-        if self.weight > 2 * self.swept + (64 << 10) || self.weight + weight(source) > limits::TEMPLATES_BYTES {
+        let compiled = Arc::new(Compiled::new(source)?);
+        let weight = compiled.weight(source);
+        if self.weight + weight > (2 * self.swept + (256 << 10)).min(limits::TEMPLATES_BYTES) {
             meter.spend(self.compiled.len());
-            self.compiled.retain(|_, template| Arc::strong_count(template) > 1);
-            self.weight = self.compiled.keys().map(|source| weight(source)).sum();
+            self.compiled.retain(|_, compiled| Arc::strong_count(compiled) > 1);
+            self.weight = self.compiled.iter().map(|(source, compiled)| compiled.weight(source)).sum();
             self.swept = self.weight;
         }
-        if self.weight + weight(source) > limits::TEMPLATES_BYTES {
+        if self.weight + weight > limits::TEMPLATES_BYTES {
             meter.exceed(Limit::DescriptionMemory);
             return Err("all templates together would take more than 32 MiB".to_owned());
         }
-        let scanned = scan::scan(source)?;
-        let mut environment = ENVIRONMENT.clone();
-        environment.add_template_owned(NAME, scanned.source).map_err(|error| explain(&error))?;
-        let template = Arc::new(Template { environment, path: scanned.path, stopped: AtomicBool::new(false) });
-        self.weight += weight(source);
-        self.compiled.insert(source.into(), template.clone());
-        Ok(template)
+        self.weight += weight;
+        self.compiled.insert(source.into(), compiled.clone());
+        Ok(Template::new(compiled))
     }
 }
 
-/// Estimates the memory of a compiled template, in bytes.
-fn weight(source: &str) -> usize {
-    2048 + 32 * source.len()
+/// Prints JSON as a template does.
+pub(super) fn print(json: &Json) -> String {
+    Value::from(Serde(json)).to_string()
 }
 
 /// Returns the variables of a template that reads a message.

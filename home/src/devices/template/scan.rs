@@ -1,111 +1,39 @@
-//! Checks a template before it is compiled, and recognizes those that only print a field.
-//!
-//! Fuel bounds the instructions of a template and the data that it creates. It does not bound the depth of the syntax
-//! tree, or the work on values that contain one list many times. So only known constructs pass, in limited number.
+//! Splits a template into tags and tokens, and recognizes templates that only print a field.
 
-use super::filters::{FILTERS, FUNCTIONS};
 use crate::devices::reading::Step;
-use crate::devices::spec::cut;
 
-/// Most operators, brackets and branches in a template, which bounds the depth of its syntax tree.
-const OPERATORS: usize = 400;
 /// Deepest nesting of brackets, and of blocks.
-const DEPTH: usize = 12;
-const STATEMENTS: [&str; 7] = ["if", "elif", "else", "endif", "set", "for", "endfor"];
-/// Words that may precede a parenthesis without naming a function.
-const KEYWORDS: [&str; 7] = ["if", "elif", "else", "and", "or", "not", "in"];
-
-/// A template that may be compiled.
-pub(super) struct Scanned {
-    pub(super) source: String,
-    pub(super) path: Option<Box<[Step]>>,
-}
+pub(super) const DEPTH: usize = 12;
+const PAIRS: [&str; 6] = ["**", "//", "==", "!=", "<=", ">="];
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Token<'a> {
-    /// A name, a keyword or the digits of a number.
+pub(super) enum Token<'a> {
+    /// A name or a keyword.
     Word(&'a str),
-    /// A string literal, without its quotes.
+    Number(&'a str),
+    /// A string literal, with its quotes.
     Quoted(&'a str),
-    Sign(char),
+    Sign(&'a str),
 }
 
-/// The tokens between `{{` and `}}`, or `{%` and `%}`, each with its offset in the template.
-struct Tag<'a> {
-    statement: bool,
-    tokens: Vec<(usize, Token<'a>)>,
+impl<'a> Token<'a> {
+    pub(super) fn text(self) -> &'a str {
+        let (Self::Word(text) | Self::Number(text) | Self::Quoted(text) | Self::Sign(text)) = self;
+        text
+    }
+}
+
+/// The content between `{{` and `}}`, or `{%` and `%}`.
+pub(super) struct Tag<'a> {
+    pub(super) statement: bool,
+    pub(super) tokens: Vec<Token<'a>>,
+    /// Offsets of the tokens in the template: inside the delimiters and their signs for white space.
+    pub(super) content: std::ops::Range<usize>,
     /// Offset of the first character after the tag.
     end: usize,
 }
 
-pub(super) fn scan(source: &str) -> Result<Scanned, String> {
-    let tags = tags(source)?;
-    let (mut operators, mut blocks) = (0, 0_usize);
-    let mut insertions = Vec::new();
-    for tag in &tags {
-        let tokens: Vec<_> = tag.tokens.iter().map(|&(_, token)| token).collect();
-        match tokens.first().filter(|_| tag.statement) {
-            Some(Token::Word("if" | "for")) => blocks += 1,
-            Some(Token::Word("endif" | "endfor")) => blocks = blocks.saturating_sub(1),
-            Some(Token::Word("set")) if !tokens.contains(&Token::Sign('=')) => {
-                return Err("set blocks are not supported".to_owned());
-            }
-            Some(Token::Word(word)) if !STATEMENTS.contains(word) => {
-                return Err(format!("the statement {} is not supported", cut(word, 40)));
-            }
-            _ => {}
-        }
-        check_names(&tokens)?;
-        operators += tokens.iter().filter(|token| is_operator(token)).count();
-        if operators > OPERATORS || blocks > DEPTH {
-            return Err("the template is too complex".to_owned());
-        }
-        guard(tag, &mut insertions);
-    }
-    let mut guarded = source.to_owned();
-    for (offset, filter) in insertions.into_iter().rev() {
-        guarded.insert_str(offset, filter);
-    }
-    let whole = |tag: &&Tag<'_>| source.trim_start().starts_with("{{") && source[tag.end..].trim().is_empty();
-    Ok(Scanned { source: guarded, path: tags.first().filter(whole).and_then(path) })
-}
-
-fn is_operator(token: &Token<'_>) -> bool {
-    match token {
-        Token::Sign(sign) => !",:)]}".contains(*sign),
-        Token::Word(word) => KEYWORDS.contains(word) || *word == "is",
-        Token::Quoted(_) => false,
-    }
-}
-
-/// Notes where filters must be inserted that make operators behave.
-fn guard(tag: &Tag<'_>, insertions: &mut Vec<(usize, &'static str)>) {
-    for (index, &(offset, token)) in tag.tokens.iter().enumerate() {
-        match token {
-            // Python refuses to order a missing value, where the engine would take it as the smallest.
-            Token::Sign('<' | '>') if index > 0 => insertions.push((offset, "|_present ")),
-            _ => {}
-        }
-    }
-}
-
-fn check_names(tokens: &[Token<'_>]) -> Result<(), String> {
-    for (index, token) in tokens.iter().enumerate() {
-        let Token::Word(word) = *token else { continue };
-        let called = tokens.get(index + 1) == Some(&Token::Sign('('));
-        let kind = match tokens[..index] {
-            [.., Token::Sign('|')] if !FILTERS.contains(&word) => "filter",
-            [.., Token::Sign('|' | '.') | Token::Word("is")] | [.., Token::Word("is"), Token::Word("not")] => continue,
-            _ if called && !FUNCTIONS.contains(&word) && !KEYWORDS.contains(&word) => "function",
-            _ if word == "recursive" => "keyword",
-            _ => continue,
-        };
-        return Err(format!("the {kind} {} is not supported", cut(word, 40)));
-    }
-    Ok(())
-}
-
-fn tags(source: &str) -> Result<Vec<Tag<'_>>, String> {
+pub(super) fn tags(source: &str) -> Result<Vec<Tag<'_>>, String> {
     let mut tags = Vec::new();
     let mut at = 0;
     while let Some(found) = source[at..].find('{') {
@@ -123,38 +51,60 @@ fn tags(source: &str) -> Result<Vec<Tag<'_>>, String> {
     Ok(tags)
 }
 
-/// Reads the tag whose content starts at an offset.
-fn tag(source: &str, mut at: usize, statement: bool) -> Result<Tag<'_>, String> {
+/// Reads the tag whose opening delimiter ends at an offset.
+fn tag(source: &str, opened: usize, statement: bool) -> Result<Tag<'_>, String> {
     let closing = if statement { "%}" } else { "}}" };
+    let start = opened + usize::from(source[opened..].starts_with(['-', '+']));
     let (mut tokens, mut depth) = (Vec::new(), 0);
-    at += usize::from(source[at..].starts_with(['-', '+']));
+    let mut rest = &source[start..];
     loop {
-        let rest = &source[at..];
-        let first = rest.chars().next().ok_or("a tag is not closed")?;
+        rest = rest.trim_start();
         if depth == 0
             && let Some(after) = rest.strip_prefix(['-', '+']).unwrap_or(rest).strip_prefix(closing)
         {
-            return Ok(Tag { statement, tokens, end: source.len() - after.len() });
+            let content = start..source.len() - rest.len();
+            return Ok(Tag { statement, tokens, content, end: source.len() - after.len() });
         }
-        let word = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
-        let (token, length) = match first {
-            '\'' | '"' => {
-                let length = quoted_length(rest).ok_or("a string is not closed")?;
-                (Token::Quoted(&rest[1..length - 1]), length)
-            }
-            _ if word > 0 => (Token::Word(&rest[..word]), word),
-            _ => (Token::Sign(first), first.len_utf8()),
-        };
+        let token = token(rest, tokens.last() == Some(&Token::Sign(".")))?;
         match token {
-            Token::Sign('(' | '[' | '{') if depth == DEPTH => return Err("brackets are nested too deeply".to_owned()),
-            Token::Sign('(' | '[' | '{') => depth += 1,
-            Token::Sign(')' | ']' | '}') => depth = depth.checked_sub(1).ok_or("a bracket is not opened")?,
+            Token::Sign("(" | "[" | "{") if depth == DEPTH => return Err("brackets are nested too deeply".to_owned()),
+            Token::Sign("(" | "[" | "{") => depth += 1,
+            Token::Sign(")" | "]" | "}") => depth = depth.checked_sub(1).ok_or("a bracket is not opened")?,
             _ => {}
         }
-        if !first.is_whitespace() {
-            tokens.push((at, token));
+        tokens.push(token);
+        rest = &rest[token.text().len()..];
+    }
+}
+
+/// Reads the token at the start of a text. After a dot, digits are an index and have no fraction.
+fn token(text: &str, after_dot: bool) -> Result<Token<'_>, &'static str> {
+    let first = text.chars().next().ok_or("a tag is not closed")?;
+    let word = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
+    Ok(match first {
+        '\'' | '"' => Token::Quoted(&text[..quoted_length(text).ok_or("a string is not closed")?]),
+        '0'..='9' => Token::Number(&text[..number_length(text.as_bytes(), after_dot)]),
+        _ if word > 0 => Token::Word(&text[..word]),
+        _ => Token::Sign(PAIRS.into_iter().find(|pair| text.starts_with(pair)).unwrap_or(&text[..first.len_utf8()])),
+    })
+}
+
+fn number_length(text: &[u8], index: bool) -> usize {
+    let run = |from: usize, test: fn(&u8) -> bool| from + text[from..].iter().take_while(|byte| test(byte)).count();
+    let mut end = run(0, u8::is_ascii_digit);
+    match text {
+        _ if index => return end,
+        [b'0', b'x' | b'o' | b'b', ..] => return run(2, u8::is_ascii_hexdigit),
+        _ => {}
+    }
+    if let [b'.', b'0'..=b'9', ..] = text[end..] {
+        end = run(end + 1, u8::is_ascii_digit);
+    }
+    match text[end..] {
+        [b'e' | b'E', b'0'..=b'9', ..] | [b'e' | b'E', b'+' | b'-', b'0'..=b'9', ..] => {
+            run(end + 2, u8::is_ascii_digit)
         }
-        at += length;
+        _ => end,
     }
 }
 
@@ -168,19 +118,22 @@ fn quoted_length(text: &str) -> Option<usize> {
     Some(at + 1)
 }
 
+/// Returns the path within `value_json`, if the template does nothing but print what is there.
+pub(super) fn path(source: &str, tags: &[Tag<'_>]) -> Option<Box<[Step]>> {
+    let [tag] = tags else { return None };
+    if source.trim_start().starts_with("{{") && source[tag.end..].trim().is_empty() { field(&tag.tokens) } else { None }
+}
+
 /// Returns the path of a tag such as `{{ value_json.a["b"] }}`.
-fn path(tag: &Tag<'_>) -> Option<Box<[Step]>> {
-    let tokens: Vec<_> = tag.tokens.iter().map(|&(_, token)| token).collect();
+fn field(tokens: &[Token<'_>]) -> Option<Box<[Step]>> {
     let mut rest = tokens.strip_prefix(&[Token::Word("value_json")])?;
     let mut steps = Vec::new();
     loop {
         let (step, length) = match *rest {
-            [] | [Token::Sign('|'), Token::Word("is_defined")] => return Some(steps.into()),
-            [Token::Sign('.'), Token::Word(key), ..] if !key.starts_with(|c: char| c.is_ascii_digit()) => {
-                (Step::Key(key.into()), 2)
-            }
-            [Token::Sign('['), Token::Quoted(key), Token::Sign(']'), ..] if !key.contains('\\') => {
-                (Step::Key(key.into()), 3)
+            [] | [Token::Sign("|"), Token::Word("is_defined")] => return Some(steps.into()),
+            [Token::Sign("."), Token::Word(key), ..] => (Step::Key(key.into()), 2),
+            [Token::Sign("["), Token::Quoted(key), Token::Sign("]"), ..] if !key.contains('\\') => {
+                (Step::Key(key[1..key.len() - 1].into()), 3)
             }
             _ => return None,
         };

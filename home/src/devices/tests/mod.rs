@@ -1,5 +1,13 @@
 //! Tests of the translation, through the interface of [`Devices`].
 
+mod discovery;
+mod hostile;
+mod kinds;
+mod mutation;
+mod shelly;
+mod tasmota;
+mod templates;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
@@ -29,10 +37,31 @@ fn bytes(payload: &Json) -> Vec<u8> {
     payload.as_str().map_or_else(|| payload.to_string(), str::to_owned).into_bytes()
 }
 
+fn topic(kind: &str) -> String {
+    format!("homeassistant/{kind}/d/x/config")
+}
+
 impl Home {
+    fn with(kind: &str, config: Json) -> Self {
+        let mut home = Self::default();
+        home.add(kind, config);
+        home
+    }
+
     /// Publishes a fresh message. A JSON string stands for its content.
     fn send(&mut self, topic: &str, payload: impl Into<Json>) -> Vec<Change> {
         self.receive(topic, &bytes(&payload.into()), true)
+    }
+
+    /// Describes the component `x` of the device `d`.
+    fn add(&mut self, kind: &str, config: Json) -> Vec<Change> {
+        self.send(&topic(kind), config)
+    }
+
+    /// Publishes a message, and returns the value that a point has then.
+    fn after(&mut self, topic: &str, payload: impl Into<Json>, point: &str) -> Json {
+        self.send(topic, payload);
+        self.value(point)
     }
 
     fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool) -> Vec<Change> {
@@ -75,13 +104,10 @@ impl Home {
 
     fn describe(&mut self, handle: Handle, description: Description) {
         let Description { device, device_name, point, name, unit, options, min, max, .. } = &description;
-        let mut texts = std::iter::once(device)
-            .chain(std::iter::once(point))
-            .chain(std::iter::once(name))
-            .chain(device_name)
-            .chain(unit)
-            .chain(options);
-        assert!(texts.all(|text| text.len() <= TEXT_MAX) && !device.is_empty() && min <= max, "{description:?}");
+        for text in [device, point, name].into_iter().chain(device_name).chain(unit).chain(options) {
+            assert!(text.len() <= TEXT_MAX, "{description:?}");
+        }
+        assert!(!device.is_empty() && min <= max, "{description:?}");
         assert!(handle.0 < super::limits::POINTS);
         if let Some(seen) = self.points.get_mut(&handle) {
             assert_eq!((&seen.description.device, &seen.description.point), (device, point));

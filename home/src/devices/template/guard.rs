@@ -1,0 +1,269 @@
+//! Rewrites a template so that its fuel bounds all that it does.
+//!
+//! The engine charges for instructions and for the data that they create. It does not charge for printing, comparing
+//! or indexing a value, and a list that holds another many times costs little to create. So each operand is passed
+//! through a filter that charges for its full size. Constructs that are not known here are refused.
+
+use minijinja::value::ValueKind;
+use minijinja::{Environment, Error, State, Value};
+
+use super::filters::{FILTERS, FUNCTIONS, TESTS, defined, invalid};
+use super::methods::METHODS;
+use super::scan::{self, DEPTH, Tag, Token};
+use crate::devices::limits;
+use crate::devices::spec::cut;
+
+/// Most operators, brackets and branches in a template, which bounds the depth of its syntax tree.
+const OPERATORS: usize = 256;
+/// Deepest nesting of a value.
+const VALUE_DEPTH: usize = 32;
+const BINARY: [&str; 19] =
+    ["+", "-", "*", "/", "//", "%", "**", "~", "==", "!=", "<", "<=", ">", ">=", "and", "or", "in", "if", "else"];
+
+type Text = Result<String, String>;
+
+/// Adds the filters that rewritten templates use.
+pub(super) fn register(environment: &mut Environment<'static>) {
+    environment
+        .add_filter("_paid", |state: &State<'_, '_>, value: &Value| pay(state, value, 0).map(|()| value.clone()));
+    environment.add_filter("_factor", |value: &Value| match value.as_object() {
+        Some(_) => Err(invalid("lists cannot be multiplied")),
+        None => Ok(value.clone()),
+    });
+    // Python refuses to order a missing value, where the engine would take it as the smallest.
+    environment.add_filter("_ordered", |value: &Value| {
+        if value.is_none() { Err(invalid("None has no order")) } else { defined(value).cloned() }
+    });
+    environment.add_filter("_percent", |state: &mut State<'_, '_>, pattern: Value, values: Value| {
+        let values = if values.kind() == ValueKind::Seq { values.try_iter()?.collect() } else { vec![values] };
+        values.iter().try_for_each(|value| defined(value).map(drop))?;
+        state.apply_filter("format", &[vec![pattern], values].concat())
+    });
+}
+
+/// Charges for a value with all that it contains.
+pub(super) fn pay(state: &State<'_, '_>, value: &Value, depth: usize) -> Result<(), Error> {
+    if depth > VALUE_DEPTH {
+        return state.consume_fuel(limits::TEMPLATE_FUEL);
+    }
+    state.consume_fuel(u64::from(depth > 0) + value.as_str().map_or(0, str::len) as u64 / 64)?;
+    if !matches!(value.kind(), ValueKind::Seq | ValueKind::Iterable | ValueKind::Map) {
+        return Ok(());
+    }
+    for item in value.try_iter()? {
+        pay(state, &item, depth + 1)?;
+        if value.kind() == ValueKind::Map {
+            pay(state, &value.get_item(&item)?, depth + 1)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the template with each of its tags rewritten.
+pub(super) fn rewrite(source: &str, tags: &[Tag<'_>]) -> Text {
+    let operator = |token: &&Token<'_>| match token {
+        Token::Sign(sign) => !",:)]}".contains(sign),
+        Token::Word(word) => BINARY.contains(word) || matches!(*word, "not" | "is" | "elif"),
+        Token::Number(_) | Token::Quoted(_) => false,
+    };
+    if tags.iter().flat_map(|tag| &tag.tokens).filter(operator).count() > OPERATORS {
+        return Err("the template has more than 256 operators".to_owned());
+    }
+    let (mut output, mut copied, mut blocks) = (String::new(), 0, 0);
+    for tag in tags {
+        let mut parser = Parser { rest: &tag.tokens };
+        let content = if tag.statement { parser.statement(&mut blocks)? } else { parser.expression()? };
+        if !parser.rest.is_empty() {
+            return Err(parser.unexpected());
+        }
+        output.extend([&source[copied..tag.content.start], " ", &content, " "]);
+        copied = tag.content.end;
+    }
+    output.push_str(&source[copied..]);
+    // Rewriting adds brackets, which count towards their depth too.
+    scan::tags(&output)?;
+    Ok(output)
+}
+
+fn known<'a>(kind: &str, name: &'a str, names: &[&str]) -> Result<&'a str, String> {
+    if names.contains(&name) { Ok(name) } else { Err(format!("the {kind} {} is not supported", cut(name, 40))) }
+}
+
+/// Reads tokens and returns their rewritten text. Operators keep their order, so precedence is left to the engine.
+struct Parser<'a> {
+    rest: &'a [Token<'a>],
+}
+
+impl<'a> Parser<'a> {
+    fn peek(&self) -> &'a str {
+        self.rest.first().map_or("", |token| token.text())
+    }
+
+    fn advance(&mut self) -> &'a str {
+        let text = self.peek();
+        self.rest = self.rest.get(1..).unwrap_or_default();
+        text
+    }
+
+    fn skip(&mut self, text: &str) -> bool {
+        self.peek() == text && !self.advance().is_empty()
+    }
+
+    fn unexpected(&self) -> String {
+        match self.peek() {
+            "" => "an expression is incomplete".to_owned(),
+            text => format!("{} is not expected", cut(text, 40)),
+        }
+    }
+
+    fn word(&mut self) -> Result<&'a str, String> {
+        if matches!(self.rest, [Token::Word(_), ..]) { Ok(self.advance()) } else { Err(self.unexpected()) }
+    }
+
+    fn statement(&mut self, blocks: &mut usize) -> Text {
+        let keyword = known("statement", self.word()?, &["if", "elif", "else", "endif", "for", "endfor", "set"])?;
+        match keyword {
+            "if" | "for" if *blocks == DEPTH => return Err("blocks are nested too deeply".to_owned()),
+            "if" | "for" => *blocks += 1,
+            "endif" | "endfor" => *blocks = blocks.saturating_sub(1),
+            _ => {}
+        }
+        match keyword {
+            "if" | "elif" => Ok(format!("{keyword} {}", self.expression()?)),
+            "for" | "set" => {
+                let mut names = vec![self.word()?];
+                while self.skip(",") {
+                    names.push(self.word()?);
+                }
+                let separator = if keyword == "for" { "in" } else { "=" };
+                if !self.skip(separator) {
+                    return Err(self.unexpected());
+                }
+                Ok(format!("{keyword} {} {separator} {}", names.join(", "), self.expression()?))
+            }
+            _ => Ok(keyword.to_owned()),
+        }
+    }
+
+    fn expression(&mut self) -> Text {
+        let (mut output, mut before) = (String::new(), "");
+        loop {
+            while self.skip("not") {
+                output.push_str("not ");
+            }
+            let operand = self.operand()?;
+            let after = self.peek();
+            output.push_str(&operand);
+            if before == "*" || after == "*" {
+                if operand.starts_with('[') && operand.ends_with("]|_paid") {
+                    return Err("lists cannot be multiplied".to_owned());
+                }
+                output.push_str("|_factor");
+            }
+            if before.starts_with(['<', '>']) || after.starts_with(['<', '>']) {
+                output.push_str("|_ordered");
+            }
+            if matches!(self.rest, [Token::Word("not"), Token::Word("in"), ..]) {
+                output.extend([" ", self.advance()]);
+            } else if !BINARY.contains(&after) {
+                return Ok(output);
+            }
+            before = self.advance();
+            output.extend([" ", before, " "]);
+        }
+    }
+
+    /// Reads a value with its signs, subscripts, filters and tests.
+    fn operand(&mut self) -> Text {
+        if let [Token::Quoted(pattern), Token::Sign("%"), rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok(format!("{pattern}|_percent({})", self.operand()?));
+        }
+        let mut output = String::new();
+        while matches!(self.peek(), "-" | "+") {
+            output.push_str(self.advance());
+        }
+        let tokens = self.rest;
+        output += &self.primary()?;
+        let literal = matches!(tokens[..tokens.len() - self.rest.len()], [Token::Number(_) | Token::Quoted(_)]);
+        if !literal {
+            output.push_str("|_paid");
+        }
+        loop {
+            if self.skip("|") {
+                let filter = known("filter", self.word()?, FILTERS)?;
+                let arguments = if self.peek() == "(" { self.brackets()? } else { String::new() };
+                output.extend(["|", filter, &arguments, "|_paid"]);
+            } else if self.skip("is") {
+                output += &self.test()?;
+            } else {
+                return Ok(output);
+            }
+        }
+    }
+
+    fn test(&mut self) -> Text {
+        let not = if self.skip("not") { "not " } else { "" };
+        let test = known("test", self.word()?, TESTS)?;
+        let arguments = match self.rest {
+            [Token::Sign("("), ..] => self.brackets()?,
+            [Token::Word(word), ..] if BINARY.contains(word) || *word == "is" => "()".to_owned(),
+            [Token::Word(_) | Token::Number(_) | Token::Quoted(_) | Token::Sign("[" | "{"), ..] => {
+                format!("({}|_paid)", self.primary()?)
+            }
+            _ => "()".to_owned(),
+        };
+        Ok(format!(" is {not}{test}{arguments}"))
+    }
+
+    /// Reads a literal, name, call or bracket, with its attributes, methods and subscripts.
+    fn primary(&mut self) -> Text {
+        let mut output = match self.rest {
+            [Token::Word(word), ..] if BINARY.contains(word) || *word == "not" => return Err(self.unexpected()),
+            [Token::Word(_), Token::Sign("("), ..] => {
+                known("function", self.advance(), FUNCTIONS)?.to_owned() + &self.brackets()?
+            }
+            [Token::Word(_) | Token::Number(_) | Token::Quoted(_), ..] => self.advance().to_owned(),
+            [Token::Sign("(" | "[" | "{"), ..] => self.brackets()?,
+            _ => return Err(self.unexpected()),
+        };
+        loop {
+            match self.rest {
+                [Token::Sign("."), Token::Word(name), rest @ ..] => {
+                    self.rest = rest;
+                    output.extend([".", name]);
+                    if self.peek() == "(" {
+                        known("method", name, METHODS)?;
+                        output += &self.brackets()?;
+                    }
+                }
+                [Token::Sign("["), Token::Quoted(_), Token::Sign("]"), ..] => output += &self.brackets()?,
+                // Finding an index in a text takes as long as reading it.
+                [Token::Sign("["), ..] => output = format!("({output}|_paid){}", self.brackets()?),
+                [Token::Sign("."), Token::Number(index), rest @ ..] => {
+                    self.rest = rest;
+                    output = format!("({output}|_paid)[{index}]");
+                }
+                _ => return Ok(output),
+            }
+        }
+    }
+
+    /// Reads arguments, a subscript, a list, a tuple or a dictionary. The engine checks the separators.
+    fn brackets(&mut self) -> Text {
+        let mut output = self.advance().to_owned();
+        loop {
+            match self.rest {
+                [Token::Sign(")" | "]" | "}"), ..] => return Ok(output + self.advance()),
+                [Token::Sign("," | ":"), ..] => output.push_str(self.advance()),
+                [Token::Word(_), Token::Sign("="), ..] => output.extend([self.advance(), self.advance()]),
+                _ => {
+                    output += &self.expression()?;
+                    if !matches!(self.peek(), "," | ":" | ")" | "]" | "}") {
+                        return Err(self.unexpected());
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Home Assistant's filters and tests with regular expressions.
+//!
+//! They match bytes, with classes and case limited to ASCII: compiling Unicode's classes can take seconds.
+
+use minijinja::value::{Rest, ValueOrKwargs};
+use minijinja::{Environment, Error, State, Value};
+use regex::bytes::{Captures, Match, Regex, RegexBuilder};
+
+use super::filters::{Arguments, argument, defined, invalid};
+
+const PATTERN_BYTES: usize = 256;
+/// Largest compiled pattern, in bytes.
+const COMPILED_BYTES: usize = 16 << 10;
+
+pub(super) fn register(environment: &mut Environment<'static>) {
+    environment.add_filter("regex_replace", replace);
+    environment.add_filter("regex_findall", |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
+        Search::new(state, text, &arguments, 1)?.find_all(state)
+    });
+    environment.add_filter("regex_findall_index", |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
+        let found = Search::new(state, text, &arguments, 2)?.find_all(state)?;
+        defined(&found.get_item(&argument(&arguments, 1, "index").unwrap_or(Value::from(0)))?).cloned()
+    });
+    for (filter, test, anchored) in [("regex_match", "match", true), ("regex_search", "search", false)] {
+        let search = move |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
+            let Search { regex, text } = Search::new(state, text, &arguments, 1)?;
+            Ok::<_, Error>(regex.find(&text).is_some_and(|found| !anchored || found.start() == 0))
+        };
+        environment.add_filter(filter, search);
+        environment.add_test(test, search);
+    }
+}
+
+struct Search {
+    regex: Regex,
+    text: Vec<u8>,
+}
+
+impl Search {
+    /// Compiles the first argument, and pays for one search. `flag` is the position of `ignorecase`.
+    fn new(state: &State<'_, '_>, text: &Value, arguments: &[ValueOrKwargs], flag: usize) -> Result<Self, Error> {
+        let unicode = |group: &str| group.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'u');
+        let pattern = argument(arguments, 0, "find").unwrap_or_default();
+        let pattern =
+            pattern.as_str().filter(|text| text.len() <= PATTERN_BYTES && !text.split("(?").skip(1).any(unicode));
+        let text = text.to_string().into_bytes();
+        state.consume_fuel(1500 + 8 * text.len() as u64)?;
+        let ignore_case = argument(arguments, flag, "ignorecase").is_some_and(|flag| flag.is_true());
+        let regex = pattern.and_then(|pattern| {
+            let mut builder = RegexBuilder::new(pattern);
+            builder.unicode(false).case_insensitive(ignore_case).size_limit(COMPILED_BYTES).nest_limit(16).build().ok()
+        });
+        Ok(Self { regex: regex.ok_or_else(|| invalid("the pattern is not supported"))?, text })
+    }
+
+    /// Returns the matches, and pays for each, since each search may read the rest of the text.
+    fn matches<'a>(&'a self, state: &'a State<'_, '_>) -> impl Iterator<Item = Result<Captures<'a>, Error>> {
+        let fuel = (self.regex.captures_len() * (1 + self.text.len())) as u64;
+        self.regex.captures_iter(&self.text).map(move |captures| state.consume_fuel(fuel).map(|()| captures))
+    }
+
+    /// Returns for each match its groups, or its only group, or else the whole of it.
+    fn find_all(&self, state: &State<'_, '_>) -> Result<Value, Error> {
+        let each = |captures: Captures<'_>| {
+            let text = |group| Value::from(&*String::from_utf8_lossy(bytes(group)));
+            let mut groups: Vec<_> = captures.iter().map(text).collect();
+            if groups.len() <= 2 { groups.pop().unwrap_or_default() } else { Value::from(groups.split_off(1)) }
+        };
+        self.matches(state).map(|captures| captures.map(each)).collect::<Result<Vec<_>, _>>().map(Value::from)
+    }
+}
+
+fn bytes(group: Option<Match<'_>>) -> &[u8] {
+    group.map_or(&[], |group| group.as_bytes())
+}
+
+fn replace(state: &State<'_, '_>, text: &Value, Rest(arguments): Arguments) -> Result<String, Error> {
+    let search = Search::new(state, text, &arguments, 2)?;
+    let replacement = argument(&arguments, 1, "replace").unwrap_or_default();
+    let replacement = replacement.as_str().unwrap_or_default().as_bytes();
+    let (mut output, mut copied) = (Vec::new(), 0);
+    for captures in search.matches(state) {
+        let captures = captures?;
+        output.extend(&search.text[copied..captures.get_match().start()]);
+        copied = captures.get_match().end();
+        let mut rest = replacement;
+        loop {
+            let (part, others) = match rest {
+                [] => break,
+                [b'\\', digit @ b'1'..=b'9', others @ ..] => (bytes(captures.get(usize::from(digit - b'0'))), others),
+                _ => rest.split_at(1),
+            };
+            state.consume_fuel(1 + part.len() as u64 / 64)?;
+            output.extend(part);
+            rest = others;
+        }
+    }
+    output.extend(&search.text[copied..]);
+    Ok(String::from_utf8_lossy(&output).into_owned())
+}

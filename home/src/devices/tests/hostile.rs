@@ -1,0 +1,177 @@
+//! Limits, and input that is made to hang or bloat the module.
+
+use serde_json::{Map, Value as Json, json};
+
+use super::{Home, topic};
+use crate::devices::limits;
+
+fn run(template: &str) -> Home {
+    let mut home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": template}));
+    home.send("s", json!({"text": "é".repeat(50_000), "list": [1]}));
+    home
+}
+
+/// Describes `count` sensors as one device.
+fn add_many(home: &mut Home, device: &str, count: usize, component: impl Fn(usize) -> Json) {
+    let components: Map<_, _> = (0..count).map(|n| (n.to_string(), component(n))).collect();
+    home.send(&format!("homeassistant/device/{device}/config"), json!({"stat_t": "s", "cmps": components}));
+}
+
+#[test]
+fn costly_templates_are_stopped_for_good() {
+    let doubled = |step: &str| format!("{{% set a = 'ab' %}}{}{{{{ a == a }}}}", step.repeat(50));
+    let expressions = [
+        "'x' * 10**9",
+        "range(99999) | list",
+        "'%999999999d' | format(1)",
+        "'%.999999999f' % 1.0",
+        "'{:{<999999999}'.format(1)",
+        "value | replace('', value)",
+        "value | list | join(value)",
+        "value | trim(value)",
+        "value | regex_replace('', value)",
+        "range(1500) | map('default', value) | map('replace', '', value) | list",
+    ];
+    let templates = expressions.map(|expression| format!("{{{{ {expression} }}}}")).into_iter().chain([
+        doubled("{% set a = a ~ a %}"),
+        doubled("{% set a = [a, a] %}"),
+        doubled("{% set a = {1: a, 2: a} %}"),
+        doubled("{% set a = [a] %}"),
+        "{% for i in range(999) %}{% for j in range(999) %}{% endfor %}{% endfor %}".to_owned(),
+        "{% for i in range(999) %}{{ value_json.text[49999] }}{% endfor %}".to_owned(),
+    ]);
+    for template in templates {
+        let mut home = run(&template);
+        home.send("s", "again");
+        assert!(home.reason(&topic("sensor")).contains("fuel"), "{template}");
+        assert_eq!((home.exceeded("template_fuel"), home.point("sensor.x").fresh.len()), (1, 0), "{template}");
+    }
+}
+
+#[test]
+fn a_stopped_template_still_runs_for_other_points() {
+    let mut home = run("{{ value | list | last }}");
+    home.send("homeassistant/sensor/y/config", json!({"stat_t": "t", "val_tpl": "{{ value | list | last }}"}));
+    assert_eq!(home.after("t", "ab", "sensor.y"), "b");
+    assert_eq!(home.devices.skipped().len(), 1);
+}
+
+#[test]
+fn unbounded_constructs_are_refused_or_fail() {
+    let refused = [
+        "{{ [1] * 10**8 }}".to_owned(),
+        "{{ value | indent(10**9) }}".to_owned(),
+        "{{ [1] | batch(10**9, 1) }}".to_owned(),
+        "{% set n = namespace() %}".to_owned(),
+        "{% set a %}x{% endset %}".to_owned(),
+        "{% for a in [1] recursive %}{{ loop([1]) }}{% endfor %}".to_owned(),
+        format!("{{{{ {}1{} }}}}", "(".repeat(200), ")".repeat(200)),
+        format!("{{{{ 1{} }}}}", "+1".repeat(2000)),
+        "{% if 1 %}".repeat(100) + &"{% endif %}".repeat(100),
+        "x".repeat(limits::TEMPLATE_BYTES + 1),
+    ];
+    for template in refused {
+        let home = run(&template);
+        assert!(home.points.is_empty() && !home.reason(&topic("sensor")).is_empty(), "{template}");
+    }
+    for failing in [
+        "0 in value_json.list * 10**8",
+        "range(10**9)",
+        "9**9**9",
+        "[[1]] | map('slice', 10**9) | list",
+        "'a' | regex_search('(a{999}){999}')",
+        r"'a' | regex_search('(?iu)' ~ '[\s\S]' * 40)",
+    ] {
+        assert_eq!(run(&format!("{{{{ {failing} }}}}")).point("sensor.x").fresh, [], "{failing}");
+    }
+}
+
+#[test]
+fn the_longest_chains_fit_the_stack() {
+    let chains =
+        [("", "|d"), ("", "[0]"), ("", ".0"), ("", " is odd"), ("", "*1"), ("not ", ""), ("-", ""), ("'%s' % ", "")];
+    let expressions = chains.map(|(before, after)| format!("{{{{ {}'1'{} }}}}", before.repeat(256), after.repeat(256)));
+    let branches = format!("{{% if 0 %}}{}{{% endif %}}", "{% elif 0 %}".repeat(255));
+    let inner = format!("{}'1'{}{}", "(".repeat(12), "|d".repeat(230), ")".repeat(12));
+    let nested = format!("{}{{{{ {inner} }}}}{}", "{% if 1 %}".repeat(12), "{% endif %}".repeat(12));
+    for template in expressions.into_iter().chain([branches, nested]) {
+        let home = run(&template);
+        assert!(home.points.len() == 1 || home.reason(&topic("sensor")).contains("too deeply"), "{template}");
+    }
+}
+
+#[test]
+fn odd_bytes_do_no_harm() {
+    let mut home = Home::default();
+    home.receive(
+        &topic("sensor"),
+        b"\xef\xbb\xbf{\"stat_t\":\"s\",\"name\":\"a\xff\",\"val_tpl\":\"{{value_json}}\"}",
+        true,
+    );
+    assert_eq!(home.point("sensor.x").description.name, "a\u{fffd}");
+    home.receive("s", b"\xef\xbb\xbf\"b\xc3\"", true);
+    assert_eq!(home.after("s", "[".repeat(100_000), "sensor.x"), "b\u{fffd}");
+    assert_eq!(home.after("s", format!("\"{}\"", "€".repeat(100)), "sensor.x"), "€".repeat(85));
+}
+
+#[test]
+fn points_beyond_the_limit_are_skipped_until_there_is_room() {
+    let mut home = Home::default();
+    for device in ["a", "b", "c"] {
+        add_many(&mut home, device, 4000, |_| json!({"p": "sensor", "name": "N"}));
+    }
+    assert_eq!((home.points.len(), home.exceeded("points")), (limits::POINTS, 1));
+    assert!(home.reason("homeassistant/device/c/config").contains("10,000 points"));
+    home.send("s", "x".repeat(4 << 20));
+    assert_eq!(home.exceeded("state_size"), 1);
+    assert_eq!(home.send("s", "1").len(), limits::POINTS);
+    home.send("homeassistant/device/a/config", "");
+    add_many(&mut home, "c", 4000, |_| json!({"p": "sensor", "name": "N"}));
+    assert_eq!((home.points.len(), home.devices.skipped()), (8000, Vec::new()));
+}
+
+#[test]
+fn the_work_for_one_message_is_bounded() {
+    let mut home = Home::default();
+    add_many(&mut home, "a", 2000, |_| json!({"p": "sensor", "val_tpl": "{{ value | upper }}"}));
+    assert!(home.send("s", "x".repeat(50_000)).len() < 2000);
+    assert_eq!(home.send("s", "x").len(), 2000);
+    assert_eq!(home.exceeded("message_fuel"), 1);
+}
+
+#[test]
+fn descriptions_are_bounded_singly_and_together() {
+    let mut home = Home::with("sensor", json!({"stat_t": "s", "name": "n".repeat(limits::DESCRIPTION_BYTES)}));
+    assert!(home.reason(&topic("sensor")).contains("256 KiB"));
+    let padded = format!("{{\"stat_t\":\"s\"}}{}", " ".repeat(250_000));
+    for n in 0..300 {
+        home.receive(&format!("homeassistant/sensor/{n}/config"), padded.as_bytes(), true);
+    }
+    assert!(home.points.len() > 250 && home.points.len() * padded.len() < limits::DESCRIPTIONS_BYTES);
+    assert_eq!(home.exceeded("description_memory") as usize, 300 - home.points.len());
+}
+
+#[test]
+fn skipped_topics_and_wildcards_are_bounded() {
+    let mut home = Home::default();
+    add_many(&mut home, "a", 1001, |n| json!({"p": "sensor", "stat_t": format!("+/{n}")}));
+    assert_eq!((home.points.len(), home.exceeded("wildcards")), (limits::WILDCARDS, 1));
+    for n in 0..1005 {
+        home.send(&format!("homeassistant/fan/{n}/config"), "?");
+    }
+    assert_eq!((home.devices.skipped().len(), home.exceeded("skipped")), (limits::SKIPPED, 5));
+}
+
+#[test]
+fn topics_with_listeners_work_when_no_more_can_be_remembered() {
+    let mut home = Home::default();
+    for n in 0..=limits::REMEMBERED_TOPICS {
+        home.receive(&n.to_string(), b"lost", true);
+    }
+    assert_eq!(home.exceeded("remembered_messages"), 1);
+    home.add("sensor", json!({"stat_t": "20000"}));
+    assert_eq!(home.value("sensor.x"), Json::Null);
+    assert_eq!(home.after("20000", "kept", "sensor.x"), "kept");
+    home.send("homeassistant/sensor/y/config", json!({"stat_t": "20000"}));
+    assert_eq!(home.value("sensor.y"), "kept");
+}

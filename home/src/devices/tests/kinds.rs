@@ -1,0 +1,172 @@
+//! Values and commands of each kind of component.
+
+use serde_json::{Value as Json, json};
+
+use super::{Home, Kind, Value, topic};
+
+fn range(home: &Home, point: &str) -> [f64; 3] {
+    let description = &home.point(point).description;
+    [description.min, description.max, description.step].map(Option::unwrap)
+}
+
+#[test]
+fn a_unit_or_a_numeric_class_makes_a_sensor_a_number() {
+    for (key, value, kind) in [
+        ("unit_of_meas", "W", Kind::Number),
+        ("stat_cla", "total", Kind::Number),
+        ("dev_cla", "aqi", Kind::Number),
+        ("dev_cla", "timestamp", Kind::Text),
+        ("unit_of_meas", "", Kind::Text),
+    ] {
+        assert_eq!(Home::with("sensor", json!({"stat_t": "s", key: value})).point("sensor.x").description.kind, kind);
+    }
+}
+
+#[test]
+fn a_sensor_ignores_nonsense_and_becomes_unknown_on_failure() {
+    let mut home = Home::with("sensor", json!({"stat_t": "s", "unit_of_meas": "W", "exp_aft": "90"}));
+    assert_eq!(home.point("sensor.x").description.expire_after, Some(90_000));
+    for unknown in ["None", "nan", "NaN", "-inf", "1e999"] {
+        assert_eq!(home.after("s", " 1.50\n", "sensor.x"), 1.5);
+        assert_eq!(home.after("s", "warm", "sensor.x"), 1.5);
+        assert_eq!(home.after("s", "", "sensor.x"), 1.5);
+        assert_eq!(home.after("s", unknown, "sensor.x"), Json::Null);
+    }
+}
+
+#[test]
+fn payloads_are_compared_as_numbers_and_off_delay_is_declined() {
+    let mut home = Home::with("binary_sensor", json!({"stat_t": "s", "pl_on": 1, "pl_off": "0.0", "off_dly": 5}));
+    assert_eq!(home.after("s", "1.0", "binary_sensor.x"), true);
+    assert_eq!(home.after("s", "2", "binary_sensor.x"), true);
+    assert_eq!(home.after("s", "0", "binary_sensor.x"), false);
+    assert!(home.reason(&topic("binary_sensor")).contains("off_delay"));
+}
+
+#[test]
+fn a_switch_may_report_other_words_than_it_takes() {
+    let config = json!({"stat_t": "s", "cmd_t": "c", "pl_on": "go", "stat_on": "running",
+        "cmd_tpl": "{\"do\": \"{{ value }}\"}"});
+    let mut home = Home::with("switch", config);
+    assert_eq!(home.after("s", "go", "switch.x"), Json::Null);
+    assert_eq!(home.after("s", "running", "switch.x"), true);
+    assert_eq!(home.set("switch.x", true), [r#"c {"do": "go"}"#]);
+    assert!(home.point("switch.x").description.reports);
+    assert!(!Home::with("switch", json!({"cmd_t": "c"})).point("switch.x").description.reports);
+}
+
+#[test]
+fn a_lock_keeps_its_value_while_it_moves() {
+    let mut home = Home::with("lock", json!({"stat_t": "s", "cmd_t": "c", "stat_locked": "LOCK", "pl_unlk": "U"}));
+    assert_eq!(home.after("s", "LOCK", "lock.x"), true);
+    assert_eq!(home.after("s", "UNLOCKING", "lock.x"), true);
+    assert_eq!(home.after("s", "JAMMED", "lock.x"), Json::Null);
+    assert_eq!(home.after("s", "UNLOCKED", "lock.x"), false);
+    assert_eq!([home.set("lock.x", true), home.set("lock.x", false)], [["c LOCK"], ["c U"]]);
+}
+
+#[test]
+fn a_cover_scales_its_position() {
+    let mut config = json!({"cmd_t": "c", "pl_stop": null, "pl_cls": "DOWN", "pos_t": "p", "set_pos_t": "go",
+        "pos_open": 0, "pos_clsd": "200"});
+    let mut home = Home::with("cover", config.clone());
+    assert_eq!(home.point("cover.x").description.options, ["open", "close"]);
+    assert_eq!(home.set("cover.x", "close"), ["c DOWN"]);
+    assert_eq!(home.after("p", "50", "cover.x.position"), 75);
+    assert_eq!(home.after("p", json!({"position": 999, "tilt_position": 1}), "cover.x.position"), 0);
+    assert_eq!(home.set("cover.x.position", 10), ["go 180"]);
+    config["set_pos_tpl"] = json!("{{ position }} {{ value }} {{ position_closed }}");
+    config["pos_tpl"] = json!("{{ position_closed - value | int }}");
+    home.add("cover", config);
+    assert_eq!(home.set("cover.x.position", 10), ["go 10 180 200"]);
+    assert_eq!(home.after("p", "50", "cover.x.position"), 25);
+}
+
+#[test]
+fn a_plain_light_is_turned_on_with_its_brightness_in_the_given_order() {
+    let config = |order| {
+        json!({"cmd_t": "c", "stat_t": "s", "stat_val_tpl": "{{ value_json.on }}", "on_cmd_type": order,
+            "bri_cmd_t": "b", "bri_stat_t": "s", "bri_val_tpl": "{{ value_json.level }}", "bri_scl": 10})
+    };
+    assert_eq!(Home::with("light", config("last")).set("light.x.brightness", 50), ["b 5", "c ON"]);
+    assert_eq!(Home::with("light", config("first")).set("light.x.brightness", 1), ["c ON", "b 1"]);
+    let mut home = Home::with("light", config("brightness"));
+    assert_eq!(home.set("light.x", true), ["b 10"]);
+    assert_eq!(home.after("s", json!({"on": "ON", "level": 3}), "light.x.brightness"), 30);
+    assert_eq!(home.after("s", json!({"on": "OFF", "level": 0}), "light.x"), false);
+    assert_eq!([home.set("light.x", true), home.set("light.x", false)], [["b 3"], ["c OFF"]]);
+    let encoded = home.devices.encode(home.handle("light.x.brightness"), &Value::Number(47.0)).unwrap();
+    assert_eq!(encoded.expected, Value::Number(50.0));
+}
+
+#[test]
+fn a_json_light_confirms_every_level_that_it_is_sent() {
+    let config = json!({"schema": "json", "cmd_t": "c", "stat_t": "s", "sup_clrm": ["color_temp", "xy"],
+        "clr_temp_k": true, "min_k": 2500, "max_k": 6500});
+    let mut home = Home::with("light", config);
+    assert_eq!(range(&home, "light.x.color_temp"), [153.0, 400.0, 1.0]);
+    assert_eq!(home.set("light.x.color_temp", 250), [r#"c {"state":"ON","color_temp":4000}"#]);
+    for (point, levels) in [("light.x.brightness", 1..=100), ("light.x.color_temp", 153..=400)] {
+        for level in levels {
+            let sent = home.set(point, level).remove(0);
+            assert_eq!(home.after("s", &sent[2..], point), level);
+        }
+    }
+    assert_eq!(Home::with("light", json!({"schema": "json", "cmd_t": "c", "sup_clrm": ["onoff"]})).points.len(), 1);
+}
+
+#[test]
+fn a_thermostat_has_defaults_and_only_the_points_that_it_has_topics_for() {
+    let config = json!({"temp_cmd_t": "c", "temp_cmd_tpl": "{{ (value * 10) | int }}", "curr_temp_t": "s",
+        "val_tpl": "{{ value_json.t }}", "temp_unit": "F"});
+    let mut home = Home::with("climate", config);
+    assert_eq!(home.ids(), ["d/climate.x.current", "d/climate.x.target"]);
+    assert_eq!(range(&home, "climate.x.target"), [44.6, 95.0, 1.0]);
+    assert_eq!(home.set("climate.x.target", 68.5), ["c 685"]);
+    assert_eq!(home.after("s", json!({"t": 66}), "climate.x.current"), 66);
+    let home = Home::with("climate", json!({"mode_cmd_t": "m"}));
+    assert_eq!(home.set("climate.x", "fan_only"), ["m fan_only"]);
+}
+
+#[test]
+fn a_number_stays_within_its_range() {
+    let mut home = Home::with("number", json!({"cmd_t": "c", "stat_t": "s", "step": "0.5", "pl_rst": "-"}));
+    assert_eq!(range(&home, "number.x"), [0.0, 100.0, 0.5]);
+    assert_eq!([home.set("number.x", 7.0), home.set("number.x", 7.5)], [["c 7"], ["c 7.5"]]);
+    assert_eq!(home.after("s", "7", "number.x"), 7);
+    assert_eq!(home.after("s", "101", "number.x"), 7);
+    assert_eq!(home.after("s", "-", "number.x"), Json::Null);
+}
+
+#[test]
+fn a_select_takes_its_options_even_if_they_are_cut() {
+    let (long, cut) = ("é".repeat(200), "é".repeat(127));
+    let mut home = Home::with("select", json!({"cmd_t": "c", "stat_t": "s", "ops": ["none", 2, long]}));
+    assert_eq!(home.after("s", "none", "select.x"), "none");
+    assert_eq!(home.after("s", "other", "select.x"), "none");
+    assert_eq!(home.after("s", &*long, "select.x"), cut);
+    assert_eq!(home.set("select.x", cut), [format!("c {long}")]);
+    assert_eq!(home.after("s", "None", "select.x"), Json::Null);
+}
+
+#[test]
+fn a_trigger_fires_on_each_fresh_match() {
+    let mut home = Home::default();
+    home.send("t", json!({"key": 2}));
+    let config = json!({"t": "t", "val_tpl": "{{ value_json.key }}", "pl": 2,
+        "type": "button_long_press", "stype": "button_2"});
+    home.add("device_automation", config);
+    home.receive("t", br#"{"key": 2}"#, false);
+    for key in [2, 1, 2] {
+        home.send("t", json!({"key": key}));
+    }
+    let seen = home.point("device_automation.x");
+    assert_eq!((seen.fresh.len(), &*seen.description.name), (2, "Button 2 long press"));
+}
+
+#[test]
+fn a_failing_command_template_sends_nothing() {
+    let home = Home::with("button", json!({"cmd_t": "c", "cmd_tpl": "{{ this.state }}"}));
+    let error = home.devices.encode(home.handle("button.x"), &Value::Text("press".to_owned())).unwrap_err();
+    assert!(error.contains("template"), "{error}");
+}

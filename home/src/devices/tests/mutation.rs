@@ -1,0 +1,94 @@
+//! Seeded mutations of descriptions and states. `Home` checks each change that they cause.
+
+use rand::{RngExt, SeedableRng};
+use rand_xoshiro::Xoshiro256PlusPlus as Rng;
+use serde_json::{Value as Json, json};
+
+use super::{Home, Value, bytes, shelly, tasmota, topic};
+
+fn corpus() -> Vec<(String, Json)> {
+    let options = json!({"~": "s", "stat_t": "~", "cmd_t": "~/set", "t": "+", "dev": {"ids": ["d"], "name": "D"},
+        "avty": [{"t": "s"}, {"t": "up"}],
+        "val_tpl": "{{ (value_json.a | float(0) * 2) | round(1) if value else 'é' }}",
+        "cmd_tpl": "{% if value %}{{ value }}{% endif %}", "unit_of_meas": "W", "ops": ["2.0", "b"], "min": 1, "max": 9,
+        "pl_on": 2, "bri_cmd_t": "b", "bri_stat_t": "up", "bri_scl": 9, "on_cmd_type": "brightness", "exp_aft": 5,
+        "clr_temp_cmd_t": "k", "clr_temp_k": true, "min_k": 2000, "pos_t": "up", "set_pos_t": "p", "pos_open": 7,
+        "mode_cmd_t": "m", "temp_stat_t": "s"});
+    let kinds = "sensor binary_sensor switch lock light cover climate number select button device_automation";
+    let mut corpus: Vec<_> = kinds.split(' ').map(|kind| (topic(kind), options.clone())).collect();
+    let components = json!({"x": {"p": "sensor", "name": "X"}, "y": {"p": "light", "schema": "json", "cmd_t": "c"}});
+    let others = [
+        ("homeassistant/device/d/config", json!({"stat_t": "s", "cmps": components})),
+        ("tasmota/discovery/d/config", tasmota::config(&json!({"rl": [1, 2], "lt_st": 1}))),
+        ("tasmota/discovery/d/sensors", json!({"sn": {"x": 1, "ENERGY": {"Power": [1, 2]}}})),
+        ("tele/strip/STATE", json!({"POWER1": "ON", "Dimmer": 5})),
+        ("tele/strip/SENSOR", json!({"x": 2, "ENERGY": {"Power": [3, 4]}})),
+        ("tele/strip/LWT", json!("Online")),
+        (shelly::ANSWER, shelly::status(1)),
+        ("hearsay/shelly/other/rpc", shelly::status(2)),
+        ("s", json!({"a": 1, "state": "ON"})),
+        ("up", json!("online")),
+        ("up", json!(3)),
+    ];
+    corpus.extend(others.map(|(topic, payload)| (topic.to_owned(), payload)));
+    corpus
+}
+
+/// Replaces one part of a value by something odd, or changes a character of it.
+fn mutate(json: &mut Json, rng: &mut Rng) {
+    let pick = rng.random_range(0..1000);
+    match json {
+        Json::Object(object) if pick % 10 > 0 && !object.is_empty() => {
+            let index = rng.random_range(0..object.len());
+            mutate(object.values_mut().nth(index).unwrap(), rng);
+        }
+        Json::Array(items) if pick % 4 > 0 && !items.is_empty() => {
+            let index = rng.random_range(0..items.len());
+            mutate(&mut items[index], rng);
+        }
+        Json::String(text) if pick % 4 > 0 => {
+            let at = text.floor_char_boundary(rng.random_range(0..=text.len()));
+            let signs: Vec<_> = "{}[]()'\\|.%#*-+~/0é \0".chars().collect();
+            text.insert(at, signs[rng.random_range(0..signs.len())]);
+        }
+        _ => {
+            let odd = json!([null, true, 0, -1, 0.5, 1e308, -1e308, 1e-308, "", "nan", "#", "€".repeat(99), [], {}]);
+            *json = odd[rng.random_range(0..14)].clone();
+        }
+    }
+}
+
+#[test]
+fn mutated_messages_keep_the_invariants() {
+    let (corpus, mut rng, mut home) = (corpus(), Rng::seed_from_u64(31), Home::default());
+    let mut commands = 0;
+    for round in 0..6000 {
+        let (topic, mut payload) = corpus[rng.random_range(0..corpus.len())].clone();
+        (0..rng.random_range(0..5)).for_each(|_| mutate(&mut payload, &mut rng));
+        let mut payload = bytes(&payload);
+        if rng.random_range(0..10) == 0 {
+            payload.truncate(rng.random_range(0..=payload.len()));
+            payload.push(rng.random());
+        }
+        home.receive(&topic, &payload, rng.random());
+        for (&handle, seen) in home.points.iter().filter(|(_, seen)| seen.description.writable && round % 20 == 0) {
+            let point = &seen.description;
+            let option = point.options.first().cloned().map(Value::Text);
+            let value = option.or(point.max.map(Value::Number)).unwrap_or(Value::Bool(true));
+            for message in home.devices.encode(handle, &value).into_iter().flat_map(|encoded| encoded.messages) {
+                assert!(!message.topic.is_empty() && !message.topic.contains(['+', '#', '\0']));
+                commands += 1;
+            }
+        }
+        if round % 200 == 0 {
+            assert_eq!(home.restart().ids(), home.ids());
+        }
+    }
+    assert!(commands > 1000, "{commands}");
+    while let Some(device) = home.points.values().next().map(|seen| seen.description.device.clone()) {
+        let mut changes = Vec::new();
+        assert!(!home.devices.forget(&device, &mut changes).is_empty());
+        home.follow(&changes);
+    }
+    assert!(home.restart().points.is_empty());
+}

@@ -1,0 +1,123 @@
+//! Tasmota's discovery.
+
+use serde_json::{Value as Json, json};
+
+use super::{Home, Publish};
+
+const CONFIG: &str = "tasmota/discovery/02BB00000001/config";
+const SENSORS: &str = "tasmota/discovery/02BB00000001/sensors";
+
+/// Returns a description, with some fields replaced.
+pub(super) fn config(changes: &Json) -> Json {
+    let mut config = json!({"dn": "Strip", "fn": ["Strip", "Fan", null], "hn": "host", "t": "strip",
+        "ft": "%prefix%/%topic%/", "tp": ["cmnd", "stat", "tele"], "onln": "Online", "ofln": "Offline",
+        "state": ["OFF", "ON"], "rl": [1, 0], "lt_st": 0, "lk": 1, "so": {"4": 0}});
+    config.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    config
+}
+
+fn home(changes: &Json) -> Home {
+    let mut home = Home::default();
+    home.send(CONFIG, config(changes));
+    home
+}
+
+#[test]
+fn topics_and_words_are_the_devices_own() {
+    let mut home = home(&json!({"ft": "%hostname%/%id%/%topic%/%prefix%", "tp": ["do", "did", "is"],
+        "state": ["AUS", "AN"], "onln": "da"}));
+    assert_eq!(home.set("switch.1", true), ["host/02BB00000001/strip/do/Power1 AN"]);
+    assert_eq!(home.after("host/02BB00000001/strip/did/POWER", "AN", "switch.1"), true);
+    home.send("host/02BB00000001/strip/is/LWT", "da");
+    assert!(home.point("switch.1").available);
+}
+
+#[test]
+fn each_relay_reads_its_own_key() {
+    let mut home = home(&json!({"rl": [1, 1, 2, 3, 3], "lt_st": 1}));
+    let points = ["switch.1", "switch.2", "light.3", "light.3.brightness"];
+    assert_eq!(points.map(|id| home.point(id).description.name.clone()), ["Switch 1", "Fan", "Light 3", "Brightness"]);
+    home.send("tele/strip/STATE", json!({"POWER1": "ON", "POWER2": "OFF", "POWER3": "ON", "Dimmer": 8}));
+    home.send("stat/strip/STATUS11", json!({"StatusSTS": {"POWER3": "OFF"}}));
+    assert_eq!(json!(points.map(|id| home.value(id))), json!([true, false, false, 8]));
+    assert_eq!(home.set("switch.2", true), ["cmnd/strip/Power2 ON"]);
+    assert_eq!(home.reason(CONFIG), "Shutters are not supported.");
+}
+
+#[test]
+fn results_may_come_on_the_topic_of_their_command() {
+    let mut home = home(&json!({"rl": [2], "lt_st": 1, "so": {"4": 1}}));
+    assert_eq!(home.after("stat/strip/POWER", json!({"POWER": "ON"}), "light.1"), true);
+    assert_eq!(home.after("stat/strip/STATE", json!({"POWER": "OFF"}), "light.1"), false);
+    assert_eq!(home.after("stat/strip/DIMMER", json!({"POWER": "ON", "Dimmer": 30}), "light.1.brightness"), 30);
+    assert_eq!(home.value("light.1"), true);
+}
+
+#[test]
+fn separate_lights_have_separate_dimmers() {
+    let channels = home(&json!({"rl": [2, 2], "lt_st": 2, "so": {"68": 1}}));
+    assert_eq!(channels.set("light.2.brightness", 5), ["cmnd/strip/Channel2 5"]);
+    let split = home(&json!({"rl": [1, 2, 2], "lt_st": 5, "lk": 0}));
+    assert_eq!(split.set("light.3.brightness", 5), ["cmnd/strip/Dimmer2 5"]);
+}
+
+#[test]
+fn a_device_is_asked_once_when_it_is_online_whichever_message_is_first() {
+    let request = [Publish { topic: "cmnd/strip/STATE".to_owned(), payload: String::new() }];
+    let mut home = Home::default();
+    home.receive("tele/strip/LWT", b"Online", false);
+    home.send(CONFIG, config(&json!({"rl": [1, 1]})));
+    assert_eq!(std::mem::take(&mut home.asked), request);
+    home.send("tele/strip/LWT", "Offline");
+    home.send("tele/strip/LWT", "Online");
+    assert_eq!(home.asked, request);
+    assert_eq!(home.restart().devices.requests(), request);
+}
+
+#[test]
+fn a_device_in_deep_sleep_stays_available() {
+    let mut home = home(&json!({"dslp": 1}));
+    home.send("tele/strip/LWT", "Offline");
+    assert!(home.point("switch.1").available);
+}
+
+#[test]
+fn sensors_are_nested_and_have_units() {
+    let mut home = Home::default();
+    let sample = json!({"Time": "x", "TempUnit": "F", "DS18B20-1": {"Id": "0A", "Temperature": 70.5},
+        "ENERGY": {"Power": [3, 4], "Factor": 0.5}, "ANALOG": {"CTEnergy1": {"Current": 2}}, "SDS": {"PM2.5": 9}});
+    home.send(SENSORS, json!({"sn": sample}));
+    assert!(home.points.is_empty() && home.reason(SENSORS).contains("config"));
+    home.send(CONFIG, config(&json!({"rl": [0]})));
+    assert_eq!(home.restart().points.len(), 6);
+    for (id, name, unit, value) in [
+        ("DS18B20-1.Temperature", "DS18B20-1 Temperature", Some("°F"), 70.5),
+        ("ENERGY.Power.1", "Power 2", Some("W"), 4.0),
+        ("ENERGY.Factor", "Factor", None, 0.5),
+        ("ANALOG.CTEnergy1.Current", "ANALOG CTEnergy1 Current", Some("A"), 2.0),
+        ("SDS.PM2.5", "SDS PM2.5", Some("µg/m³"), 9.0),
+    ] {
+        let seen = home.point(&format!("sensor.{id}"));
+        assert_eq!((&*seen.description.name, seen.description.unit.as_deref()), (name, unit));
+        assert_eq!((json!(seen.value).as_f64(), seen.fresh.len()), (Some(value), 0));
+    }
+    let power = "sensor.ENERGY.Power.0";
+    assert_eq!(home.after("stat/strip/STATUS10", json!({"StatusSNS": {"ENERGY": {"Power": [7]}}}), power), 7);
+    assert_eq!(home.send(SENSORS, json!({"sn": sample})), []);
+    assert_eq!(home.after("tele/strip/SENSOR", json!({"ENERGY": {"Power": [null]}}), power), Json::Null);
+}
+
+#[test]
+fn sensors_follow_the_config_and_are_forgotten_with_it() {
+    let mut home = home(&json!({}));
+    home.send(SENSORS, json!({"sn": {"A": {"B": 1}}}));
+    home.send(CONFIG, config(&json!({"t": "new"})));
+    assert_eq!(home.after("tele/new/SENSOR", json!({"A": {"B": 2}}), "sensor.A.B"), 2);
+    home.send(CONFIG, "");
+    assert!(home.points.is_empty());
+    home.send(CONFIG, config(&json!({})));
+    let mut changes = Vec::new();
+    assert_eq!(home.devices.forget("02BB00000001", &mut changes), [CONFIG, SENSORS]);
+    home.follow(&changes);
+    assert!(home.points.is_empty() && home.saved.is_empty() && home.devices.requests().is_empty());
+}

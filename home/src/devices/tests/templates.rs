@@ -1,0 +1,113 @@
+//! Templates give what they give in Home Assistant.
+
+use serde_json::{Value as Json, json};
+
+use super::{Home, topic};
+
+/// Returns what a text sensor reports: nothing, null, or the output of its template.
+fn report(template: &str) -> Option<Json> {
+    let mut home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": template}));
+    assert_eq!(home.devices.skipped(), [], "{template}");
+    let state =
+        json!({"f": 21.456, "i": 5, "n": null, "t": true, "s": "Ab,c", "d": "12", "l": [1, 2], "o": {"k": "v"}});
+    home.send("s", state);
+    home.point("sensor.x").fresh.first().map(|value| json!(value))
+}
+
+fn expression(expression: &str) -> Option<Json> {
+    report(&format!("{{{{ {} }}}}", expression.replace('@', "value_json")))
+}
+
+#[test]
+fn numbers_are_converted_and_rounded() {
+    for (source, expected) in [
+        ("@.f | round(1)", "21.5"),
+        ("@.f | round(1, 'floor')", "21.4"),
+        ("2.5 | round", "2"),
+        ("@.d | round(1)", "12.0"),
+        ("@.d | multiply(0.1) | round(2)", "1.2"),
+        ("@.n | float(0)", "0"),
+        ("float(@.d) / 8", "1.5"),
+        ("@.s | int(default=3)", "3"),
+        ("'-7.9' | int", "-7"),
+        ("'0x1F' | int(base=16)", "31"),
+        ("@.i | bitwise_and(0x04)", "4"),
+        ("-@.i * 2 + 7 // 2 - 2 ** 3 % 5", "-10"),
+        ("min(max(2 * (@.i + 100), 0), 1e2)", "100.0"),
+        ("is_number(@.d) and @.s is not is_number", "True"),
+        ("'%.1f' | format(@.f)", "21.5"),
+        ("'%02x:%s' % (@.i, @.d)", "05:12"),
+        ("'{:.2f}'.format(@.f)", "21.46"),
+    ] {
+        assert_eq!(expression(source), Some(json!(expected)), "{source}");
+    }
+}
+
+#[test]
+fn texts_and_collections_have_their_filters_and_methods() {
+    for (source, expected) in [
+        ("@['o'].k", "v"),
+        ("@.t", "True"),
+        ("@.l", "[1, 2]"),
+        ("@.l.0 ~ @.l[-1] ~ @.s[1:3]", "12b,"),
+        ("@.s.split(',')[0].lower()", "ab"),
+        ("@.s.strip('Ac') | upper", "B,"),
+        ("@.s.startswith(('x', 'A')) | iif('ON', 'OFF')", "ON"),
+        ("{'12': 'twelve'}.get(@.d, 'other')", "twelve"),
+        ("['a', 'Ab,c'].index(@.s)", "1"),
+        ("@.o.values() | first", "v"),
+        ("@.l | map('string') | join('+')", "1+2"),
+        ("(@.o | to_json | from_json).k", "v"),
+        ("@.s | truncate(3, True, '')", "Ab,"),
+        ("'yes' | bool", "True"),
+        ("@.i is divisibleby 5 and @.i not in @.l and not @.i is in [1]", "True"),
+        (r"@.s | regex_replace('(b),', '\\1-')", "Ab-c"),
+        (r"'21 °C' | regex_replace(find=' °C', replace='')", "21"),
+        (r"'a12b7' | regex_findall_index('\d+', 1)", "7"),
+        ("@.s is match('a', ignorecase=True) and not @.s is match('b') and @.s is search('b')", "True"),
+    ] {
+        assert_eq!(expression(source), Some(json!(expected)), "{source}");
+    }
+}
+
+#[test]
+fn a_missing_field_changes_nothing_unless_the_template_handles_it() {
+    let sources = ["@.x", "@.x.y", "@.x | float(0)", "@.x | is_defined", "@.x + 1", "@.x > 1", "1 < @.n", "@.n | int"];
+    for source in sources {
+        assert_eq!(expression(source), None, "{source}");
+    }
+    for source in ["@.n", "@.get('x')", "@.x | default(None)", "'nan' | float"] {
+        assert_eq!(expression(source), Some(Json::Null), "{source}");
+    }
+    assert_eq!(expression("'on' if @.x is defined else 'off'"), Some(json!("off")));
+}
+
+#[test]
+fn statements_comments_and_white_space_work() {
+    for (template, expected) in [
+        ("{% if value_json.n %} a {% elif value_json.i >= 5 %} b {% else %} c {% endif %}", "b"),
+        ("{% set words = {5: 'five'} %}{{ words[value_json.i] }}", "five"),
+        ("{% for k, v in value_json.o.items() if v %}{{ loop.index }}{{ k }}{{ v }}{% endfor %}", "1kv"),
+        ("a{#} {{ not closed #} {{- '}}' -}} \n b", "a}}b"),
+        ("{\"a\":{\"b\":{{value_json.i}}}}", "{\"a\":{\"b\":5}}"),
+        ("{{ value_json.i }} W", "5 W"),
+    ] {
+        assert_eq!(report(template), Some(json!(expected)), "{template}");
+    }
+}
+
+#[test]
+fn what_is_not_supported_is_named() {
+    for (template, reason) in [
+        ("{{ now() }}", "function now"),
+        ("{{ value | timestamp_local }}", "filter timestamp_local"),
+        ("{{ value.center(9) }}", "method center"),
+        ("{% macro m() %}{% endmacro %}", "statement macro"),
+        ("{{ value_json. }}", "not expected"),
+        ("{{ value", "not closed"),
+        ("{% if value %}", "syntax error"),
+    ] {
+        let home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": template}));
+        assert!(home.reason(&topic("sensor")).contains(reason), "{template}: {:?}", home.devices.skipped());
+    }
+}
