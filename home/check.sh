@@ -128,12 +128,11 @@ packages() { cargo tree --locked --edges normal,build --prefix none "$@" | cut -
 
 step_installed() {
     step 'neither experiments nor an install of hearsay compile the home'
-    local home=(-x -e hearsay-home -e rmqtt)
-    packages -p hearsay-home >"$work/home"
-    [ "$(grep -c "${home[@]}" "$work/home")" = 2 ] || fail 'cargo tree does not show the home and its broker'
-    packages >"$work/default-members"
-    packages -p hearsay-cli --all-features >"$work/hearsay-cli"
-    ! grep "${home[@]}" "$work/default-members" "$work/hearsay-cli" || fail 'these depend on the home'
+    local home=(-x -e hearsay-home -e rmqtt) ours others
+    ours=$(packages -p hearsay-home)
+    [ "$(grep -c "${home[@]}" <<<"$ours")" = 2 ] || fail 'cargo tree does not show the home and its broker'
+    others=$(packages && packages -p hearsay-cli --all-features)
+    ! grep "${home[@]}" <<<"$others" || fail 'a default member or hearsay-cli depends on these'
 
     step 'the program outside the checkout, with its default flags'
     has_namespaces || { skip 'the default addresses need root and namespaces'; return; }

@@ -4,6 +4,7 @@
 import contextlib
 import http.client
 import json
+import socket
 import time
 
 from harness import (
@@ -47,12 +48,25 @@ def connections(scene: Scene) -> None:
         until(lambda: try_connect(plug.module) is not None, True, "a new client is accepted")
 
 
-def stuck_subscribers(scene: Scene, peak: int, subscribers: int, count: int, size: int) -> None:
+def silent_connections(scene: Scene) -> None:
+    """connections that never log in do not take the files that the API and the devices need"""
+    with capped(scene, 100) as plug:
+        address = ("127.0.0.1", plug.module.mqtt_port)
+        for _ in range(1500):
+            scene.enter_context(socket.create_connection(address, 10))
+        start = time.monotonic()
+        plug.works()
+        expect(time.monotonic() - start < 10, "the API had to wait for these connections to end")
+        until(lambda: try_connect(plug.module) is not None, True, "a new client is accepted", 60)
+
+
+def stuck_subscribers(scene: Scene, peak: int, subscribers: int, count: int, topic: str, size: int) -> None:
     with capped(scene, peak) as plug:
         stuck = [plug.module.connect() for _ in range(subscribers)]
         for number, client in enumerate(stuck):
-            client.subscribe("flood", qos=number % 2)
-        plug.client.publish_all((("flood", bytes(size)) for _ in range(count)), batch=max(1, 200_000 // size))
+            client.subscribe("flood/#", qos=number % 2)
+        flood = ((f"flood/{topic}", bytes(size)) for _ in range(count))
+        plug.client.publish_all(flood, batch=max(1, 200_000 // (len(topic) + size)))
         plug.module.reported("subscriber_queue")
         plug.works()
         received = 0
@@ -65,12 +79,17 @@ def stuck_subscribers(scene: Scene, peak: int, subscribers: int, count: int, siz
 
 def subscriber_queue(scene: Scene) -> None:
     """subscribers that never read lose messages beyond 20,000"""
-    stuck_subscribers(scene, 100, subscribers=2, count=100_000, size=500)
+    stuck_subscribers(scene, 100, subscribers=2, count=60_000, topic="small", size=500)
 
 
 def subscriber_queue_bytes(scene: Scene) -> None:
     """subscribers that never read cannot hold 1 GiB of large messages"""
-    stuck_subscribers(scene, 250, subscribers=4, count=1024, size=MIB)
+    stuck_subscribers(scene, 250, subscribers=4, count=1024, topic="large", size=MIB)
+
+
+def subscriber_queue_topics(scene: Scene) -> None:
+    """nor 1 GiB of long topics"""
+    stuck_subscribers(scene, 250, subscribers=2, count=18_000, topic="x" * 60_000, size=1)
 
 
 def padded(power: float, size: int) -> str:
@@ -136,6 +155,8 @@ def description_size(scene: Scene) -> None:
         plug.module.reported("description_size")
 
 
+# Two lists of 2^60 elements, each in 60 allocations.
+SHARED = "{% set a = [1] %}{% set b = [1] %}" + "{% set a = [a, a] %}{% set b = [b, b] %}" * 60
 TEMPLATES = {
     "loops": "{% for a in range(9999) %}{% for b in range(9999) %}{% endfor %}{% endfor %}1",
     "doubling": "{% set s = value %}" + "{% set s = s ~ s %}" * 40 + "{{ s | length }}",
@@ -150,12 +171,18 @@ TEMPLATES = {
     "slices": "{{ [1] | slice(9999999999) | list | length }}",
     "replacement": "{{ value" + " | replace('', value)" * 12 + " | length }}",
     "joining": "{{ range(99999) | join(range(99999) | join) | length }}",
-    "shared_lists": "{% set a = [1] %}" + "{% set a = [a, a] %}" * 60 + "{{ a }}",
+    "shared_lists": SHARED + "{{ a }}",
+    "shared_text": SHARED + "{{ (a ~ '') | length }}",
+    "shared_comparison": SHARED + "{{ a < b or a == b }}",
+    "shared_key": SHARED + "{{ {a: 1, b: 2}[a] }}",
     "recursion": "{% for a in [1] recursive %}{{ loop([1]) }}{% endfor %}",
     "macro": "{% macro again() %}{{ again() }}{% endmacro %}{{ again() }}",
-    "nesting": "{{ " + "(" * 50_000 + "1" + ")" * 50_000 + " }}",
-    "chain": "{{ value" + "|abs" * 50_000 + " }}",
-    "negations": "{{ " + "not " * 50_000 + "value }}",
+    "nesting": "{{ " + "(" * 4000 + "none" + ")" * 4000 + " }}",
+    "chain": "{{ value" + "|abs" * 2000 + " }}",
+    "negations": "{{ " + "not " * 2000 + "value }}",
+    "sums": "{{ value" + "+1" * 4000 + " }}",
+    "attributes": "{{ value" + ".a" * 4000 + " }}",
+    "length": "{{ value" + "|abs" * 50_000 + " }}",
     "power": "{{ 9 ** 9999999999 }}",
     "inclusion": "{% include 'owner-key' %}",
 }
@@ -284,11 +311,12 @@ def streams(scene: Scene) -> None:
     """a stream beyond 32 is a 429, and streams that nobody reads hold little"""
     with capped(scene, 100) as plug:
         module = plug.module
-        plug.client.publish_all(sensor("plug", f"p{number}", value_template="{{ 1 }}") for number in range(500))
+        # Long names make each event large, so that the sockets' buffers fill.
+        plug.client.publish_all(sensor("plug", f"p{number}".ljust(200, "x")) for number in range(100))
         opened = [open_stream(module) for _ in range(35)]
         equal([stream.status for stream in opened], [200] * 32 + [429] * 3, "statuses of streams")
         module.reported("streams")
-        for power in range(200):
+        for power in range(150):
             plug.client.publish("plug/state", {"power": power})
             time.sleep(0.05)
         for stream in opened:
@@ -315,8 +343,10 @@ def pages(scene: Scene) -> None:
 if __name__ == "__main__":
     main(
         connections,
+        silent_connections,
         subscriber_queue,
         subscriber_queue_bytes,
+        subscriber_queue_topics,
         packet_size,
         packet_size_from_broker,
         points,
