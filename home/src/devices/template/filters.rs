@@ -194,8 +194,9 @@ fn truncate_text(text: &str, Rest(arguments): Arguments) -> Result<String, Error
     Ok(text.chars().take(length.saturating_sub(end.chars().count())).chain(end.chars()).collect())
 }
 
-/// Writes compact JSON, whatever the options.
-fn to_json(value: &Value, _: Arguments) -> Result<String, Error> {
+/// Writes compact JSON. An indent is paid for but not applied, and other options are ignored.
+fn to_json(state: &State<'_, '_>, value: &Value, Rest(arguments): Arguments) -> Result<String, Error> {
+    state.consume_fuel(argument(&arguments, 0, "indent").and_then(|indent| indent.try_into().ok()).unwrap_or(0))?;
     serde_json::to_string(defined(value)?).map_err(|_| invalid("not representable as JSON"))
 }
 

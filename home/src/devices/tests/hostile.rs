@@ -29,6 +29,7 @@ fn costly_templates_are_stopped_for_good() {
         "value | replace('', value)",
         "value | list | join(value)",
         "value | trim(value)",
+        "[[1]] | tojson(9999999999)",
         "value | regex_replace('', value)",
         "range(1500) | map('default', value) | map('replace', '', value) | list",
     ];
