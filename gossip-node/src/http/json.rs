@@ -49,7 +49,12 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Parameters<T> 
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let query = Query::from_request_parts(parts, state).await;
-        query.map(|Query(value)| Self(value)).map_err(|error: QueryRejection| not_valid(None, &error.body_text()))
+        query.map(|Query(value)| Self(value)).map_err(|error: QueryRejection| {
+            // The text is "SUMMARY: PARAMETER: REASON", unless the reason itself names the parameter.
+            let text = error.body_text();
+            let parameter = text.split(": ").nth(1).filter(|name| !name.contains(' '));
+            not_valid(parameter.map(str::to_owned), &text)
+        })
     }
 }
 
