@@ -123,3 +123,8 @@ fn switch() -> BoolishValueParser {
 fn usage_error(message: &str) -> ! {
     Command::command().error(ErrorKind::ValueValidation, message).exit()
 }
+
+#[test]
+fn the_command_line_is_consistent() {
+    Command::command().debug_assert();
+}

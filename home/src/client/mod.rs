@@ -44,6 +44,7 @@ pub(crate) struct Options {
 
 /// Arguments of `set`.
 #[derive(clap::Args)]
+#[group(skip)]
 pub(crate) struct Set {
     /// Id of the device
     device: String,
@@ -62,6 +63,7 @@ pub(crate) struct Set {
 
 /// Arguments of `history`.
 #[derive(clap::Args)]
+#[group(skip)]
 pub(crate) struct History {
     /// Id of the device
     device: String,

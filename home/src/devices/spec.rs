@@ -132,6 +132,7 @@ impl Device {
             step: None,
             options: Vec::new(),
             expire_after: self.expire_after,
+            off_delay: None,
         };
         let availability = self.availability.clone();
         Spec { description, inputs: Vec::new(), decode: Decode::Text, availability, command: None }

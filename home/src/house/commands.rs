@@ -37,14 +37,14 @@ impl House {
         id: &str,
         order: Order,
         key: &Key,
-        stored: Option<Command>,
+        stored: Option<&Command>,
         now: Now,
     ) -> Result<bool, Problem> {
         check_id("id", id)?;
         if !key.sees(&order.device) {
             return Err(no_device(&order.device));
         }
-        if let Some(known) = self.unsaved_command(id).or(stored.as_ref()) {
+        if let Some(known) = self.unsaved_command(id).or(stored) {
             if (&known.device, &known.point, &known.value) == (&order.device, &order.point, &order.value) {
                 return Ok(false);
             }

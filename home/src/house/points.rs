@@ -179,8 +179,26 @@ impl House {
         }
     }
 
-    /// Tells streams about the points that have been silent for too long.
+    /// Turns off the points whose delay has passed. That makes a reading, but it is no sign of life.
+    fn turn_off(&mut self, now: Now) {
+        for handle in (0..self.points.len()).map(Handle) {
+            let Some(Point { description, series, .. }) = self.point(handle) else { continue };
+            let (at, is_on) = (series.at, series.value == Some(Value::Bool(true)));
+            if is_on && description.off_delay.is_some_and(|delay| at.is_none_or(|at| (now.wall - at).abs() >= delay)) {
+                // A value that only a replay has set must not cause a reading or run a rule.
+                if series.stored_value == series.value {
+                    self.report(handle, Some(Value::Bool(false)), now);
+                } else {
+                    self.replay(handle, Some(Value::Bool(false)));
+                }
+                self.points[handle.0].iter_mut().for_each(|point| point.series.at = at);
+            }
+        }
+    }
+
+    /// Applies the delays of points, and tells streams about those that have been silent for too long.
     pub(crate) fn expire_points(&mut self, now: Now) {
+        self.turn_off(now);
         for point in self.points.iter_mut().flatten() {
             if point.silent != point.is_silent(now) {
                 point.silent = !point.silent;

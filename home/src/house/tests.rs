@@ -93,7 +93,7 @@ impl World {
     fn order(&mut self, n: u32, expires_at: i64) -> Result<bool, Problem> {
         let (device, point, value) = ("d".to_owned(), "number.n".to_owned(), Value::Number(n.into()));
         let (id, order) = (n.to_string(), Order { device, point, value, expires_at: Some(expires_at) });
-        self.house.order(&id, order, &owner(), self.commands.get(&id).cloned(), self.now)
+        self.house.order(&id, order, &owner(), self.commands.get(&id), self.now)
     }
 
     fn state(&mut self, n: u32) -> State {

@@ -68,6 +68,8 @@ pub(crate) struct Description {
     pub(crate) options: Vec<String>,
     /// Milliseconds without a fresh report after which the point is unavailable.
     pub(crate) expire_after: Option<i64>,
+    /// Milliseconds after a report of true at which the value becomes false, for sensors that only report true.
+    pub(crate) off_delay: Option<i64>,
 }
 
 impl Kind {

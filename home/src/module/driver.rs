@@ -255,7 +255,7 @@ impl Driver {
     pub(crate) fn order(&mut self, id: &str, order: Order, key: &Key) -> Result<(Command, bool), Problem> {
         self.writable()?;
         let stored = self.store.command(id).map_err(unreadable)?;
-        let is_new = self.house.order(id, order, key, stored, clock::now()).inspect_err(|problem| {
+        let is_new = self.house.order(id, order, key, stored.as_ref(), clock::now()).inspect_err(|problem| {
             if problem.status == 429 {
                 self.limits.exceed("open_commands", &problem.detail);
             }

@@ -182,7 +182,7 @@ impl Caller {
             driver.writable()?;
             driver.house.forget(&id, clock::now())?;
             driver.commit()?;
-            driver.configure(|settings| Ok(drop(settings.labels.remove(&id))))
+            driver.configure(|settings| Ok(settings.labels.remove(&id))).map(drop)
         })
         .await
     }

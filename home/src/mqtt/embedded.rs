@@ -21,7 +21,7 @@ use subtle::ConstantTimeEq as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::retained::{COUNT_MAX, Retained};
-use super::{BIRTH, Event, LARGE, Message, PACKET_MAX, packet};
+use super::{BIRTH, Event, LARGE, Message, PACKET_MAX, packet, size};
 use crate::house::Outgoing;
 use crate::limits::Limits;
 use crate::module::Input;
@@ -32,7 +32,7 @@ pub(crate) const USER: &str = "devices";
 
 const CONNECTIONS_MAX: usize = 1000;
 
-/// Most bytes of payloads from [`COUNTED`] on that wait for subscribers. Their queues only count messages.
+/// Most bytes of messages from [`COUNTED`] on that wait for subscribers. Their queues only count messages.
 const QUEUED_MAX: usize = 64 << 20;
 const COUNTED: usize = 1 << 10;
 
@@ -207,7 +207,8 @@ impl Shared {
         if (is_will && self.is_replaced(&from.id)) || publish.topic.contains(['+', '#']) {
             return Some(discarded());
         }
-        let waits = !is_will && (publish.qos != QoS::AtMostOnce || publish.payload.len() >= LARGE);
+        let size = size(publish);
+        let waits = !is_will && (publish.qos != QoS::AtMostOnce || size >= LARGE);
         let (committed, done) = waits.then(oneshot::channel).unzip();
         let (retained, arrival) = (publish.retain.then(|| self.retain(publish)), clock::now());
         let message = Message { publish: publish.inner.clone(), fresh: true, arrival, retained, committed };
@@ -218,7 +219,7 @@ impl Shared {
             // The module is stopping. Returning would acknowledge the message.
             return pending().await;
         }
-        (publish.payload.len() >= COUNTED).then(|| self.count(publish))
+        (size >= COUNTED).then(|| self.count(publish, size))
     }
 
     /// Retains a message. Returns the payload that its topic has now.
@@ -232,9 +233,9 @@ impl Shared {
         Bytes::new()
     }
 
-    /// Returns a message whose payload counts against [`QUEUED_MAX`] until every subscriber has it.
-    fn count(&self, publish: &Publish) -> Publish {
-        let Ok(permit) = Arc::clone(&self.queued).try_acquire_many_owned(publish.payload.len() as u32) else {
+    /// Returns a message that counts against [`QUEUED_MAX`] until every subscriber has it.
+    fn count(&self, publish: &Publish, size: usize) -> Publish {
+        let Ok(permit) = Arc::clone(&self.queued).try_acquire_many_owned(size as u32) else {
             self.limits.exceed("subscriber_queue", "a large message was not forwarded: 64 MiB wait for subscribers");
             return discarded();
         };

@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use super::connection::{Connection, Incoming};
 use super::url::BrokerUrl;
-use super::{BIRTH, Event, LARGE, Message, packet};
+use super::{BIRTH, Event, LARGE, Message, packet, size};
 use crate::clock;
 use crate::house::Outgoing;
 use crate::limits::Limits;
@@ -106,7 +106,7 @@ impl<'a> Link<'a> {
             self.echoes.drain(..=index);
             return Ok(());
         }
-        let (committed, done) = (publish.payload.len() >= LARGE).then(oneshot::channel).unzip();
+        let (committed, done) = (size(&publish) >= LARGE).then(oneshot::channel).unzip();
         self.tell(Event::Message(Message { publish, fresh, arrival: clock::now(), retained: None, committed })).await?;
         if let Some(done) = done {
             let _ = done.await;
