@@ -28,10 +28,14 @@ fn command(entity: &mut Entity<'_>, encode: Encode) -> Result<Option<Command>, S
     required(entity.command("command_topic", Some("command_template"), encode)?, "command_topic").map(Some)
 }
 
+fn milliseconds(seconds: f64) -> i64 {
+    (seconds.min(1e9) * 1000.0) as i64
+}
+
 /// Returns the input of a component that only reports, and applies its `expire_after`.
 fn sensor_state(entity: &mut Entity<'_>) -> Result<[Input; 1], String> {
     let seconds = entity.config.number("expire_after")?.filter(|&seconds| seconds >= 1.0);
-    entity.device.expire_after = seconds.map(|seconds| (seconds.min(1e9) * 1000.0) as i64);
+    entity.device.expire_after = seconds.map(milliseconds);
     Ok([required(state(entity)?, "state_topic")?])
 }
 
@@ -49,7 +53,10 @@ pub(super) fn sensor(entity: &mut Entity<'_>) -> Points {
 pub(super) fn binary_sensor(entity: &mut Entity<'_>) -> Points {
     let input = sensor_state(entity)?;
     let decode = Decode::on_off(&entity.config.word("payload_on", "ON"), &entity.config.word("payload_off", "OFF"));
-    Ok(vec![entity.point(Kind::Bool).with_inputs(input, decode)])
+    let mut point = entity.point(Kind::Bool).with_inputs(input, decode);
+    point.description.off_delay =
+        entity.config.number("off_delay")?.filter(|&seconds| seconds >= 0.0).map(milliseconds);
+    Ok(vec![point])
 }
 
 pub(super) fn switch(entity: &mut Entity<'_>) -> Points {

@@ -49,7 +49,6 @@ pub(super) fn describe(
     if address.kind != "device" {
         let device = config.object("device").map(|device| device.object("child_device").unwrap_or(device));
         points(*address, config, device, templates, meter)?.into_iter().for_each(|spec| found.add(spec));
-        note_off_delay(config, &mut found);
         return if found.specs.is_empty() { Err(found.problems.unwrap_or_default()) } else { Ok(found) };
     }
     let children = config.list("child_devices").iter().filter_map(Json::as_object).map(|own| Config::new(own, None));
@@ -64,9 +63,6 @@ pub(super) fn describe(
                 Ok(specs) => specs.into_iter().for_each(|spec| found.add(spec)),
                 Err(reason) => found.note(&format!("{}: {reason}", cut(id, 80))),
             }
-            if let Some(own) = component.as_object() {
-                note_off_delay(Config::new(own, None), &mut found);
-            }
             if found.exceeded.is_some() || meter.is_spent() {
                 found.note("The remaining components were not read.");
                 return Ok(found);
@@ -74,12 +70,6 @@ pub(super) fn describe(
         }
     }
     if any { Ok(found) } else { Err("The description has no components.".to_owned()) }
-}
-
-fn note_off_delay(config: Config<'_>, found: &mut Found) {
-    if config.filled("off_delay").is_some() {
-        found.note("The option off_delay is not applied: the sensor stays on until it reports off.");
-    }
 }
 
 /// Returns the points of a component within the description of a whole device.

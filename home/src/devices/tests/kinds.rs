@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{Home, Kind, Value, topic};
+use super::{Home, Kind, Value};
 
 fn range(home: &Home, point: &str) -> [f64; 3] {
     let description = &home.point(point).description;
@@ -35,12 +35,22 @@ fn a_sensor_ignores_nonsense_and_becomes_unknown_on_failure() {
 }
 
 #[test]
-fn payloads_are_compared_as_numbers_and_off_delay_is_declined() {
-    let mut home = Home::with("binary_sensor", json!({"stat_t": "s", "pl_on": 1, "pl_off": "0.0", "off_dly": 5}));
+fn payloads_are_compared_as_numbers() {
+    let mut home = Home::with("binary_sensor", json!({"stat_t": "s", "pl_on": 1, "pl_off": "0.0"}));
     assert_eq!(home.after("s", "1.0", "binary_sensor.x"), true);
     assert_eq!(home.after("s", "2", "binary_sensor.x"), true);
     assert_eq!(home.after("s", "0", "binary_sensor.x"), false);
-    assert!(home.reason(&topic("binary_sensor")).contains("off_delay"));
+}
+
+#[test]
+fn a_binary_sensor_may_have_an_off_delay() {
+    for (seconds, expected) in
+        [(json!(5), Some(5000)), (json!("30"), Some(30_000)), (json!(-1), None), (json!(null), None)]
+    {
+        let home = Home::with("binary_sensor", json!({"stat_t": "s", "off_dly": seconds}));
+        assert_eq!(home.point("binary_sensor.x").description.off_delay, expected);
+        assert_eq!(home.devices.skipped(), []);
+    }
 }
 
 #[test]
