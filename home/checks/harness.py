@@ -1,4 +1,4 @@
-"""What the checks share: a module and a mosquitto on loopback, devices for them, assertions and a main function."""
+"""Shared parts of the checks: a module and a mosquitto on loopback, devices, assertions and a main function."""
 
 import contextlib
 import http.client

@@ -164,7 +164,7 @@ TEMPLATES = {
     "repeated_text": "{{ ('x' * 99999999 ~ 'x' * 99999999) | list | length }}",
     "repeated_list": "{{ ([1] * 9999999999) | sum }}",
     "indentation": "{{ 'a\\nb' | indent(9999999999) | length }}",
-    "json_indentation": "{{ [[1]] | tojson(9999999999) | length }}",
+    "json_indentation": "{{ [[1]] | tojson(9999999999) }}",
     "width": "{{ '%9999999999d' | format(1) | length }}",
     "precision": "{{ '%.999999999f' | format(1.5) | length }}",
     "batches": "{{ [1] | batch(9999999999, 0) | list | length }}",

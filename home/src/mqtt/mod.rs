@@ -56,7 +56,7 @@ pub(crate) fn packet(topic: &str, payload: Bytes, retain: bool) -> Box<Publish> 
 /// Returns the bytes that a message holds.
 fn size(publish: &Publish) -> usize {
     let properties = publish.properties.as_ref().map_or(0, |it| {
-        let texts = [&it.content_type, &it.response_topic].into_iter().flatten().map(|text| text.len());
+        let texts = [it.content_type.as_deref(), it.response_topic.as_deref()].into_iter().flatten().map(str::len);
         let pairs = it.user_properties.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len());
         texts.chain(pairs).chain(it.correlation_data.as_ref().map(Bytes::len)).sum()
     });
