@@ -45,6 +45,14 @@ pub(super) fn number(text: &str) -> Option<f64> {
     if text.len() > NUMBER_BYTES { None } else { text.trim().parse().ok() }
 }
 
+/// Parses a number that may have been printed from a 32-bit float, as ESPHome does: `100.099998` becomes 100.1.
+pub(super) fn setting(text: &str) -> Option<f64> {
+    let (text, raw) = (text.trim(), number(text)?);
+    let decimals = text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+    let single = raw as f32;
+    if decimals >= 6 && format!("{single:.decimals$}") == text { single.to_string().parse().ok() } else { Some(raw) }
+}
+
 /// Compares two payloads, as numbers if both are numbers.
 pub(super) fn same(left: &str, right: &str) -> bool {
     // Long numbers are codes, which would lose digits as floats.
@@ -230,8 +238,8 @@ impl Scale {
 pub(super) enum Decode {
     Text,
     Number(Scale),
-    /// A number, or this word for unknown.
-    NumberOr(Scale, String),
+    /// A number that the user sets, or this word for unknown.
+    Setting(Scale, String),
     /// Payloads with their values. Others are ignored.
     Words(Vec<(String, Option<Value>)>),
     /// An event, on this payload or on any.
@@ -250,14 +258,16 @@ impl Decode {
             return None;
         }
         let unknown = || (part == "None" || part.eq_ignore_ascii_case("nan")).then_some(None);
+        let scaled = |scale: Scale, raw: f64| {
+            if raw.is_finite() { scale.read(raw).map(|number| Some(Value::Number(number))) } else { Some(None) }
+        };
         match self {
             Self::Text => unknown().or_else(|| Some(Some(Value::Text(text(part))))),
-            Self::NumberOr(_, reset) if part == reset => Some(None),
-            Self::Number(scale) | Self::NumberOr(scale, _) => match number(part).or_else(|| position(*scale, part)) {
-                Some(raw) if raw.is_finite() => Some(Some(Value::Number(scale.read(raw)?))),
-                Some(_) => Some(None),
-                None => unknown(),
-            },
+            Self::Setting(_, reset) if part == reset => Some(None),
+            Self::Setting(scale, _) => setting(part).map_or_else(unknown, |raw| scaled(*scale, raw)),
+            Self::Number(scale) => {
+                number(part).or_else(|| position(*scale, part)).map_or_else(unknown, |raw| scaled(*scale, raw))
+            }
             Self::Words(words) => {
                 meter.spend(words.len());
                 let exact = words.iter().find(|(word, _)| word.trim() == part);
@@ -272,7 +282,7 @@ impl Decode {
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::Words(words) => words.iter().map(|(word, _)| 64 + 2 * word.len()).sum(),
-            Self::NumberOr(_, word) | Self::Trigger(Some(word)) => word.len(),
+            Self::Setting(_, word) | Self::Trigger(Some(word)) => word.len(),
             Self::Text | Self::Number(_) | Self::Trigger(None) => 0,
         }
     }

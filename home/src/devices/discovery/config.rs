@@ -76,14 +76,23 @@ const SHORT: &[(&str, &str)] = &[
     ("position_open", "pos_open"),
     ("position_template", "pos_tpl"),
     ("position_topic", "pos_t"),
+    ("preset_mode_command_template", "pr_mode_cmd_tpl"),
+    ("preset_mode_command_topic", "pr_mode_cmd_t"),
+    ("preset_mode_state_topic", "pr_mode_stat_t"),
+    ("preset_mode_value_template", "pr_mode_val_tpl"),
+    ("preset_modes", "pr_modes"),
     ("set_position_template", "set_pos_tpl"),
     ("set_position_topic", "set_pos_t"),
     ("state_class", "stat_cla"),
+    ("state_closed", "stat_clsd"),
+    ("state_closing", "stat_closing"),
     ("state_jammed", "stat_jam"),
     ("state_locked", "stat_locked"),
     ("state_off", "stat_off"),
     ("state_on", "stat_on"),
     ("state_open", "stat_open"),
+    ("state_opening", "stat_opening"),
+    ("state_stopped", "stat_stopped"),
     ("state_topic", "stat_t"),
     ("state_unlocked", "stat_unlocked"),
     ("state_value_template", "stat_val_tpl"),
@@ -91,6 +100,14 @@ const SHORT: &[(&str, &str)] = &[
     ("supported_color_modes", "sup_clrm"),
     ("temperature_command_template", "temp_cmd_tpl"),
     ("temperature_command_topic", "temp_cmd_t"),
+    ("temperature_high_command_template", "temp_hi_cmd_tpl"),
+    ("temperature_high_command_topic", "temp_hi_cmd_t"),
+    ("temperature_high_state_template", "temp_hi_stat_tpl"),
+    ("temperature_high_state_topic", "temp_hi_stat_t"),
+    ("temperature_low_command_template", "temp_lo_cmd_tpl"),
+    ("temperature_low_command_topic", "temp_lo_cmd_t"),
+    ("temperature_low_state_template", "temp_lo_stat_tpl"),
+    ("temperature_low_state_topic", "temp_lo_stat_t"),
     ("temperature_state_template", "temp_stat_tpl"),
     ("temperature_state_topic", "temp_stat_t"),
     ("temperature_unit", "temp_unit"),
@@ -155,7 +172,7 @@ impl<'a> Config<'a> {
     /// Returns a finite number, which may be given as a text.
     pub(super) fn number(self, key: &str) -> Result<Option<f64>, String> {
         let Some(json) = self.get(key).filter(|json| !json.is_null()) else { return Ok(None) };
-        let number = scalar(json).and_then(|text| reading::number(&text)).filter(|number| number.is_finite());
+        let number = scalar(json).and_then(|text| reading::setting(&text)).filter(|number| number.is_finite());
         number.map(Some).ok_or_else(|| format!("The option {key} is not a number."))
     }
 

@@ -62,10 +62,10 @@ impl<'a> Entity<'a> {
         self.device.point(self.id.clone(), &self.name, kind)
     }
 
-    /// Returns a further point, which is a number.
-    pub(super) fn part(&self, suffix: &str, name: &str) -> Spec {
+    /// Returns a further point.
+    pub(super) fn part(&self, suffix: &str, name: &str, kind: Kind) -> Spec {
         let name = if self.named { format!("{} {}", self.name, name.to_lowercase()) } else { name.to_owned() };
-        self.device.point(format!("{}.{suffix}", self.id), &name, Kind::Number)
+        self.device.point(format!("{}.{suffix}", self.id), &name, kind)
     }
 
     pub(super) fn template(&mut self, config: Config<'_>, key: &str) -> Result<Option<Arc<Template>>, String> {

@@ -15,6 +15,12 @@ pub(super) type Points = Result<Vec<Spec>, String>;
 /// Classes of sensors whose values are not numbers.
 const TEXT_CLASSES: [&str; 4] = ["date", "enum", "timestamp", "uptime"];
 const CLIMATE_MODES: [&str; 6] = ["auto", "off", "cool", "heat", "dry", "fan_only"];
+/// The start of the options for each target of a thermostat, with the end of the point's id and its name.
+const CLIMATE_TARGETS: [(&str, &str, &str); 3] = [
+    ("temperature", "target", "Target temperature"),
+    ("temperature_low", "target_low", "Heating target"),
+    ("temperature_high", "target_high", "Cooling target"),
+];
 
 pub(super) fn required<T>(option: Option<T>, key: &str) -> Result<T, String> {
     option.ok_or_else(|| format!("The option {key} is missing."))
@@ -110,15 +116,27 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
     {
         input.extract = Extract::TemplateWith(inner.clone(), template::travel(closed, open));
     }
+    if input.is_none() && !points.is_empty() {
+        points.extend(cover_state(entity)?);
+    }
     let command = entity.command("set_position_topic", Some("set_position_template"), Encode::Number(scale))?;
     if input.is_some() || command.is_some() {
         if open == closed {
             return Err("The options position_open and position_closed are equal.".to_owned());
         }
-        let point = entity.part("position", "Position").with_unit(Some("%")).with_range(0.0, 100.0, 1.0);
+        let point = entity.part("position", "Position", Kind::Number).with_unit(Some("%")).with_range(0.0, 100.0, 1.0);
         points.push(point.with_inputs(input, Decode::Number(scale)).with_command(command));
     }
     Ok(points)
+}
+
+/// Returns the point that tells whether a cover without a position, such as a garage door, is open.
+fn cover_state(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
+    let Some(input) = state(entity)? else { return Ok(None) };
+    let words = ["open", "closed", "opening", "closing", "stopped"].map(|state| {
+        (entity.config.word(&format!("state_{state}"), state).into_owned(), Some(Value::Text(state.to_owned())))
+    });
+    Ok(Some(entity.part("state", "State", Kind::Text).with_inputs([input], Decode::Words(words.into()))))
 }
 
 pub(super) fn climate(entity: &mut Entity<'_>) -> Points {
@@ -131,32 +149,49 @@ pub(super) fn climate(entity: &mut Entity<'_>) -> Points {
     let input = entity.input("mode_state_topic", &["mode_state_template", "value_template"])?;
     let command = entity.command("mode_command_topic", Some("mode_command_template"), encode_options(&modes))?;
     if (input.is_some() || command.is_some()) && !modes.is_empty() {
-        let mut point = choice(entity, &modes, input, command);
-        point.description.name = entity.part("mode", "Mode").description.name;
+        let mut point = choice(entity.point(Kind::Text), &modes, input, command);
+        point.description.name = entity.part("mode", "Mode", Kind::Text).description.name;
         points.push(point);
     }
     let fahrenheit = config.text("temperature_unit").is_some_and(|unit| unit.ends_with('F'));
     let (unit, min, max) = if fahrenheit { ("°F", 44.6, 95.0) } else { ("°C", 7.0, 35.0) };
-    let input = entity.input("temperature_state_topic", &["temperature_state_template", "value_template"])?;
-    let encode = Encode::Number(Scale::Same);
-    let command = entity.command("temperature_command_topic", Some("temperature_command_template"), encode)?;
-    if input.is_some() || command.is_some() {
-        let (min, max, step) = range(entity, [("min_temp", min), ("max_temp", max), ("temp_step", 1.0)])?;
-        let point = entity.part("target", "Target temperature").with_unit(Some(unit)).with_range(min, max, step);
-        points.push(point.with_inputs(input, Decode::Number(Scale::Same)).with_command(command));
+    for (key, suffix, name) in CLIMATE_TARGETS {
+        let input =
+            entity.input(&format!("{key}_state_topic"), &[&format!("{key}_state_template"), "value_template"])?;
+        let (topic, template) = (format!("{key}_command_topic"), format!("{key}_command_template"));
+        let command = entity.command(&topic, Some(&template), Encode::Number(Scale::Same))?;
+        if input.is_some() || command.is_some() {
+            let (min, max, step) = range(entity, [("min_temp", min), ("max_temp", max), ("temp_step", 1.0)])?;
+            let point = entity.part(suffix, name, Kind::Number).with_unit(Some(unit)).with_range(min, max, step);
+            points.push(point.with_inputs(input, Decode::Number(Scale::Same)).with_command(command));
+        }
     }
     let templates = ["current_temperature_template", "value_template"];
     if let Some(input) = entity.input("current_temperature_topic", &templates)? {
-        let point = entity.part("current", "Temperature").with_unit(Some(unit));
+        let point = entity.part("current", "Temperature", Kind::Number).with_unit(Some(unit));
         points.push(point.with_inputs([input], Decode::Number(Scale::Same)));
     }
+    points.extend(preset(entity)?);
     Ok(points)
+}
+
+/// Returns the preset of a thermostat. Many valves follow their own schedule until it is changed.
+fn preset(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
+    let presets = options(entity.config.list("preset_modes"))?;
+    if presets.is_empty() {
+        return Ok(None);
+    }
+    let input = entity.input("preset_mode_state_topic", &["preset_mode_value_template", "value_template"])?;
+    let encode = encode_options(&presets);
+    let command = entity.command("preset_mode_command_topic", Some("preset_mode_command_template"), encode)?;
+    let point = entity.part("preset", "Preset", Kind::Text);
+    Ok(command.map(|command| choice(point, &presets, input, Some(command))))
 }
 
 pub(super) fn number(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
     let (min, max, step) = range(entity, [("min", 0.0), ("max", 100.0), ("step", 1.0)])?;
-    let decode = Decode::NumberOr(Scale::Within(min, max), config.word("payload_reset", "None").into_owned());
+    let decode = Decode::Setting(Scale::Within(min, max), config.word("payload_reset", "None").into_owned());
     let point = entity.point(Kind::Number).with_unit(config.text("unit_of_measurement").as_deref());
     let point = point.with_range(min, max, step).with_inputs(state(entity)?, decode);
     Ok(vec![point.with_command(command(entity, Encode::Number(Scale::Same))?)])
@@ -165,7 +200,7 @@ pub(super) fn number(entity: &mut Entity<'_>) -> Points {
 pub(super) fn select(entity: &mut Entity<'_>) -> Points {
     let options = required(Some(options(entity.config.list("options"))?).filter(|all| !all.is_empty()), "options")?;
     let (input, command) = (state(entity)?, command(entity, encode_options(&options))?);
-    Ok(vec![choice(entity, &options, input, command)])
+    Ok(vec![choice(entity.point(Kind::Text), &options, input, command)])
 }
 
 pub(super) fn button(entity: &mut Entity<'_>) -> Points {
@@ -211,11 +246,11 @@ fn encode_options(options: &[String]) -> Encode {
     Encode::Words(options.iter().map(|option| (Value::Text(text(option)), option.clone())).collect())
 }
 
-/// Returns the main point as a text that takes one of some options.
-fn choice(entity: &Entity<'_>, options: &[String], input: Option<Input>, command: Option<Command>) -> Spec {
+/// Makes a text take one of some options.
+fn choice(point: Spec, options: &[String], input: Option<Input>, command: Option<Command>) -> Spec {
     let known = options.iter().map(|option| (option.clone(), Some(Value::Text(text(option)))));
     let decode = Decode::Words(known.chain([("none".to_owned(), None)]).collect());
-    let mut point = entity.point(Kind::Text).with_inputs(input, decode).with_command(command);
+    let mut point = point.with_inputs(input, decode).with_command(command);
     point.description.options = options.iter().map(|option| text(option)).collect();
     point
 }

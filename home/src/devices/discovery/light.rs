@@ -74,7 +74,7 @@ fn brightness(entity: &Entity<'_>) -> Result<(Spec, Scale), String> {
     if max < 1.0 {
         return Err("The option brightness_scale is below 1.".to_owned());
     }
-    let point = entity.part("brightness", "Brightness").with_unit(Some("%")).with_range(1.0, 100.0, 1.0);
+    let point = entity.part("brightness", "Brightness", Kind::Number).with_unit(Some("%")).with_range(1.0, 100.0, 1.0);
     Ok((point, Scale::Brightness(max)))
 }
 
@@ -82,7 +82,7 @@ fn color_temp(entity: &Entity<'_>) -> Result<(Spec, Scale), String> {
     let config = entity.config;
     let min = mireds(config, "min_mireds", "max_kelvin")?.unwrap_or(153.0);
     let max = mireds(config, "max_mireds", "min_kelvin")?.unwrap_or(500.0);
-    let point = entity.part("color_temp", "Colour temperature").with_unit(Some("mired"));
+    let point = entity.part("color_temp", "Colour temperature", Kind::Number).with_unit(Some("mired"));
     let scale = if config.flag("color_temp_kelvin") { Scale::Kelvin } else { Scale::Mireds };
     Ok((point.with_range(min.min(max), min.max(max), 1.0), scale))
 }

@@ -1,5 +1,6 @@
 //! Tests of the translation, through the interface of [`Devices`].
 
+mod bridges;
 mod discovery;
 mod hostile;
 mod kinds;
