@@ -15,9 +15,11 @@ use crate::model::point::{Value, whole};
 pub(super) enum Encode {
     /// Values with their payloads.
     Words(Vec<(Value, String)>),
+    /// Actions with topics of their own, which get an empty payload.
+    Topics(Vec<(&'static str, String)>),
     Number(Scale),
-    /// A number under this key, in a JSON object that also turns the lamp on.
-    LightJson(&'static str, Scale),
+    /// A number between two texts.
+    Between(String, Scale, &'static str),
 }
 
 impl Encode {
@@ -45,14 +47,21 @@ impl Command {
     }
 
     pub(super) fn topics(&self) -> impl Iterator<Item = &str> {
-        self.before.iter().chain(&self.after).map(|message| &*message.topic).chain([&*self.topic])
+        let actions = if let Encode::Topics(topics) = &self.encode { &topics[..] } else { &[] };
+        let others = self.before.iter().chain(&self.after).map(|message| &*message.topic);
+        others.chain(actions.iter().map(|(_, topic)| &**topic)).chain([&*self.topic])
     }
 
     pub(super) fn encode(&self, value: &Value) -> Result<Encoded, String> {
+        let mut topic = &self.topic;
         let (payload, expected) = match (&self.encode, value) {
             (Encode::Words(words), _) => {
                 let (_, word) = words.iter().find(|(known, _)| known == value).ok_or(UNFIT)?;
                 (self.render(word, context! { value => word.as_str() })?, value.clone())
+            }
+            (Encode::Topics(topics), Value::Text(action)) => {
+                topic = &topics.iter().find(|(known, _)| known == action).ok_or(UNFIT)?.1;
+                (String::new(), value.clone())
             }
             (Encode::Number(scale), Value::Number(number)) => {
                 let (raw, expected) = convert(*scale, *number)?;
@@ -63,22 +72,26 @@ impl Command {
                 }
                 (self.render(&print(raw), variables)?, expected)
             }
-            (Encode::LightJson(key, scale), Value::Number(number)) => {
+            (Encode::Between(start, scale, end), Value::Number(number)) => {
                 let (raw, expected) = convert(*scale, *number)?;
-                (format!(r#"{{"state":"ON","{key}":{}}}"#, print(raw)), expected)
+                (format!("{start}{}{end}", print(raw)), expected)
             }
             _ => return Err(UNFIT.to_owned()),
         };
-        let command = Publish { topic: self.topic.clone(), payload };
+        let command = Publish { topic: topic.clone(), payload };
         let messages = self.before.iter().cloned().chain([command]).chain(self.after.clone()).collect();
         Ok(Encoded { messages, expected })
     }
 
     /// Estimates the memory in bytes.
     pub(super) fn weight(&self) -> usize {
-        let others = self.before.iter().chain(&self.after).map(|message| message.topic.len() + message.payload.len());
-        let words = if let Encode::Words(words) = &self.encode { &words[..] } else { &[] };
-        256 + self.topic.len() + others.chain(words.iter().map(|(_, word)| 64 + 2 * word.len())).sum::<usize>()
+        let others = self.before.iter().chain(&self.after).map(|message| message.payload.len());
+        let payloads = match &self.encode {
+            Encode::Words(words) => words.iter().map(|(_, word)| 64 + 2 * word.len()).sum(),
+            Encode::Between(start, ..) => start.len(),
+            Encode::Topics(_) | Encode::Number(_) => 0,
+        };
+        256 + payloads + self.topics().map(str::len).chain(others).sum::<usize>()
     }
 
     fn render(&self, plain: &str, variables: minijinja::Value) -> Result<String, String> {

@@ -61,7 +61,12 @@ impl<'a> Tasmota<'a> {
         let [command, result, telemetry] = [(0, "cmnd"), (1, "stat"), (2, "tele")].map(|(index, default)| {
             let prefix = item(config, "tp", index).unwrap_or(default);
             let host = field("hn").unwrap_or_default();
-            start_of_topics(pattern, [("%prefix%", prefix), ("%topic%", topic), ("%hostname%", host), ("%id%", mac)])
+            // The firmware keeps commands apart from reports even if FullTopic does not.
+            let end = if index == 0 && !pattern.contains("%prefix%") { "/%prefix%" } else { "" };
+            start_of_topics(
+                &format!("{pattern}{end}"),
+                [("%prefix%", prefix), ("%topic%", topic), ("%hostname%", host), ("%id%", mac)],
+            )
         });
         [&command, &result, &telemetry]
             .into_iter()
@@ -99,7 +104,7 @@ impl<'a> Tasmota<'a> {
         if self.has_option("4") {
             let mut ends = vec!["STATE", command];
             if key.starts_with("POWER") && self.number("lt_st") > 0 {
-                ends.push("DIMMER");
+                ends.extend(["DIMMER", "CT"]);
             }
             inputs.extend(ends.into_iter().map(|end| input(&self.result, end, &[key])));
         }
@@ -110,10 +115,14 @@ impl<'a> Tasmota<'a> {
         self.config.get("so").and_then(|options| options.get(number)).is_some_and(|value| value == 1)
     }
 
+    /// Returns the words for on and off.
+    fn words(&self) -> (&str, &str) {
+        (item(self.config, "state", 1).unwrap_or("ON"), item(self.config, "state", 0).unwrap_or("OFF"))
+    }
+
     /// Returns the point of relay `n`, counted from 1.
     fn relay(&self, n: usize, kind: &str, name: &str) -> Spec {
-        let on = item(self.config, "state", 1).unwrap_or("ON");
-        let off = item(self.config, "state", 0).unwrap_or("OFF");
+        let (on, off) = self.words();
         // A single relay has no number in reports, unless SetOption26 is on.
         let keys = [format!("POWER{n}")].into_iter().chain((n == 1).then(|| "POWER".to_owned()));
         let inputs = keys.flat_map(|key| {
@@ -125,34 +134,80 @@ impl<'a> Tasmota<'a> {
         point.with_inputs(inputs, Decode::on_off(on, off)).with_command(Some(command))
     }
 
-    /// Returns the brightness of relay `n`, which is light number `rank` of `lights`.
-    fn brightness(&self, n: usize, rank: usize, lights: usize, name: &str) -> Spec {
-        let (key, result) = if self.has_option("68") {
-            (format!("Channel{n}"), "CHANNEL")
-        } else if lights == 2 && self.number("lk") == 0 && self.number("lt_st") >= 4 {
-            // Colour and white are separate lights.
-            (format!("Dimmer{rank}"), "DIMMER")
-        } else {
-            ("Dimmer".to_owned(), "DIMMER")
+    /// Returns the brightness and any colour temperature of relay `n`, which is light number `rank` of `lights`.
+    fn levels(&self, n: usize, rank: usize, lights: usize, name: &str) -> Vec<Spec> {
+        let (channels, separate) = (self.number("lt_st"), self.has_option("68"));
+        // Colour and white may be two lights, in this order.
+        let split = lights == 2 && self.number("lk") == 0 && channels >= 4;
+        let level = |suffix: &str, title: &str, key: &str, result: &str, scale: Scale| {
+            // With SetOption20, a new level does not turn the light on.
+            let on = Publish { topic: format!("{}Power{n}", self.command), payload: self.words().0.to_owned() };
+            let command = Command::new(format!("{}{key}", self.command), Encode::Number(scale));
+            let command = Command { after: self.has_option("20").then_some(on), ..command };
+            let name = if lights == 1 { readable(title) } else { format!("{name} {title}") };
+            let point = self.device.point(format!("light.{n}.{suffix}"), &name, Kind::Number);
+            point.with_inputs(self.inputs(key, result), Decode::Number(scale)).with_command(Some(command))
         };
-        let scale = Scale::Brightness(100.0);
-        let command = Command::new(format!("{}{key}", self.command), Encode::Number(scale));
-        let point = self.device.point(format!("light.{n}.brightness"), name, Kind::Number);
-        let point = point.with_unit(Some("%")).with_range(1.0, 100.0, 1.0);
-        point.with_inputs(self.inputs(&key, result), Decode::Number(scale)).with_command(Some(command))
+        let (key, result) = match (separate, split) {
+            (true, _) => (format!("Channel{n}"), "CHANNEL"),
+            (_, true) => (format!("Dimmer{rank}"), "DIMMER"),
+            _ => ("Dimmer".to_owned(), "DIMMER"),
+        };
+        let brightness = level("brightness", "brightness", &key, result, Scale::Brightness(100.0));
+        let mut points = vec![brightness.with_unit(Some("%")).with_range(1.0, 100.0, 1.0)];
+        if matches!(channels, 2 | 5) && !separate && !(split && rank == 1) {
+            let (min, max) = if self.has_option("82") { (200.0, 380.0) } else { (153.0, 500.0) };
+            let point = level("color_temp", "colour temperature", "CT", "CT", Scale::Mireds);
+            points.push(point.with_unit(Some("mired")).with_range(min, max, 1.0));
+        }
+        points
     }
 
-    fn sensor(&self, path: &[Step], sample: &Object) -> Spec {
+    /// Returns the points of shutter `n` of `shutters`, counted from 1.
+    fn shutter(&self, n: usize, shutters: usize) -> [Spec; 2] {
+        let name = if shutters == 1 { "Shutter".to_owned() } else { format!("Shutter {n}") };
+        let topic = |verb: &str| format!("{}Shutter{}{n}", self.command, readable(verb));
+        let actions = ["open", "close", "stop"];
+        let topics = Encode::Topics(actions.map(|action| (action, topic(action))).into());
+        let mut cover = self.device.point(format!("cover.{n}"), &name, Kind::Action);
+        cover.description.options = actions.map(str::to_owned).into();
+        // ShutterInvert is the lowest bit of the options, and makes 0 mean open.
+        let options = self.config.get("sho").and_then(|options| options.get(n - 1)?.as_u64());
+        let (closed, open) = if options.unwrap_or(0) & 1 == 1 { (100.0, 0.0) } else { (0.0, 100.0) };
+        let scale = Scale::Position { closed, open };
+        let path = [Step::Key(format!("Shutter{n}").into()), Step::Key("Position".into())];
+        let end = if self.has_option("4") { "SHUTTER" } else { "RESULT" };
+        let result = Input { topic: format!("{}{end}", self.result), extract: Extract::Path(path.clone().into()) };
+        let position = self.device.point(format!("cover.{n}.position"), &format!("{name} position"), Kind::Number);
+        let position =
+            position.with_inputs(self.sensor_inputs(&path).into_iter().chain([result]), Decode::Number(scale));
+        let position = position.with_command(Some(Command::new(topic("position"), Encode::Number(scale))));
+        [
+            cover.with_command(Some(Command::new(topic("stop"), topics))),
+            position.with_unit(Some("%")).with_range(0.0, 100.0, 1.0),
+        ]
+    }
+
+    /// Returns the inputs for a path within the report of all sensors.
+    fn sensor_inputs(&self, path: &[Step]) -> [Input; 4] {
         let under = |topic: String, outer: Option<&str>| {
             let steps = outer.map(|key| Step::Key(key.into())).into_iter().chain(path.iter().cloned());
             Input { topic, extract: Extract::Path(steps.collect()) }
         };
-        let inputs = [
+        [
             under(format!("{}SENSOR", self.telemetry), None),
             under(format!("{}STATUS8", self.result), Some("StatusSNS")),
             under(format!("{}STATUS10", self.result), Some("StatusSNS")),
             under(sensors_topic(&self.device.id), Some("sn")),
-        ];
+        ]
+    }
+
+    fn sensor(&self, path: &[Step], sample: &Object) -> Spec {
+        let mut inputs = Vec::from(self.sensor_inputs(path));
+        // A meter may announce several phases, and then report only one, without a list.
+        if let [list @ .., Step::Index(0)] = path {
+            inputs.extend(self.sensor_inputs(list));
+        }
         let (mut id, mut words) = ("sensor".to_owned(), Vec::new());
         for step in path {
             let (part, word) = match step {
@@ -171,6 +226,8 @@ impl<'a> Tasmota<'a> {
         let children: Vec<(Step, &Json)> = match json {
             _ if found.exceeded.is_some() => return,
             Json::Number(_) => return found.add(self.sensor(path, sample)),
+            // A sensor that has no reading at the moment has one later.
+            Json::Null if unit(path, sample).is_some() => return found.add(self.sensor(path, sample)),
             _ if path.len() >= DEPTH => return,
             // A key that is cut here makes an id that is too long, and is skipped.
             Json::Object(object) => object.iter().map(|(k, v)| (Step::Key(cut(k, TEXT_MAX).into()), v)).collect(),
@@ -214,10 +271,6 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
         let kind = match relay.as_i64() {
             Some(1) => "switch",
             Some(2) => "light",
-            Some(3) => {
-                found.note("Shutters are not supported.");
-                continue;
-            }
             _ => continue,
         };
         let given = item(config, "fn", n - 1).filter(|&name| Some(name) != tasmota.device.name.as_deref());
@@ -227,10 +280,12 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
             found.note("The fan of an iFan is not supported.");
         } else if kind == "light" && tasmota.number("lt_st") > 0 {
             rank += 1;
-            let name = if lights == 1 { "Brightness".to_owned() } else { format!("{name} brightness") };
-            found.add(tasmota.brightness(n, rank, lights, &name));
+            tasmota.levels(n, rank, lights, &name).into_iter().for_each(|spec| found.add(spec));
         }
     }
+    // Each shutter has two relays.
+    let shutters = relays.iter().filter(|&relay| relay == 3).count() / 2;
+    (1..=shutters).flat_map(|n| tasmota.shutter(n, shutters)).for_each(|spec| found.add(spec));
     Ok(found)
 }
 

@@ -24,7 +24,8 @@ fn json(entity: &Entity<'_>, topic: &str) -> Points {
     let input = |key| state_topic.clone().map(|topic| Input { topic, extract: Extract::keys(&[key]) });
     let command = |encode| Some(Command::new(topic.to_owned(), encode));
     let level = |key, (point, scale): (Spec, Scale)| {
-        point.with_inputs(input(key), Decode::Number(scale)).with_command(command(Encode::LightJson(key, scale)))
+        let encode = Encode::Between(format!(r#"{{"state":"ON","{key}":"#), scale, "}");
+        point.with_inputs(input(key), Decode::Number(scale)).with_command(command(encode))
     };
     let power = entity.point(Kind::Bool).with_inputs(input("state"), Decode::on_off("ON", "OFF"));
     let mut points = vec![power.with_command(command(Encode::on_off(r#"{"state":"ON"}"#, r#"{"state":"OFF"}"#)))];

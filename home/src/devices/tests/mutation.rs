@@ -19,7 +19,7 @@ fn corpus() -> Vec<(String, Json)> {
     let components = json!({"x": {"p": "sensor", "name": "X"}, "y": {"p": "light", "schema": "json", "cmd_t": "c"}});
     let others = [
         ("homeassistant/device/d/config", json!({"stat_t": "s", "cmps": components})),
-        ("tasmota/discovery/d/config", tasmota::config(&json!({"rl": [1, 2], "lt_st": 1}))),
+        ("tasmota/discovery/d/config", tasmota::config(&json!({"rl": [1, 2, 3, 3], "lt_st": 2, "sho": [1]}))),
         ("tasmota/discovery/d/sensors", json!({"sn": {"x": 1, "ENERGY": {"Power": [1, 2]}}})),
         ("tele/strip/STATE", json!({"POWER1": "ON", "Dimmer": 5})),
         ("tele/strip/SENSOR", json!({"x": 2, "ENERGY": {"Power": [3, 4]}})),

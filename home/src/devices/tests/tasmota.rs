@@ -41,7 +41,6 @@ fn each_relay_reads_its_own_key() {
     home.send("stat/strip/STATUS11", json!({"StatusSTS": {"POWER3": "OFF"}}));
     assert_eq!(json!(points.map(|id| home.value(id))), json!([true, false, false, 8]));
     assert_eq!(home.set("switch.2", true), ["cmnd/strip/Power2 ON"]);
-    assert_eq!(home.reason(CONFIG), "Shutters are not supported.");
 }
 
 #[test]
@@ -120,4 +119,63 @@ fn sensors_follow_the_config_and_are_forgotten_with_it() {
     assert_eq!(home.devices.forget("02BB00000001", &mut changes), [CONFIG, SENSORS]);
     home.follow(&changes);
     assert!(home.points.is_empty() && home.saved.is_empty() && home.devices.requests().is_empty());
+}
+
+#[test]
+fn commands_have_a_prefix_even_if_the_full_topic_has_none() {
+    let mut home = home(&json!({"ft": "house/%topic%/"}));
+    assert_eq!(home.set("switch.1", true), ["house/strip/cmnd/Power1 ON"]);
+    assert_eq!(home.after("house/strip/RESULT", json!({"POWER": "ON"}), "switch.1"), true);
+}
+
+#[test]
+fn a_sensor_without_a_reading_in_the_sample_still_gets_its_point() {
+    let mut home = home(&json!({"rl": [0]}));
+    home.send(SENSORS, json!({"sn": {"DHT11": {"Temperature": null, "Note": null}, "TempUnit": "C"}}));
+    assert_eq!(home.ids(), ["02BB00000001/sensor.DHT11.Temperature"]);
+    assert_eq!(home.after("tele/strip/SENSOR", json!({"DHT11": {"Temperature": 17}}), "sensor.DHT11.Temperature"), 17);
+}
+
+#[test]
+fn a_meter_may_report_fewer_phases_than_it_announced() {
+    let mut home = home(&json!({}));
+    home.send(SENSORS, json!({"sn": {"ENERGY": {"Power": [0, 0, 0]}}}));
+    assert_eq!(home.after("tele/strip/SENSOR", json!({"ENERGY": {"Power": 310}}), "sensor.ENERGY.Power.0"), 310);
+    assert_eq!(home.value("sensor.ENERGY.Power.1"), 0);
+}
+
+#[test]
+fn a_level_turns_the_light_on_even_if_the_device_would_not() {
+    let home = home(&json!({"rl": [2], "lt_st": 1, "so": {"20": 1}}));
+    assert_eq!(home.set("light.1.brightness", 5), ["cmnd/strip/Dimmer 5", "cmnd/strip/Power1 ON"]);
+}
+
+#[test]
+fn lights_with_two_whites_have_a_colour_temperature() {
+    let mut bulb = home(&json!({"rl": [2], "lt_st": 5, "so": {"82": 1}}));
+    assert_eq!(bulb.after("stat/strip/RESULT", json!({"POWER": "ON", "CT": 320}), "light.1.color_temp"), 320);
+    assert_eq!(bulb.set("light.1.color_temp", 250), ["cmnd/strip/CT 250"]);
+    assert_eq!(bulb.point("light.1.color_temp").description.max, Some(380.0));
+    for (changes, expected) in [
+        (json!({"rl": [2], "lt_st": 2}), vec!["light.1.color_temp"]),
+        (json!({"rl": [2], "lt_st": 4}), vec![]),
+        (json!({"rl": [2, 2], "lt_st": 5, "lk": 0}), vec!["light.2.color_temp"]),
+        (json!({"rl": [2, 2], "lt_st": 2, "so": {"68": 1}}), vec![]),
+    ] {
+        let ids = home(&changes).ids();
+        let found: Vec<_> = ids.iter().filter(|id| id.ends_with("temp")).map(|id| &id[13..]).collect();
+        assert_eq!(found, expected, "{changes}");
+    }
+}
+
+#[test]
+fn two_relays_make_a_shutter_which_may_be_inverted() {
+    let mut home = home(&json!({"rl": [3, 3, 3, 3], "sho": [0, 5]}));
+    assert_eq!((home.points.len(), home.devices.skipped()), (4, vec![]));
+    assert_eq!(home.after(SENSORS, json!({"sn": {"Shutter1": {"Position": 12}}}), "cover.1.position"), 12);
+    assert_eq!(home.after("stat/strip/RESULT", json!({"Shutter2": {"Position": 30}}), "cover.2.position"), 70);
+    assert_eq!(home.set("cover.1.position", 0), ["cmnd/strip/ShutterPosition1 0"]);
+    assert_eq!(home.set("cover.2.position", 10), ["cmnd/strip/ShutterPosition2 90"]);
+    assert_eq!(home.set("cover.1", "open"), ["cmnd/strip/ShutterOpen1 "]);
+    assert_eq!(home.set("cover.2", "stop"), ["cmnd/strip/ShutterStop2 "]);
 }
