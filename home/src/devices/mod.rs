@@ -118,7 +118,7 @@ impl Devices {
             return;
         }
         match shelly::notice(topic, &message, &mut self.meter) {
-            Some(shelly::Notice::Online(request)) => changes.push(Change::Ask(request)),
+            Some(shelly::Notice::Ask(request)) => changes.push(Change::Ask(request)),
             Some(shelly::Notice::Status { topic, device, outline }) => {
                 self.describe_shelly(&topic, &device, &outline, changes);
             }

@@ -125,6 +125,11 @@ pub(super) enum Extract {
     Template(Arc<Template>),
     /// A template that gets further variables.
     TemplateWith(Arc<Template>, minijinja::Value),
+    /// The name of an event, if a Shelly's notification lists it for the component.
+    Event {
+        component: Box<str>,
+        event: &'static str,
+    },
 }
 
 impl Extract {
@@ -137,6 +142,12 @@ impl Extract {
         let part = match self {
             Self::Whole => Cow::Borrowed(message.text(meter)?),
             Self::Path(path) => leaf(follow(message.json(meter)?, path)?)?,
+            Self::Event { component, event } => {
+                let events = events(message.json(meter)?);
+                meter.spend(events.len());
+                events.iter().find(|item| item["component"] == **component && item["event"] == *event)?;
+                Cow::Borrowed(*event)
+            }
             Self::Template(template) | Self::TemplateWith(template, _) => match template.path() {
                 Some(path) => {
                     let json = follow(message.json(meter)?, path)?;
@@ -162,7 +173,7 @@ impl Extract {
     pub(super) fn template(&self) -> Option<&Template> {
         match self {
             Self::Template(template) | Self::TemplateWith(template, _) => Some(template),
-            Self::Whole | Self::Path(_) => None,
+            Self::Whole | Self::Path(_) | Self::Event { .. } => None,
         }
     }
 
@@ -171,6 +182,11 @@ impl Extract {
         let Self::Path(path) = self else { return 0 };
         path.iter().map(|step| if let Step::Key(key) = step { 32 + key.len() } else { 16 }).sum()
     }
+}
+
+/// Returns the events in a Shelly's notification.
+pub(super) fn events(notification: &Json) -> &[Json] {
+    notification["params"]["events"].as_array().map_or(&[], Vec::as_slice)
 }
 
 fn follow<'j>(json: &'j Json, path: &[Step]) -> Option<&'j Json> {

@@ -17,6 +17,9 @@ fn corpus() -> Vec<(String, Json)> {
     let kinds = "sensor binary_sensor switch lock light cover climate number select button device_automation";
     let mut corpus: Vec<_> = kinds.split(' ').map(|kind| (topic(kind), options.clone())).collect();
     let components = json!({"x": {"p": "sensor", "name": "X"}, "y": {"p": "light", "schema": "json", "cmd_t": "c"}});
+    let parts = json!({"cct:0": {"output": true, "brightness": 5, "ct": 3000}, "input:0": {"state": null},
+        "cover:0": {"state": "open", "current_pos": 9}});
+    let press = json!({"component": "input:0", "event": "long_push"});
     let others = [
         ("homeassistant/device/d/config", json!({"stat_t": "s", "cmps": components})),
         ("tasmota/discovery/d/config", tasmota::config(&json!({"rl": [1, 2, 3, 3], "lt_st": 2, "sho": [1]}))),
@@ -26,6 +29,8 @@ fn corpus() -> Vec<(String, Json)> {
         ("tele/strip/LWT", json!("Online")),
         (shelly::ANSWER, shelly::status(1)),
         ("hearsay/shelly/other/rpc", shelly::status(2)),
+        ("hearsay/shelly/third/rpc", json!({"src": "third", "result": parts})),
+        ("third/events/rpc", json!({"method": "NotifyEvent", "params": {"events": [press]}})),
         ("s", json!({"a": 1, "state": "ON"})),
         ("up", json!("online")),
         ("up", json!(3)),

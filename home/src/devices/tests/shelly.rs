@@ -9,7 +9,7 @@ pub(super) const ANSWER: &str = "hearsay/shelly/barn/door/rpc";
 pub(super) fn status(watts: u32) -> Json {
     json!({"id": 1, "src": "shellypro2-02bb", "result": {
         "switch:0": {"output": false}, "switch:1": {"output": true, "apower": watts, "aenergy": {"total": 1.5}},
-        "input:0": {"state": null}, "input:100": {"percent": 40}, "temperature:100": {"tC": null, "errors": ["read"]},
+        "input:0": {"state": false}, "input:100": {"percent": 40}, "temperature:100": {"tC": null, "errors": ["read"]},
         "script:1": {"running": true}, "sys": {"uptime": watts}}})
 }
 
@@ -89,7 +89,92 @@ fn a_new_prefix_replaces_the_old_one() {
 #[test]
 fn other_components_are_skipped() {
     let mut home = Home::default();
-    home.send(ANSWER, json!({"src": "s", "result": {"cover:0": {"state": "open"}, "input:0": {"state": true}}}));
-    assert_eq!(home.restart().reason(ANSWER), "The component cover:0 is not supported.");
+    home.send(ANSWER, json!({"src": "s", "result": {"thermostat:0": {"enable": true}, "input:0": {"state": true}}}));
+    assert_eq!(home.restart().reason(ANSWER), "The component thermostat:0 is not supported.");
     assert_eq!(home.ids(), ["s/input.0"]);
+}
+
+/// Returns a home with a device that has these components, and checks that a restart keeps its points.
+fn with(components: &Json) -> Home {
+    let mut home = Home::default();
+    home.send(ANSWER, json!({"src": "s", "result": components}));
+    let restarted = home.restart();
+    assert_eq!((restarted.ids(), &restarted.saved, home.devices.skipped()), (home.ids(), &home.saved, vec![]));
+    home
+}
+
+/// Returns the method and the parameters of the call that sets a point.
+fn call(home: &Home, point: &str, value: impl Into<Json>) -> Json {
+    let message = home.set(point, value).remove(0);
+    let frame: Json = serde_json::from_str(message.strip_prefix("barn/door/rpc ").unwrap()).unwrap();
+    assert_eq!(frame["src"], "hearsay/shelly/barn/door");
+    json!([frame["method"], frame["params"]])
+}
+
+fn notify(home: &mut Home, method: &str, params: &Json) {
+    home.send("barn/door/events/rpc", json!({"src": "s", "method": method, "params": params}));
+}
+
+#[test]
+fn lights_have_a_brightness_and_their_own_methods() {
+    let mut home = with(&json!({"light:1": {"output": false, "brightness": 35, "apower": 0},
+        "rgbw:0": {"output": true, "brightness": 80}, "cct:0": {"output": true, "brightness": 9, "ct": 4000}}));
+    notify(&mut home, "NotifyStatus", &json!({"light:1": {"output": true}}));
+    let points = ["light.1", "light.1.brightness", "light.1.apower", "cct.0.color_temp"];
+    assert_eq!(json!(points.map(|id| home.value(id))), json!([true, 35, 0, 250]));
+    assert_eq!(call(&home, "light.1", false), json!(["Light.Set", {"id": 1, "on": false}]));
+    assert_eq!(call(&home, "rgbw.0.brightness", 7), json!(["RGBW.Set", {"id": 0, "on": true, "brightness": 7}]));
+    assert_eq!(call(&home, "cct.0.color_temp", 370), json!(["CCT.Set", {"id": 0, "on": true, "ct": 2702}]));
+}
+
+#[test]
+fn only_a_calibrated_cover_has_a_position() {
+    let mut home = with(&json!({"cover:0": {"state": "stopped"}, "cover:1": {"state": "open", "current_pos": 100}}));
+    assert_eq!(home.ids(), ["s/cover.0", "s/cover.0.state", "s/cover.1", "s/cover.1.position", "s/cover.1.state"]);
+    notify(&mut home, "NotifyStatus", &json!({"cover:1": {"state": "closed", "current_pos": 0}}));
+    assert_eq!([home.value("cover.1.state"), home.value("cover.1.position")], [json!("closed"), json!(0)]);
+    assert_eq!(call(&home, "cover.0", "close"), json!(["Cover.Close", {"id": 0}]));
+    assert_eq!(call(&home, "cover.1.position", 45), json!(["Cover.GoToPosition", {"id": 1, "pos": 45}]));
+}
+
+#[test]
+fn meters_and_alarms_only_report() {
+    let home = with(&json!({"pm1:0": {"apower": -410.5, "ret_aenergy": {"total": 88}}, "em1:1": {"act_power": 12},
+        "em1data:1": {"total_act_energy": 700}, "em:0": {"b_voltage": 228, "total_act_power": 950},
+        "emdata:0": {"total_act_ret": 31}, "smoke:0": {"alarm": true}}));
+    for (id, value, unit) in [
+        ("pm1.0.apower", json!(-410.5), Some("W")),
+        ("pm1.0.ret_aenergy", json!(88), Some("Wh")),
+        ("em1.1.act_power", json!(12), Some("W")),
+        ("em1data.1.total_act_energy", json!(700), Some("Wh")),
+        ("em.0.b_voltage", json!(228), Some("V")),
+        ("em.0.total_act_power", json!(950), Some("W")),
+        ("emdata.0.total_act_ret", json!(31), Some("Wh")),
+        ("smoke.0", json!(true), None),
+    ] {
+        let description = &home.point(id).description;
+        assert_eq!((home.value(id), description.unit.as_deref(), description.writable), (value, unit, false), "{id}");
+    }
+}
+
+#[test]
+fn an_input_without_a_state_is_a_button() {
+    let mut home = with(&json!({"input:0": {"state": null}, "input:1": {"state": null}, "input:2": {"state": true}}));
+    assert_eq!(home.points.len(), 11);
+    let events = ["btn_up", "double_push"].map(|event| json!({"component": "input:1", "id": 1, "event": event}));
+    let params = json!({"events": events});
+    notify(&mut home, "NotifyEvent", &params);
+    notify(&mut home, "NotifyEvent", &params);
+    home.receive("barn/door/events/rpc", json!({"params": params}).to_string().as_bytes(), false);
+    let points = ["input.1.double_push", "input.1.single_push", "input.0.double_push"];
+    assert_eq!(points.map(|id| home.point(id).fresh.len()), [2, 0, 0]);
+    assert_eq!(home.point(points[0]).description.name, "Button 1 double push");
+    assert!(home.asked.is_empty());
+}
+
+#[test]
+fn new_settings_cause_a_request_for_the_status() {
+    let mut home = home();
+    notify(&mut home, "NotifyEvent", &json!({"events": [{"component": "input:0", "event": "config_changed"}]}));
+    assert_eq!(home.asked, home.devices.requests());
 }

@@ -1,50 +1,29 @@
 //! Shelly devices of the second generation and later, which speak JSON-RPC and describe themselves by their status.
 
+mod fields;
+mod points;
+
 use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
 
-use super::command::{Command, Encode};
+use self::points::Component;
 use super::limits::Meter;
-use super::reading::{Decode, Extract, Message, Object, Scale};
-use super::spec::{Availability, Device, Found, Input, Signal, Spec, cut, readable};
+use super::reading::{self, Extract, Message, Object};
+use super::spec::{Availability, Device, Found, Input, Signal, cut, readable};
 use super::{Publish, topics};
-use crate::model::point::{Kind, TEXT_MAX};
+use crate::model::point::TEXT_MAX;
 
 /// Start of the `src` of requests. A device answers on `SRC/rpc`.
 const CALLER: &str = "hearsay/shelly/";
-
-/// A value within the status of a component.
-struct Field {
-    component: &'static str,
-    path: &'static [&'static str],
-    /// End of the point's id.
-    suffix: &'static str,
-    name: &'static str,
-    /// A field without a unit is a truth value.
-    unit: Option<&'static str>,
-}
-
-const FIELDS: [Field; 10] = [
-    Field { component: "switch", path: &["output"], suffix: "", name: "Switch", unit: None },
-    Field { component: "switch", path: &["apower"], suffix: ".apower", name: "Power", unit: Some("W") },
-    Field { component: "switch", path: &["voltage"], suffix: ".voltage", name: "Voltage", unit: Some("V") },
-    Field { component: "switch", path: &["current"], suffix: ".current", name: "Current", unit: Some("A") },
-    Field { component: "switch", path: &["aenergy", "total"], suffix: ".aenergy", name: "Energy", unit: Some("Wh") },
-    Field { component: "input", path: &["state"], suffix: "", name: "Input", unit: None },
-    Field { component: "input", path: &["percent"], suffix: "", name: "Input", unit: Some("%") },
-    Field { component: "temperature", path: &["tC"], suffix: "", name: "Temperature", unit: Some("°C") },
-    Field { component: "humidity", path: &["rh"], suffix: "", name: "Humidity", unit: Some("%") },
-    Field { component: "devicepower", path: &["battery", "percent"], suffix: "", name: "Battery", unit: Some("%") },
-];
 
 /// Numbered components that neither measure nor switch anything.
 const SERVICES: [&str; 3] = ["script", "bthomedevice", "group"];
 
 /// A message that matters for the discovery of Shelly devices.
 pub(super) enum Notice {
-    /// Something came online, and gets this request in case it is a Shelly.
-    Online(Publish),
+    /// Something came online and may be a Shelly, or a Shelly has new settings. It gets this request.
+    Ask(Publish),
     /// A full status, reduced to an `outline` that changes only with the set of points. It has the form of an answer
     /// on `topic`, so that replaying it describes the device again.
     Status { topic: String, device: String, outline: Vec<u8> },
@@ -53,7 +32,7 @@ pub(super) enum Notice {
 pub(super) fn notice(topic: &str, message: &Message<'_>, meter: &mut Meter) -> Option<Notice> {
     if let Some(prefix) = topic.strip_suffix("/online") {
         let request = (message.readable() == b"true").then(|| status_request(prefix))?;
-        return is_prefix(prefix).then_some(Notice::Online(request));
+        return is_prefix(prefix).then_some(Notice::Ask(request));
     }
     let start = topic.strip_suffix("/rpc")?;
     let (prefix, key) = match start.strip_prefix(CALLER) {
@@ -62,7 +41,9 @@ pub(super) fn notice(topic: &str, message: &Message<'_>, meter: &mut Meter) -> O
     };
     let json = message.json(meter)?;
     if key == "params" && json.get("method")? != "NotifyFullStatus" {
-        return None;
+        // Settings decide which points exist, and some apply without a restart.
+        let changed = reading::events(json).iter().any(|event| event["event"] == "config_changed");
+        return (changed && is_prefix(prefix)).then(|| Notice::Ask(status_request(prefix)));
     }
     let (device, status) = (json.get("src")?.as_str()?, json.get(key)?.as_object()?);
     if !is_prefix(prefix) || !status.keys().any(|key| key == "sys" || component(key).is_some()) {
@@ -100,43 +81,18 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
     found.request = Some(status_request(prefix));
     for (key, values) in status {
         let Some((kind, n)) = component(key).filter(|_| found.exceeded.is_none()) else { continue };
-        let mut fields = fields(kind, values).peekable();
+        let mut fields = fields::present(kind, values).peekable();
         if fields.peek().is_none() {
             found.note(&format!("The component {} is not supported.", cut(key, 40)));
         }
         let numbered = n > 0 || status.contains_key(&format!("{kind}:1"));
-        fields.for_each(|field| found.add(point(&device, prefix, key, n, numbered, field)));
+        let component = Component { device: &device, prefix, key, kind, n, numbered };
+        fields.flat_map(|field| component.points(field)).for_each(|spec| found.add(spec));
     }
     if found.specs.is_empty() && found.problems.is_none() {
         found.note("The device has no supported component.");
     }
     Ok(found)
-}
-
-fn point(device: &Device, prefix: &str, key: &str, n: u16, numbered: bool, field: &Field) -> Spec {
-    let under = |topic, outer: &[&str]| Input { topic, extract: Extract::keys(&[outer, field.path].concat()) };
-    let inputs = [
-        under(answer_topic(prefix), &["result", key]),
-        under(format!("{prefix}/events/rpc"), &["params", key]),
-        under(format!("{prefix}/status/{key}"), &[]),
-    ];
-    let (kind, decode) = match field.unit {
-        Some(_) => (Kind::Number, Decode::Number(Scale::Same)),
-        None => (Kind::Bool, Decode::on_off("True", "False")),
-    };
-    let command = (field.path == ["output"]).then(|| {
-        let [on, off] = [true, false].map(|on| {
-            let params = json!({ "id": n, "on": on });
-            json!({ "id": 2, "src": format!("{CALLER}{prefix}"), "method": "Switch.Set", "params": params }).to_string()
-        });
-        Command {
-            after: Some(status_request(prefix)),
-            ..Command::new(format!("{prefix}/rpc"), Encode::on_off(&on, &off))
-        }
-    });
-    let name = if numbered { format!("{} {n}", field.name) } else { field.name.to_owned() };
-    let point = device.point(format!("{}.{n}{}", field.component, field.suffix), &name, kind);
-    point.with_unit(field.unit).with_inputs(inputs, decode).with_command(command)
 }
 
 /// Reduces a status to the keys that make points. Empty objects stand for the values, and report nothing.
@@ -145,18 +101,13 @@ fn outline(status: &Object) -> Object {
     for (key, values) in status {
         let Some((kind, _)) = component(key).filter(|(kind, _)| !SERVICES.contains(kind)) else { continue };
         let mut kept = json!({});
-        for field in fields(kind, values) {
+        for field in fields::present(kind, values) {
             *field.path.iter().fold(&mut kept, |json, &key| &mut json[key]) = json!({});
         }
         outline.insert(key.clone(), kept);
     }
     outline.insert("sys".to_owned(), json!({ "wakeup_period": wakeup_period(status) }));
     outline
-}
-
-fn fields<'a>(kind: &'a str, values: &'a Json) -> impl Iterator<Item = &'static Field> + 'a {
-    let present = move |field: &Field| field.path.iter().try_fold(values, |json, &key| json.get(key)).is_some();
-    FIELDS.iter().filter(move |field| field.component == kind && present(field))
 }
 
 /// Splits a key such as `switch:0`.

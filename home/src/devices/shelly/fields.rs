@@ -1,0 +1,98 @@
+//! The values in the status of components that make points.
+
+use serde_json::Value as Json;
+
+use self::Role::{Brightness, Buttons, Flag, Kelvins, Motor, Number, Output, Position, Text};
+
+/// Key that stands in an outline for the `state` null, which tells that an input is a button.
+const BUTTON: &str = "button";
+
+/// What a value means, and how it is set.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Role {
+    /// A measurement in this unit.
+    Number(&'static str),
+    Flag,
+    Text,
+    Output,
+    Brightness,
+    Kelvins,
+    /// A cover's actions.
+    Motor,
+    Position,
+    /// The presses of a button, which come as events.
+    Buttons,
+}
+
+pub(super) struct Field {
+    components: &'static [&'static str],
+    pub(super) path: &'static [&'static str],
+    /// End of the point's id.
+    pub(super) suffix: &'static str,
+    pub(super) name: &'static str,
+    pub(super) role: Role,
+}
+
+const fn field(
+    components: &'static [&'static str],
+    path: &'static [&'static str],
+    suffix: &'static str,
+    name: &'static str,
+    role: Role,
+) -> Field {
+    Field { components, path, suffix, name, role }
+}
+
+const LIGHTS: &[&str] = &["light", "cct", "rgb", "rgbw", "rgbcct"];
+/// Components that may measure a single load.
+const METERED: &[&str] = &["switch", "cover", "pm1", "em1", "light", "cct", "rgb", "rgbw", "rgbcct"];
+
+const FIELDS: &[Field] = &[
+    field(&["switch"], &["output"], "", "Switch", Output),
+    field(LIGHTS, &["output"], "", "Light", Output),
+    field(LIGHTS, &["brightness"], ".brightness", "Brightness", Brightness),
+    field(&["cct"], &["ct"], ".color_temp", "Colour temperature", Kelvins),
+    field(&["cover"], &["state"], "", "Cover", Motor),
+    field(&["cover"], &["state"], ".state", "State", Text),
+    // Only a calibrated cover has a position.
+    field(&["cover"], &["current_pos"], ".position", "Position", Position),
+    field(METERED, &["apower"], ".apower", "Power", Number("W")),
+    field(METERED, &["voltage"], ".voltage", "Voltage", Number("V")),
+    field(METERED, &["current"], ".current", "Current", Number("A")),
+    field(METERED, &["aenergy", "total"], ".aenergy", "Energy", Number("Wh")),
+    field(METERED, &["ret_aenergy", "total"], ".ret_aenergy", "Returned energy", Number("Wh")),
+    field(&["em1"], &["act_power"], ".act_power", "Power", Number("W")),
+    field(&["em1data"], &["total_act_energy"], ".total_act_energy", "Energy", Number("Wh")),
+    field(&["em1data"], &["total_act_ret_energy"], ".total_act_ret_energy", "Returned energy", Number("Wh")),
+    field(&["em"], &["total_act_power"], ".total_act_power", "Power", Number("W")),
+    field(&["em"], &["a_act_power"], ".a_act_power", "Phase A power", Number("W")),
+    field(&["em"], &["b_act_power"], ".b_act_power", "Phase B power", Number("W")),
+    field(&["em"], &["c_act_power"], ".c_act_power", "Phase C power", Number("W")),
+    field(&["em"], &["a_voltage"], ".a_voltage", "Phase A voltage", Number("V")),
+    field(&["em"], &["b_voltage"], ".b_voltage", "Phase B voltage", Number("V")),
+    field(&["em"], &["c_voltage"], ".c_voltage", "Phase C voltage", Number("V")),
+    field(&["em"], &["a_current"], ".a_current", "Phase A current", Number("A")),
+    field(&["em"], &["b_current"], ".b_current", "Phase B current", Number("A")),
+    field(&["em"], &["c_current"], ".c_current", "Phase C current", Number("A")),
+    field(&["emdata"], &["total_act"], ".total_act", "Energy", Number("Wh")),
+    field(&["emdata"], &["total_act_ret"], ".total_act_ret", "Returned energy", Number("Wh")),
+    field(&["input"], &["state"], "", "Input", Flag),
+    field(&["input"], &["percent"], "", "Input", Number("%")),
+    field(&["input"], &[BUTTON], "", "Button", Buttons),
+    field(&["temperature"], &["tC"], "", "Temperature", Number("°C")),
+    field(&["humidity"], &["rh"], "", "Humidity", Number("%")),
+    field(&["illuminance"], &["lux"], "", "Illuminance", Number("lx")),
+    field(&["voltmeter"], &["voltage"], "", "Voltage", Number("V")),
+    field(&["devicepower"], &["battery", "percent"], "", "Battery", Number("%")),
+    field(&["smoke"], &["alarm"], "", "Smoke alarm", Flag),
+    field(&["flood"], &["alarm"], "", "Flood alarm", Flag),
+];
+
+/// Returns the fields that the status or the outline of a component has.
+pub(super) fn present<'a>(kind: &'a str, values: &'a Json) -> impl Iterator<Item = &'static Field> + 'a {
+    let has = move |field: &Field| {
+        field.path.iter().try_fold(values, |json, &key| json.get(key)).is_some()
+            || field.role == Buttons && values.get("state").is_some_and(Json::is_null)
+    };
+    FIELDS.iter().filter(move |field| field.components.contains(&kind) && has(field))
+}
