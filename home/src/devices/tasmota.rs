@@ -10,7 +10,7 @@ use super::spec::{Availability, Device, Found, Input, Signal, Spec, cut, readabl
 use super::{Publish, limits, topics};
 use crate::model::point::{Kind, TEXT_MAX};
 
-/// Most relays that the firmware supports.
+/// Most relays, switches or buttons that the firmware supports.
 const RELAYS: usize = 32;
 /// Deepest nesting of sensor values that is followed.
 const DEPTH: usize = 6;
@@ -188,6 +188,39 @@ impl<'a> Tasmota<'a> {
         ]
     }
 
+    /// Returns the input for the actions of a switch or a button. With SetOption4, they come on the topic `own`.
+    fn actions(&self, key: &str, own: &str) -> Input {
+        let end = if self.has_option("4") { own } else { "RESULT" };
+        Input { topic: format!("{}{end}", self.result), extract: Extract::keys(&[key, "Action"]) }
+    }
+
+    /// Returns the point of switch `n`, which SetOption114 has detached from its relay.
+    fn switch(&self, n: usize, mode: i64) -> Spec {
+        let key = item(self.config, "swn", n - 1).map_or_else(|| format!("Switch{n}"), str::to_owned);
+        let actions = self.actions(&key, &format!("SWITCH{n}"));
+        if !matches!(mode, 1 | 2 | 9 | 10 | 13..=16) {
+            let toggle = Decode::Trigger(Some(item(self.config, "state", 2).unwrap_or("TOGGLE").to_owned()));
+            return self.device.point(format!("input.{n}.toggle"), &key, Kind::Event).with_inputs([actions], toggle);
+        }
+        // The modes for motion sensors report only their start.
+        let pulses = matches!(mode, 13 | 14);
+        let levels = self.sensor_inputs(&[Step::Key(key.as_str().into())]).into_iter().filter(|_| !pulses);
+        let (on, off) = self.words();
+        let mut point = self.device.point(format!("input.{n}"), &key, Kind::Bool);
+        point.description.off_delay = pulses.then_some(1000);
+        point.with_inputs(levels.chain([actions]), Decode::on_off(on, off))
+    }
+
+    /// Returns the events of button `n`, which SetOption73 has detached from its relay.
+    fn button(&self, n: usize) -> [Spec; 4] {
+        let hold = item(self.config, "state", 3).unwrap_or("HOLD");
+        [("single", "SINGLE"), ("double", "DOUBLE"), ("triple", "TRIPLE"), ("hold", hold)].map(|(press, word)| {
+            let point = self.device.point(format!("button.{n}.{press}"), &format!("Button {n} {press}"), Kind::Event);
+            let actions = self.actions(&format!("Button{n}"), &format!("BUTTON{n}"));
+            point.with_inputs([actions], Decode::Trigger(Some(word.to_owned())))
+        })
+    }
+
     /// Returns the inputs for a path within the report of all sensors.
     fn sensor_inputs(&self, path: &[Step]) -> [Input; 4] {
         let under = |topic: String, outer: Option<&str>| {
@@ -242,6 +275,10 @@ impl<'a> Tasmota<'a> {
     }
 }
 
+fn list<'a>(config: &'a Object, key: &str) -> &'a [Json] {
+    config.get(key).and_then(Json::as_array).map_or(&[], |items| &items[..items.len().min(RELAYS)])
+}
+
 fn item<'a>(config: &'a Object, key: &str, index: usize) -> Option<&'a str> {
     Some(cut(config.get(key)?.get(index)?.as_str()?, TEXT_MAX)).filter(|item| !item.is_empty())
 }
@@ -262,8 +299,7 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
     let mut found = Found::default();
     found.keep_empty = true;
     found.request = tasmota.device.availability.request.clone();
-    let relays =
-        config.get("rl").and_then(Json::as_array).map_or(&[][..], |relays| &relays[..relays.len().min(RELAYS)]);
+    let relays = list(config, "rl");
     let single = relays.iter().filter(|&relay| relay != 0).count() == 1;
     let lights = relays.iter().filter(|&relay| relay == 2).count();
     let mut rank = 0;
@@ -286,6 +322,13 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
     // Each shutter has two relays.
     let shutters = relays.iter().filter(|&relay| relay == 3).count() / 2;
     (1..=shutters).flat_map(|n| tasmota.shutter(n, shutters)).for_each(|spec| found.add(spec));
+    for (mode, n) in list(config, "swc").iter().zip(1..) {
+        if let Some(mode @ 0..) = mode.as_i64() {
+            found.add(tasmota.switch(n, mode));
+        }
+    }
+    let buttons = list(config, "btn").iter().zip(1..).filter(|&(flag, _)| flag == 1 && tasmota.has_option("73"));
+    buttons.flat_map(|(_, n)| tasmota.button(n)).for_each(|spec| found.add(spec));
     Ok(found)
 }
 

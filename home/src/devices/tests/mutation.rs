@@ -22,7 +22,10 @@ fn corpus() -> Vec<(String, Json)> {
     let press = json!({"component": "input:0", "event": "long_push"});
     let others = [
         ("homeassistant/device/d/config", json!({"stat_t": "s", "cmps": components})),
-        ("tasmota/discovery/d/config", tasmota::config(&json!({"rl": [1, 2, 3, 3], "lt_st": 2, "sho": [1]}))),
+        (
+            "tasmota/discovery/d/config",
+            tasmota::config(&json!({"rl": [1, 2, 3, 3], "lt_st": 2, "sho": [1], "swc": [0, 1]})),
+        ),
         ("tasmota/discovery/d/sensors", json!({"sn": {"x": 1, "ENERGY": {"Power": [1, 2]}}})),
         ("tele/strip/STATE", json!({"POWER1": "ON", "Dimmer": 5})),
         ("tele/strip/SENSOR", json!({"x": 2, "ENERGY": {"Power": [3, 4]}})),

@@ -179,3 +179,21 @@ fn two_relays_make_a_shutter_which_may_be_inverted() {
     assert_eq!(home.set("cover.1", "open"), ["cmnd/strip/ShutterOpen1 "]);
     assert_eq!(home.set("cover.2", "stop"), ["cmnd/strip/ShutterStop2 "]);
 }
+
+#[test]
+fn a_detached_switch_has_a_state_or_an_event() {
+    let mut home = home(&json!({"rl": [0], "swc": [1, 0, 13, -1], "swn": ["Gate", null, null, null]}));
+    assert_eq!(home.points.len(), 3);
+    assert_eq!(home.after(SENSORS, json!({"sn": {"Gate": "OFF", "Switch3": "ON"}}), "input.1"), false);
+    assert_eq!(home.after("stat/strip/RESULT", json!({"Gate": {"Action": "ON"}}), "input.1"), true);
+    assert_eq!(home.after("stat/strip/RESULT", json!({"Switch2": {"Action": "TOGGLE"}}), "input.2.toggle"), true);
+    assert_eq!((home.value("input.3"), home.point("input.3").description.off_delay), (Json::Null, Some(1000)));
+}
+
+#[test]
+fn a_detached_button_has_an_event_for_each_kind_of_press() {
+    assert_eq!(home(&json!({"btn": [1]})).points.len(), 1);
+    let mut home = home(&json!({"btn": [0, 1], "so": {"73": 1}, "state": ["AUS", "AN", "UM", "LANG"]}));
+    home.send("stat/strip/RESULT", json!({"Button2": {"Action": "LANG"}}));
+    assert_eq!(["button.2.hold", "button.2.single"].map(|id| home.point(id).fresh.len()), [1, 0]);
+}
