@@ -10,4 +10,5 @@ mod history;
 mod registry;
 mod rights;
 mod rules;
+mod samples;
 mod support;

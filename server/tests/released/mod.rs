@@ -1,8 +1,10 @@
 //! The server opens the database and task logs that release 5318529 stored, and a sample of each later schema.
 
+#[path = "../../../released/times.rs"]
+mod times;
+
 use std::fs;
 use std::path::Path;
-use std::time::UNIX_EPOCH;
 
 use control::model::time::Time;
 use rusqlite::Connection;
@@ -24,17 +26,8 @@ fn load(data: &Path, dump: &str) -> Connection {
     let stored = Connection::open_in_memory().unwrap();
     stored.execute_batch(dump).unwrap();
     let last_event: i64 = stored.query_row("SELECT max(at) FROM event", [], |row| row.get(0)).unwrap();
-    let shift = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap() - last_event;
-    // Times are also inside JSON columns. Any number within a year of the last event is one.
-    let is_time = |number: &i64| number.abs_diff(last_event) < 366 * 86_400_000;
-    let mut moved = String::new();
-    for piece in dump.split_inclusive(|next: char| !next.is_alphanumeric()) {
-        let word = piece.trim_end_matches(|last: char| !last.is_alphanumeric());
-        moved += &word.parse().ok().filter(is_time).map_or_else(|| word.to_owned(), |time| (time + shift).to_string());
-        moved += &piece[word.len()..];
-    }
     let database = Connection::open(data.join("hearsay.db")).unwrap();
-    database.execute_batch(&moved).unwrap();
+    database.execute_batch(&times::move_to_present(dump, last_event)).unwrap();
     database
 }
 

@@ -1,0 +1,70 @@
+//! The module opens a stored sample of each version of its database, as a data folder and as a backup.
+
+#[path = "../../../released/times.rs"]
+mod times;
+
+use std::fs;
+use std::path::Path;
+
+use rumqttc::QoS;
+use rusqlite::Connection;
+use serde_json::{Value, json};
+
+use crate::support::house::{Devices, LEVEL};
+use crate::support::module::Module;
+use crate::support::process::{program, run};
+use crate::support::{assert_fits, column, items};
+
+/// Creates a backup from a sample. Returns what its module showed, with the times of both moved to the present.
+fn load(name: &str, file: &Path) -> Value {
+    let read = |extension| {
+        fs::read_to_string(format!("{}/tests/samples/{name}.{extension}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    };
+    let last = serde_json::from_str::<Value>(&read("json")).unwrap()["now"].as_i64().unwrap();
+    // One call moves both texts by the same amount.
+    let both = times::move_to_present(&format!("{}\0{}", read("sql"), read("json")), last);
+    let (dump, shown) = both.split_once('\0').unwrap();
+    Connection::open(file).unwrap().execute_batch(dump).unwrap();
+    serde_json::from_str(shown).unwrap()
+}
+
+fn assert_whole(module: &Module, shown: &Value) {
+    let api = &module.api;
+    assert_eq!(json!([api.key, module.mqtt_password()]), json!([shown["owner-key"], shown["mqtt-password"]]));
+    assert_fits(&api.everything(), &shown["everything"]);
+    for series in items(&shown["history"]) {
+        let readings = api.readings(series["device"].as_str().unwrap(), series["point"].as_str().unwrap());
+        assert_eq!(readings, series["readings"]);
+    }
+    assert_eq!(column(&api.with_key(shown["guest-key"].as_str()).devices(), "id"), json!(["lamp"]));
+
+    let mut devices = Devices::connect(module);
+    devices.levels("meter", [-1]);
+    assert_eq!(devices.commands(1), ["lamp/power/set OFF"], "the rule runs");
+    assert_eq!(api.history("meter", LEVEL), json!([3, 2.5, -1]));
+    let mut client = module.connect();
+    client.subscribe("notes/#", QoS::AtMostOnce);
+    let retained: Vec<_> = client.drain().into_iter().map(|message| message.payload).collect();
+    assert_eq!(retained, ["it's größer"]);
+}
+
+#[test]
+fn a_backup_of_version_1_restores_whole() {
+    let (shelf, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let file = shelf.path().join("backup");
+    let shown = load("version-1", &file);
+    run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).success();
+    assert_whole(&Module::open(folder, &[]), &shown);
+}
+
+#[test]
+fn a_data_folder_of_version_1_opens_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("home.db");
+    let shown = load("version-1", &file);
+    Connection::open(file).unwrap().execute_batch("DROP TABLE files").unwrap();
+    for secret in ["owner-key", "mqtt-password"] {
+        fs::write(folder.path().join(secret), format!("{}\n", shown[secret].as_str().unwrap())).unwrap();
+    }
+    assert_whole(&Module::open(folder, &[]), &shown);
+}
