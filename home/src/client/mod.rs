@@ -139,16 +139,9 @@ impl Client {
                 ..Command::default()
             };
             submitted.set(true);
-            path.submit(command).await
+            path.set(command).await
         };
-        let attempt = async {
-            let lost = match self.call(&submit).await?.outcome().await {
-                Err(lost) if self.reserve.is_some() => lost,
-                result => return result,
-            };
-            async { self.call(&submit).await?.outcome().await }.await.map_err(|again| lost.and(again))
-        };
-        let result = timeout(deadline + RESULT_GRACE - Instant::now(), attempt).await;
+        let result = timeout(deadline + RESULT_GRACE - Instant::now(), self.call(submit)).await;
         let command = match result.unwrap_or_else(|_| Err(Failure::Unreachable("there is no response".to_owned()))) {
             Err(Failure::Unreachable(reason)) if submitted.get() => {
                 return Err(Error(format!("{reason}. The device may have acted: repeat this with --id {id} to see")));

@@ -12,7 +12,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Request, Status};
 
 use crate::Error;
 use crate::api::proto::home_client::HomeClient;
@@ -82,10 +82,19 @@ impl Path {
         self.unary(HISTORY_TIMEOUT, self.client.clone().history(self.request(range))).await
     }
 
-    /// Submits a command. Returns when the home has decided about it.
-    pub(super) async fn submit(&self, command: Command) -> Result<Submitted, Failure> {
+    /// Submits a command, and waits for its final state.
+    pub(super) async fn set(&self, command: Command) -> Result<Command, Failure> {
         let states = self.client.clone().set(self.request(command)).await;
-        Ok(Submitted { url: self.url.clone(), states: states.map_err(|status| self.failure(&status))?.into_inner() })
+        let mut states = states.map_err(|status| self.failure(&status))?.into_inner();
+        // The home has the command now, so no later failure is a refusal.
+        loop {
+            match states.message().await {
+                Ok(Some(command)) if command.state == "sent" => {}
+                Ok(Some(command)) => return Ok(command),
+                Ok(None) => return Err(Failure::Unreachable(format!("{} sent no result", self.url))),
+                Err(status) => return Err(Failure::Unreachable(format!("{}: {}", self.url, cause(&status)))),
+            }
+        }
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
@@ -117,28 +126,9 @@ impl Path {
                 Failure::Unreachable(format!("cannot trust {url}: {cause}. Name its certificate.pem with --trust"))
             }
             _ => Failure::Unreachable(format!(
-                "cannot reach {url}: {cause}. Use the `grpc` URL that the module prints when it starts"
+                "cannot reach {url}: {}. Check that the module runs, and use the `grpc` URL that it prints",
+                cause.trim_end_matches('.')
             )),
-        }
-    }
-}
-
-/// A command that the home knows.
-pub(super) struct Submitted {
-    url: String,
-    states: Streaming<Command>,
-}
-
-impl Submitted {
-    /// Waits for the final state. No failure means that the command was refused.
-    pub(super) async fn outcome(mut self) -> Result<Command, Failure> {
-        loop {
-            match self.states.message().await {
-                Ok(Some(command)) if command.state == "sent" => {}
-                Ok(Some(command)) => return Ok(command),
-                Ok(None) => return Err(Failure::Unreachable(format!("{} sent no result", self.url))),
-                Err(status) => return Err(Failure::Unreachable(format!("{}: {}", self.url, cause(&status)))),
-            }
         }
     }
 }

@@ -48,7 +48,8 @@ impl House {
             if (&known.device, &known.point, &known.value) == (&order.device, &order.point, &order.value) {
                 return Ok(false);
             }
-            return Err(Problem::new(409, "id taken", "another command has this id: choose a new one").at("id"));
+            let detail = format!("another command has the id {id}: choose a new one");
+            return Err(Problem::new(409, "id taken", detail).at("id"));
         }
         if order.expires_at.is_some_and(|end| end > now.wall + MAX_LIFETIME) {
             let detail = format!("it may be at most {MAX_LIFETIME} ms after the module's time, which is {}", now.wall);
@@ -67,7 +68,7 @@ impl House {
     pub(super) fn encode(&self, device: &str, point: &str, value: &Value) -> Result<Encoded, Problem> {
         let (handle, found) = self.find(device, point)?;
         if !found.description.writable {
-            return Err(invalid("point", "this point is read-only: use a writable one"));
+            return Err(invalid("point", format!("{point} is read-only: use a writable point")));
         }
         let encoded = found.description.check(value).and_then(|()| self.translator.encode(handle, value));
         encoded.map_err(|reason| invalid("value", reason))

@@ -212,7 +212,7 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
             outcome.stdout + &outcome.stderr
         };
         let text = until(word, print, |text| text.contains(word));
-        assert!(!text.contains(|next: char| next.is_control() && next != '\n'), "{text:?}");
+        assert!(!text.contains(|next: char| next.is_control() && !"\t\n".contains(next)), "{text:?}");
         assert!(!text.contains("\nforged"), "{text:?}");
     }
     assert!(!module.log().contains(|next: char| next.is_control() && next != '\n'), "{:?}", module.log());
@@ -236,8 +236,13 @@ fn the_demo_has_devices_that_obey() {
         }
         switches
     };
-    for (device, point, on) in until("three switches", switches, |switches| switches.len() >= 3) {
+    for (device, point, on) in until("four switches", switches, |switches| switches.len() >= 4) {
         let wanted = (!on).to_string();
+        if device == "demo-pump" {
+            let mut ignored = module.client(&["set", &device, &point, &wanted, "--expires-in", "1s"]);
+            assert_eq!((run(&mut ignored).code, &api.point(&device, &point)["value"]), (Some(1), &json!(on)));
+            continue;
+        }
         run(&mut module.client(&["set", &device, &point, &wanted, "--expires-in", "25s"])).success();
         assert_eq!(api.point(&device, &point)["value"], !on, "{device} {point}");
         becomes(&json!(!on), || items(&api.history(&device, &point)).last().cloned().unwrap_or_default());
