@@ -155,5 +155,15 @@ def outage(scene: Scene) -> None:
     Plug(module).works()
 
 
+def denial(scene: Scene) -> None:
+    """mosquitto's rules deny topics without an error, and the module logs it"""
+    rules = scene.folder / "rules"
+    rules.write_text("topic readwrite other/#\n")
+    allowed = Module(scene, "--broker", Mosquitto(scene).url, name="allowed")
+    denied = Module(scene, "--broker", Mosquitto(scene, f"acl_file {rules}").url, name="denied")
+    until(lambda: "all topics" in denied.process.log.read_text(), True, "the log names the cause")
+    expect("WARN" not in allowed.process.log.read_text(), "a module that may use all topics warns")
+
+
 if __name__ == "__main__":
-    main(versions, logins, wills, tls, tls_refusals, outage)
+    main(versions, logins, wills, tls, tls_refusals, outage, denial)

@@ -10,9 +10,10 @@ use tracing::warn;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The limits outside of the house. Their counters exist from the start.
-const NAMES: [&str; 12] = [
+const NAMES: [&str; 13] = [
     "backlog",
     "body_size",
+    "client_id",
     "connections",
     "database",
     "disk",

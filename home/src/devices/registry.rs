@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::limits::{self, Limit, Meter};
-use super::reading::{Message, same};
-use super::spec::{Found, Mode, Spec};
+use super::reading::{Decode, Message, Scale, same};
+use super::spec::{Found, Mode, Spec, cut};
 use super::template::Template;
 use super::topics::{Listener, Topics};
 use super::{Change, Handle, Publish};
@@ -29,6 +29,8 @@ struct Point {
     online: u32,
     available: bool,
     last_number: Option<f64>,
+    /// The start of a sensor's last report, if that should have been a number and was none.
+    unreadable: Option<Box<str>>,
 }
 
 impl Point {
@@ -70,8 +72,14 @@ impl Delivery<'_, '_> {
         if let Some(input) = spec.inputs.get(slot) {
             if (self.fresh || spec.description.kind != Kind::Event)
                 && let Some(part) = input.extract.apply(self.message, meter)
-                && let Some(value) = spec.decode.apply(&part, meter)
             {
+                let Some(value) = spec.decode.apply(&part, meter) else {
+                    if spec.decode == Decode::Number(Scale::Same) && !part.trim().is_empty() {
+                        point.unreadable = Some(cut(&part, 40).into());
+                    }
+                    return;
+                };
+                point.unreadable = None;
                 if let Some(Value::Number(number)) = value {
                     point.last_number = Some(number);
                 }
@@ -134,7 +142,7 @@ impl Registry {
         points.flat_map(|point| point.waiting.iter().chain([&point.active])).map(|claim| claim.source.clone()).collect()
     }
 
-    /// Returns the topics of descriptions whose claims wait or whose templates were stopped, with the reason.
+    /// Returns the topics of descriptions whose points wait or cannot be read, with the reason.
     pub(super) fn problems(&self) -> impl Iterator<Item = (&str, String)> {
         self.points.iter().flatten().flat_map(|point| {
             let Claim { source, spec } = &point.active;
@@ -147,8 +155,11 @@ impl Registry {
                     format!("A template of {id} used more than its 10,000 units of fuel, and is not run again."),
                 )
             });
+            let unreadable = point.unreadable.as_ref().map(|text| {
+                (&**source, format!("The last report of {id} was ignored: {text:?} is not a number such as 21.5."))
+            });
             let taken = move || format!("The point {id} is already described by {source}.");
-            point.waiting.iter().map(move |claim| (&*claim.source, taken())).chain(stopped)
+            point.waiting.iter().map(move |claim| (&*claim.source, taken())).chain(stopped).chain(unreadable)
         })
     }
 
@@ -247,7 +258,8 @@ impl Registry {
             replays.push((handle, slot));
         }
         changes.push(Change::Described(handle, Box::new(description.clone())));
-        let mut point = Point { active: claim, waiting: Vec::new(), online: 0, available: false, last_number: None };
+        let (waiting, last_number, unreadable) = Default::default();
+        let mut point = Point { active: claim, waiting, online: 0, available: false, last_number, unreadable };
         point.reset_availability();
         changes.push(Change::Available(handle, point.available));
         self.points[handle.0] = Some(point);
@@ -276,7 +288,7 @@ impl Registry {
         }
         changes.push(Change::Described(handle, Box::new(new.description.clone())));
         if values {
-            point.last_number = None;
+            (point.last_number, point.unreadable) = (None, None);
         }
         if signals {
             point.reset_availability();

@@ -62,7 +62,8 @@ pub(crate) struct House {
     /// Differs at each start, and makes the ids of the rules' commands unique.
     boot: u64,
     rule_commands: u64,
-    suppressed_rules: u64,
+    /// Number of triggers that came too soon, and the rule of the last one.
+    suppressed: (u64, String),
     connected: bool,
     /// Counts changes that streams show.
     revision: u64,
@@ -208,10 +209,13 @@ impl House {
         mem::take(&mut self.outbox)
     }
 
-    /// Returns how often each limit was exceeded.
+    /// Returns how often each limit on devices was exceeded.
     pub(crate) fn exceeded(&self) -> Vec<(&'static str, u64)> {
-        let mut counts = self.translator.exceeded();
-        counts.push(("rule_rate", self.suppressed_rules));
-        counts
+        self.translator.exceeded()
+    }
+
+    /// Returns how many triggers of rules came too soon after a run, and the rule of the last one.
+    pub(crate) fn suppressed(&self) -> (u64, &str) {
+        (self.suppressed.0, &self.suppressed.1)
     }
 }

@@ -63,7 +63,7 @@ impl House {
 
     fn run_rule(&mut self, name: &str, Action { device, point, value }: Action, now: Now) {
         if self.rule_runs.get(name).is_some_and(|last| now.ticks - last < INTERVAL) {
-            self.suppressed_rules += 1;
+            self.suppressed = (self.suppressed.0 + 1, name.to_owned());
             return;
         }
         self.rule_runs.insert(name.to_owned(), now.ticks);

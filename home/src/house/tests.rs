@@ -26,13 +26,15 @@ struct World {
 }
 
 impl World {
-    /// Returns a house with the device `d`: a number, a sensor that expires after a minute, a button and a siren.
+    /// Returns a house with the device `d`: a number, a sensor that expires after a minute, a button, a siren, and
+    /// a motion sensor that turns off after 30 s.
     fn new() -> Self {
         let descriptions = [
             ("number/d/n", json!({"stat_t": "n", "cmd_t": "n/set", "min": 0, "max": 1e9})),
             ("sensor/d/t", json!({"stat_t": "t", "unit_of_meas": "K", "exp_aft": 60})),
             ("device_automation/d/b", json!({"atype": "trigger", "t": "b", "type": "press", "stype": "b"})),
             ("button/d/siren", json!({"cmd_t": "siren"})),
+            ("binary_sensor/d/m", json!({"stat_t": "m", "off_dly": 30})),
         ];
         let descriptions = descriptions.map(|(path, mut json)| {
             json["dev"] = json!({"ids": "d"});
@@ -258,4 +260,27 @@ fn a_rule_whose_trigger_waited_too_long_publishes_nothing() {
     world.write();
     assert_eq!(world.commands.values().map(|command| command.state).collect::<Vec<_>>(), [State::Expired]);
     assert_eq!(world.published, []);
+}
+
+#[test]
+fn off_delay_counts_from_the_last_report_and_records_nothing_after_a_replay() {
+    let tick = |world: &mut World, after| {
+        world.now = world.now.after(after);
+        world.house.expire_points(world.now);
+        world.commit(0);
+        let motion = &world.house.device("d", &owner(), world.now).unwrap().points["binary_sensor.m"];
+        (motion.value == Some(Value::Bool(true)), motion.at.map(|at| at - START.wall))
+    };
+    let mut world = World::new();
+    world.rule(json!({"device": "d", "point": "binary_sensor.m", "is": false}));
+    world.receive(0, "m", "ON", false);
+    assert_eq!(tick(&mut world, 0), (false, None));
+    assert_eq!((world.readings.len(), world.published.len()), (0, 0));
+
+    world.receive(0, "m", "ON", true);
+    world.receive(20_000, "m", "ON", true);
+    assert_eq!(tick(&mut world, 29_999), (true, Some(20_000)));
+    assert_eq!(tick(&mut world, 1), (false, Some(20_000)));
+    assert_eq!(world.readings, [(START.wall, Value::Bool(true)), (START.wall + 50_000, Value::Bool(false))]);
+    assert_eq!(world.published, [(50_000, "PRESS".to_owned())]);
 }

@@ -1,7 +1,7 @@
 //! The thread that owns the house and the database. It commits, and only then acknowledges and publishes.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gossip_node::http::Problem;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -34,6 +34,9 @@ const BACKLOG_MAX: usize = 16 << 20;
 
 /// Milliseconds between checks for silent points, and between attempts to write to a failing database.
 const TICK: i64 = 1000;
+
+/// Time for which a steady flow of messages collects in the queue. Waking for each one costs more than handling it.
+const GATHER: Duration = Duration::from_millis(12);
 
 /// An input of the driver.
 pub(crate) enum Input {
@@ -104,10 +107,18 @@ impl Driver {
 
     /// Runs until [`Input::Stop`]. Fails if the last changes cannot be saved.
     pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<Input>) -> Result<(), Error> {
-        let mut batch = Vec::new();
+        let (mut batch, mut is_steady) = (Vec::new(), false);
         loop {
-            let wait = Duration::from_millis(self.advance(clock::now()).max(0) as u64);
+            let mut wait = Duration::from_millis(self.advance(clock::now()).max(0) as u64);
+            if is_steady && inputs.is_empty() && wait > GATHER {
+                std::thread::sleep(GATHER);
+                wait -= GATHER;
+            }
+            let start = Instant::now();
             let mut stop = timeout(wait, inputs.recv_many(&mut batch, QUEUE)).await == Ok(0);
+            let is_patient = |input: &Input| matches!(input, Input::Link(Event::Message(it)) if it.committed.is_none());
+            is_steady =
+                start.elapsed() < GATHER && (1..QUEUE / 2).contains(&batch.len()) && batch.iter().all(is_patient);
             for input in batch.drain(..) {
                 match input {
                     Input::Link(event) => self.handle(event),
@@ -186,6 +197,8 @@ impl Driver {
         for (limit, count) in self.house.exceeded() {
             self.limits.set(limit, count, "a limit was exceeded: see `skipped` in /api/devices, and the guide");
         }
+        let (count, rule) = self.house.suppressed();
+        self.limits.set("rule_rate", count, format_args!("the rule {rule} did not run: it runs at most once a second"));
         if self.failure.is_some() {
             let probed = self.store.probe();
             if self.check(probed).is_ok() && self.commit().is_ok() {

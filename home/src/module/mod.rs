@@ -155,14 +155,17 @@ async fn serve_apis(
     let files = options.certificate.clone().zip(options.certificate_key.clone());
     let own = &secrets.identity.certificate;
     let choose = |address| Certificate::choose(address, files.as_ref(), options.plain_http, own);
+    let bind = async |address, flag: &str| {
+        listener::bind(address).await.map_err(|error| Error(format!("{error} with {flag}")))
+    };
 
-    let (certificate, (socket, address)) = (choose(options.http)?, listener::bind(options.http).await?);
+    let (certificate, (socket, address)) = (choose(options.http)?, bind(options.http, "--http").await?);
     let http = Endpoint::web(address, certificate.as_ref());
     let certificate = certificate.map(|certificate| watch::channel(certificate).1);
     let (router, plain) = (api::rest::router(home.clone()), api::rest::plain_router());
     tasks.spawn(listener::serve_with_fallback(socket, certificate, router, Some(plain)));
 
-    let (certificate, (socket, address)) = (choose(options.grpc)?, listener::bind(options.grpc).await?);
+    let (certificate, (socket, address)) = (choose(options.grpc)?, bind(options.grpc, "--grpc").await?);
     let grpc = Endpoint::web(address, certificate.as_ref());
     tasks.spawn(api::grpc::serve(socket, certificate, home.clone()));
     Ok((http, grpc))

@@ -169,6 +169,11 @@ impl Shared {
             self.limits.exceed("connections", format_args!("refused an MQTT client: {CONNECTIONS_MAX} are connected"));
             return AuthResult::NotAuthorized;
         }
+        let addresses = clients.get(&**client.client_id()).and_then(|id| id.remote_addr).zip(client.ipaddress());
+        if let Some((old, new)) = addresses.map(|(old, new)| (old.ip(), new.ip())).filter(|(old, new)| old != new) {
+            let (id, remedy) = (&**client.client_id(), "if they are two devices, give each its own id");
+            self.limits.exceed("client_id", format_args!("{new} took the MQTT client id {id:?} from {old}: {remedy}"));
+        }
         AuthResult::Allow(false, None)
     }
 

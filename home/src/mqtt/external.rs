@@ -58,11 +58,13 @@ struct Link<'a> {
     /// The broker returns the module's own messages. If a device used one topic for commands and state, such an echo
     /// would confirm its own command.
     echoes: VecDeque<Box<Publish>>,
+    /// True until the first echo or the first ping.
+    awaits_echo: bool,
 }
 
 impl<'a> Link<'a> {
     fn new(connection: Connection, driver: &'a mpsc::Sender<Input>, limits: &'a Limits) -> Self {
-        Self { connection, driver, limits, echoes: VecDeque::new() }
+        Self { connection, driver, limits, echoes: VecDeque::new(), awaits_echo: true }
     }
 
     async fn serve(&mut self) -> io::Result<Infallible> {
@@ -80,13 +82,21 @@ impl<'a> Link<'a> {
                 }
                 incoming = self.connection.receive() => match incoming? {
                     Incoming::Message(publish) => self.receive(publish).await?,
-                    Incoming::PingDue => self.connection.ping().await?,
+                    Incoming::PingDue => self.ping().await?,
                     Incoming::Oversized(size) => {
                         self.limits.exceed("packet_size", format_args!("dropped a message of {size} bytes, over 4 MiB"));
                     }
                 },
             }
         }
+    }
+
+    async fn ping(&mut self) -> io::Result<()> {
+        // Mosquitto accepts a subscription or a message that its rules forbid, and then delivers nothing.
+        if std::mem::take(&mut self.awaits_echo) {
+            warn!("the broker has not returned the module's own message: allow its user to read and write all topics");
+        }
+        self.connection.ping().await
     }
 
     async fn publish(&mut self, publish: Box<Publish>) -> io::Result<()> {
@@ -104,6 +114,7 @@ impl<'a> Link<'a> {
         if let Some(index) = self.echoes.iter().position(|sent| is_echo(sent)) {
             // The broker keeps their order, so it has dropped the earlier ones.
             self.echoes.drain(..=index);
+            self.awaits_echo = false;
             return Ok(());
         }
         let (committed, done) = (size(&publish) >= LARGE).then(oneshot::channel).unzip();

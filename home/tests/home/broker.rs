@@ -1,10 +1,14 @@
-//! `--broker`, with the embedded broker of a second module as the existing one.
+//! The embedded broker, and `--broker` with that of a second module as the existing one.
+
+use std::net::SocketAddr;
 
 use rumqttc::QoS;
 use serde_json::json;
+use socket2::{Domain, Socket, Type};
 
 use crate::support::house::{Devices, LEVEL, POWER, house, switch, switch_on};
 use crate::support::module::Module;
+use crate::support::mqtt::Mqtt;
 use crate::support::relay::{Relay, Route};
 use crate::support::{assert_fits, becomes, until};
 
@@ -76,4 +80,23 @@ fn a_wrong_password_for_the_broker_is_reported() {
     let log = until("a word about the password", || module.log(), |log| log.contains("password"));
     assert!(!log.contains("not-this-one") && !module.ready.to_string().contains("not-this-one"), "{log}");
     module.stop();
+}
+
+#[test]
+fn two_devices_with_one_client_id_are_reported() {
+    let module = Module::start();
+    let (login, broker) = (module.login(), module.address("mqtt").parse::<SocketAddr>().unwrap());
+    let connect = |source: [u8; 4]| {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        socket.bind(&SocketAddr::from((source, 0)).into()).unwrap();
+        socket.connect(&broker.into()).unwrap();
+        let mut client = Mqtt::over(socket.into(), login.clone()).unwrap();
+        client.publish("ready", "");
+        client
+    };
+    let _returning = [connect([127, 0, 0, 1]), connect([127, 0, 0, 1])];
+    assert!(!module.log().contains("client id"), "{}", module.log());
+    let _other = connect([127, 0, 0, 2]);
+    let warning = format!("127.0.0.2 took the MQTT client id {:?} from 127.0.0.1", login.client_id);
+    until(&warning, || module.log(), |log| log.contains(&warning));
 }

@@ -180,3 +180,16 @@ fn a_failing_command_template_sends_nothing() {
     let error = home.devices.encode(home.handle("button.x"), &Value::Text("press".to_owned())).unwrap_err();
     assert!(error.contains("template"), "{error}");
 }
+
+#[test]
+fn a_sensor_is_listed_as_skipped_while_its_reports_are_not_numbers() {
+    let mut home = Home::with("sensor", json!({"stat_t": "t", "unit_of_meas": "W"}));
+    home.send("t", "7");
+    assert_eq!(home.after("t", "21,5", "sensor.x"), 7);
+    let reason = "The last report of sensor.x was ignored: \"21,5\" is not a number such as 21.5.";
+    assert_eq!(home.devices.skipped(), [(super::topic("sensor"), reason.to_owned())]);
+    for report in ["nan", "", "8"] {
+        home.send("t", report);
+        assert_eq!(home.devices.skipped(), []);
+    }
+}

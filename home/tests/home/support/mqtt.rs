@@ -35,7 +35,10 @@ impl Mqtt {
 
     /// Connects, or returns the code with which the broker refused.
     pub(crate) fn connect(address: &str, connect: Connect) -> Result<Self, ConnectReturnCode> {
-        let socket = TcpStream::connect(address).unwrap();
+        Self::over(TcpStream::connect(address).unwrap(), connect)
+    }
+
+    pub(crate) fn over(socket: TcpStream, connect: Connect) -> Result<Self, ConnectReturnCode> {
         socket.set_nodelay(true).unwrap();
         socket.set_write_timeout(Some(SOON)).unwrap();
         let (sender, replies) = mpsc::channel();
