@@ -69,7 +69,7 @@ pub(crate) struct History {
     device: String,
     /// Id of the point
     point: String,
-    /// How far to go back
+    /// Length of the period, which ends now
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = crate::period)]
     since: i64,
     /// Print minimum, mean and maximum for periods of this length

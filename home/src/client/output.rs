@@ -1,4 +1,4 @@
-//! What the client prints: tables for people, or JSON.
+//! The output of the client: tables for people, or JSON.
 
 use std::fmt::Write as _;
 use std::io::{self, ErrorKind, Write as _};

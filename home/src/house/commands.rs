@@ -22,7 +22,7 @@ pub(super) struct Open {
     command: Command,
     deadline: Now,
     encoded: Encoded,
-    /// Whether the point reports its value.
+    /// True if the point reports its value.
     reports: bool,
     /// Ticks at which it went to the outbox.
     published: Option<i64>,

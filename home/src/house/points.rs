@@ -14,11 +14,11 @@ const HEARTBEAT: i64 = 15 * 60_000;
 pub(super) struct Point {
     pub(super) description: Description,
     pub(super) series: Series,
-    /// Whether the series had a row when the point was described.
+    /// True if the series had a row when the point was described.
     restored: bool,
-    /// What the device's availability messages say.
+    /// The state in the device's availability messages.
     online: bool,
-    /// Whether streams were last told that it is silent for too long.
+    /// True if streams were last told that it is silent for too long.
     silent: bool,
     /// Revision of the last change.
     pub(super) changed: u64,

@@ -1,4 +1,4 @@
-//! What a house exchanges with its database.
+//! The data that a house exchanges with its database.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub(crate) struct SavedPoint {
     pub(crate) series: Series,
 }
 
-/// What a house starts with.
+/// The initial state of a house.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Saved {
     pub(crate) settings: Settings,

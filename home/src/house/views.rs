@@ -10,7 +10,7 @@ use crate::model::settings::{Key, Role};
 use crate::model::view::{self, DeviceList, Skipped};
 use crate::model::{Now, no_device};
 
-/// What a stream has been told.
+/// The position of a stream.
 #[derive(Debug, Default)]
 pub(crate) struct Cursor {
     revision: u64,

@@ -57,7 +57,7 @@ pub(crate) struct Description {
     pub(crate) name: String,
     pub(crate) kind: Kind,
     pub(crate) writable: bool,
-    /// Whether the device reports the value. Without reports, no command can be confirmed.
+    /// True if the device reports the value. Without reports, no command can be confirmed.
     pub(crate) reports: bool,
     pub(crate) unit: Option<String>,
     pub(crate) min: Option<f64>,

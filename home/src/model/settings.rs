@@ -1,4 +1,4 @@
-//! What the owner decides: names, rooms, rules and keys. The database stores them as JSON.
+//! The owner's settings: names, rooms, rules and keys. The database stores them as JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 

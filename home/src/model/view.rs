@@ -10,7 +10,7 @@ use super::point::{Kind, Value};
 #[derive(Debug, Serialize)]
 pub(crate) struct DeviceList {
     pub(crate) now: i64,
-    /// Whether the module is connected to its broker.
+    /// True if the module is connected to its broker.
     pub(crate) connected: bool,
     pub(crate) devices: Vec<Device>,
     pub(crate) skipped: Vec<Skipped>,

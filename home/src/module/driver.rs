@@ -1,11 +1,11 @@
 //! The thread that owns the house and the database. It commits, and only then acknowledges and publishes.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use gossip_node::http::Problem;
-use tokio::sync::{broadcast, mpsc, oneshot, watch};
-use tokio::time::timeout;
+use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout_at};
 use tracing::info;
 
 use crate::house::{House, Outgoing};
@@ -36,7 +36,7 @@ const BACKLOG_MAX: usize = 16 << 20;
 const TICK: i64 = 1000;
 
 /// Time for which a steady flow of messages collects in the queue. Waking for each one costs more than handling it.
-const GATHER: Duration = Duration::from_millis(12);
+const GATHER: Duration = Duration::from_millis(25);
 
 /// An input of the driver.
 pub(crate) enum Input {
@@ -45,13 +45,15 @@ pub(crate) enum Input {
     Stop,
 }
 
-/// What the driver tells the API without being asked.
+/// Signals between the driver and the API, apart from requests and their responses.
 #[derive(Clone)]
 pub(crate) struct Notices {
     pub(crate) settings: watch::Sender<Arc<Settings>>,
     /// Changes with every device.
     pub(crate) revision: watch::Sender<u64>,
     pub(crate) commands: broadcast::Sender<Command>,
+    /// Tells a driver that gathers messages that a request is in its queue.
+    pub(super) request: Arc<Notify>,
 }
 
 /// Drives a house.
@@ -82,6 +84,7 @@ impl Driver {
             settings: watch::Sender::new(Arc::clone(house.settings())),
             revision: watch::Sender::new(0),
             commands: broadcast::Sender::new(1024),
+            request: Arc::default(),
         };
         Self {
             house,
@@ -109,13 +112,12 @@ impl Driver {
     pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<Input>) -> Result<(), Error> {
         let (mut batch, mut is_steady) = (Vec::new(), false);
         loop {
-            let mut wait = Duration::from_millis(self.advance(clock::now()).max(0) as u64);
-            if is_steady && inputs.is_empty() && wait > GATHER {
-                std::thread::sleep(GATHER);
-                wait -= GATHER;
+            let due = Instant::now() + Duration::from_millis(self.advance(clock::now()).max(0) as u64);
+            if is_steady && inputs.is_empty() {
+                let _ = timeout_at(due.min(Instant::now() + GATHER), self.notices.request.notified()).await;
             }
             let start = Instant::now();
-            let mut stop = timeout(wait, inputs.recv_many(&mut batch, QUEUE)).await == Ok(0);
+            let mut stop = timeout_at(due, inputs.recv_many(&mut batch, QUEUE)).await == Ok(0);
             let is_patient = |input: &Input| matches!(input, Input::Link(Event::Message(it)) if it.committed.is_none());
             is_steady =
                 start.elapsed() < GATHER && (1..QUEUE / 2).contains(&batch.len()) && batch.iter().all(is_patient);

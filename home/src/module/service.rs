@@ -51,7 +51,7 @@ pub(crate) struct Session {
     role: Role,
     now: i64,
     connected: bool,
-    /// Whether the database can write.
+    /// True if the database can write.
     writable: bool,
 }
 
@@ -84,6 +84,7 @@ impl Home {
     ) -> Result<T, Problem> {
         let (sender, response) = oneshot::channel();
         let _ = self.driver.send(Input::Request(Box::new(|driver| drop(sender.send(work(driver)))))).await;
+        self.notices.request.notify_one();
         response.await.map_err(|_| Problem::new(503, "stopping", "the module is stopping: try again later"))?
     }
 

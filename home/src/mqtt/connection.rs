@@ -41,7 +41,7 @@ const READ_SIZE: usize = 16 << 10;
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-/// What a connection receives.
+/// An input from a connection.
 pub(crate) enum Incoming {
     Message(Box<Publish>),
     /// A packet of this size was skipped.
@@ -58,7 +58,7 @@ pub(crate) struct Connection {
     /// Remaining bytes of an oversized packet.
     skip: usize,
     next_ping: Instant,
-    /// Whether anything arrived since the last ping.
+    /// True if anything arrived since the last ping.
     heard: bool,
     /// A message that arrived before the subscription was acknowledged.
     early: Option<Incoming>,

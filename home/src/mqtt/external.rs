@@ -84,7 +84,7 @@ impl<'a> Link<'a> {
                     Incoming::Message(publish) => self.receive(publish).await?,
                     Incoming::PingDue => self.ping().await?,
                     Incoming::Oversized(size) => {
-                        self.limits.exceed("packet_size", format_args!("dropped a message of {size} bytes, over 4 MiB"));
+                        self.limits.exceed("packet_size", format_args!("dropped a message over 4 MiB: {size} bytes"));
                     }
                 },
             }

@@ -22,7 +22,7 @@ const LARGE: usize = 16 << 10;
 /// Devices that follow Home Assistant's convention describe themselves again when they see this message.
 const BIRTH: (&str, &str) = ("homeassistant/status", "online");
 
-/// What a link tells the driver.
+/// A notification from a link to the driver.
 pub(crate) enum Event {
     Message(Message),
     /// There is a new connection, with an empty queue of its own.

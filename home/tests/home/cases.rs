@@ -294,7 +294,7 @@ fn is(message: &Message, topic: &Value, payload: &Value) -> bool {
         }
 }
 
-/// Whether the messages are the expected pairs of topic and payload, in order.
+/// Returns whether the messages are the expected pairs of topic and payload, in order.
 fn are(messages: &[Message], expected: &[Value]) -> bool {
     messages.len() == expected.len() && messages.iter().zip(expected).all(|(sent, pair)| is(sent, &pair[0], &pair[1]))
 }

@@ -1,4 +1,4 @@
-//! What survives the end of the module, or of a device.
+//! Data and states after the end of the module, or of a device.
 
 use std::thread::sleep;
 use std::time::Duration;

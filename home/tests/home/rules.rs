@@ -1,4 +1,4 @@
-//! When rules run. The embedded broker acknowledges a report after its commands are saved, so none can be pending.
+//! Rules. The embedded broker acknowledges a report after its commands are saved, so none can be pending.
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What the server of the control plane and the smart home share. It is internal to Hearsay, and may change with any
-//! release.
+//! Code that the server of the control plane and the smart home share. It is internal to Hearsay, and may change with
+//! any release.
 
 pub mod certificate;
 pub mod folder;

@@ -7,7 +7,7 @@ use self::Role::{Brightness, Buttons, Flag, Kelvins, Motor, Number, Output, Posi
 /// Key that stands in an outline for the `state` null, which tells that an input is a button.
 const BUTTON: &str = "button";
 
-/// What a value means, and how it is set.
+/// The meaning of a value, and the way to set it.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Role {
     /// A measurement in this unit.

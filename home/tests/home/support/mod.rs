@@ -54,7 +54,7 @@ pub(crate) fn assert_fits(value: &Value, expected: &Value) {
     assert!(fits(value, expected), "expected {expected}, got {value}");
 }
 
-/// Whether a value is the expected one. Objects may have further fields, and numbers are compared as numbers.
+/// Compares a value with the expected one. Objects may have further fields, and numbers are compared as numbers.
 pub(crate) fn fits(value: &Value, expected: &Value) -> bool {
     match (value, expected) {
         (Value::Object(fields), Value::Object(expected)) => {

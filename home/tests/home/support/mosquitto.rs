@@ -27,7 +27,7 @@ impl Mosquitto {
     fn start(program: &OsStr) -> Option<Self> {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let config = NamedTempFile::new().unwrap();
-        // `user` only matters to root, for whom mosquitto would look for an account of its own.
+        // `user` only matters to root: mosquitto would switch to an account of its own.
         let settings = "allow_anonymous true\nmax_queued_messages 20000\nset_tcp_nodelay true\nuser root\n";
         fs::write(&config, format!("listener {port} 127.0.0.1\n{settings}")).unwrap();
         let mut process = Process::start(Command::new(program).arg("-c").arg(config.path()));

@@ -17,7 +17,7 @@ pub(crate) fn program() -> Command {
     command
 }
 
-/// What a program left at its end.
+/// The exit code and output of a program.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) code: Option<i32>,

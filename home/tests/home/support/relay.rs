@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// What happens to a new connection.
+/// The treatment of a new connection.
 #[derive(Clone)]
 pub(crate) enum Route {
     /// It is connected to this address.
