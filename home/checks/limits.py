@@ -64,6 +64,8 @@ def stuck_subscribers(scene: Scene, peak: int, subscribers: int, count: int, top
     with capped(scene, peak) as plug:
         stuck = [plug.module.connect() for _ in range(subscribers)]
         for number, client in enumerate(stuck):
+            # The kernel may otherwise grow the buffer until the whole flood fits.
+            client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 17)
             client.subscribe("flood/#", qos=number % 2)
         flood = ((f"flood/{topic}", bytes(size)) for _ in range(count))
         plug.client.publish_all(flood, batch=max(1, 200_000 // (len(topic) + size)))
