@@ -60,13 +60,14 @@ def silent_connections(scene: Scene) -> None:
         until(lambda: try_connect(plug.module) is not None, True, "a new client is accepted", 60)
 
 
-def stuck_subscribers(scene: Scene, peak: int, subscribers: int, count: int, topic: str, size: int) -> None:
+def stuck_subscribers(scene: Scene, peak: int, levels: list[int], count: int, topic: str, size: int) -> None:
+    """Floods a subscriber for each QoS in `levels`. The first one must lose messages."""
     with capped(scene, peak) as plug:
-        stuck = [plug.module.connect() for _ in range(subscribers)]
-        for number, client in enumerate(stuck):
+        stuck = [plug.module.connect() for _ in levels]
+        for qos, client in zip(levels, stuck, strict=True):
             # The kernel may otherwise grow the buffer until the whole flood fits.
             client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 17)
-            client.subscribe("flood/#", qos=number % 2)
+            client.subscribe("flood/#", qos)
         flood = ((f"flood/{topic}", bytes(size)) for _ in range(count))
         plug.client.publish_all(flood, batch=max(1, 200_000 // (len(topic) + size)))
         plug.module.reported("subscriber_queue")
@@ -81,17 +82,22 @@ def stuck_subscribers(scene: Scene, peak: int, subscribers: int, count: int, top
 
 def subscriber_queue(scene: Scene) -> None:
     """subscribers that never read lose messages beyond 20,000"""
-    stuck_subscribers(scene, 100, subscribers=2, count=60_000, topic="small", size=500)
+    stuck_subscribers(scene, 100, [1], count=60_000, topic="small", size=500)
+
+
+def subscriber_queue_small(scene: Scene) -> None:
+    """a subscriber whose socket is full cannot hold 200 MB of small messages"""
+    stuck_subscribers(scene, 160, [0], count=200_000, topic="small", size=1000)
 
 
 def subscriber_queue_bytes(scene: Scene) -> None:
     """subscribers that never read cannot hold 1 GiB of large messages"""
-    stuck_subscribers(scene, 250, subscribers=4, count=1024, topic="large", size=MIB)
+    stuck_subscribers(scene, 250, [0, 1, 0, 1], count=1024, topic="large", size=MIB)
 
 
 def subscriber_queue_topics(scene: Scene) -> None:
     """nor 1 GiB of long topics"""
-    stuck_subscribers(scene, 250, subscribers=2, count=18_000, topic="x" * 60_000, size=1)
+    stuck_subscribers(scene, 250, [0, 1], count=18_000, topic="x" * 60_000, size=1)
 
 
 def padded(power: float, size: int) -> str:
@@ -347,6 +353,7 @@ if __name__ == "__main__":
         connections,
         silent_connections,
         subscriber_queue,
+        subscriber_queue_small,
         subscriber_queue_bytes,
         subscriber_queue_topics,
         packet_size,

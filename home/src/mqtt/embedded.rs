@@ -32,9 +32,12 @@ pub(crate) const USER: &str = "devices";
 
 const CONNECTIONS_MAX: usize = 1000;
 
-/// Most bytes of messages from [`COUNTED`] on that wait for subscribers. Their queues only count messages.
+/// Most bytes of messages that wait for subscribers. rmqtt's queues only count messages, and while a write to a
+/// subscriber blocks, new ones wait in an unbounded channel.
 const QUEUED_MAX: usize = 64 << 20;
-const COUNTED: usize = 1 << 10;
+
+/// Estimated memory of a waiting message without its topic and payload.
+const QUEUED_OVERHEAD: usize = 512;
 
 /// Time after which a subscriber that does not read is disconnected.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -205,12 +208,12 @@ impl Shared {
 
     /// Hands a message to the driver, and delays its acknowledgement until its effects are committed. Returns what
     /// subscribers get in its place.
-    async fn receive(&self, from: &From, publish: &Publish) -> Option<Publish> {
+    async fn receive(&self, from: &From, publish: &Publish) -> Publish {
         let is_will = matches!(from.typ(), FromType::LastWill);
         let Ok(slot) = self.driver.reserve().await else { return pending().await };
         // A late will would mark a device as offline after it has returned.
         if (is_will && self.is_replaced(&from.id)) || publish.topic.contains(['+', '#']) {
-            return Some(discarded());
+            return discarded();
         }
         let size = size(publish);
         let waits = !is_will && (publish.qos != QoS::AtMostOnce || size >= LARGE);
@@ -224,7 +227,7 @@ impl Shared {
             // The module is stopping. Returning would acknowledge the message.
             return pending().await;
         }
-        (size >= COUNTED).then(|| self.count(publish, size))
+        self.count(publish, QUEUED_OVERHEAD + size)
     }
 
     /// Retains a message. Returns the payload that its topic has now.
@@ -241,7 +244,7 @@ impl Shared {
     /// Returns a message that counts against [`QUEUED_MAX`] until every subscriber has it.
     fn count(&self, publish: &Publish, size: usize) -> Publish {
         let Ok(permit) = Arc::clone(&self.queued).try_acquire_many_owned(size as u32) else {
-            self.limits.exceed("subscriber_queue", "a large message was not forwarded: 64 MiB wait for subscribers");
+            self.limits.exceed("subscriber_queue", "a message was not forwarded: 64 MiB wait for subscribers");
             return discarded();
         };
         let mut counted = publish.clone();
@@ -274,7 +277,7 @@ impl Handler for Broker {
                 return (false, Some(HookResult::AuthResult(self.0.authenticate(client))));
             }
             Parameter::MessagePublish(_, from, publish) => {
-                return (false, self.0.receive(from, publish).await.map(HookResult::Publish));
+                return (false, Some(HookResult::Publish(self.0.receive(from, publish).await)));
             }
             Parameter::ClientConnected(session) => self.0.connected(session).await,
             Parameter::ClientDisconnected(session, reason) => self.0.disconnected(&session.id, reason).await,
