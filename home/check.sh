@@ -11,7 +11,7 @@ pictures=${HOME_PICTURES:+$(realpath -m "$HOME_PICTURES")}
 # shellcheck source=.ci/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../.ci/common.sh"
 
-steps=(mosquitto clients kills grpc limits openapi installed systemd browser)
+steps=(mosquitto clients kills grpc limits openapi installed systemd browser roles)
 program=$work/hearsay-home
 mkdir "$work/bin"
 PATH=$work/bin:$PATH
@@ -50,6 +50,22 @@ need_mosquitto() {
             "$(printf '%s:' "$work"/packages/usr/lib/*-linux-gnu*)/usr/lib" "$file" >"$work/bin/${file##*/}"
     done
     chmod +x "$work"/bin/*
+}
+
+# Puts the programs of PostgreSQL, NATS and InfluxDB into the PATH.
+need_engines() {
+    local packages=(nats-server influxdb)
+    apt-get update -qq 2>/dev/null || true
+    # Debian does not put the programs of the server into the PATH.
+    PATH=$PATH$(printf ':%s' /usr/lib/postgresql/*/bin)
+    command -v initdb >/dev/null || mapfile -t -O 2 packages < <(
+        apt-get install --simulate --no-install-recommends postgresql | awk '$1 == "Inst" { print $2 }')
+    unpack "${packages[@]}"
+    PATH=$PATH$(printf ':%s' "$work"/packages/usr/{lib/postgresql/*/bin,sbin,bin})
+    LD_LIBRARY_PATH=$(printf '%s:' "$work"/packages/usr/lib/*-linux-gnu*)${LD_LIBRARY_PATH:-/usr/lib}
+    export LD_LIBRARY_PATH
+    # PostgreSQL runs as an unprivileged user.
+    chmod o+x "$work"
 }
 
 has_namespaces() { [ "$(id -u)" = 0 ] && unshare --net --mount true 2>/dev/null && apt_install ip iproute2; }
@@ -154,6 +170,18 @@ step_browser() {
     apt_install chromedriver chromium-driver || { skip 'the web UI needs chromium-driver'; return; }
     mkdir -p "${pictures:=$work/pictures}"
     checks browser.py "$pictures"
+}
+
+step_roles() {
+    step "a provider's roles as separate processes on PostgreSQL, NATS, Valkey and InfluxDB"
+    need_mosquitto
+    if ! command -v valkey-server >/dev/null; then
+        command -v micromamba >/dev/null || { skip 'valkey-server needs micromamba'; return; }
+        [ -d "$tools/valkey" ] || quietly micromamba create -y -p "$tools/valkey" -c conda-forge valkey-server
+        ln -s "$tools/valkey/bin/valkey-server" "$work/bin"
+    fi
+    need_engines
+    checks roles.py
 }
 
 step_benchmark() {
