@@ -12,13 +12,13 @@ use crate::Error;
 pub(crate) const OWNER_KEY: &str = "owner-key";
 pub(crate) const MQTT_PASSWORD: &str = "mqtt-password";
 const IDENTITY: &str = "identity.pem";
-const CERTIFICATE: &str = "certificate.pem";
+pub(crate) const CERTIFICATE: &str = "certificate.pem";
 
 /// The files that a backup includes.
 pub(crate) const SECRETS: [&str; 3] = [OWNER_KEY, MQTT_PASSWORD, IDENTITY];
 
 /// Shortest key that an owner may choose. Its hash has no salt, and guesses are not throttled.
-const MIN_KEY_LENGTH: usize = 16;
+pub(crate) const MIN_KEY_LENGTH: usize = 16;
 
 /// The secrets of a module.
 pub(crate) struct Secrets {
@@ -45,12 +45,20 @@ pub(crate) fn is_new(data: &Path) -> bool {
     is_missing(&data.join(IDENTITY))
 }
 
+/// Fails if a folder has the database of the other kind of server.
+pub(crate) fn refuse_other(data: &Path, database: &str, kind: &str) -> Result<(), Error> {
+    if is_missing(&data.join(database)) {
+        return Ok(());
+    }
+    Err(Error(format!("{} is the folder of a {kind}: name another with --data", data.display())))
+}
+
 /// Returns 128 random bits in hexadecimal, which is safe in URLs, arguments and the forms of devices.
 pub(crate) fn random_text() -> Result<String, Error> {
     Ok(format!("{:032x}", u128::from_le_bytes(secret::draw()?)))
 }
 
-fn read_or_create(path: &Path, min_length: usize) -> Result<String, Error> {
+pub(crate) fn read_or_create(path: &Path, min_length: usize) -> Result<String, Error> {
     if is_missing(path) {
         write_secret(path, &format!("{}\n", random_text()?))?;
     }

@@ -1,30 +1,13 @@
 //! Counts how often each limit is exceeded, and logs it at most once a minute.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
+use std::fmt::{Display, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tracing::warn;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-
-/// The limits outside of the house. Their counters exist from the start.
-const NAMES: [&str; 13] = [
-    "backlog",
-    "body_size",
-    "client_id",
-    "connections",
-    "database",
-    "disk",
-    "mqtt_login",
-    "open_commands",
-    "packet_size",
-    "retained",
-    "settings_size",
-    "streams",
-    "subscriber_queue",
-];
 
 #[derive(Default)]
 struct Counter {
@@ -36,13 +19,12 @@ struct Counter {
 #[derive(Clone)]
 pub(crate) struct Limits(Arc<Mutex<BTreeMap<&'static str, Counter>>>);
 
-impl Default for Limits {
-    fn default() -> Self {
-        Self(Arc::new(Mutex::new(NAMES.into_iter().map(|name| (name, Counter::default())).collect())))
-    }
-}
-
 impl Limits {
+    /// Returns counters of which some exist from the start.
+    pub(crate) fn new(names: &[&'static str]) -> Self {
+        Self(Arc::new(Mutex::new(names.iter().map(|&name| (name, Counter::default())).collect())))
+    }
+
     /// Counts one excess.
     pub(crate) fn exceed(&self, limit: &'static str, detail: impl Display) {
         self.update(limit, |count| count + 1, detail);
@@ -65,8 +47,17 @@ impl Limits {
         }
     }
 
-    pub(crate) fn counts(&self) -> Vec<(&'static str, u64)> {
-        self.lock().iter().map(|(name, counter)| (*name, counter.count)).collect()
+    /// Appends other totals and the counters, in the text format of Prometheus.
+    pub(crate) fn write_metrics(&self, text: &mut String, totals: &[(&str, &str, u64)]) {
+        let counters = self.lock();
+        let limits = counters.iter().map(|(limit, counter)| (format!("{{limit=\"{limit}\"}}"), counter.count));
+        let limits = ("limit_exceeded", "Times that a limit was exceeded.", limits.collect());
+        let totals = totals.iter().map(|&(name, about, count)| (name, about, vec![(String::new(), count)]));
+        for (name, about, values) in totals.chain([limits]) {
+            let name = format!("hearsay_home_{name}_total");
+            let _ = writeln!(text, "# HELP {name} {about}\n# TYPE {name} counter");
+            text.extend(values.iter().map(|(labels, count)| format!("{name}{labels} {count}\n")));
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, Counter>> {

@@ -1,4 +1,4 @@
-//! `hearsay-home`: a smart home on one small machine. `docs/home/guide.md` is its guide.
+//! `hearsay-home`: a smart home for a household or a provider. `docs/home/` has its guides.
 
 mod api;
 mod client;
@@ -7,20 +7,31 @@ mod demo;
 mod devices;
 mod folder;
 mod house;
+mod http;
 mod limits;
+mod load;
 mod model;
 mod module;
 mod mqtt;
 mod page;
+mod provider;
+mod server;
 mod store;
+mod trust;
+mod uplink;
 
+use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::str::FromStr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use clap::builder::BoolishValueParser;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser};
+use gossip_node::http::Problem;
+use tokio::runtime::Builder;
 
 use client::Client;
 
@@ -37,7 +48,19 @@ impl From<server_base::Error> for Error {
     }
 }
 
-/// A smart home on one small machine: finds MQTT devices, records their readings and switches them
+impl From<Problem> for Error {
+    fn from(problem: Problem) -> Self {
+        Self(problem.detail)
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        Self::new(500, "internal error", error)
+    }
+}
+
+/// A smart home for a household or a provider: finds MQTT devices, records their readings and switches them
 #[derive(Parser)]
 #[command(name = "hearsay-home", version)]
 #[command(
@@ -46,6 +69,8 @@ impl From<server_base::Error> for Error {
 enum Command {
     /// Run the home: MQTT broker, database, APIs and web UI
     Module(module::Options),
+    /// Serve many homes: access from outside, and a second copy of their history
+    Provider(Box<provider::Options>),
     /// List devices with their points and values
     Devices(client::Options),
     /// Set a point, and wait until the device confirms it
@@ -62,17 +87,19 @@ enum Command {
         #[command(flatten)]
         options: client::Options,
     },
-    /// Write the database and the secrets to one new file, even while the module runs
+    /// Write the database and the secrets to one new file, even while the server runs
     Backup(Backup),
     /// Restore a backup into a folder that has no database
     Restore(Backup),
+    /// Measure a provider with simulated homes, which are deleted afterwards
+    Load(load::Options),
 }
 
 #[derive(clap::Args)]
 struct Backup {
     /// The backup
     file: PathBuf,
-    /// The module's folder
+    /// The folder of the module or the provider
     #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA)]
     data: PathBuf,
 }
@@ -80,7 +107,9 @@ struct Backup {
 fn main() -> ExitCode {
     let command = Command::parse();
     tracing_subscriber::fmt().with_writer(io::stderr).with_target(false).log_internal_errors(false).init();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let is_large = matches!(command, Command::Provider(_));
+    let runtime =
+        if is_large { Builder::new_multi_thread() } else { Builder::new_current_thread() }.enable_all().build();
     let result = runtime.map_err(|error| Error(format!("cannot start: {error}"))).and_then(|runtime| {
         let result = runtime.block_on(run(command));
         // A query or a lookup of a name may still be running.
@@ -99,6 +128,8 @@ fn main() -> ExitCode {
 async fn run(command: Command) -> Result<(), Error> {
     match command {
         Command::Module(options) => module::run(options).await,
+        Command::Provider(options) => provider::run(*options).await,
+        Command::Load(options) => load::run(options).await,
         Command::Devices(options) => Client::new(&options)?.devices().await,
         Command::Set { set, options } => Client::new(&options)?.set(set).await,
         Command::History { history, options } => Client::new(&options)?.history(history).await,
@@ -118,6 +149,15 @@ fn period(text: &str) -> Result<i64, String> {
 /// Lets the variable of a flag be `1`, `yes` or `on` as well as `true`.
 fn switch() -> BoolishValueParser {
     BoolishValueParser::new()
+}
+
+/// Reads the value of a flag that may have a secret. An error of clap would show it.
+fn secret_flag<T: FromStr<Err: Display>>(flag: &str, value: &str) -> T {
+    value.parse().unwrap_or_else(|reason| usage_error(&format!("invalid {flag}: {reason}")))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn usage_error(message: &str) -> ! {

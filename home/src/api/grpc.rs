@@ -15,10 +15,11 @@ use tracing::error;
 
 use super::proto::home_server::{self, HomeServer};
 use super::proto::{Command, Device, DeviceList, Empty, Range, Readings};
-use crate::model::command::Order;
-use crate::model::history::Query;
+use crate::model::command::{self, Order};
+use crate::model::history::{History, Query};
 use crate::model::invalid;
-use crate::module::{Caller, Home, Update};
+use crate::model::view::{self, Update};
+use crate::module::Home;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -35,13 +36,31 @@ const REQUEST_MAX: usize = 1 << 20;
 type Reply<T> = Result<Response<T>, Status>;
 type Items<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
+/// A stream that an error ends.
+pub(crate) type Changes<T> = Pin<Box<dyn Stream<Item = Result<T, Problem>> + Send>>;
+
+/// A module, or the gateway of a provider. Each operation gets the value of `authorization`.
+#[tonic::async_trait]
+pub(crate) trait Backend: Send + Sync + 'static {
+    async fn devices(&self, authorization: String) -> Result<view::DeviceList, Problem>;
+    async fn watch(&self, authorization: String) -> Result<Changes<view::Device>, Problem>;
+    /// Issues a command. Returns its present state, then its final one if that differs.
+    async fn follow(
+        &self,
+        authorization: String,
+        id: String,
+        order: Order,
+    ) -> Result<Changes<command::Command>, Problem>;
+    async fn history(&self, authorization: String, query: Query) -> Result<History, Problem>;
+}
+
 /// Serves the API, encrypted if there is a certificate.
-pub(crate) async fn serve(listener: TcpListener, certificate: Option<Certificate>, home: Home) {
+pub(crate) async fn serve(listener: TcpListener, certificate: Option<Certificate>, backend: impl Backend) {
     let server = Server::builder()
         .http2_keepalive_interval(Some(PING_INTERVAL))
         .http2_keepalive_timeout(Some(PING_INTERVAL))
         .max_concurrent_streams(CALLS_PER_CONNECTION)
-        .add_service(HomeServer::new(home).max_decoding_message_size(REQUEST_MAX));
+        .add_service(HomeServer::new(Service(backend)).max_decoding_message_size(REQUEST_MAX));
     let connections = stream::unfold(listener, async |listener| {
         loop {
             if let Ok((stream, _)) = listener.accept().await {
@@ -73,45 +92,77 @@ fn status(Problem { status, field, detail, .. }: Problem) -> Status {
         404 => Code::NotFound,
         409 => Code::AlreadyExists,
         413 | 429 => Code::ResourceExhausted,
-        503 => Code::Unavailable,
+        502..=504 => Code::Unavailable,
         _ => Code::Internal,
     };
     Status::new(code, field.filter(|_| status == 400).map_or_else(|| detail.clone(), |it| format!("{it}: {detail}")))
 }
 
-fn admit<T>(home: &Home, request: &Request<T>) -> Result<Caller, Status> {
-    home.admit(request.metadata().get("authorization").and_then(|value| value.to_str().ok())).map_err(status)
+/// Splits a request into the value of `authorization` and its message.
+fn open<T>(request: Request<T>) -> (String, T) {
+    let authorization = request.metadata().get("authorization").and_then(|value| value.to_str().ok());
+    (authorization.unwrap_or_default().to_owned(), request.into_inner())
 }
 
+fn items<T: Into<U> + 'static, U: 'static>(items: Changes<T>) -> Response<Items<U>> {
+    Response::new(Box::pin(items.map_ok(Into::into).map_err(status)))
+}
+
+struct Service<B>(B);
+
 #[tonic::async_trait]
-impl home_server::Home for Home {
+impl<B: Backend> home_server::Home for Service<B> {
     type WatchStream = Items<Device>;
     type SetStream = Items<Command>;
 
     async fn devices(&self, request: Request<Empty>) -> Reply<DeviceList> {
-        Ok(Response::new(admit(self, &request)?.devices().await.map_err(status)?.into()))
+        Ok(Response::new(self.0.devices(open(request).0).await.map_err(status)?.into()))
     }
 
     async fn watch(&self, request: Request<Empty>) -> Reply<Items<Device>> {
-        let devices = admit(self, &request)?.watch().map_err(status)?.try_filter_map(async |update| match update {
-            Update::Device(device) => Ok(Some(device.into())),
-            Update::Command(_) => Ok(None),
-        });
-        Ok(Response::new(Box::pin(devices.map_err(status))))
+        self.0.watch(open(request).0).await.map(items).map_err(status)
     }
 
     async fn set(&self, request: Request<Command>) -> Reply<Items<Command>> {
-        let caller = admit(self, &request)?;
-        let Command { id, device, point, value, expires_at, .. } = request.into_inner();
-        let missing = || status(invalid("value", "set one of bool, number and text"));
-        let value = value.and_then(super::proto::Value::into_model).ok_or_else(missing)?;
-        let states = caller.follow(id, Order { device, point, value, expires_at }).await.map_err(status)?;
-        Ok(Response::new(Box::pin(states.map_ok(Into::into).map_err(status))))
+        let (authorization, Command { id, device, point, value, expires_at, .. }) = open(request);
+        let Some(value) = value.and_then(super::proto::Value::into_model) else {
+            // A wrong key is the first error.
+            self.0.devices(authorization).await.map_err(status)?;
+            return Err(status(invalid("value", "set one of bool, number and text")));
+        };
+        self.0.follow(authorization, id, Order { device, point, value, expires_at }).await.map(items).map_err(status)
     }
 
     async fn history(&self, request: Request<Range>) -> Reply<Readings> {
-        let caller = admit(self, &request)?;
-        let Range { device, point, from, to, step } = request.into_inner();
-        Ok(Response::new(caller.history(Query { device, point, from, to, step }).await.map_err(status)?.into()))
+        let (authorization, Range { device, point, from, to, step }) = open(request);
+        let history = self.0.history(authorization, Query { device, point, from, to, step });
+        Ok(Response::new(history.await.map_err(status)?.into()))
+    }
+}
+
+#[tonic::async_trait]
+impl Backend for Home {
+    async fn devices(&self, authorization: String) -> Result<view::DeviceList, Problem> {
+        self.admit(Some(&authorization))?.devices().await
+    }
+
+    async fn watch(&self, authorization: String) -> Result<Changes<view::Device>, Problem> {
+        Ok(Box::pin(self.admit(Some(&authorization))?.watch()?.try_filter_map(async |update| match update {
+            Update::Device(device) => Ok(Some(device)),
+            Update::Command(_) => Ok(None),
+        })))
+    }
+
+    async fn follow(
+        &self,
+        authorization: String,
+        id: String,
+        order: Order,
+    ) -> Result<Changes<command::Command>, Problem> {
+        Ok(Box::pin(self.admit(Some(&authorization))?.follow(id, order).await?))
+    }
+
+    async fn history(&self, authorization: String, query: Query) -> Result<History, Problem> {
+        self.admit(Some(&authorization))?.history(query).await
     }
 }

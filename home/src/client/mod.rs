@@ -14,6 +14,7 @@ use crate::model::point::Value;
 use crate::{Error, folder};
 use output::Output;
 pub(crate) use output::printable;
+pub(crate) use path::parse_url;
 use path::{Failure, Path};
 
 /// Time after which the reserve is tried as well.
@@ -28,15 +29,15 @@ pub(crate) struct Options {
     /// Key of the home; the variable keeps it out of the process list
     #[arg(long, env = "HEARSAY_HOME_KEY", hide_env_values = true)]
     key: String,
-    /// gRPC address of the module, such as https://127.0.0.1:7491
+    /// gRPC address of the module or the provider, such as https://127.0.0.1:7491
     #[arg(long, env = "HEARSAY_HOME_DIRECT", value_name = "URL", value_parser = path::parse_url)]
     direct: tonic::transport::Uri,
-    /// Second address of the same home, tried after 1 s
+    /// Second address of the same home, such as its provider; tried after 1 s
     #[arg(long, env = "HEARSAY_HOME_RESERVE", value_name = "URL", value_parser = path::parse_url)]
     reserve: Option<tonic::transport::Uri>,
-    /// Certificates to trust besides the system's, such as the module's certificate.pem
+    /// Certificates to trust besides the system's, such as a server's certificate.pem; can be repeated
     #[arg(long, env = "HEARSAY_HOME_TRUST", value_name = "PEM")]
-    trust: Option<PathBuf>,
+    trust: Vec<PathBuf>,
     /// Print JSON, in the form of the REST API
     #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::switch())]
     json: bool,
@@ -90,7 +91,7 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(options: &Options) -> Result<Self, Error> {
-        let path = |url| Path::new(url, &options.key, options.trust.as_deref());
+        let path = |url| Path::new(url, &options.key, &options.trust);
         let (direct, reserve) = (path(&options.direct)?, options.reserve.as_ref().map(path).transpose()?);
         Ok(Self { direct, reserve, output: Output::new(options.json) })
     }

@@ -1,15 +1,11 @@
 //! One path to a home: a URL with its TLS settings.
 
 use std::error::Error as _;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use server_base::identity::SERVER_NAME;
 use tokio::time::timeout;
-use tokio_rustls::rustls::RootCertStore;
-use tokio_rustls::rustls::client::verify_server_name;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::server::ParsedCertificate;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
 use tonic::{Code, Request, Status};
@@ -17,6 +13,7 @@ use tonic::{Code, Request, Status};
 use crate::Error;
 use crate::api::proto::home_client::HomeClient;
 use crate::api::proto::{Command, DeviceList, Empty, Range, Readings};
+use crate::trust::Trust;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const DEVICES_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,7 +43,7 @@ impl From<Failure> for Error {
     }
 }
 
-pub(super) fn parse_url(text: &str) -> Result<Uri, String> {
+pub(crate) fn parse_url(text: &str) -> Result<Uri, String> {
     let url = text.trim().parse::<Uri>().ok();
     let url = url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some());
     url.ok_or_else(|| "use https://HOST:PORT, or http://HOST:PORT for a listener on loopback".to_owned())
@@ -60,10 +57,11 @@ pub(super) struct Path {
 }
 
 impl Path {
-    pub(super) fn new(url: &Uri, key: &str, trust: Option<&std::path::Path>) -> Result<Self, Error> {
+    pub(super) fn new(url: &Uri, key: &str, trust: &[PathBuf]) -> Result<Self, Error> {
         let mut endpoint = Endpoint::from(url.clone()).connect_timeout(CONNECT_TIMEOUT);
         if url.scheme_str() == Some("https") {
-            let encrypted = endpoint.tls_config(tls(url, trust)?);
+            let tls = ClientTlsConfig::new().domain_name(url.host().unwrap_or_default().trim_matches(['[', ']']));
+            let encrypted = endpoint.tls_config_with_verifier(tls, Arc::new(Trust::read(trust)?));
             endpoint = encrypted.map_err(|error| Error(format!("cannot use TLS for {url}: {error}")))?;
         }
         let authorization = format!("Bearer {}", key.trim_start_matches('\u{feff}').trim()).parse();
@@ -89,7 +87,7 @@ impl Path {
         // The home has the command now, so no later failure is a refusal.
         loop {
             match states.message().await {
-                Ok(Some(command)) if command.state == "sent" => {}
+                Ok(Some(command)) if matches!(command.state.as_str(), "accepted" | "sent") => {}
                 Ok(Some(command)) => return Ok(command),
                 Ok(None) => return Err(Failure::Unreachable(format!("{} sent no result", self.url))),
                 Err(status) => return Err(Failure::Unreachable(format!("{}: {}", self.url, cause(&status)))),
@@ -126,7 +124,7 @@ impl Path {
                 Failure::Unreachable(format!("cannot trust {url}: {cause}. Name its certificate.pem with --trust"))
             }
             _ => Failure::Unreachable(format!(
-                "cannot reach {url}: {}. Check that the module runs, and use the `grpc` URL that it prints",
+                "cannot reach {url}: {}. Check that the server runs, and use the `grpc` URL that it prints",
                 cause.trim_end_matches('.')
             )),
         }
@@ -137,31 +135,4 @@ impl Path {
 fn cause(status: &Status) -> String {
     let innermost = std::iter::successors(status.source(), |&error| error.source()).last();
     innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
-}
-
-/// A module's self-signed certificate has a fixed name, since a household's addresses change. That name is accepted
-/// only together with that certificate.
-fn tls(url: &Uri, trust: Option<&std::path::Path>) -> Result<ClientTlsConfig, Error> {
-    let trusted = trust.map(read_certificates).transpose()?.unwrap_or_default();
-    let is_self_made = |certificate: &CertificateDer<'_>| {
-        let name = ServerName::try_from(SERVER_NAME).ok().zip(ParsedCertificate::try_from(certificate).ok());
-        name.is_some_and(|(name, parsed)| verify_server_name(&parsed, &name).is_ok())
-    };
-    let mut roots = RootCertStore::empty();
-    let name = if trusted.iter().any(is_self_made) {
-        SERVER_NAME
-    } else {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        url.host().unwrap_or_default().trim_matches(['[', ']'])
-    };
-    roots.add_parsable_certificates(trusted);
-    Ok(ClientTlsConfig::new().trust_anchors(roots.roots).domain_name(name))
-}
-
-fn read_certificates(file: &std::path::Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let invalid = |reason: &dyn std::fmt::Display| Error(format!("cannot use --trust {}: {reason}", file.display()));
-    let bytes = std::fs::read(file).map_err(|error| invalid(&error))?;
-    let sections = CertificateDer::pem_slice_iter(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes));
-    let certificates = sections.collect::<Result<Vec<_>, _>>().map_err(|error| invalid(&error))?;
-    if certificates.is_empty() { Err(invalid(&"it has no certificate in the format PEM")) } else { Ok(certificates) }
 }

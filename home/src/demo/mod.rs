@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::clock;
-use crate::mqtt::connection::{Connection, Incoming};
+use crate::mqtt::connection::{Connection, Incoming, Target};
 use crate::mqtt::packet;
 use crate::mqtt::url::BrokerUrl;
 use house::House;
@@ -27,7 +27,7 @@ pub(crate) async fn run(url: BrokerUrl, retain: bool) {
 }
 
 async fn serve(house: &mut House, url: &BrokerUrl, retain: bool) -> io::Result<Infallible> {
-    let mut connection = Connection::open(url, "hearsayhomedemo").await?;
+    let mut connection = Connection::open(&Target::new(url, "hearsayhomedemo")).await?;
     let mut seconds = interval(SECOND);
     seconds.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut outgoing = house.announce();

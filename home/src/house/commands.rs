@@ -6,13 +6,11 @@ use gossip_node::http::Problem;
 
 use super::{House, Outgoing};
 use crate::devices::{Encoded, Handle};
-use crate::model::command::{Command, DEFAULT_LIFETIME, MAX_LIFETIME, Order, State};
+use crate::model::command::{Command, MAX_LIFETIME, OPEN_MAX, Order, State, too_many};
 use crate::model::point::Value;
 use crate::model::settings::Key;
 use crate::model::{Now, check_id, invalid, no_device};
-
-/// Most commands in the state `sent`.
-const OPEN_MAX: usize = 100;
+use crate::uplink::Remote;
 
 const TOO_LATE: &str = "its deadline passed before it could be published";
 const NO_BROKER: &str = "the module is not connected to the broker";
@@ -45,18 +43,28 @@ impl House {
             return Err(no_device(&order.device));
         }
         if let Some(known) = self.unsaved_command(id).or(stored) {
-            if (&known.device, &known.point, &known.value) == (&order.device, &order.point, &order.value) {
-                return Ok(false);
-            }
-            let detail = format!("another command has the id {id}: choose a new one");
-            return Err(Problem::new(409, "id taken", detail).at("id"));
+            return order.check_repeat(known).map(|()| false);
         }
-        if order.expires_at.is_some_and(|end| end > now.wall + MAX_LIFETIME) {
-            let detail = format!("it may be at most {MAX_LIFETIME} ms after the module's time, which is {}", now.wall);
-            return Err(invalid("expires_at", detail));
-        }
-        self.issue(new_command(id.to_owned(), order, key.name.clone(), now), now)?;
+        order.check_expiry(now.wall)?;
+        self.issue(order.into_command(id.to_owned(), State::Sent, key.name.clone(), now.wall), now)?;
         Ok(true)
+    }
+
+    /// Handles a command from the provider. Returns the command that has its id already, if there is one.
+    pub(crate) fn order_remote(&mut self, remote: Remote, stored: Option<&Command>, now: Now) -> Option<Command> {
+        let Remote { id, device, point, value, by, boot, deadline } = remote;
+        if let Some(known) = self.unsaved_command(&id).or(stored) {
+            return Some(known.clone());
+        }
+        let lifetime = if boot == self.boot() { deadline.saturating_sub(now.ticks).clamp(0, MAX_LIFETIME) } else { 0 };
+        let order = Order { device, point, value, expires_at: Some(now.wall + lifetime) };
+        let command = order.into_command(id, State::Sent, by, now.wall);
+        if lifetime == 0 {
+            self.finish(command, State::Expired, TOO_LATE);
+        } else if let Err(problem) = self.issue(command.clone(), now) {
+            self.finish(command, State::Refused, &problem.detail);
+        }
+        None
     }
 
     /// Returns the latest state of a command, if the database does not have it yet.
@@ -67,11 +75,8 @@ impl House {
     /// Checks that a point can be set to a value, and encodes the command.
     pub(super) fn encode(&self, device: &str, point: &str, value: &Value) -> Result<Encoded, Problem> {
         let (handle, found) = self.find(device, point)?;
-        if !found.description.writable {
-            return Err(invalid("point", format!("{point} is read-only: use a writable point")));
-        }
-        let encoded = found.description.check(value).and_then(|()| self.translator.encode(handle, value));
-        encoded.map_err(|reason| invalid("value", reason))
+        found.description.check_command(value)?;
+        self.translator.encode(handle, value).map_err(|reason| invalid("value", reason))
     }
 
     /// Decides about a new command. An error leaves no trace.
@@ -87,8 +92,7 @@ impl House {
         } else if !available {
             self.finish(command, State::Refused, "the device is unavailable");
         } else if self.open.len() >= OPEN_MAX {
-            let detail = format!("{OPEN_MAX} commands await confirmation: try again when some have ended");
-            return Err(Problem::new(429, "too many commands", detail));
+            return Err(too_many());
         } else {
             self.unsaved.command(command.clone());
             self.open.push(Open { command, deadline, encoded, reports, published: None });
@@ -159,10 +163,4 @@ impl House {
             (is_timely && is_target && open.encoded.expected.matches(value)).then_some((State::Confirmed, ""))
         });
     }
-}
-
-pub(super) fn new_command(id: String, order: Order, by: String, now: Now) -> Command {
-    let Order { device, point, value, expires_at } = order;
-    let expires_at = expires_at.unwrap_or(now.wall + DEFAULT_LIFETIME);
-    Command { id, device, point, value, at: now.wall, expires_at, state: State::Sent, by, reason: None }
 }

@@ -4,6 +4,7 @@
 //! [`House::saved`] or [`House::not_saved`], and publishes what [`House::take_outbox`] returns.
 
 mod commands;
+mod mirror;
 mod points;
 mod rules;
 #[cfg(test)]
@@ -21,6 +22,7 @@ use crate::devices::{Change, Devices, Handle, Publish};
 use crate::model::settings::Settings;
 use crate::model::{Now, no_device};
 use commands::Open;
+pub(crate) use mirror::Mirror;
 use points::Point;
 pub(crate) use unsaved::{Saved, SavedPoint, Series, Unsaved};
 pub(crate) use views::Cursor;
@@ -138,6 +140,11 @@ impl House {
         self.connected = connected;
         self.outbox.clear();
         self.translator.requests().into_iter().for_each(|message| self.ask(message));
+    }
+
+    /// Returns a text that differs at each start.
+    pub(crate) fn boot(&self) -> String {
+        format!("{:016x}", self.boot)
     }
 
     pub(crate) fn is_connected(&self) -> bool {

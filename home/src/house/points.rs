@@ -5,7 +5,7 @@ use gossip_node::http::Problem;
 use super::{House, SavedPoint, Series};
 use crate::devices::Handle;
 use crate::model::point::{Description, Kind, Value};
-use crate::model::{Now, check_text, no_device};
+use crate::model::{Now, check_text, no_device, no_point};
 
 /// Milliseconds after which an unchanged value is stored again.
 const HEARTBEAT: i64 = 15 * 60_000;
@@ -85,10 +85,7 @@ impl House {
         check_text("device", device)?;
         check_text("point", point)?;
         let handle = self.devices.get(device).ok_or_else(|| no_device(device))?.points.get(point);
-        handle.and_then(|&handle| Some((handle, self.point(handle)?))).ok_or_else(|| {
-            let detail = format!("the device has no point {point:?}: use an id from the list of devices");
-            Problem::new(404, "no such point", detail).at("point")
-        })
+        handle.and_then(|&handle| Some((handle, self.point(handle)?))).ok_or_else(|| no_point(point))
     }
 
     /// Returns the row of a present or former point, or `None` if it has never reported.

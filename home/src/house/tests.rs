@@ -9,6 +9,7 @@ use serde_json::json;
 use super::*;
 use crate::model::command::{Command, Order, State};
 use crate::model::point::Value;
+use crate::model::rule::Rule;
 use crate::model::settings::{Key, Role};
 
 const START: Now = Now { wall: 1_800_000_000_000, ticks: 0 };
@@ -58,8 +59,8 @@ impl World {
     fn rule(&mut self, when: serde_json::Value) {
         let mut rule = json!({"then": {"device": "d", "point": "button.siren", "value": "press"}});
         rule["when"] = when;
-        let rule = serde_json::from_value(rule).unwrap();
-        self.house.check_rule("r", &rule).unwrap();
+        let rule: Rule = serde_json::from_value(rule).unwrap();
+        rule.check("r", &self.house).unwrap();
         self.disk.settings.rules.insert("r".to_owned(), rule);
         self.house.set_settings(self.disk.settings.clone());
     }
@@ -157,6 +158,7 @@ fn chaos(seed: u64) -> Vec<State> {
             None | Some(State::Expired | State::Refused) => times.is_empty(),
             Some(State::Confirmed) => !times.is_empty(),
             Some(State::Sent | State::Unconfirmed) => true,
+            Some(State::Accepted | State::Unknown) => false,
         };
         assert!(is_consistent, "seed {seed}: {n} is {state:?}, and was published {} times", times.len());
     }
@@ -167,7 +169,7 @@ fn chaos(seed: u64) -> Vec<State> {
 fn crashes_repeats_and_clock_steps_never_publish_late_or_twice() {
     let seeds = std::env::var("HOME_TEST_SEEDS").map_or(200, |seeds| seeds.parse().unwrap());
     let states: Vec<_> = (0..seeds).flat_map(chaos).collect();
-    for state in State::ALL {
+    for state in [State::Sent, State::Confirmed, State::Unconfirmed, State::Expired, State::Refused] {
         assert!(states.iter().filter(|&&other| other == state).count() >= 10, "few commands end as {state:?}");
     }
 }

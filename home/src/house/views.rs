@@ -1,6 +1,6 @@
 //! Devices as a key's holder sees them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use gossip_node::http::Problem;
 
@@ -62,31 +62,10 @@ impl House {
     }
 
     fn view(&self, id: &str, device: &Device, now: Now) -> view::Device {
-        let label = self.settings.labels.get(id).cloned().unwrap_or_default();
-        let points =
-            device.points.iter().filter_map(|(id, &handle)| Some((id.clone(), show(self.point(handle)?, now))));
-        view::Device {
-            id: id.to_owned(),
-            name: label.name.or_else(|| device.name.clone()).unwrap_or_else(|| id.to_owned()),
-            room: label.room,
-            points: points.collect::<BTreeMap<_, _>>(),
-        }
-    }
-}
-
-fn show(point: &Point, now: Now) -> view::Point {
-    let description = &point.description;
-    view::Point {
-        name: description.name.clone(),
-        kind: description.kind,
-        value: point.series.value.clone(),
-        at: point.series.at,
-        available: point.is_available(now),
-        writable: description.writable,
-        unit: description.unit.clone(),
-        min: description.min,
-        max: description.max,
-        step: description.step,
-        options: description.options.clone(),
+        let show = |point: &Point| {
+            view::Point::new(&point.description, point.series.value.clone(), point.series.at, point.is_available(now))
+        };
+        let points = device.points.iter().filter_map(|(id, &handle)| Some((id.clone(), show(self.point(handle)?))));
+        view::Device { points: points.collect(), ..view::Device::new(id, device.name.as_ref(), &self.settings) }
     }
 }

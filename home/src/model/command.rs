@@ -1,8 +1,10 @@
 //! A command sets one point.
 
+use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
 
 use super::point::Value;
+use super::{DAY, invalid};
 
 /// Lifetime of a command without `expires_at`, in milliseconds.
 pub(crate) const DEFAULT_LIFETIME: i64 = 10_000;
@@ -10,8 +12,17 @@ pub(crate) const DEFAULT_LIFETIME: i64 = 10_000;
 /// Longest lifetime of a command, in milliseconds.
 pub(crate) const MAX_LIFETIME: i64 = 60_000;
 
+/// Most commands of a home that await their result.
+pub(crate) const OPEN_MAX: usize = 100;
+
+/// Length of the list of recent commands.
+pub(crate) const RECENT: usize = 100;
+
+/// Age at which a command's id is free again.
+pub(crate) const ID_LIFETIME: i64 = 30 * DAY;
+
 /// A command as the caller states it.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Order {
     pub(crate) device: String,
@@ -20,10 +31,42 @@ pub(crate) struct Order {
     pub(crate) expires_at: Option<i64>,
 }
 
-/// State of a command. Only `Sent` can change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+impl Order {
+    /// Checks a repeated request against the command that has its id.
+    pub(crate) fn check_repeat(&self, known: &Command) -> Result<(), Problem> {
+        if (&known.device, &known.point, &known.value) == (&self.device, &self.point, &self.value) {
+            return Ok(());
+        }
+        let detail = format!("another command has the id {}: choose a new one", known.id);
+        Err(Problem::new(409, "id taken", detail).at("id"))
+    }
+
+    pub(crate) fn check_expiry(&self, now: i64) -> Result<(), Problem> {
+        if self.expires_at.is_none_or(|end| end <= now + MAX_LIFETIME) {
+            return Ok(());
+        }
+        Err(invalid(
+            "expires_at",
+            format!("it may be at most {MAX_LIFETIME} ms after the server's time, which is {now}"),
+        ))
+    }
+
+    /// Returns a command that is created at `now`.
+    pub(crate) fn into_command(self, id: String, state: State, by: String, now: i64) -> Command {
+        let Self { device, point, value, expires_at } = self;
+        let expires_at = expires_at.unwrap_or(now + DEFAULT_LIFETIME);
+        Command { id, device, point, value, at: now, expires_at, state, by, reason: None }
+    }
+}
+
+/// State of a command. `Accepted` and `Unknown` exist only at a provider.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum State {
+    /// The provider has forwarded it to the module.
+    Accepted,
+    /// It has expired, and the provider has no result yet.
+    Unknown,
     Sent,
     /// The device reported the wanted value.
     Confirmed,
@@ -36,11 +79,21 @@ pub(crate) enum State {
 }
 
 impl State {
-    pub(crate) const ALL: [Self; 5] = [Self::Sent, Self::Confirmed, Self::Unconfirmed, Self::Expired, Self::Refused];
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let stored = [Self::Accepted, Self::Sent, Self::Confirmed, Self::Unconfirmed, Self::Expired, Self::Refused];
+        stored.into_iter().find(|state| state.name() == name)
+    }
+
+    /// Returns whether a result is expected before the command expires.
+    pub(crate) fn is_open(self) -> bool {
+        matches!(self, Self::Accepted | Self::Sent)
+    }
 
     /// Returns the name that the API and the database use.
     pub(crate) fn name(self) -> &'static str {
         match self {
+            Self::Accepted => "accepted",
+            Self::Unknown => "unknown",
             Self::Sent => "sent",
             Self::Confirmed => "confirmed",
             Self::Unconfirmed => "unconfirmed",
@@ -51,7 +104,7 @@ impl State {
 }
 
 /// A command and its state.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Command {
     pub(crate) id: String,
     pub(crate) device: String,
@@ -63,7 +116,16 @@ pub(crate) struct Command {
     pub(crate) state: State,
     /// Name of the key, or `rule:NAME`.
     pub(crate) by: String,
-    /// Explains a state other than `Sent` and `Confirmed`.
+    /// Explains a state that is neither open nor `Confirmed`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
+}
+
+pub(crate) fn too_many() -> Problem {
+    let detail = format!("{OPEN_MAX} commands await confirmation: try again when some have ended");
+    Problem::new(429, "too many commands", detail)
+}
+
+pub(crate) fn no_command() -> Problem {
+    Problem::new(404, "no such command", "no command of the last 30 days has this id")
 }

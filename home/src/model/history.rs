@@ -32,7 +32,7 @@ pub(crate) struct Period {
 }
 
 /// The result of a query.
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum History {
     Readings {
@@ -42,6 +42,21 @@ pub(crate) enum History {
     },
     /// Start, minimum, mean and maximum of each bucket that has numbers.
     Buckets { buckets: Vec<(i64, f64, f64, f64)> },
+}
+
+impl History {
+    /// Returns buckets whose means may have been rounded beyond their ranges.
+    pub(crate) fn buckets(buckets: impl IntoIterator<Item = (i64, f64, f64, f64)>) -> Self {
+        let buckets = buckets.into_iter().map(|(start, min, mean, max)| (start, min, mean.max(min).min(max), max));
+        Self::Buckets { buckets: buckets.collect() }
+    }
+
+    /// Returns a page from up to one reading more than fit into it.
+    pub(crate) fn page(mut readings: Vec<(i64, Value)>) -> Self {
+        let next = readings.get(PAGE_MAX).map(|(at, _)| *at);
+        readings.truncate(PAGE_MAX);
+        Self::Readings { readings, next }
+    }
 }
 
 impl Query {

@@ -3,6 +3,7 @@
 pub(crate) mod command;
 pub(crate) mod history;
 pub(crate) mod point;
+pub(crate) mod rule;
 pub(crate) mod settings;
 pub(crate) mod view;
 
@@ -46,6 +47,11 @@ pub(crate) fn no_device(device: &str) -> Problem {
     let device: String = device.chars().take(TEXT_MAX).collect();
     Problem::new(404, "no such device", format!("there is no device {device:?}: use an id from the list of devices"))
         .at("device")
+}
+
+pub(crate) fn no_point(point: &str) -> Problem {
+    let detail = format!("the device has no point {point:?}: use an id from the list of devices");
+    Problem::new(404, "no such point", detail).at("point")
 }
 
 /// Checks an id or a name that the caller chose.

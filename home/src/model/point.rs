@@ -1,6 +1,9 @@
 //! Points and their values.
 
+use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize, Serializer};
+
+use super::invalid;
 
 /// Longest name, room, unit, option or text value, in bytes.
 pub(crate) const TEXT_MAX: usize = 255;
@@ -33,7 +36,7 @@ pub(crate) fn whole(number: f64) -> Option<i64> {
 }
 
 /// Type of a point.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kind {
     Bool,
@@ -46,29 +49,38 @@ pub(crate) enum Kind {
 }
 
 /// A point as its device describes it.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Description {
     /// Id of the device.
     pub(crate) device: String,
     /// Name of the device, if this description has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) device_name: Option<String>,
     /// Id of the point within its device.
     pub(crate) point: String,
     pub(crate) name: String,
+    #[serde(rename = "type")]
     pub(crate) kind: Kind,
     pub(crate) writable: bool,
     /// True if the device reports the value. Without reports, no command can be confirmed.
     pub(crate) reports: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unit: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) min: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) max: Option<f64>,
     /// Increment that a control should offer.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) step: Option<f64>,
     /// Values that a text or an action takes. A text without options takes any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) options: Vec<String>,
     /// Milliseconds without a fresh report after which the point is unavailable.
+    #[serde(skip)]
     pub(crate) expire_after: Option<i64>,
     /// Milliseconds after a report of true at which the value becomes false, for sensors that only report true.
+    #[serde(skip)]
     pub(crate) off_delay: Option<i64>,
 }
 
@@ -115,6 +127,14 @@ impl Value {
 }
 
 impl Description {
+    /// Checks a command for the point.
+    pub(crate) fn check_command(&self, value: &Value) -> Result<(), Problem> {
+        if !self.writable {
+            return Err(invalid("point", format!("{} is read-only: use a writable point", self.point)));
+        }
+        self.check(value).map_err(|reason| invalid("value", reason))
+    }
+
     /// Checks that the point can be set to a value. An error says why not.
     pub(crate) fn check(&self, value: &Value) -> Result<(), String> {
         if !self.kind.admits(value) {

@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use gossip_node::http::Problem;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::point::Value;
-use super::view::number;
-use super::{check_id, check_text, invalid};
+use super::rule::{NamedRule, Rule};
+use super::{check_id, check_text, invalid, no_device};
 
 /// Name of the key that the data folder holds.
-pub(crate) const OWNER: &str = "owner";
+const OWNER: &str = "owner";
 
 /// Largest size of the settings as JSON, in bytes.
 const SIZE_MAX: usize = 256 << 10;
@@ -36,7 +35,7 @@ pub(crate) struct Label {
 }
 
 /// A change of a [`Label`]. A missing field stays, and an empty one is cleared.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Relabel {
     #[serde(default, deserialize_with = "null_as_empty")]
@@ -47,50 +46,6 @@ pub(crate) struct Relabel {
 
 fn null_as_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     Option::deserialize(deserializer).map(|text| Some(text.unwrap_or_default()))
-}
-
-/// Issues a command when a condition becomes true.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Rule {
-    /// Lets a client send a rule back as it received it. The path names the rule.
-    #[serde(default, skip_serializing)]
-    pub(crate) name: Option<String>,
-    pub(crate) when: Condition,
-    pub(crate) then: Action,
-}
-
-/// A test of a point. It has exactly one of `is`, `above` and `below`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Condition {
-    pub(crate) device: String,
-    pub(crate) point: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) is: Option<Value>,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
-    pub(crate) above: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
-    pub(crate) below: Option<f64>,
-}
-
-impl Condition {
-    pub(crate) fn holds(&self, value: &Value) -> bool {
-        match (value, self.above, self.below) {
-            (Value::Number(number), Some(above), _) => *number > above,
-            (Value::Number(number), _, Some(below)) => *number < below,
-            _ => self.is.as_ref().is_some_and(|is| is.matches(value)),
-        }
-    }
-}
-
-/// The command of a rule.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Action {
-    pub(crate) device: String,
-    pub(crate) point: String,
-    pub(crate) value: Value,
 }
 
 /// Each role includes the rights of the lower ones.
@@ -118,6 +73,14 @@ pub(crate) struct Key {
     pub(crate) expires_at: Option<i64>,
 }
 
+/// A new key with its secret, which is not stored.
+#[derive(Serialize)]
+pub(crate) struct NewKey {
+    pub(crate) key: String,
+    #[serde(flatten)]
+    pub(crate) rights: Key,
+}
+
 impl Key {
     pub(crate) fn sees(&self, device: &str) -> bool {
         self.role > Role::Guest || self.devices.as_ref().is_some_and(|devices| devices.contains(device))
@@ -131,16 +94,21 @@ impl Key {
         let needed = if role == Role::Owner { "an owner" } else { "a member or an owner" };
         Err(Problem::new(403, "not allowed", format!("this needs the key of {needed}")))
     }
+
+    /// Fails unless the key may change a device. A guest does not learn whether others exist.
+    pub(crate) fn require_owner_of(&self, device: &str) -> Result<(), Problem> {
+        if self.sees(device) { self.require(Role::Owner) } else { Err(no_device(device)) }
+    }
 }
 
 impl Settings {
     /// Returns the valid key with a hash.
     pub(crate) fn admit(&self, hash: &str, now: i64) -> Result<&Key, Problem> {
-        let refusal = |detail| Problem::new(401, "no valid key", detail).at("authorization");
         match self.keys.get(hash) {
-            None => Err(refusal("the key is missing, unknown or revoked: send `authorization: Bearer KEY`")),
+            None => Err(unknown_key()),
             Some(key) if key.expires_at.is_some_and(|end| end <= now) => {
-                Err(refusal("the key has expired: ask the owner for a new one"))
+                Err(Problem::new(401, "no valid key", "the key has expired: ask the owner for a new one")
+                    .at("authorization"))
             }
             Some(key) => Ok(key),
         }
@@ -150,6 +118,25 @@ impl Settings {
     pub(crate) fn set_owner(&mut self, hash: String) {
         self.keys.retain(|_, key| key.name != OWNER);
         self.keys.insert(hash, Key { name: OWNER.to_owned(), role: Role::Owner, devices: None, expires_at: None });
+    }
+
+    /// Returns the hash of the key `owner`.
+    pub(crate) fn owner(&self) -> Option<&String> {
+        self.keys.iter().find(|(_, key)| key.name == OWNER).map(|(hash, _)| hash)
+    }
+
+    pub(crate) fn list_keys(&self) -> Vec<Key> {
+        let mut keys: Vec<_> = self.keys.values().cloned().collect();
+        keys.sort_by(|one, other| one.name.cmp(&other.name));
+        keys
+    }
+
+    pub(crate) fn list_rules(&self) -> Vec<NamedRule> {
+        self.rules.clone().into_iter().map(|(name, rule)| NamedRule { name, rule }).collect()
+    }
+
+    pub(crate) fn remove_rule(&mut self, name: &str) -> Result<(), Problem> {
+        self.rules.remove(name).map(drop).ok_or_else(|| Problem::new(404, "no such rule", "no rule has this name"))
     }
 
     pub(crate) fn add_key(&mut self, hash: String, key: Key, now: i64) -> Result<(), Problem> {
@@ -198,9 +185,13 @@ impl Settings {
         Ok(())
     }
 
-    /// Completes a change: raises the version, and returns the JSON to store.
-    pub(crate) fn seal(&mut self, now: i64) -> Result<String, Problem> {
-        self.version = now.max(self.version + 1);
+    /// Completes a change.
+    pub(crate) fn raise_version(&mut self, now: i64) {
+        self.version = now.max(self.version.saturating_add(1));
+    }
+
+    /// Returns the JSON to store.
+    pub(crate) fn json(&self) -> Result<String, Problem> {
         let json = serde_json::to_string(self).map_err(|error| Problem::new(500, "internal error", error))?;
         if json.len() > SIZE_MAX {
             let detail = format!("names, rooms, rules and keys may have {SIZE_MAX} bytes together: delete some");
@@ -208,4 +199,9 @@ impl Settings {
         }
         Ok(json)
     }
+}
+
+pub(crate) fn unknown_key() -> Problem {
+    let detail = "the key is missing, unknown or revoked: send `authorization: Bearer KEY`";
+    Problem::new(401, "no valid key", detail).at("authorization")
 }

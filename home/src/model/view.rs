@@ -2,29 +2,64 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Serialize, Serializer};
+use gossip_node::http::Problem;
+use serde::{Deserialize, Serialize, Serializer};
 
-use super::point::{Kind, Value};
+use super::command::Command;
+use super::point::{Description, Kind, Value};
+use super::settings::{Role, Settings};
+
+/// Most open streams of a home at one server.
+pub(crate) const STREAMS_MAX: usize = 32;
+
+pub(crate) fn too_many_streams() -> Problem {
+    Problem::new(429, "too many streams", format!("{STREAMS_MAX} streams are open: close one"))
+}
+
+pub(crate) fn stream_too_slow() -> Problem {
+    Problem::new(503, "stream too slow", "it missed changes: open it again")
+}
+
+/// A caller's own key, and the state of the home.
+#[derive(Serialize)]
+pub(crate) struct Session {
+    pub(crate) name: String,
+    pub(crate) role: Role,
+    pub(crate) now: i64,
+    pub(crate) connected: bool,
+    /// True if the module's database can write.
+    pub(crate) writable: bool,
+    /// `module` or `provider`.
+    pub(crate) server: &'static str,
+    /// True if module and provider are in contact. A module without a provider has none.
+    pub(crate) uplink: Option<bool>,
+}
+
+/// An item of a stream.
+pub(crate) enum Update {
+    Device(Device),
+    Command(Command),
+}
 
 /// All devices that a caller may see.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct DeviceList {
     pub(crate) now: i64,
-    /// True if the module is connected to its broker.
+    /// True if the module is connected to its broker, and at a provider also to the provider.
     pub(crate) connected: bool,
     pub(crate) devices: Vec<Device>,
     pub(crate) skipped: Vec<Skipped>,
 }
 
 /// A description that is not used.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Skipped {
     pub(crate) topic: String,
     pub(crate) reason: String,
 }
 
 /// A device. A removed one has no points.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Device {
     pub(crate) id: String,
     pub(crate) name: String,
@@ -33,7 +68,7 @@ pub(crate) struct Device {
 }
 
 /// A point with its value.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Point {
     pub(crate) name: String,
     #[serde(rename = "type")]
@@ -51,8 +86,25 @@ pub(crate) struct Point {
     pub(crate) max: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
     pub(crate) step: Option<f64>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) options: Vec<String>,
+}
+
+impl Device {
+    /// Returns a device without points. `name` is the one that it gives itself.
+    pub(crate) fn new(id: &str, name: Option<&String>, settings: &Settings) -> Self {
+        let label = settings.labels.get(id).cloned().unwrap_or_default();
+        let name = label.name.or_else(|| name.cloned()).unwrap_or_else(|| id.to_owned());
+        Self { id: id.to_owned(), name, room: label.room, points: BTreeMap::new() }
+    }
+}
+
+impl Point {
+    pub(crate) fn new(description: &Description, value: Option<Value>, at: Option<i64>, available: bool) -> Self {
+        let &Description { kind, writable, min, max, step, .. } = description;
+        let (name, unit, options) = (description.name.clone(), description.unit.clone(), description.options.clone());
+        Self { name, kind, value, at, available, writable, unit, min, max, step, options }
+    }
 }
 
 /// Writes a whole number without a fraction.

@@ -8,6 +8,7 @@ use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tracing::info;
 
+use super::joined::Joined;
 use crate::house::{House, Outgoing};
 use crate::limits::Limits;
 use crate::model::Now;
@@ -15,6 +16,7 @@ use crate::model::command::{Command, Order, State};
 use crate::model::settings::{Key, Settings};
 use crate::mqtt::{Event, Message};
 use crate::store::{Retention, Store};
+use crate::uplink::dial;
 use crate::{Error, clock};
 
 /// Length of the driver's queue, and most inputs between two checks of its timers.
@@ -41,8 +43,15 @@ const GATHER: Duration = Duration::from_millis(25);
 /// An input of the driver.
 pub(crate) enum Input {
     Link(Event),
+    Uplink(dial::Event),
     Request(Box<dyn FnOnce(&mut Driver) + Send>),
     Stop,
+}
+
+impl From<dial::Event> for Input {
+    fn from(event: dial::Event) -> Self {
+        Self::Uplink(event)
+    }
 }
 
 /// Signals between the driver and the API, apart from requests and their responses.
@@ -63,8 +72,9 @@ pub(crate) struct Driver {
     pub(crate) messages: u64,
     /// Committed readings.
     pub(crate) readings: u64,
+    pub(super) joined: Option<Joined>,
+    pub(super) limits: Limits,
     retention: Retention,
-    limits: Limits,
     notices: Notices,
     link: Option<mpsc::UnboundedSender<Outgoing>>,
     /// Senders whose acknowledgements wait for the next commit.
@@ -91,6 +101,7 @@ impl Driver {
             store,
             messages: 0,
             readings: 0,
+            joined: None,
             retention,
             limits,
             notices,
@@ -102,6 +113,13 @@ impl Driver {
             tick_due: 0,
             prune_due: 0,
         }
+    }
+
+    /// Makes the module report to a provider.
+    pub(super) fn join(&mut self) -> Result<(), Problem> {
+        let joined = Joined::new(&self.house, &self.store);
+        self.joined = Some(self.check(joined)?);
+        Ok(())
     }
 
     pub(super) fn notices(&self) -> Notices {
@@ -124,6 +142,7 @@ impl Driver {
             for input in batch.drain(..) {
                 match input {
                     Input::Link(event) => self.handle(event),
+                    Input::Uplink(event) => self.handle_uplink(event),
                     Input::Request(request) => request(&mut self),
                     Input::Stop => stop = true,
                 }
@@ -189,7 +208,7 @@ impl Driver {
             self.prune_due = now.ticks + if self.check(pruned) == Ok(true) { 50 } else { self.retention.interval() };
         }
         let now = clock::now();
-        let due = self.tick_due.min(self.prune_due).min(self.commit_due.unwrap_or(i64::MAX));
+        let due = self.tick_due.min(self.prune_due).min(self.commit_due.unwrap_or(i64::MAX)).min(self.poll_uplink(now));
         (due - now.ticks).min(self.house.next_deadline(now).unwrap_or(i64::MAX))
     }
 
@@ -239,6 +258,7 @@ impl Driver {
         let commands = &self.house.pending().commands;
         for command in &commands[std::mem::replace(&mut self.announced, commands.len())..] {
             let _ = self.notices.commands.send(command.clone());
+            self.joined.iter_mut().for_each(|joined| joined.report(command.clone()));
         }
         let revision = self.house.revision();
         self.notices.revision.send_if_modified(|old| std::mem::replace(old, revision) != revision);
@@ -289,15 +309,36 @@ impl Driver {
         &mut self,
         change: impl FnOnce(&mut Settings) -> Result<T, Problem>,
     ) -> Result<T, Problem> {
+        if self.joined.is_some() {
+            let detail = "this home has a provider: change names, rooms, rules and keys there, with the same key";
+            return Err(Problem::new(409, "managed by the provider", detail));
+        }
         let mut settings = Settings::clone(self.house.settings());
         let result = change(&mut settings)?;
-        let json = settings.seal(clock::now().wall);
-        let json = json.inspect_err(|problem| self.limits.exceed("settings_size", &problem.detail))?;
+        settings.raise_version(clock::now().wall);
+        self.install(settings).map(|()| result)
+    }
+
+    /// Makes the key with a hash the key `owner`.
+    pub(super) fn set_owner(&mut self, hash: String) -> Result<(), Problem> {
+        if self.house.settings().owner() == Some(&hash) {
+            return Ok(());
+        }
+        let mut settings = Settings::clone(self.house.settings());
+        settings.set_owner(hash);
+        // Changes at a provider that the module has missed, such as a revoked key, must keep the higher version.
+        settings.raise_version(if self.joined.is_some() { 0 } else { clock::now().wall });
+        self.install(settings)
+    }
+
+    /// Commits settings, and then uses them.
+    pub(super) fn install(&mut self, settings: Settings) -> Result<(), Problem> {
+        let json = settings.json().inspect_err(|problem| self.limits.exceed("settings_size", &problem.detail))?;
         let saved = self.store.save_settings(&json);
         self.check(saved)?;
         self.house.set_settings(settings);
         self.notices.settings.send_replace(Arc::clone(self.house.settings()));
-        Ok(result)
+        Ok(())
     }
 }
 

@@ -1,42 +1,59 @@
 //! The module: everything that one household needs, in one process.
 
 mod driver;
-mod ready;
+mod joined;
 mod service;
 mod streams;
 
+use std::io::{self, IsTerminal as _};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rustix::fs::Mode;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
-use server_base::certificate::Certificate;
 use server_base::folder::lock;
-use server_base::{listener, secret};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{mpsc, oneshot, watch};
+use server_base::secret;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use tracing::info;
 
-use crate::folder::{self, Secrets};
+use crate::folder::{self, MQTT_PASSWORD, OWNER_KEY, Secrets};
 use crate::house::House;
 use crate::limits::Limits;
-use crate::model::settings::OWNER;
 use crate::mqtt::url::BrokerUrl;
 use crate::mqtt::{embedded, external};
+use crate::server::{self, Apis, Endpoint};
 use crate::store::{Retention, Store};
-use crate::{DEFAULT_DATA, Error, api, clock, demo};
+use crate::uplink::dial;
+use crate::uplink::token::Token;
+use crate::{DEFAULT_DATA, Error, api, clock, demo, provider};
 use driver::Driver;
 pub(crate) use driver::Input;
-use ready::{Endpoint, Ready};
 pub(crate) use service::{Caller, Home};
-pub(crate) use streams::Update;
 
 /// Time for which the start waits for an existing broker. The module runs without it as well.
 const BROKER_WAIT: Duration = Duration::from_secs(5);
+
+/// The limits outside of the house.
+const LIMITS: [&str; 15] = [
+    "backlog",
+    "body_size",
+    "client_id",
+    "connections",
+    "database",
+    "disk",
+    "mqtt_login",
+    "open_commands",
+    "packet_size",
+    "provider",
+    "retained",
+    "settings_size",
+    "streams",
+    "subscriber_queue",
+    "uplink",
+];
 
 /// Options of `hearsay-home module`.
 #[derive(clap::Args)]
@@ -44,12 +61,11 @@ pub(crate) struct Options {
     /// Folder for the database and the secrets
     #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA)]
     data: PathBuf,
-    /// Address of the web UI and the REST API; uses TLS outside loopback
-    #[arg(long, env = "HEARSAY_HOME_HTTP", value_name = "IP:PORT", default_value = "0.0.0.0:7490")]
-    http: SocketAddr,
-    /// Address of the gRPC API; uses TLS outside loopback
-    #[arg(long, env = "HEARSAY_HOME_GRPC", value_name = "IP:PORT", default_value = "0.0.0.0:7491")]
-    grpc: SocketAddr,
+    /// Token from a provider, which adds access from outside; the variable keeps it out of the process list
+    #[arg(long, env = "HEARSAY_HOME_PROVIDER", value_name = "TOKEN", hide_env_values = true)]
+    provider: Option<String>,
+    #[command(flatten)]
+    apis: Apis,
     /// Address of the embedded MQTT broker [default: 0.0.0.0:1883]
     #[arg(long, env = "HEARSAY_HOME_MQTT", value_name = "IP:PORT", conflicts_with = "broker")]
     mqtt: Option<SocketAddr>,
@@ -59,15 +75,6 @@ pub(crate) struct Options {
     /// Age at which readings are deleted
     #[arg(long, env = "HEARSAY_HOME_KEEP", value_name = "TIME", default_value = "90d", value_parser = crate::period)]
     keep: i64,
-    /// Certificate chain (PEM) for both APIs, in place of the self-signed one
-    #[arg(long, env = "HEARSAY_HOME_CERTIFICATE", value_name = "FILE", requires = "certificate_key")]
-    certificate: Option<PathBuf>,
-    /// Private key (PEM) of that certificate
-    #[arg(long, env = "HEARSAY_HOME_CERTIFICATE_KEY", value_name = "FILE", requires = "certificate")]
-    certificate_key: Option<PathBuf>,
-    /// Serve both APIs without TLS, for a reverse proxy on another machine
-    #[arg(long, env = "HEARSAY_HOME_PLAIN_HTTP", conflicts_with = "certificate", value_parser = crate::switch())]
-    plain_http: bool,
     /// Add simulated MQTT devices
     #[arg(long, env = "HEARSAY_HOME_DEMO", value_parser = crate::switch())]
     demo: bool,
@@ -75,40 +82,36 @@ pub(crate) struct Options {
 
 /// Runs a module until SIGTERM or SIGINT.
 pub(crate) async fn run(options: Options) -> Result<(), Error> {
-    // An error of clap would show the password.
-    let broker = options.broker.as_deref().map(str::parse::<BrokerUrl>).transpose();
-    let broker = broker.unwrap_or_else(|reason| crate::usage_error(&format!("invalid --broker: {reason}")));
-    let system = |error| Error(format!("cannot start: {error}"));
-    let mut terminate = signal(SignalKind::terminate()).map_err(system)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(system)?;
-    // The usual soft limit is below what a thousand devices need.
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-
-    // The history of a home is private, also in a folder that others can read.
-    umask(Mode::RWXG | Mode::RWXO);
-
+    let broker = options.broker.as_deref().map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
+    let token = options.provider.as_deref().map(|token| crate::secret_flag::<Token>("--provider", token));
+    let signalled = server::prepare()?;
     let _lock = lock(&options.data)?;
-    let limits = Limits::default();
+    folder::refuse_other(&options.data, provider::FILE, "provider")?;
+    let limits = Limits::new(&LIMITS);
     let (driver, secrets, retained) = open(&options, broker.is_none(), &limits)?;
     let (sender, inputs) = mpsc::channel(driver::QUEUE);
     let home = Home::new(sender.clone(), driver.notices(), limits, options.data.clone());
-    let mut stopped = spawn(driver, inputs).map_err(system)?;
+    let mut stopped = spawn(driver, inputs).map_err(|error| Error(format!("cannot start: {error}")))?;
 
     let mut tasks = JoinSet::new();
     let serve = async {
-        let (http, grpc) = serve_apis(&options, &secrets, &home, &mut tasks).await?;
+        let own = &secrets.identity.certificate;
+        let http = options.apis.serve_rest(own, api::rest::router(home.clone()), &mut tasks).await?;
+        let grpc = options.apis.serve_grpc(own, home.clone(), &mut tasks).await?;
         let mqtt = match broker {
             Some(url) => use_broker(url, &options, &home, &sender, &mut tasks).await?,
             None => embed_broker(&options, &secrets, retained, &home, &sender, &mut tasks).await?,
         };
-        Ready { http, grpc, mqtt }.announce(&options, &secrets);
+        explain(&options, &secrets, &http, &mqtt);
+        server::announce(&[("http", &http), ("grpc", &grpc), ("mqtt", &mqtt)]);
+        if let Some(token) = token {
+            tasks.spawn(dial::run(token, sender.clone()));
+        }
         tasks.join_next().await;
         Err(Error("a listener failed: restart the module".to_owned()))
     };
     let result = tokio::select! {
-        _ = terminate.recv() => Ok(()),
-        _ = interrupt.recv() => Ok(()),
+        () = signalled => Ok(()),
         result = serve => result,
         _ = &mut stopped => return Err(Error("internal error: restart the module".to_owned())),
     };
@@ -126,19 +129,16 @@ fn open(options: &Options, embedded: bool, limits: &Limits) -> Result<(Driver, S
     let retained = saved.retained.clone();
     let house = House::new(saved, u128::from_le_bytes(secret::draw()?) as u64, clock::now());
     let mut driver = Driver::new(house, store, Retention::new(options.keep), limits.clone());
-    let hash = secret::hash(&secrets.owner_key);
-    if driver.house.settings().keys.get(&hash).is_none_or(|key| key.name != OWNER) {
-        let set = driver.configure(|settings| {
-            settings.set_owner(hash);
-            Ok(())
-        });
-        set.map_err(|problem| Error(format!("cannot save the owner's key: {}", problem.detail)))?;
+    if options.provider.is_some() {
+        driver.join()?;
     }
+    let set = driver.set_owner(secret::hash(&secrets.owner_key));
+    set.map_err(|problem| Error(format!("cannot save the owner's key: {}", problem.detail)))?;
     Ok((driver, secrets, retained))
 }
 
 /// Starts the driver's thread. The receiver gets its result.
-fn spawn(driver: Driver, inputs: mpsc::Receiver<Input>) -> std::io::Result<oneshot::Receiver<Result<(), Error>>> {
+fn spawn(driver: Driver, inputs: mpsc::Receiver<Input>) -> io::Result<oneshot::Receiver<Result<(), Error>>> {
     let (result, stopped) = oneshot::channel();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let thread = thread::Builder::new().name("driver".to_owned()).stack_size(8 << 20);
@@ -146,29 +146,22 @@ fn spawn(driver: Driver, inputs: mpsc::Receiver<Input>) -> std::io::Result<onesh
     Ok(stopped)
 }
 
-async fn serve_apis(
-    options: &Options,
-    secrets: &Secrets,
-    home: &Home,
-    tasks: &mut JoinSet<()>,
-) -> Result<(Endpoint, Endpoint), Error> {
-    let files = options.certificate.clone().zip(options.certificate_key.clone());
-    let own = &secrets.identity.certificate;
-    let choose = |address| Certificate::choose(address, files.as_ref(), options.plain_http, own);
-    let bind = async |address, flag: &str| {
-        listener::bind(address).await.map_err(|error| Error(format!("{error} with {flag}")))
-    };
-
-    let (certificate, (socket, address)) = (choose(options.http)?, bind(options.http, "--http").await?);
-    let http = Endpoint::web(address, certificate.as_ref());
-    let certificate = certificate.map(|certificate| watch::channel(certificate).1);
-    let (router, plain) = (api::rest::router(home.clone()), api::rest::plain_router());
-    tasks.spawn(listener::serve_with_fallback(socket, certificate, router, Some(plain)));
-
-    let (certificate, (socket, address)) = (choose(options.grpc)?, bind(options.grpc, "--grpc").await?);
-    let grpc = Endpoint::web(address, certificate.as_ref());
-    tasks.spawn(api::grpc::serve(socket, certificate, home.clone()));
-    Ok((http, grpc))
+/// Tells people where the module listens.
+fn explain(options: &Options, secrets: &Secrets, http: &Endpoint, mqtt: &Endpoint) {
+    // Logs are kept and copied, so only a person at a terminal sees the key.
+    let shows_key = io::stderr().is_terminal();
+    let key = if shows_key { &secrets.owner_key } else { "KEY" };
+    for url in [&http.url].into_iter().chain(&http.outside) {
+        info!("web UI: {url}/#{key}");
+    }
+    if !shows_key {
+        info!("KEY is in {}", options.data.join(OWNER_KEY).display());
+    }
+    options.apis.explain_certificate(http);
+    if options.broker.is_none() {
+        let (urls, file) = (mqtt.public().join(" or "), options.data.join(MQTT_PASSWORD));
+        info!("devices connect to {urls} as user `{}`, with the password in {}", embedded::USER, file.display());
+    }
 }
 
 async fn embed_broker(
@@ -184,11 +177,11 @@ async fn embed_broker(
         embedded::start(address, password.clone(), retained, driver.clone(), home.limits.clone()).await?;
     tasks.spawn(broker);
     if options.demo {
-        let (host, port) = (ready::local(address).ip().to_string(), address.port());
+        let (host, port) = (server::local(address).ip().to_string(), address.port());
         let (user, password) = (Some(embedded::USER.to_owned()), Some(password.into()));
         tasks.spawn(demo::run(BrokerUrl { tls: false, host, port, user, password }, true));
     }
-    Ok(Endpoint::embedded(address))
+    Ok(Endpoint::new("mqtt", address))
 }
 
 async fn use_broker(

@@ -1,26 +1,24 @@
 //! The operations of a home, with their checks of rights. REST and gRPC only translate to and from these.
 
-use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use gossip_node::http::{Problem, gauge};
-use serde::Serialize;
 use server_base::secret;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 
 use super::driver::{Driver, Input, Notices, unreadable};
+use super::joined::Joined;
+use crate::api::key_hash;
 use crate::limits::Limits;
-use crate::model::command::{Command, Order};
+use crate::model::command::{Command, Order, no_command};
 use crate::model::history::{History, Query};
-use crate::model::settings::{Key, Relabel, Role, Rule};
-use crate::model::view::{Device, DeviceList};
-use crate::model::{check_id, no_device};
+use crate::model::rule::{NamedRule, Rule};
+use crate::model::settings::{Key, NewKey, Relabel, Role};
+use crate::model::view::{Device, DeviceList, STREAMS_MAX, Session};
 use crate::store::history;
 use crate::{clock, folder};
-
-pub(super) const STREAMS_MAX: usize = 32;
 
 /// Most queries of history that run at a time. Further ones wait.
 const READERS_MAX: usize = 2;
@@ -40,35 +38,8 @@ pub(crate) struct Home {
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(super) home: Home,
-    pub(super) key: Key,
+    pub(crate) key: Key,
     hash: String,
-}
-
-/// A caller's own key, and the state of the module.
-#[derive(Serialize)]
-pub(crate) struct Session {
-    name: String,
-    role: Role,
-    now: i64,
-    connected: bool,
-    /// True if the database can write.
-    writable: bool,
-}
-
-/// A rule with its name.
-#[derive(Serialize)]
-pub(crate) struct NamedRule {
-    name: String,
-    #[serde(flatten)]
-    rule: Rule,
-}
-
-/// A new key with its secret, which is not stored.
-#[derive(Serialize)]
-pub(crate) struct NewKey {
-    key: String,
-    #[serde(flatten)]
-    rights: Key,
 }
 
 impl Home {
@@ -90,9 +61,7 @@ impl Home {
 
     /// Checks the value of the header `authorization`.
     pub(crate) fn admit(&self, authorization: Option<&str>) -> Result<Caller, Problem> {
-        let bearer = authorization.and_then(|value| value.split_once(' '));
-        let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        let hash = secret::hash(bearer.map_or("", |(_, key)| key.trim()));
+        let hash = key_hash(authorization);
         let key = self.notices.settings.borrow().admit(&hash, clock::now().wall)?.clone();
         Ok(Caller { home: self.clone(), key, hash })
     }
@@ -104,26 +73,22 @@ impl Home {
 
     /// Returns totals in the text format of Prometheus.
     pub(crate) async fn metrics(&self) -> Result<String, Problem> {
-        let (messages, readings, points, connected) = self
-            .ask(|driver| {
-                Ok((driver.messages, driver.readings, driver.house.point_count(), driver.house.is_connected()))
-            })
-            .await?;
-        let mut text = String::new();
-        gauge(&mut text, "home_points", "Described points.", [("", points)]);
-        gauge(&mut text, "home_connected", "Whether the broker is connected.", [("", connected.into())]);
-        gauge(&mut text, "home_streams", "Open streams.", [("", STREAMS_MAX - self.streams.available_permits())]);
-        let limits = self.limits.counts().into_iter().map(|(limit, count)| (format!("{{limit=\"{limit}\"}}"), count));
-        for (name, about, values) in [
-            ("messages", "MQTT messages received.", vec![(String::new(), messages)]),
-            ("readings", "Readings committed.", vec![(String::new(), readings)]),
-            ("limit_exceeded", "Times that a limit was exceeded.", limits.collect()),
-        ] {
-            let name = format!("hearsay_home_{name}_total");
-            let _ = writeln!(text, "# HELP {name} {about}\n# TYPE {name} counter");
-            text.extend(values.iter().map(|(labels, count)| format!("{name}{labels} {count}\n")));
-        }
-        Ok(text)
+        let streams = STREAMS_MAX - self.streams.available_permits();
+        self.ask(move |driver| {
+            let (mut text, connected) = (String::new(), driver.house.is_connected());
+            gauge(&mut text, "home_points", "Described points.", [("", driver.house.point_count())]);
+            gauge(&mut text, "home_connected", "Whether the broker is connected.", [("", connected.into())]);
+            gauge(&mut text, "home_streams", "Open streams.", [("", streams)]);
+            if let Some(joined) = &driver.joined {
+                let backlog = (driver.store.last_reading().map_err(unreadable)? - joined.position()).max(0) as usize;
+                gauge(&mut text, "home_uplink", "Whether the provider responds.", [("", joined.is_heard().into())]);
+                gauge(&mut text, "home_uplink_backlog", "Readings that the provider lacks.", [("", backlog)]);
+            }
+            let messages = ("messages", "MQTT messages received.", driver.messages);
+            driver.limits.write_metrics(&mut text, &[messages, ("readings", "Readings committed.", driver.readings)]);
+            Ok(text)
+        })
+        .await
     }
 }
 
@@ -133,17 +98,13 @@ impl Caller {
         self.home.notices.settings.borrow().admit(&self.hash, clock::now().wall).map(drop)
     }
 
-    pub(crate) fn require(&self, role: Role) -> Result<(), Problem> {
-        self.key.require(role)
-    }
-
     /// Runs a function on the driver's thread, if the key has a role and is still valid.
     pub(super) async fn ask<T: Send + 'static>(
         &self,
         role: Role,
         work: impl FnOnce(&mut Driver, &Key) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.require(role)?;
+        self.key.require(role)?;
         let caller = self.clone();
         self.home.ask(move |driver| caller.recheck().and_then(|()| work(driver, &caller.key))).await
     }
@@ -151,7 +112,8 @@ impl Caller {
     pub(crate) async fn session(&self) -> Result<Session, Problem> {
         self.ask(Role::Guest, |driver, key| {
             let (connected, writable) = (driver.house.is_connected(), driver.writable().is_ok());
-            Ok(Session { name: key.name.clone(), role: key.role, now: clock::now().wall, connected, writable })
+            let (name, uplink) = (key.name.clone(), driver.joined.as_ref().map(Joined::is_heard));
+            Ok(Session { name, role: key.role, now: clock::now().wall, connected, writable, server: "module", uplink })
         })
         .await
     }
@@ -162,11 +124,6 @@ impl Caller {
 
     pub(crate) async fn device(&self, id: String) -> Result<Device, Problem> {
         self.ask(Role::Guest, move |driver, key| driver.house.device(&id, key, clock::now())).await
-    }
-
-    /// Fails unless the caller may change a device. A guest does not learn whether others exist.
-    pub(crate) fn require_owner_of(&self, device: &str) -> Result<(), Problem> {
-        if self.key.sees(device) { self.require(Role::Owner) } else { Err(no_device(device)) }
     }
 
     pub(crate) async fn relabel(&self, id: String, change: Relabel) -> Result<Device, Problem> {
@@ -183,6 +140,9 @@ impl Caller {
             driver.writable()?;
             driver.house.forget(&id, clock::now())?;
             driver.commit()?;
+            if driver.joined.is_some() {
+                return Ok(());
+            }
             driver.configure(|settings| Ok(settings.labels.remove(&id))).map(drop)
         })
         .await
@@ -196,14 +156,14 @@ impl Caller {
     pub(crate) async fn command(&self, id: String) -> Result<Command, Problem> {
         self.ask(Role::Guest, move |driver, key| {
             let command = driver.command(&id)?.filter(|command| key.sees(&command.device));
-            command.ok_or_else(|| Problem::new(404, "no such command", "no command of the last 30 days has this id"))
+            command.ok_or_else(no_command)
         })
         .await
     }
 
     pub(crate) async fn commands(&self) -> Result<Vec<Command>, Problem> {
         self.ask(Role::Guest, |driver, key| {
-            let stored = driver.store.recent_commands(key).map_err(unreadable)?.into_iter();
+            let stored = driver.store.recent_commands(key.devices.as_ref()).map_err(unreadable)?.into_iter();
             Ok(stored.map(|stored| driver.house.unsaved_command(&stored.id).cloned().unwrap_or(stored)).collect())
         })
         .await
@@ -226,17 +186,13 @@ impl Caller {
     }
 
     pub(crate) async fn rules(&self) -> Result<Vec<NamedRule>, Problem> {
-        self.ask(Role::Owner, |driver, _| {
-            Ok(driver.house.settings().rules.clone().into_iter().map(|(name, rule)| NamedRule { name, rule }).collect())
-        })
-        .await
+        self.ask(Role::Owner, |driver, _| Ok(driver.house.settings().list_rules())).await
     }
 
     /// Returns the rule, and whether its name is new.
     pub(crate) async fn put_rule(&self, name: String, rule: Rule) -> Result<(NamedRule, bool), Problem> {
         self.ask(Role::Owner, move |driver, _| {
-            check_id("name", &name)?;
-            driver.house.check_rule(&name, &rule)?;
+            rule.check(&name, &driver.house)?;
             let is_new =
                 driver.configure(|settings| Ok(settings.rules.insert(name.clone(), rule.clone()).is_none()))?;
             Ok((NamedRule { name, rule }, is_new))
@@ -245,25 +201,16 @@ impl Caller {
     }
 
     pub(crate) async fn delete_rule(&self, name: String) -> Result<(), Problem> {
-        let missing = || Problem::new(404, "no such rule", "no rule has this name");
-        self.ask(Role::Owner, move |driver, _| {
-            driver.configure(|settings| settings.rules.remove(&name).map(drop).ok_or_else(missing))
-        })
-        .await
+        self.ask(Role::Owner, move |driver, _| driver.configure(|settings| settings.remove_rule(&name))).await
     }
 
     pub(crate) async fn keys(&self) -> Result<Vec<Key>, Problem> {
-        self.ask(Role::Owner, |driver, _| {
-            let mut keys: Vec<_> = driver.house.settings().keys.values().cloned().collect();
-            keys.sort_by(|one, other| one.name.cmp(&other.name));
-            Ok(keys)
-        })
-        .await
+        self.ask(Role::Owner, |driver, _| Ok(driver.house.settings().list_keys())).await
     }
 
     pub(crate) async fn add_key(&self, rights: Key) -> Result<NewKey, Problem> {
         self.ask(Role::Owner, move |driver, _| {
-            let key = folder::random_text().map_err(|error| Problem::new(500, "internal error", error))?;
+            let key = folder::random_text()?;
             driver.configure(|settings| settings.add_key(secret::hash(&key), rights.clone(), clock::now().wall))?;
             Ok(NewKey { key, rights })
         })

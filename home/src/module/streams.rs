@@ -10,23 +10,17 @@ use gossip_node::http::Problem;
 use tokio::sync::{OwnedSemaphorePermit, broadcast, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::service::{Caller, STREAMS_MAX};
+use super::service::Caller;
 use crate::clock;
 use crate::house::Cursor;
 use crate::model::command::{Command, Order, State};
 use crate::model::settings::Role;
-use crate::model::view::Device;
+use crate::model::view::{Update, stream_too_slow, too_many_streams};
 
 const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Shortest time between two reports of changed devices.
 const COALESCE: Duration = Duration::from_millis(50);
-
-/// An item of a stream.
-pub(crate) enum Update {
-    Device(Device),
-    Command(Command),
-}
 
 struct Watcher {
     caller: Caller,
@@ -41,11 +35,8 @@ struct Watcher {
 impl Caller {
     /// Returns all devices, then each change of a device or a command. An error ends the stream.
     pub(crate) fn watch(self) -> Result<impl Stream<Item = Result<Update, Problem>>, Problem> {
-        let permit = Arc::clone(&self.home.streams).try_acquire_owned().map_err(|_| {
-            let detail = format!("{STREAMS_MAX} streams are open: close one");
-            self.home.limits.exceed("streams", &detail);
-            Problem::new(429, "too many streams", detail)
-        })?;
+        let permit = Arc::clone(&self.home.streams).try_acquire_owned().map_err(|_| too_many_streams());
+        let permit = permit.inspect_err(|problem| self.home.limits.exceed("streams", &problem.detail))?;
         let (mut revision, commands) = (self.home.notices.revision.subscribe(), self.home.notices.commands.subscribe());
         revision.mark_changed();
         let (cursor, ready, not_before) = (Cursor::default(), VecDeque::new(), Instant::now());
@@ -93,8 +84,7 @@ impl Watcher {
             tokio::select! {
                 _ = changed => self.fetch().await?,
                 command = self.commands.recv() => {
-                    let lagged = |_| Problem::new(503, "stream too slow", "it missed changes: open it again");
-                    let command = command.map_err(lagged)?;
+                    let command = command.map_err(|_| stream_too_slow())?;
                     if self.caller.key.sees(&command.device) {
                         // The value that confirms a command comes before its confirmation.
                         self.fetch().await?;

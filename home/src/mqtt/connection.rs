@@ -1,34 +1,29 @@
-//! A client connection with MQTT 3.1.1 and QoS 0 that subscribes to all topics.
+//! A client connection with MQTT 3.1.1 and QoS 0.
 //!
 //! It has no queue and never resends, so its owner can check a deadline right before a write. Unlike the usual client
 //! libraries, it skips an oversized packet instead of closing the connection, which a retained one would do forever.
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::num::NonZeroU16;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, BytesMut};
 use rmqtt::codec::error::DecodeError;
 use rmqtt::codec::types::{Publish, QoS};
 use rmqtt::codec::v3::{Codec, Connect, ConnectAckReason, Packet, SubscribeReturnCode};
-use server_base::certificate::provider;
+use server_base::tls::Stream;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use tokio_util::codec::{Decoder as _, Encoder as _};
 
 use super::PACKET_MAX;
 use super::url::BrokerUrl;
+use crate::trust::Trust;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Time for which the broker may leave a write unacknowledged. The kernel then drops it instead of delivering it late.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time between pings. A broker that is silent for a whole interval after a ping counts as lost.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -38,8 +33,27 @@ const KEEP_ALIVE: u16 = 60;
 
 const READ_SIZE: usize = 16 << 10;
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+/// The way to a broker, and the topics to read there.
+pub(crate) struct Target<'a> {
+    pub(crate) url: &'a BrokerUrl,
+    pub(crate) client_id: &'a str,
+    pub(crate) filters: Vec<String>,
+    /// One of the addresses of the URL's host.
+    pub(crate) address: Option<SocketAddr>,
+    /// The only certificate to trust, in place of the system's authorities.
+    pub(crate) pinned: Option<&'a [u8]>,
+    /// Time for which the broker may leave a write unacknowledged. The kernel then drops it instead of delivering it
+    /// late.
+    pub(crate) write_timeout: Duration,
+}
+
+impl<'a> Target<'a> {
+    /// Returns a target with all topics on a local network.
+    pub(crate) fn new(url: &'a BrokerUrl, client_id: &'a str) -> Self {
+        let write_timeout = Duration::from_secs(3);
+        Self { url, client_id, filters: vec!["#".to_owned()], address: None, pinned: None, write_timeout }
+    }
+}
 
 /// An input from a connection.
 pub(crate) enum Incoming {
@@ -62,23 +76,25 @@ pub(crate) struct Connection {
     heard: bool,
     /// A message that arrived before the subscription was acknowledged.
     early: Option<Incoming>,
+    write_timeout: Duration,
 }
 
 impl Connection {
     /// Connects with a clean session, and subscribes.
-    pub(crate) async fn open(url: &BrokerUrl, client_id: &str) -> io::Result<Self> {
+    pub(crate) async fn open(target: &Target<'_>) -> io::Result<Self> {
         let open = async {
             let mut connection = Self {
-                stream: connect(url).await?,
+                stream: connect(target).await?,
                 codec: Codec::new(PACKET_MAX),
                 input: BytesMut::new(),
                 skip: 0,
                 next_ping: Instant::now() + PING_INTERVAL,
                 heard: true,
                 early: None,
+                write_timeout: target.write_timeout,
             };
-            connection.log_in(url, client_id).await?;
-            connection.subscribe().await.map(|()| connection)
+            connection.log_in(target.url, target.client_id).await?;
+            connection.subscribe(&target.filters).await.map(|()| connection)
         };
         timeout(CONNECT_TIMEOUT, open).await.map_err(|_| io::Error::other("it does not respond"))?
     }
@@ -99,19 +115,25 @@ impl Connection {
             ConnectAckReason::BadUserNameOrPassword | ConnectAckReason::NotAuthorized => {
                 Err(io::Error::other("it refuses the user name or password"))
             }
+            ConnectAckReason::ServiceUnavailable => Err(io::Error::other("it is not available at present")),
             reason => Err(io::Error::other(reason.reason())),
         }
     }
 
     /// Uses QoS 0, since brokers limit their queues for QoS 1 and would drop retained descriptions.
-    async fn subscribe(&mut self) -> io::Result<()> {
-        let topic_filters = vec![("#".into(), QoS::AtMostOnce)];
+    async fn subscribe(&mut self, filters: &[String]) -> io::Result<()> {
+        let topic_filters = filters.iter().map(|filter| (filter.as_str().into(), QoS::AtMostOnce)).collect();
         self.send(Packet::Subscribe { packet_id: NonZeroU16::MIN, topic_filters }).await?;
         match self.read().await? {
             Ok(Packet::SubscribeAck { status, .. }) if !status.contains(&SubscribeReturnCode::Failure) => {}
             Ok(Packet::Publish(publish)) => self.early = Some(Incoming::Message(publish)),
             Err(size) => self.early = Some(Incoming::Oversized(size)),
-            Ok(_) => return Err(io::Error::other("it refuses the subscription to `#`: allow this user all topics")),
+            Ok(_) => {
+                let filters = filters.join("`, `");
+                return Err(io::Error::other(format!(
+                    "it refuses the subscription to `{filters}`: allow it this user"
+                )));
+            }
         }
         Ok(())
     }
@@ -177,26 +199,28 @@ impl Connection {
             self.stream.write_all(&bytes).await?;
             self.stream.flush().await
         };
-        timeout(WRITE_TIMEOUT, write).await.map_err(|_| io::Error::other("it no longer reads"))?
+        timeout(self.write_timeout, write).await.map_err(|_| io::Error::other("it no longer reads"))?
     }
 }
 
-async fn connect(url: &BrokerUrl) -> io::Result<Box<dyn Stream>> {
-    let stream = TcpStream::connect((url.host.as_str(), url.port)).await?;
+async fn connect(target: &Target<'_>) -> io::Result<Box<dyn Stream>> {
+    let url = target.url;
+    let stream = match target.address {
+        Some(address) => TcpStream::connect(address).await?,
+        None => TcpStream::connect((url.host.as_str(), url.port)).await?,
+    };
     stream.set_nodelay(true)?;
     // A closed socket must not go on sending.
     SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
     #[cfg(target_os = "linux")]
-    SockRef::from(&stream).set_tcp_user_timeout(Some(WRITE_TIMEOUT))?;
+    SockRef::from(&stream).set_tcp_user_timeout(Some(target.write_timeout))?;
     if !url.tls {
         return Ok(Box::new(stream));
     }
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-    let config = config.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth();
-    let name = ServerName::try_from(url.host.clone()).map_err(io::Error::other)?;
-    let encrypted = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-    let explain = |error| io::Error::other(format!("TLS failed: {error}. SSL_CERT_FILE can name a private CA"));
-    Ok(Box::new(encrypted.map_err(explain)?))
+    let (trust, remedy) = match target.pinned {
+        Some(certificate) => (Trust::pinned(certificate), "The server must be the one that issued the token"),
+        None => (Trust::new(Vec::new()), "SSL_CERT_FILE can name a private CA"),
+    };
+    let encrypted = trust.connector()?.encrypt(&url.host, stream).await;
+    encrypted.map_err(|error| io::Error::other(format!("TLS failed: {error}. {remedy}")))
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -25,7 +25,7 @@ use super::{BIRTH, Event, LARGE, Message, PACKET_MAX, packet, size};
 use crate::house::Outgoing;
 use crate::limits::Limits;
 use crate::module::Input;
-use crate::{Error, clock};
+use crate::{Error, clock, lock};
 
 /// The only user.
 pub(crate) const USER: &str = "devices";
@@ -134,10 +134,6 @@ fn listener(address: SocketAddr) -> rmqtt::net::Builder {
         // A kept session would deliver old commands. A maximum of zero means that there is none.
         .session_expiry_interval(Duration::ZERO)
         .max_session_expiry_interval(Duration::from_millis(1))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Shared {

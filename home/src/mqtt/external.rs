@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::connection::{Connection, Incoming};
+use super::connection::{Connection, Incoming, Target};
 use super::url::BrokerUrl;
 use super::{BIRTH, Event, LARGE, Message, packet, size};
 use crate::clock;
@@ -30,7 +30,7 @@ const ECHOES_MAX: usize = 4096;
 pub(crate) async fn run(url: BrokerUrl, client_id: String, driver: mpsc::Sender<Input>, limits: Limits) {
     let mut logged: Option<Instant> = None;
     loop {
-        let error = match Connection::open(&url, &client_id).await {
+        let error = match Connection::open(&Target::new(&url, &client_id)).await {
             Ok(connection) => {
                 let (opened, mut link) = (Instant::now(), Link::new(connection, &driver, &limits));
                 info!("connected to the broker {url}");

@@ -1,6 +1,6 @@
 // Recent commands, and the descriptions that the module does not use.
 import { watch } from './vendor/vue.js'
-import { sentence, session, useTask } from './api.js'
+import { isProvider, sentence, session, useTask } from './api.js'
 import { recent, refreshRecent } from './commands.js'
 import { findPoint, link, refreshSkipped, skipped } from './house.js'
 import { exactMoment, valueText } from './texts.js'
@@ -8,8 +8,8 @@ import { More, PointName, Problem, usePaging } from './widgets.js'
 
 const ENTRIES_PER_PAGE = 20
 const STATES = {
-  sent: 'Waiting for the device', confirmed: 'Confirmed', unconfirmed: 'Not confirmed', expired: 'Expired',
-  refused: 'Refused',
+  accepted: 'Waiting for the module', sent: 'Waiting for the device', unknown: 'No result', confirmed: 'Confirmed',
+  unconfirmed: 'Not confirmed', expired: 'Expired', refused: 'Refused',
 }
 
 const Command = {
@@ -38,7 +38,7 @@ export const Activity = {
     load()
     watch(() => link.state === 'live', isLive => isLive && load())
     const [commands, topics] = [recent, skipped].map(list => usePaging(list, ENTRIES_PER_PAGE))
-    return { session, failure, isBusy, commands, topics, sentence }
+    return { session, isProvider, failure, isBusy, commands, topics, sentence }
   },
   template: `
     <div class="heading"><h1>Activity</h1></div>
@@ -52,7 +52,8 @@ export const Activity = {
       </section>
       <section v-if="session.role !== 'guest'" class="card">
         <h2>Skipped descriptions</h2>
-        <p class="quiet">
+        <p v-if="isProvider" class="quiet">They are listed only at home, on the module's own page.</p>
+        <p v-else class="quiet">
           {{ topics.shown.value.length ? 'Devices announced these, but the module cannot use them, or not fully.'
             : 'None. If a device announces something that the module cannot use, the reason appears here.' }}
         </p>

@@ -1,15 +1,23 @@
-// The key, the session, the module's clock, and requests.
-import { reactive, ref } from './vendor/vue.js'
+// The key, the session, the server's clock, and requests. The server is a module or a provider.
+import { computed, reactive, ref, watch } from './vendor/vue.js'
 import { access, call } from './parts.js'
 
 const STORED_KEY = 'hearsay-home-key'
 const TIMEOUT = 15_000
 
-access.silent = 'The module does not respond.'
 access.refused = 'This key is not valid. It may have expired or been revoked.'
 
-// `role` is empty until the module has accepted the key. `problem` says why the user was signed out.
-export const session = reactive({ key: '', name: '', role: '', connected: true, writable: true, problem: '' })
+const NO_SESSION = { name: '', role: '', connected: true, writable: true, uplink: null }
+
+// `role` is empty until the server has accepted the key. `problem` says why the user was signed out.
+// `server` is a word for messages, and becomes module or provider with the first session.
+export const session = reactive({ ...NO_SESSION, key: '', problem: '', server: 'server' })
+
+export const isProvider = computed(() => session.server === 'provider')
+// A module that has a provider refuses changes of the settings.
+export const isManaged = computed(() => !isProvider.value && session.uplink !== null)
+
+watch(() => session.server, server => { access.silent = `The ${server} does not respond.` }, { immediate: true })
 
 // Browsers can forbid storage. The key then lasts as long as the tab.
 function withStorage(use) {
@@ -24,7 +32,7 @@ export const storedKey = () => withStorage(storage => storage.getItem(STORED_KEY
 
 function useKey(key, problem = '') {
   access.token = key
-  Object.assign(session, { key, name: '', role: '', connected: true, writable: true, problem })
+  Object.assign(session, NO_SESSION, { key, problem })
 }
 
 // Takes a key, or a link that ends with one.
@@ -45,18 +53,18 @@ addEventListener('storage', ({ key, oldValue, newValue }) => {
   if (key === STORED_KEY && !newValue && oldValue === session.key) useKey('')
 })
 
-// The module's time, never the browser's. The estimate can only lag, so an expiry computed from it is never too late.
+// The server's time, never the browser's. The estimate can only lag, so an expiry computed from it is never too late.
 let clockOffset = 0
-export const moduleTime = () => Math.floor(clockOffset + performance.now())
+export const serverTime = () => Math.floor(clockOffset + performance.now())
 export const now = ref(0)
-setInterval(() => { now.value = moduleTime() }, 1000)
+setInterval(() => { now.value = serverTime() }, 1000)
 
-// The module's reasons begin in lower case and have no full stop.
+// The server's reasons begin in lower case and have no full stop.
 export const sentence = text => text.replace(/^./, first => first.toUpperCase()).replace(/[^.]$/, '$&.')
 
 export const sleep = milliseconds => new Promise(resolve => setTimeout(resolve, milliseconds))
 
-// Returns the response. An error has a `status` if the module responded; 401 also signs out.
+// Returns the response. An error has a `status` if the server responded; 401 also signs out.
 export async function open(method, path, { body, accept, signal }) {
   const key = session.key
   try {
@@ -77,12 +85,12 @@ export async function request(method, path, body, timeout = TIMEOUT) {
 
 export async function refreshSession() {
   const key = session.key
-  const { name, role, connected, writable, now: time } = await request('GET', 'session', undefined, 8000)
+  const { now: time, ...state } = await request('GET', 'session', undefined, 8000)
   if (key !== session.key) return
   if (!session.role) withStorage(storage => storage.setItem(STORED_KEY, key))
   clockOffset = time - performance.now()
   now.value = time
-  Object.assign(session, { name, role, connected, writable })
+  Object.assign(session, state)
 }
 
 // The state of a form: `act` runs one task at a time, and keeps its error in `failure`.

@@ -1,7 +1,7 @@
 // The frame of the page. The address behind # is a key, or names a view, such as #/devices/lamp.
 import { computed, createApp, nextTick, ref, shallowRef, watch } from './vendor/vue.js'
 import { Activity } from './activity.js'
-import { session, signIn, signOut, storedKey } from './api.js'
+import { isProvider, session, signIn, signOut, storedKey } from './api.js'
 import { attempts, isFailure } from './commands.js'
 import { Device } from './device.js'
 import { Devices } from './devices.js'
@@ -61,8 +61,11 @@ const place = computed(() => {
 
 const trouble = computed(() => {
   if (link.state === 'lost') {
-    const cause = link.problem ? `No live updates. ${link.problem}` : 'No connection to the module.'
+    const cause = link.problem ? `No live updates. ${link.problem}` : `No connection to the ${session.server}.`
     return `${cause} ${link.isLoaded ? 'Values may be out of date. ' : ''}Trying again…`
+  }
+  if (isProvider.value && !session.uplink) {
+    return 'The home is not connected to the provider. Values may be out of date, and commands from here fail.'
   }
   if (!session.connected) return 'The module has lost its MQTT broker. Values may be out of date, and commands fail.'
   return session.writable ? '' : 'The module cannot write its database. Readings are not stored, and commands fail.'

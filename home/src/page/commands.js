@@ -1,6 +1,6 @@
 // Sends commands, and follows them to their result.
 import { reactive, shallowReactive, shallowRef } from './vendor/vue.js'
-import { moduleTime, request, sentence, sleep } from './api.js'
+import { request, sentence, serverTime, session, sleep } from './api.js'
 
 const LIFETIME = 10_000
 // Time after the expiry for the result to arrive.
@@ -9,15 +9,18 @@ const REQUEST_TIMEOUT = 4000
 const POLL_INTERVAL = 1500
 const CONFIRMATION_SHOWN = 4000
 const RECENT_MAX = 100
+// The states before a result, in their order.
+const STAGES = ['sending', 'accepted', 'sent', 'unknown']
 
-// This page's latest command for each point. Beside the module's states there are: sending; rejected (an HTTP error);
-// unknown (no result arrived).
+// This page's latest command for each point. Beside the server's states there are sending and rejected (an HTTP error).
+// The page sets unknown too, if no result arrives.
 export const attempts = shallowReactive(new Map())
 // Commands of all keys and rules, newest first.
 export const recent = shallowRef([])
 
 export const pointKey = (device, point) => JSON.stringify([device, point])
-export const isPending = attempt => attempt?.state === 'sending' || attempt?.state === 'sent'
+const stage = state => STAGES.includes(state) ? STAGES.indexOf(state) : STAGES.length
+export const isPending = attempt => stage(attempt?.state) < stage('unknown')
 // An action has no value that could confirm it.
 export const isFailure = attempt => !isPending(attempt) && attempt.state !== 'confirmed' &&
   !(attempt.state === 'unconfirmed' && attempt.type === 'action')
@@ -30,16 +33,20 @@ export function clearCommands() {
   recent.value = []
 }
 
-// Responses and events arrive in any order, so `sent` never replaces a result.
+// Responses and events arrive in any order, so a state never replaces a later one.
+const advances = (known, state) => stage(state) > stage(known.state)
+
 function remember(commands) {
   const byId = new Map(recent.value.map(command => [command.id, command]))
-  for (const command of commands) if (command.state !== 'sent' || !byId.has(command.id)) byId.set(command.id, command)
+  for (const command of commands) {
+    if (!byId.has(command.id) || advances(byId.get(command.id), command.state)) byId.set(command.id, command)
+  }
   recent.value = [...byId.values()].sort((a, b) => b.at - a.at).slice(0, RECENT_MAX)
 }
 
 function settle({ id, device, point, state, reason = '' }) {
   const attempt = attempts.get(pointKey(device, point))
-  if (attempt?.id !== id || !(isPending(attempt) || (attempt.state === 'unknown' && state !== 'sent'))) return
+  if (attempt?.id !== id || !advances(attempt, state)) return
   Object.assign(attempt, { state, reason: sentence(reason) })
   if (!isPending(attempt) && !isFailure(attempt)) setTimeout(() => dismiss(attempt), CONFIRMATION_SHOWN)
 }
@@ -58,24 +65,25 @@ export function resolveUnknown() {
   for (const attempt of attempts.values()) {
     if (attempt.state !== 'unknown') continue
     request('GET', `commands/${attempt.id}`).then(takeCommand, error => {
-      if (error.status === 404 && attempt.state === 'unknown') attempt.reason = 'It never reached the module.'
+      if (error.status !== 404 || attempt.state !== 'unknown') return
+      attempt.reason = `It never reached the ${session.server}.`
     })
   }
 }
 
-// Repeats the request until the module has it, then polls in case the stream is down. The id makes repeats harmless.
+// Repeats the request until the server has it, then polls in case the stream is down. The id makes repeats harmless.
 export async function deliver(attempt) {
   const { id, device, point, value } = attempt
-  const body = { device, point, value, expires_at: moduleTime() + LIFETIME }
+  const body = { device, point, value, expires_at: serverTime() + LIFETIME }
   const isOpen = () => isCurrent(attempt) && isPending(attempt)
   Object.assign(attempt, { state: 'sending', reason: '' })
-  while (isOpen() && moduleTime() < body.expires_at + GRACE) {
+  while (isOpen() && serverTime() < body.expires_at + GRACE) {
     const isNew = attempt.state === 'sending'
     try {
       const command = await request(isNew ? 'PUT' : 'GET', `commands/${id}`, isNew ? body : undefined, REQUEST_TIMEOUT)
       if (isCurrent(attempt)) takeCommand(command)
     } catch (error) {
-      // 502 and 504 come from a proxy, which may have passed the request on.
+      // 502 and 504 come from a proxy or a gateway, which may have passed the request on.
       const isRejected = error.status && ![502, 504].includes(error.status) && attempt.state === 'sending'
       if (isRejected) Object.assign(attempt, { state: 'rejected', reason: error.message })
     }

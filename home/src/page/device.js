@@ -1,17 +1,17 @@
 // One device: all its points with their history, and its settings.
 import { computed, reactive, ref, watch } from './vendor/vue.js'
-import { request, session, useTask } from './api.js'
+import { isManaged, isProvider, request, session, useTask } from './api.js'
 import { orderedPoints } from './devices.js'
 import { History } from './history.js'
 import { compare, devices, removeDevice, takeDevice } from './house.js'
 import { Point } from './point.js'
 import { matcher } from './texts.js'
-import { Confirm, More, Problem, usePaging } from './widgets.js'
+import { Confirm, Managed, More, Problem, usePaging } from './widgets.js'
 
 const POINTS_PER_PAGE = 30
 
 const Settings = {
-  components: { Confirm, Problem },
+  components: { Confirm, Managed, Problem },
   props: { device: Object },
   setup({ device }) {
     const path = `devices/${encodeURIComponent(device.id)}`
@@ -38,12 +38,13 @@ const Settings = {
     }
     // Browsers resolve these as steps of a path, even when they are percent-encoded.
     const hasNoAddress = device.id === '.' || device.id === '..'
-    return { form, rooms, isSaved, save, remove, hasNoAddress, ...task }
+    return { form, rooms, isSaved, save, remove, hasNoAddress, isManaged, isProvider, ...task }
   },
   template: `
     <section class="card">
       <h2>Settings</h2>
       <p v-if="hasNoAddress">A browser cannot change a device with this id.</p>
+      <managed v-else-if="isManaged" subject="names and rooms" />
       <form v-else class="fields" @submit.prevent="save" @input="isSaved = false">
         <label>Name
           <input v-model.trim="form.name" name="name" maxlength="255" placeholder="The device's own name">
@@ -61,7 +62,7 @@ const Settings = {
       </form>
       <footer>
         <p class="quiet">Id: <code><bdi>{{ device.id }}</bdi></code></p>
-        <confirm v-if="!hasNoAddress" label="Delete" subject="this device" :action="remove"
+        <confirm v-if="!hasNoAddress && !isProvider" label="Delete" subject="this device" :action="remove"
           question="Delete this device? It returns if it announces itself again." />
       </footer>
     </section>`,

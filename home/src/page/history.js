@@ -1,6 +1,6 @@
 // The history of a point: a chart for numbers and bools, a list for texts and events.
 import { computed, onUnmounted, ref, shallowRef, watch } from './vendor/vue.js'
-import { moduleTime } from './api.js'
+import { serverTime } from './api.js'
 import { Chart } from './chart.js'
 import { link } from './house.js'
 import { loadList, loadSeries, periods } from './readings.js'
@@ -19,7 +19,7 @@ function useHistory(props, period, load) {
     isLoading = true
     isOutdated = false
     const source = { device: props.device, point: props.point.id }
-    const to = Math.max(moduleTime(), props.point.at ?? 0) + 1
+    const to = Math.max(serverTime(), props.point.at ?? 0) + 1
     const result = await load(source, props.point.type, period.value, to).catch(error => error)
     if (mine !== latest) return
     isLoading = false

@@ -4,7 +4,7 @@ import { split } from './parts.js'
 import { open, refreshSession, request, session, sleep } from './api.js'
 import { clearCommands, resolveUnknown, takeCommand } from './commands.js'
 
-// The module sends a comment every 15 s.
+// The server sends a comment every 15 s.
 const SILENCE_MAX = 35_000
 const SESSION_INTERVAL = 5000
 const RETRY_MAX = 5000
@@ -68,7 +68,7 @@ function takeMessage(message, streamed) {
   takeDevice(device)
 }
 
-// Follows one stream until it ends or falls silent, or the module stops responding.
+// Follows one stream until it ends or falls silent, or the server stops responding.
 async function followOnce(connection) {
   const { signal } = connection
   const abort = () => connection.abort()

@@ -1,9 +1,9 @@
 // The keys of the home.
 import { computed, onMounted, reactive, ref, shallowRef, watch } from './vendor/vue.js'
-import { moduleTime, now, request, session, useTask } from './api.js'
+import { isManaged, now, request, serverTime, session, useTask } from './api.js'
 import { devices, link, sortedDevices } from './house.js'
 import { DAY, HOUR, count, matcher, moment } from './texts.js'
-import { Confirm, More, NameField, Problem, usePaging } from './widgets.js'
+import { Confirm, Managed, More, NameField, Problem, usePaging } from './widgets.js'
 
 const CHOICES_PER_PAGE = 20
 const NAMES_SHOWN = 10
@@ -32,7 +32,7 @@ const KeyForm = {
       const body = { name: key.name, role: key.role }
       if (key.role === 'guest') body.devices = key.devices
       if (body.devices?.length === 0) throw new Error('Choose at least one device.')
-      if (key.lifetime) body.expires_at = moduleTime() + key.lifetime
+      if (key.lifetime) body.expires_at = serverTime() + key.lifetime
       emit('created', { name: body.name, secret: (await request('POST', 'keys', body)).key })
     })
     return { form, key, search, all, create, ROLES, LIFETIMES, ...task, ...usePaging(found, CHOICES_PER_PAGE, search) }
@@ -81,7 +81,8 @@ const NewLink = {
       const isCopied = await navigator.clipboard?.writeText(address).then(() => true, () => false)
       result.value = isCopied || document.execCommand('copy') ? 'Copied' : 'Copy the selected text.'
     }
-    return { field, result, address, copy, isLocal: /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname) }
+    const isLocal = /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname)
+    return { field, result, address, copy, isLocal, session }
   },
   template: `
     <section class="card fields fresh">
@@ -90,7 +91,8 @@ const NewLink = {
       <textarea ref="field" name="link" :value="address" rows="3" readonly aria-label="Link"
         @focus="field.select()"></textarea>
       <p v-if="isLocal" class="quiet">
-        This address works only on this machine. For a phone, replace its host with the module's network address.
+        This address works only on this machine. For a phone, replace its host with the {{ session.server }}'s network
+        address.
       </p>
       <div class="buttons">
         <button @click="copy">Copy link</button>
@@ -101,7 +103,7 @@ const NewLink = {
 }
 
 export const Keys = {
-  components: { Confirm, KeyForm, NewLink, Problem },
+  components: { Confirm, KeyForm, Managed, NewLink, Problem },
   setup() {
     const [keys, isAdding, created, heading] = [shallowRef([]), ref(false), shallowRef(null), ref()]
     const { failure, act } = useTask()
@@ -119,14 +121,18 @@ export const Keys = {
     const names = ids => ids.slice(0, NAMES_SHOWN).map(id => devices.get(id)?.name ?? `${id} (removed)`)
     const question = ({ name }) =>
       name === session.name ? 'Revoke the key that you are using? You will be signed out.' : 'Revoke this key?'
-    return { keys, isAdding, created, heading, failure, show, revoke, names, question, now, count, moment, NAMES_SHOWN }
+    return {
+      keys, isAdding, created, heading, failure, show, revoke, names, question, isManaged, now, count, moment,
+      NAMES_SHOWN,
+    }
   },
   template: `
     <div class="narrow stack">
       <div class="heading">
         <h1 ref="heading" tabindex="-1">Keys</h1>
-        <button v-if="!isAdding && !created" @click="isAdding = true">Add key</button>
+        <button v-if="!isAdding && !created && !isManaged" @click="isAdding = true">Add key</button>
       </div>
+      <managed v-if="isManaged" subject="keys" />
       <problem :text="failure" />
       <key-form v-if="isAdding" @created="show" @cancel="show(null)" />
       <new-link v-if="created" v-bind="created" @done="show(null)" />
@@ -146,7 +152,7 @@ export const Keys = {
           <p v-else-if="key.expires_at > now" class="quiet">Expires {{ moment(key.expires_at) }}</p>
           <p v-else class="problem">Expired {{ moment(key.expires_at) }}</p>
         </div>
-        <confirm v-if="key.name !== 'owner'" label="Revoke" :subject="key.name" :question="question(key)"
+        <confirm v-if="key.name !== 'owner' && !isManaged" label="Revoke" :subject="key.name" :question="question(key)"
           :action="() => revoke(key.name)" />
       </article>
     </div>`,

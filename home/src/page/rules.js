@@ -1,10 +1,10 @@
 // Rules, as sentences, and the form that writes them.
 import { computed, nextTick, onMounted, reactive, ref, shallowRef, watch } from './vendor/vue.js'
-import { request, useTask } from './api.js'
+import { isManaged, request, useTask } from './api.js'
 import { orderedPoints } from './devices.js'
 import { devices, findPoint, link, sortedDevices } from './house.js'
 import { boolWords, valueText } from './texts.js'
-import { Confirm, More, NameField, PointName, Problem, usePaging } from './widgets.js'
+import { Confirm, Managed, More, NameField, PointName, Problem, usePaging } from './widgets.js'
 
 const RULES_PER_PAGE = 50
 const TESTS = { above: 'rises above', below: 'falls below', is: 'becomes' }
@@ -147,7 +147,7 @@ const Sentence = {
 }
 
 export const Rules = {
-  components: { Confirm, More, Problem, RuleForm, Sentence },
+  components: { Confirm, Managed, More, Problem, RuleForm, Sentence },
   setup() {
     // `editing` is the name of a rule, '' for a new one, or null.
     const [rules, editing, heading] = [shallowRef(null), ref(null), ref()]
@@ -162,14 +162,15 @@ export const Rules = {
     }
     const remove = name => request('DELETE', `rules/${name}`).then(close)
     const paging = usePaging(computed(() => rules.value ?? []), RULES_PER_PAGE)
-    return { rules, editing, heading, failure, close, remove, ...paging }
+    return { rules, editing, heading, failure, close, remove, isManaged, ...paging }
   },
   template: `
     <div class="narrow stack">
       <div class="heading">
         <h1 ref="heading" tabindex="-1">Rules</h1>
-        <button v-if="rules && editing !== ''" @click="editing = ''">Add rule</button>
+        <button v-if="rules && editing !== '' && !isManaged" @click="editing = ''">Add rule</button>
       </div>
+      <managed v-if="isManaged" subject="rules" />
       <problem :text="failure" />
       <rule-form v-if="editing === ''" :rules="rules" @saved="close" @cancel="close" />
       <p v-else-if="rules && !rules.length" class="quiet">
@@ -179,8 +180,11 @@ export const Rules = {
         <rule-form v-if="editing === rule.name" :rule="rule" :rules="rules" @saved="close" @cancel="close" />
         <article v-else class="card item">
           <div><h2>{{ rule.name }}</h2><sentence :rule="rule" /></div>
-          <button class="second" :aria-label="'Edit ' + rule.name" @click="editing = rule.name">Edit</button>
-          <confirm label="Delete" :subject="rule.name" question="Delete this rule?" :action="() => remove(rule.name)" />
+          <template v-if="!isManaged">
+            <button class="second" :aria-label="'Edit ' + rule.name" @click="editing = rule.name">Edit</button>
+            <confirm label="Delete" :subject="rule.name" question="Delete this rule?"
+              :action="() => remove(rule.name)" />
+          </template>
         </article>
       </template>
       <more :hidden="hidden" @click="showMore" />

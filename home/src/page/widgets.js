@@ -24,6 +24,12 @@ export const Problem = {
   template: `<p v-if="text" class="problem" role="alert">{{ text }}</p>`,
 }
 
+// Stands in for the controls that a module with a provider would refuse.
+export const Managed = {
+  props: { subject: String },
+  template: `<p class="quiet">This home has a provider. Change {{ subject }} there, with the same key.</p>`,
+}
+
 // A button that asks before it runs `action`.
 export const Confirm = {
   components: { Problem },

@@ -1,4 +1,5 @@
-//! A backup is a copy of the database with one more table, `files`, which holds the folder's secrets.
+//! A backup is a copy of the database with one more table, `files`, which holds the secrets of a module's
+//! folder. Those of a provider are in its database.
 
 use std::fmt::Display;
 use std::fs::{self, File, OpenOptions};
@@ -10,22 +11,24 @@ use rusqlite::{Connection, OptionalExtension as _};
 use server_base::folder::{is_missing, lock, write_secret};
 
 use super::{FILE, open_reader, version};
-use crate::Error;
 use crate::folder::SECRETS;
+use crate::{Error, provider};
 
-/// Writes a backup of a data folder, whether or not a module is running there.
+/// Writes a backup of a data folder, whether or not a server is running there.
 pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
-    let (database, target) = (data.join(FILE), file.display());
+    let name = if is_missing(&data.join(provider::FILE)) { FILE } else { provider::FILE };
+    let (database, target) = (data.join(name), file.display());
     let failed = |error: &dyn Display| Error(format!("cannot write the backup {target}: {error}"));
     if !is_missing(file) {
         return Err(failed(&"the file exists. Name another, or delete it"));
     }
     let unreadable = |error: &dyn Display| {
-        Error(format!("cannot read {}: {error}. Name the module's folder with --data", database.display()))
+        let remedy = "Name the server's folder with --data. For PostgreSQL, use pg_dump";
+        Error(format!("cannot read {}: {error}. {remedy}", database.display()))
     };
     File::open(&database).map_err(|error| unreadable(&error))?;
     let source = open_reader(&database).map_err(|error| unreadable(&error))?;
-    if version(&source, &database)? == 0 {
+    if database_name(&source, &database)?.is_none() {
         return Err(unreadable(&"it is empty"));
     }
     let mut secrets = Vec::new();
@@ -50,26 +53,42 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
 
 /// Restores a backup into a folder that has no database.
 pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
-    let (source, secrets) = open_backup(file)?;
+    let (source, name, secrets) = open_backup(file)?;
     let _lock = lock(data)?;
-    let database = data.join(FILE);
+    let database = data.join(name);
     let failed = |error: &dyn Display| Error(format!("cannot restore into {}: {error}", data.display()));
     // SQLite would apply a log that is left over to the restored file.
-    if let Some(name) = [FILE, "home.db-wal"].into_iter().find(|name| !is_missing(&data.join(name))) {
+    if let Some(name) =
+        [FILE, "home.db-wal", provider::FILE, "provider.db-wal"].into_iter().find(|name| !is_missing(&data.join(name)))
+    {
         return Err(failed(&format!("it has a database ({name}). Move the folder away, or name another with --data")));
     }
     let draft = Draft::copy(&source, &database).map_err(|error| failed(&error))?;
-    Connection::open(&draft.0)
-        .and_then(|copy| copy.execute_batch("DROP TABLE files"))
-        .map_err(|error| failed(&error))?;
+    let clean = || {
+        let copy = Connection::open(&draft.0)?;
+        // New readings get numbers that a provider has seen before, so they need a new journal.
+        if copy.table_exists(None, "journal")? {
+            copy.execute_batch("DELETE FROM journal")?;
+        }
+        copy.execute_batch("DROP TABLE files")
+    };
+    clean().map_err(|error| failed(&error))?;
     secrets.iter().try_for_each(|(name, text)| write_secret(&data.join(name), text))?;
     draft.publish(&database).map_err(|error| failed(&error))
 }
 
 type Secrets = Vec<(&'static str, String)>;
 
-/// Opens and checks a backup, and reads its secrets.
-fn open_backup(file: &Path) -> Result<(Connection, Secrets), Error> {
+/// Returns the name that a database has in its folder, or nothing if it is empty.
+fn database_name(database: &Connection, path: &Path) -> Result<Option<&'static str>, Error> {
+    if database.table_exists(None, "home_versions").unwrap_or_default() {
+        return Ok(Some(provider::FILE));
+    }
+    Ok((version(database, path)? > 0).then_some(FILE))
+}
+
+/// Opens and checks a backup. Returns it with the name of its database and its secrets.
+fn open_backup(file: &Path) -> Result<(Connection, &'static str, Secrets), Error> {
     let invalid = |error: &dyn Display| {
         Error(format!("cannot restore {}: {error}. Name a file that `hearsay-home backup` wrote", file.display()))
     };
@@ -79,15 +98,14 @@ fn open_backup(file: &Path) -> Result<(Connection, Secrets), Error> {
     if check.map_err(|error| invalid(&error))? != "ok" {
         return Err(invalid(&"it is damaged"));
     }
-    if version(&source, file)? == 0 || !source.table_exists(None, "files").map_err(|error| invalid(&error))? {
-        return Err(invalid(&"it is not a backup"));
-    }
+    let has_files = source.table_exists(None, "files").map_err(|error| invalid(&error))?;
+    let name = database_name(&source, file)?.filter(|_| has_files).ok_or_else(|| invalid(&"it is not a backup"))?;
     let mut secrets = Vec::new();
     for name in SECRETS {
         let text = source.query_row("SELECT text FROM files WHERE name = ?1", [name], |row| row.get(0)).optional();
         secrets.extend(text.map_err(|error| invalid(&error))?.map(|text| (name, text)));
     }
-    Ok((source, secrets))
+    Ok((source, name, secrets))
 }
 
 /// An unfinished copy beside its final place. It is deleted unless it is published.

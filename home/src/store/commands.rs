@@ -1,16 +1,13 @@
 //! Commands in the database.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ValueRef};
 use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 
 use super::Store;
-use crate::model::command::{Command, State};
-use crate::model::settings::Key;
-
-/// Length of the list of recent commands.
-const RECENT: usize = 100;
+use crate::model::command::{Command, RECENT, State};
 
 const SELECT: &str = "SELECT id, device, point, value, at, expires_at, state, issuer, reason, n FROM commands";
 
@@ -19,9 +16,9 @@ impl Store {
         self.connection.prepare_cached(&format!("{SELECT} WHERE id = ?1"))?.query_row([id], read).optional()
     }
 
-    /// Returns the latest commands for the devices that a key sees, newest first.
-    pub(crate) fn recent_commands(&self, key: &Key) -> Result<Vec<Command>> {
-        let Some(devices) = &key.devices else {
+    /// Returns the latest commands, newest first, for all devices or for some.
+    pub(crate) fn recent_commands(&self, devices: Option<&BTreeSet<String>>) -> Result<Vec<Command>> {
+        let Some(devices) = devices else {
             return self.all(&format!("{SELECT} ORDER BY n DESC LIMIT {RECENT}"), read);
         };
         let mut select =
@@ -63,7 +60,6 @@ fn read(row: &Row<'_>) -> Result<Command> {
 
 impl FromSql for State {
     fn column_result(value: ValueRef<'_>) -> FromSqlResult<Self> {
-        let name = value.as_str()?;
-        Self::ALL.into_iter().find(|state| state.name() == name).ok_or(FromSqlError::InvalidType)
+        Self::parse(value.as_str()?).ok_or(FromSqlError::InvalidType)
     }
 }

@@ -22,10 +22,7 @@ pub(crate) fn read(folder: &Path, series: Option<i64>, period: Period) -> Result
 
 fn page(rows: Rows<'_>) -> Result<History> {
     let readings = rows.mapped(|row| Ok((row.get(0)?, row.get(1)?))).take(PAGE_MAX + 1);
-    let mut readings = readings.collect::<Result<Vec<_>>>()?;
-    let next = readings.get(PAGE_MAX).map(|(at, _)| *at);
-    readings.truncate(PAGE_MAX);
-    Ok(History::Readings { readings, next })
+    readings.collect::<Result<_>>().map(History::page)
 }
 
 /// The rows come in order, so this needs no sorting, unlike `GROUP BY`.

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 mod commands;
 pub(crate) mod history;
+mod journal;
 mod prune;
 
 use std::path::{Path, PathBuf};
@@ -21,7 +22,10 @@ pub(crate) use prune::Retention;
 pub(crate) const FILE: &str = "home.db";
 
 /// Version of the tables, in `PRAGMA user_version`.
-const VERSION: i64 = 1;
+const VERSION: i64 = MIGRATIONS.len() as i64;
+
+/// The statements that lead to each version from the one before.
+const MIGRATIONS: [&str; 2] = [include_str!("0001.sql"), include_str!("0002.sql")];
 
 /// Time for which a statement waits for another process. The whole home waits with it.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,6 +34,8 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Store {
     connection: Connection,
     folder: PathBuf,
+    /// A new position of the uplink, which the next transaction saves.
+    position: Option<i64>,
 }
 
 impl Store {
@@ -53,12 +59,13 @@ impl Store {
         let pragmas = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 8388608;
             PRAGMA temp_store = MEMORY; PRAGMA cache_size = -8192;";
         connection.execute_batch(pragmas).map_err(failed)?;
-        if version == 0 {
-            let schema = format!("BEGIN; {} PRAGMA user_version = {VERSION}; COMMIT;", include_str!("schema.sql"));
+        if version < VERSION {
+            let statements = MIGRATIONS[version as usize..].concat();
+            let schema = format!("BEGIN; {statements} PRAGMA user_version = {VERSION}; COMMIT;");
             connection.execute_batch(&schema).map_err(failed)?;
         }
         connection.set_prepared_statement_cache_capacity(32);
-        Ok(Self { connection, folder: folder.to_owned() })
+        Ok(Self { connection, folder: folder.to_owned(), position: None })
     }
 
     /// Ends what the last process left open, and reads what a house starts with. Retained messages are read only for
@@ -111,6 +118,9 @@ impl Store {
         save_readings(&transaction, unsaved)?;
         save_messages(&transaction, unsaved)?;
         unsaved.commands.iter().try_for_each(|command| commands::save(&transaction, command))?;
+        if let Some(position) = self.position.take() {
+            transaction.prepare_cached("UPDATE journal SET position = ?1")?.execute([position])?;
+        }
         transaction.commit().map(|()| made_room)
     }
 }

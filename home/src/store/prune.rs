@@ -5,10 +5,8 @@ use std::path::Path;
 use rusqlite::{Connection, Result};
 
 use super::Store;
+use crate::model::command::ID_LIFETIME;
 use crate::model::{DAY, Now};
-
-/// Age at which a command's id is free again.
-const COMMAND_AGE: i64 = 30 * DAY;
 
 const HOUR: i64 = 3_600_000;
 
@@ -64,7 +62,7 @@ impl Store {
         }
         let mut deleted = transaction.execute(
             &format!("DELETE FROM commands WHERE n IN (SELECT n FROM commands WHERE at < ?1 LIMIT {BATCH})"),
-            [retention.commands_ceiling.min(now.wall - COMMAND_AGE)],
+            [retention.commands_ceiling.min(now.wall - ID_LIFETIME)],
         )?;
         deleted += transaction.execute(
             "DELETE FROM readings WHERE n IN (

@@ -168,7 +168,8 @@ fn at_most_32_streams_are_open() {
 
 const METHODS: [&str; 5] = ["DELETE", "GET", "PATCH", "POST", "PUT"];
 
-const ROUTES: [(&str, &[&str]); 14] = [
+const ROUTES: [(&str, &[&str]); 15] = [
+    ("/api/asyncapi.json", &["GET"]),
     ("/api/commands", &["GET"]),
     ("/api/commands/*", &["GET", "PUT"]),
     ("/api/devices", &["GET"]),
@@ -192,7 +193,9 @@ fn openapi_lists_exactly_the_routes_that_respond() {
     let document = stranger.get("/api/openapi.json");
     assert!(document["openapi"].as_str().unwrap().starts_with("3."));
     let mut listed = BTreeSet::new();
-    for (path, operations) in document["paths"].as_object().unwrap() {
+    let paths = document["paths"].as_object().unwrap();
+    // Only a provider has these.
+    for (path, operations) in paths.iter().filter(|(path, _)| !path.starts_with("/api/homes")) {
         let path = path.split_once('{').map_or_else(|| path.clone(), |(start, _)| format!("{start}*"));
         for method in METHODS {
             let Some(operation) = operations.get(method.to_lowercase()) else { continue };

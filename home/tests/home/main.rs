@@ -7,6 +7,7 @@ mod cases;
 mod client;
 mod durability;
 mod history;
+mod provider;
 mod registry;
 mod rights;
 mod rules;

@@ -1,4 +1,4 @@
-//! The module opens a stored sample of each version of its database, as a data folder and as a backup.
+//! Module and provider open a stored sample of each version of their databases. All samples have the same home.
 
 #[path = "../../../released/times.rs"]
 mod times;
@@ -9,34 +9,48 @@ use std::path::Path;
 use rumqttc::QoS;
 use rusqlite::Connection;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use crate::support::house::{Devices, LEVEL};
+use crate::support::http::Api;
 use crate::support::module::Module;
 use crate::support::process::{program, run};
+use crate::support::provider::Provider;
 use crate::support::{assert_fits, column, items};
 
 /// Creates a backup from a sample. Returns what its module showed, with the times of both moved to the present.
 fn load(name: &str, file: &Path) -> Value {
-    let read = |extension| {
-        fs::read_to_string(format!("{}/tests/samples/{name}.{extension}", env!("CARGO_MANIFEST_DIR"))).unwrap()
-    };
-    let last = serde_json::from_str::<Value>(&read("json")).unwrap()["now"].as_i64().unwrap();
+    let read = |file: &str| fs::read_to_string(format!("{}/tests/samples/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let last = serde_json::from_str::<Value>(&read("version-1.json")).unwrap()["now"].as_i64().unwrap();
     // One call moves both texts by the same amount.
-    let both = times::move_to_present(&format!("{}\0{}", read("sql"), read("json")), last);
+    let both = times::move_to_present(&format!("{}\0{}", read(&format!("{name}.sql")), read("version-1.json")), last);
     let (dump, shown) = both.split_once('\0').unwrap();
     Connection::open(file).unwrap().execute_batch(dump).unwrap();
     serde_json::from_str(shown).unwrap()
+}
+
+fn assert_history_and_guest(api: &Api, shown: &Value) {
+    for series in items(&shown["history"]) {
+        let readings = api.readings(series["device"].as_str().unwrap(), series["point"].as_str().unwrap());
+        assert_eq!(readings, series["readings"]);
+    }
+    assert_eq!(column(&api.with_key(shown["guest-key"].as_str()).devices(), "id"), json!(["lamp"]));
+}
+
+/// Returns a folder that is restored from a sample, and what its module showed.
+fn restore(name: &str) -> (TempDir, Value) {
+    let (shelf, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let file = shelf.path().join("backup");
+    let shown = load(name, &file);
+    run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).success();
+    (folder, shown)
 }
 
 fn assert_whole(module: &Module, shown: &Value) {
     let api = &module.api;
     assert_eq!(json!([api.key, module.mqtt_password()]), json!([shown["owner-key"], shown["mqtt-password"]]));
     assert_fits(&api.everything(), &shown["everything"]);
-    for series in items(&shown["history"]) {
-        let readings = api.readings(series["device"].as_str().unwrap(), series["point"].as_str().unwrap());
-        assert_eq!(readings, series["readings"]);
-    }
-    assert_eq!(column(&api.with_key(shown["guest-key"].as_str()).devices(), "id"), json!(["lamp"]));
+    assert_history_and_guest(api, shown);
 
     let mut devices = Devices::connect(module);
     devices.levels("meter", [-1]);
@@ -49,12 +63,22 @@ fn assert_whole(module: &Module, shown: &Value) {
 }
 
 #[test]
-fn a_backup_of_version_1_restores_whole() {
-    let (shelf, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let file = shelf.path().join("backup");
-    let shown = load("version-1", &file);
-    run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).success();
-    assert_whole(&Module::open(folder, &[]), &shown);
+fn a_backup_of_each_version_restores_whole() {
+    for name in ["version-1", "version-2"] {
+        let (folder, shown) = restore(name);
+        assert_whole(&Module::open(folder, &[]), &shown);
+    }
+}
+
+#[test]
+fn a_backup_of_a_provider_of_version_1_restores_whole() {
+    let (folder, shown) = restore("provider-1");
+    let provider = Provider::open(folder);
+    assert_eq!(provider.operator.get("/api/homes"), json!([{ "name": "sample", "region": "default" }]));
+    let api = provider.operator.with_key(shown["owner-key"].as_str());
+    assert_history_and_guest(&api, &shown);
+    assert_eq!(api.command("confirmed")["state"], "confirmed");
+    assert_eq!(items(&api.get("/api/rules")).len(), 3);
 }
 
 #[test]

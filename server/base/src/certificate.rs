@@ -104,6 +104,11 @@ impl Certificate {
         Err(Error(format!("the certificate {} {problem}", file.display())))
     }
 
+    /// Returns an acceptor that offers no application protocol.
+    pub fn acceptor(&self) -> TlsAcceptor {
+        self.acceptor.clone()
+    }
+
     /// Returns an acceptor that offers HTTP/2, which clients of gRPC insist on.
     pub fn http2_acceptor(&self) -> TlsAcceptor {
         let mut config = ServerConfig::clone(self.acceptor.config());

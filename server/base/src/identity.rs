@@ -34,8 +34,17 @@ impl Identity {
         let unreadable =
             |problem: &str| wrong(format!("{problem}: restore it from a backup, or delete it and {after_loss}"));
         let pem = fs::read_to_string(path).map_err(|error| unreadable(&error.to_string()))?;
-        let certificate = Certificate::new(pem.as_bytes(), pem.as_bytes(), "key and certificate");
-        let certificate = certificate.map_err(|error| unreadable(&error.0))?;
+        Self::from_pem(pem).map_err(|error| unreadable(&error.0))
+    }
+
+    /// Makes a new identity, which is also valid for `host`.
+    pub fn generate(host: Option<&str>) -> Result<Self, Error> {
+        Self::from_pem(new(host).map_err(|error| Error(format!("cannot make a certificate: {error}")))?)
+    }
+
+    /// Reads a key and its certificate.
+    pub fn from_pem(pem: String) -> Result<Self, Error> {
+        let certificate = Certificate::new(pem.as_bytes(), pem.as_bytes(), "key and certificate")?;
         Ok(Self { pem, certificate })
     }
 

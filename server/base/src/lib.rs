@@ -1,11 +1,17 @@
 //! Code that the server of the control plane and the smart home share. It is internal to Hearsay, and may change with
 //! any release.
 
+#[cfg(feature = "clients")]
+pub mod address;
 pub mod certificate;
 pub mod folder;
 pub mod identity;
 pub mod listener;
+#[cfg(feature = "postgres")]
+pub mod postgres;
 pub mod secret;
+#[cfg(feature = "clients")]
+pub mod tls;
 
 /// Reason why a server cannot start, with the remedy.
 #[derive(Debug, thiserror::Error)]

@@ -8,8 +8,6 @@
 //!
 //! They are tasks beside the API, and use the driver as it does. So a service that is down delays no job.
 
-#[cfg(any(feature = "advice", feature = "kafka", feature = "redis"))]
-mod address;
 #[cfg(feature = "advice")]
 pub(crate) mod advice;
 #[cfg(feature = "ftp")]
@@ -27,8 +25,6 @@ mod retry;
 mod settings;
 #[cfg(any(feature = "ftp", feature = "kafka"))]
 mod tail;
-#[cfg(any(feature = "advice", feature = "kafka", feature = "redis"))]
-mod tls;
 
 use std::sync::Arc;
 

@@ -7,6 +7,7 @@ pub(crate) mod module;
 pub(crate) mod mosquitto;
 pub(crate) mod mqtt;
 pub(crate) mod process;
+pub(crate) mod provider;
 pub(crate) mod relay;
 
 use std::fmt::Debug;

@@ -133,18 +133,23 @@ pub(crate) fn client(holder: &Api, direct: &str, arguments: &[&str]) -> Command 
 }
 
 fn launch(data: &Path, flags: &[String]) -> (Process, Value, Api) {
-    let mut process = Process::start(&mut module_command(data, flags));
+    start_server(&mut module_command(data, flags), &data.join("owner-key"))
+}
+
+/// Waits until a server is ready. Returns it with its line, and a client with the key in a file.
+pub(crate) fn start_server(command: &mut Command, key: &Path) -> (Process, Value, Api) {
+    let mut process = Process::start(command);
     let (_, line) = until(
-        "the line of a ready module",
+        "the line of a ready server",
         || (process.has_ended(), process.stdout()),
         |(ended, line)| *ended || line.ends_with('\n'),
     );
-    let ready: Value = serde_json::from_str(&line).expect("the module starts and prints one line of JSON");
+    let ready: Value = serde_json::from_str(&line).expect("the server starts and prints one line of JSON");
     let address = address(ready["http"].as_str().unwrap()).to_owned();
-    (process, ready, Api { address, key: Some(secret(&data.join("owner-key"))) })
+    (process, ready, Api { address, key: Some(secret(key)) })
 }
 
-fn address(url: &str) -> &str {
+pub(crate) fn address(url: &str) -> &str {
     let address = url.split_once("://").unwrap().1;
     assert!(address.starts_with("127.0.0.1:"), "{url} is not on loopback");
     address

@@ -116,9 +116,14 @@ impl Mqtt {
 
     #[track_caller]
     pub(crate) fn subscribe(&mut self, filter: &str, qos: QoS) {
+        assert!(self.may_subscribe(filter, qos), "the subscription to {filter} is refused");
+    }
+
+    #[track_caller]
+    pub(crate) fn may_subscribe(&mut self, filter: &str, qos: QoS) -> bool {
         let pkid = self.next_id();
         match self.request(&Packet::Subscribe(Subscribe { pkid, ..Subscribe::new(filter, qos) })) {
-            Some(Packet::SubAck(ack)) => assert_eq!(ack.return_codes, [SubscribeReasonCode::Success(qos)]),
+            Some(Packet::SubAck(ack)) => ack.return_codes == [SubscribeReasonCode::Success(qos)],
             other => panic!("expected SUBACK, got {other:?}"),
         }
     }

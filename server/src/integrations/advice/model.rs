@@ -11,12 +11,13 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
+use server_base::address::Address;
+use server_base::tls;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 
 use super::reply::printable;
-use crate::integrations::address::Address;
-use crate::integrations::{Model, tls};
+use crate::integrations::Model;
 
 /// Time for the whole exchange. It is not repeated: the asker is waiting, and each attempt may cost money.
 const TIME_MAX: Duration = Duration::from_secs(120);

@@ -13,13 +13,13 @@ use rskafka::client::partition::{Compression, OffsetAt, PartitionClient, Unknown
 use rskafka::client::{Client, ClientBuilder, Credentials, SaslConfig};
 use rskafka::record::Record;
 use serde::Serialize;
+use server_base::address::Address;
+use server_base::tls;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::driver::wall;
-use crate::integrations::address::Address;
 use crate::integrations::retry::Trouble;
-use crate::integrations::tls;
 
 /// Time for a call, with the library's own attempts.
 const CALL_MAX: Duration = Duration::from_secs(15);

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, RedisConnectionInfo, RedisError};
+use server_base::address::Address;
+use server_base::tls;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 
-use super::address::Address;
 use super::inbox::Inbox;
 use super::outbox::Outbox;
 use super::retry::{Trouble, retry};
-use super::tls;
 
 /// Time for a response. It must exceed that for which `tasks` blocks.
 const RESPONSE_MAX: Duration = Duration::from_secs(15);

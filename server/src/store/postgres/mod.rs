@@ -1,31 +1,23 @@
-//! PostgreSQL.
-//!
-//! - `connect`: the URL, and the attempts with and without TLS.
-//! - `tls`: rustls as a transport for the driver. `verify` judges the server's certificate as libpq does.
-//! - `pooler`: the check that a connection is one session.
+//! PostgreSQL. `pooler` checks that a connection is one session.
 
-mod connect;
 mod pooler;
-mod tls;
-mod verify;
 
 use std::cell::{Cell, RefCell};
-use std::error::Error as _;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::join3;
+use server_base::postgres::{self, Target};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Error};
 
 use super::database::{Connection, Failure, Result, Row, Value};
-use connect::Target;
 
-/// Time for TCP to connect, and for a statement to wait for others.
+/// Time for a statement to wait for others.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Number of the lock that the server of a database holds. It has no meaning.
@@ -244,8 +236,13 @@ impl Drop for Postgres {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        // The error alone says only what kind it is.
-        Self(error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}")))
+        postgres::Failure::from(error).into()
+    }
+}
+
+impl From<postgres::Failure> for Failure {
+    fn from(failure: postgres::Failure) -> Self {
+        Self(failure.to_string())
     }
 }
 

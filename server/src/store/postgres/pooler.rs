@@ -2,10 +2,10 @@
 //!
 //! The server's lock and settings belong to a session. A pooler in transaction mode would hand them to other clients.
 
+use server_base::postgres::{HANDSHAKE, Target};
 use tokio::time::timeout;
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
-use super::connect::{HANDSHAKE, Target};
 use super::{Failure, Result};
 
 /// Number of comparisons. Other clients of a pooler can make a single one miss.

@@ -13,17 +13,18 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::address::Address;
-use server_base::certificate::provider;
+use crate::certificate::provider;
 
 /// Time for the name server, TCP and TLS together.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+/// A connection.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// Returns the settings of TLS if an address wants it. They trust the authorities in `ca=`, or those of the system.
-pub(super) fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
+pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
     if !address.is_tls {
         return Ok(None);
     }
@@ -43,7 +44,7 @@ pub(super) fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, Str
 }
 
 /// Connects to `HOST:PORT`.
-pub(super) async fn connect(server: &str, tls: Option<&Arc<ClientConfig>>) -> io::Result<Box<dyn Stream>> {
+pub async fn connect(server: &str, tls: Option<&Arc<ClientConfig>>) -> io::Result<Box<dyn Stream>> {
     let connect = async {
         let stream = TcpStream::connect(server).await?;
         stream.set_nodelay(true)?;

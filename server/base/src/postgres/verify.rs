@@ -20,7 +20,7 @@ use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_cert::{Certificate, Version};
 
-use server_base::certificate::provider;
+use crate::certificate::provider;
 
 /// Judges the certificate of a database.
 #[derive(Debug)]

@@ -5,20 +5,23 @@ use std::collections::BTreeMap;
 use percent_encoding::percent_decode_str;
 
 /// `SCHEME[s]://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]…][/PATH][?NAME=VALUE&…]`
-pub(super) struct Address {
-    pub(super) is_tls: bool,
+#[non_exhaustive]
+pub struct Address {
+    /// True if the scheme has the `s`.
+    pub is_tls: bool,
     /// The user may be empty.
-    pub(super) login: Option<(String, String)>,
+    pub login: Option<(String, String)>,
     /// `HOST:PORT` of at least one server.
-    pub(super) servers: Vec<String>,
+    pub servers: Vec<String>,
     /// Empty, or with a slash at its beginning and none at its end.
-    pub(super) path: String,
-    pub(super) options: BTreeMap<String, String>,
+    pub path: String,
+    /// The parameters after the `?`.
+    pub options: BTreeMap<String, String>,
 }
 
 impl Address {
     /// `ports` are the usual ones without and with TLS, and `known` the names of the options.
-    pub(super) fn parse(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
+    pub fn parse(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
         let wrong_scheme = || format!("the URL must begin with {scheme}:// or, for TLS, {scheme}s://");
         let (given, rest) = url.trim().split_once("://").ok_or_else(wrong_scheme)?;
         let is_tls = match given.to_ascii_lowercase().strip_prefix(scheme) {

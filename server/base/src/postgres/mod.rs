@@ -1,5 +1,11 @@
 //! From the URL of a database to a connection, with libpq's meaning of `sslmode` and `sslrootcert`.
+//!
+//! `tls` is rustls as a transport for the driver. `verify` judges the server's certificate as libpq does.
 
+mod tls;
+mod verify;
+
+use std::error::Error as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,12 +16,28 @@ use tokio_postgres::{Client, Config};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
-use super::tls::Connector;
-use super::verify::Verifier;
-use super::{Failure, PATIENCE, Result};
+use tls::Connector;
+use verify::Verifier;
+
+/// Reason why PostgreSQL cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Failure(String);
+
+type Result<T> = std::result::Result<T, Failure>;
+
+impl From<tokio_postgres::Error> for Failure {
+    fn from(error: tokio_postgres::Error) -> Self {
+        // The error alone says only what kind it is.
+        Self(error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}")))
+    }
+}
+
+/// Time for TCP to connect.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Time for the name server, TCP, TLS, the login and the first answer together, for each host of a URL.
-pub(super) const HANDSHAKE: Duration = Duration::from_secs(10);
+pub const HANDSHAKE: Duration = Duration::from_secs(10);
 
 /// Value of `sslrootcert` for the system's authorities.
 const SYSTEM: &str = "system";
@@ -32,7 +54,7 @@ enum Mode {
 }
 
 /// A database, and the way to it.
-pub(super) struct Target {
+pub struct Target {
     config: Config,
     mode: Mode,
     /// The value of `sslrootcert`.
@@ -40,7 +62,8 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub(super) fn parse(url: &str) -> Result<Self> {
+    /// Reads a URL.
+    pub fn parse(url: &str) -> Result<Self> {
         // The driver knows neither `sslrootcert` nor all modes.
         let (url, [mode, roots]) = take_parameters(url, ["sslmode", "sslrootcert"]);
         let is_system = roots.as_deref() == Some(SYSTEM);
@@ -81,7 +104,7 @@ impl Target {
     }
 
     /// Connects. The connection runs as a task of the current runtime.
-    pub(super) async fn connect(&self) -> Result<Client> {
+    pub async fn connect(&self) -> Result<Client> {
         let limit = HANDSHAKE * u32::try_from(self.config.get_hosts().len().max(1)).unwrap_or(1);
         let connect = async {
             let client = self.negotiate().await?;

@@ -21,7 +21,7 @@ use x509_cert::der::oid::db::rfc5912 as oid;
 
 use super::verify::Verifier;
 use super::{Failure, Result};
-use server_base::certificate::provider;
+use crate::certificate::provider;
 
 /// Begins TLS on the driver's sockets.
 #[derive(Clone)]

@@ -1,0 +1,108 @@
+//! The parts of REST that module and provider share, and the web UI.
+
+use std::convert::Infallible;
+
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::http::header::{self, HeaderMap, HeaderValue};
+use axum::http::uri::Authority;
+use axum::middleware::{self, Next};
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use futures_util::{Stream, StreamExt as _, stream};
+use gossip_node::http::{Problem, page_routes};
+use serde::Serialize;
+use server_base::listener::read_body;
+
+use crate::limits::Limits;
+use crate::model::view::Update;
+use crate::page;
+
+pub(crate) type Reply = Result<Response, Problem>;
+
+/// An argument that is checked only after the caller's rights.
+pub(crate) type Later<T> = Result<T, Problem>;
+
+/// Returns the routes of the web UI and of the API's descriptions.
+pub(crate) fn files() -> Router {
+    let document = |text: &'static str| get(async move || ([(header::CONTENT_TYPE, "application/json")], text));
+    let router = Router::new()
+        .route("/api/openapi.json", document(include_str!("openapi.json")))
+        .route("/api/asyncapi.json", document(include_str!("asyncapi.json")));
+    page_routes(page::FILES).fold(router, |router, (path, route)| router.route(path, route))
+}
+
+pub(crate) fn no_route() -> Problem {
+    Problem::new(404, "no such route", "see /api/openapi.json for the routes")
+}
+
+/// Adds the errors for other paths and methods.
+pub(crate) fn explain_others(router: Router) -> Router {
+    router
+        .fallback(async || no_route())
+        .method_not_allowed_fallback(async || Problem::new(405, "method not allowed", "see /api/openapi.json"))
+}
+
+/// Completes the routes of a listener.
+pub(crate) fn finish(router: Router, limits: Limits) -> Router {
+    let router = explain_others(router).layer(middleware::from_fn(read_body));
+    router.layer(middleware::from_fn_with_state(limits, add_headers))
+}
+
+/// Returns the routes for plain HTTP on an encrypted listener. People type addresses without `https://`.
+pub(crate) fn plain_router() -> Router {
+    let refusal = || Problem::new(400, "not encrypted", "this port uses TLS: start the address with https://");
+    let redirect = async move |headers: HeaderMap| {
+        let host = headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+        host.map(|host| Redirect::temporary(&format!("https://{host}/"))).ok_or_else(refusal)
+    };
+    Router::new().route("/", get(redirect)).fallback(async move || refusal())
+}
+
+/// Adds the headers that all responses share.
+async fn add_headers(State(limits): State<Limits>, request: Request, next: Next) -> Response {
+    let mut response = next.run(request).await;
+    let status = response.status();
+    let headers = response.headers_mut();
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    if status == StatusCode::UNAUTHORIZED {
+        headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    } else if status == StatusCode::PAYLOAD_TOO_LARGE {
+        limits.exceed("body_size", "refused a request: a body may have 1 MiB, and the settings 256 KiB");
+    }
+    response
+}
+
+pub(crate) fn authorization(headers: &HeaderMap) -> Option<&str> {
+    headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok())
+}
+
+pub(crate) fn json(result: Result<impl Serialize, Problem>) -> Reply {
+    result.map(|value| Json(value).into_response())
+}
+
+pub(crate) fn created((value, is_new): (impl Serialize, bool)) -> Response {
+    (if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(value)).into_response()
+}
+
+pub(crate) fn deleted((): ()) -> Response {
+    StatusCode::NO_CONTENT.into_response()
+}
+
+pub(crate) fn metrics(text: String) -> Response {
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
+}
+
+/// Returns server-sent events.
+pub(crate) fn events(updates: impl Stream<Item = Result<Update, Problem>> + Send + 'static) -> Response {
+    let events = updates.filter_map(async |update| match update.ok()? {
+        Update::Device(device) => Event::default().event("device").json_data(device).ok(),
+        Update::Command(command) => Event::default().event("command").json_data(command).ok(),
+    });
+    // Some proxies and clients wait for the first bytes of the body, and nginx buffers unless it is told not to.
+    let events = stream::iter([Event::default().comment("open")]).chain(events).map(Ok::<_, Infallible>);
+    ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default())).into_response()
+}

@@ -1,0 +1,135 @@
+//! An HTTP client with a pool of connections.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::http::{Request, Response, Uri};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use server_base::tls::Stream;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tonic::codegen::Service;
+
+use crate::trust::Connector;
+
+/// Time after which a server that acknowledges nothing counts as lost.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Shorter than the time after which Hearsay's servers close an idle connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+const RESPONSE_MAX: usize = 64 << 20;
+
+/// Reason why a request has no response.
+pub(crate) struct Failure {
+    /// False if the request certainly did not reach the server.
+    pub(crate) was_sent: bool,
+    pub(crate) reason: String,
+}
+
+#[derive(Clone)]
+pub(crate) struct Http(Client<Dialer, Body>);
+
+impl Http {
+    /// With a connector, all connections are encrypted.
+    pub(crate) fn new(tls: Option<Connector>) -> Self {
+        let mut builder = Client::builder(TokioExecutor::new());
+        Self(builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT).build(Dialer(tls)))
+    }
+
+    /// Returns a response whose body is still to come.
+    pub(crate) async fn open(&self, request: Request<Body>, limit: Duration) -> Result<Response<Body>, Failure> {
+        let response = timeout(limit, self.0.request(request)).await.map_err(|_| late(limit))?;
+        response
+            .map(|it| it.map(Body::new))
+            .map_err(|error| Failure { was_sent: !error.is_connect(), reason: cause(&error) })
+    }
+
+    /// Returns a whole response.
+    pub(crate) async fn fetch(&self, request: Request<Body>, limit: Duration) -> Result<Response<Bytes>, Failure> {
+        let fetch = async {
+            let (parts, body) = self.open(request, limit).await?.into_parts();
+            let body = to_bytes(body, RESPONSE_MAX).await;
+            Ok(Response::from_parts(parts, body.map_err(|error| Failure { was_sent: true, reason: cause(&error) })?))
+        };
+        timeout(limit, fetch).await.map_err(|_| late(limit))?
+    }
+}
+
+fn late(limit: Duration) -> Failure {
+    Failure { was_sent: true, reason: format!("no response within {} s", limit.as_secs()) }
+}
+
+/// Returns the innermost error, which is the one that people can act on.
+fn cause(error: &(dyn std::error::Error + 'static)) -> String {
+    std::iter::successors(Some(error), |&error| error.source()).last().unwrap_or(error).to_string()
+}
+
+#[derive(Clone)]
+struct Dialer(Option<Connector>);
+
+impl Service<Uri> for Dialer {
+    type Response = Socket;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Socket>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, url: Uri) -> Self::Future {
+        let tls = self.0.clone();
+        let connect = async move {
+            let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+            let stream =
+                TcpStream::connect((host, url.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 }))).await?;
+            stream.set_nodelay(true)?;
+            let keepalive = TcpKeepalive::new().with_time(CONNECT_TIMEOUT).with_interval(CONNECT_TIMEOUT);
+            SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+            #[cfg(target_os = "linux")]
+            SockRef::from(&stream).set_tcp_user_timeout(Some(2 * CONNECT_TIMEOUT))?;
+            Ok(Socket(TokioIo::new(match tls {
+                Some(tls) => tls.encrypt(host, stream).await?,
+                None => Box::new(stream),
+            })))
+        };
+        Box::pin(async { timeout(CONNECT_TIMEOUT, connect).await? })
+    }
+}
+
+struct Socket(TokioIo<Box<dyn Stream>>);
+
+impl Connection for Socket {
+    fn connected(&self) -> Connected {
+        Connected::new()
+    }
+}
+
+impl Read for Socket {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(context, into)
+    }
+}
+
+impl Write for Socket {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(context)
+    }
+}

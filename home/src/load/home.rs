@@ -1,0 +1,169 @@
+//! A simulated home behind a real uplink: one switch, and sensors that report in turn.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use server_base::secret;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+
+use crate::model::command::{Command, Order, State};
+use crate::model::point::{Description, Kind, Value};
+use crate::model::settings::Settings;
+use crate::uplink::dial::{self, Event};
+use crate::uplink::sender::{Batch, Item, Sender, Source, Status};
+use crate::uplink::token::Token;
+use crate::uplink::{Down, Remote};
+use crate::{clock, lock};
+
+/// Device and point of the switch.
+pub(super) const SWITCH: (&str, &str) = ("lamp", "switch.power");
+
+/// The readings have the numbers 1, 2 and so on. Each has its number as its value.
+#[derive(Default)]
+pub(super) struct Home {
+    pub(super) key: String,
+    pub(super) sensors: i64,
+    /// Start of the run, and readings per second. Without a rate, each batch is full.
+    pub(super) running: Option<(Instant, Option<f64>)>,
+    pub(super) produced: i64,
+    pub(super) stored: i64,
+    /// True once the provider has the home's key.
+    pub(super) is_joined: bool,
+    /// The time at which each command arrived in time.
+    pub(super) arrivals: HashMap<String, Instant>,
+    pub(super) errors: Vec<String>,
+    /// Unix time of the reading 0. Each further one is a millisecond later.
+    epoch: i64,
+    shown: i64,
+    reports: Vec<Command>,
+}
+
+/// Returns device and point of a sensor.
+pub(super) fn sensor(index: i64) -> (String, String) {
+    (format!("0x00158d00{:08x}", index / 5), format!("sensor.value_{}", index % 5))
+}
+
+fn description((device, point): (String, String), kind: Kind) -> Item {
+    Item::Described(Box::new(Description {
+        device_name: Some(device.clone()),
+        name: point.clone(),
+        device,
+        point,
+        kind,
+        writable: kind == Kind::Bool,
+        reports: true,
+        unit: None,
+        min: None,
+        max: None,
+        step: None,
+        options: Vec::new(),
+        expire_after: None,
+        off_delay: None,
+    }))
+}
+
+impl Home {
+    pub(super) fn new(key: String, sensors: i64) -> Self {
+        Self { key, sensors, epoch: clock::now().wall, ..Self::default() }
+    }
+
+    pub(super) fn produce(&mut self) {
+        if let Some((start, Some(rate))) = self.running {
+            self.produced = (start.elapsed().as_secs_f64() * rate) as i64;
+        }
+    }
+
+    fn take(&mut self, Down { seen, command, error, .. }: Down) {
+        self.is_joined |= seen.is_some_and(|seen| seen.version > 0);
+        self.errors.extend(error);
+        let Some(Remote { id, device, point, value, by, deadline, .. }) = command else { return };
+        let now = clock::now();
+        if deadline > now.ticks {
+            self.arrivals.entry(id.clone()).or_insert_with(Instant::now);
+        }
+        let state = if self.arrivals.contains_key(&id) { State::Confirmed } else { State::Expired };
+        self.reports.push(Order { device, point, value, expires_at: None }.into_command(id, state, by, now.wall));
+    }
+}
+
+impl Source for Home {
+    fn status(&self) -> Status {
+        Status { version: 1, connected: true, writable: true }
+    }
+
+    fn settings(&self) -> Settings {
+        let mut settings = Settings { version: 1, ..Settings::default() };
+        settings.set_owner(secret::hash(&self.key));
+        settings
+    }
+
+    fn is_urgent(&self) -> bool {
+        !self.reports.is_empty()
+    }
+
+    fn changes(&mut self, full: bool) -> Vec<Item> {
+        self.produce();
+        let mut items = Vec::new();
+        if full {
+            items.push(description((SWITCH.0.to_owned(), SWITCH.1.to_owned()), Kind::Bool));
+            items.extend((0..self.sensors).map(|index| description(sensor(index), Kind::Number)));
+            self.shown = 0;
+        }
+        let first = std::mem::replace(&mut self.shown, self.produced).max(self.produced - self.sensors) + 1;
+        items.extend((first..=self.produced).map(|n| {
+            let (device, point) = sensor(n % self.sensors);
+            Item::Value((device, point, Some(Value::Number(n as f64)), Some(self.epoch + n), true))
+        }));
+        items.extend(self.reports.drain(..).map(|command| Item::Command(Box::new(command))));
+        items
+    }
+
+    fn fill(&mut self, batch: &mut Batch) {
+        self.produce();
+        while !batch.is_full() && (batch.last() < self.produced || matches!(self.running, Some((_, None)))) {
+            let n = batch.last() + 1;
+            let (device, point) = sensor(n % self.sensors);
+            batch.push(n, (device, point, self.epoch + n, Value::Number(n as f64)));
+            self.produced = self.produced.max(n);
+        }
+    }
+}
+
+/// Plays the module of a home.
+pub(super) async fn run(home: Arc<Mutex<Home>>, token: Token) {
+    let (sender, mut events) = mpsc::channel(64);
+    let drive = async {
+        let (mut uplink, mut link) = (Sender::new("load".to_owned(), "0".to_owned(), 0), None);
+        loop {
+            let now = clock::now().ticks;
+            let mut wait = 1000;
+            if let Some(link) = &link {
+                uplink
+                    .poll(&mut *lock(&home), now)
+                    .into_iter()
+                    .for_each(|up| drop(mpsc::UnboundedSender::send(link, up)));
+                wait = (uplink.due(now) - now).max(0) as u64;
+            }
+            match timeout(Duration::from_millis(wait), events.recv()).await.ok().flatten() {
+                Some(Event::Connected(_, new)) => {
+                    link = Some(new);
+                    uplink.connected();
+                }
+                Some(Event::Failed(reason)) => {
+                    link = None;
+                    lock(&home).errors.push(reason);
+                }
+                Some(Event::Message(down)) => {
+                    uplink.receive(&down, clock::now().ticks);
+                    let mut home = lock(&home);
+                    home.stored = uplink.position();
+                    home.take(*down);
+                }
+                None => {}
+            }
+        }
+    };
+    tokio::join!(dial::run(token, sender), drive);
+}

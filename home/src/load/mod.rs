@@ -1,0 +1,234 @@
+//! `hearsay-home load`: measures a provider with simulated homes.
+
+mod home;
+mod report;
+
+use std::collections::HashSet;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Method, Request, Uri, header};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::info;
+
+use crate::folder::random_text;
+use crate::http::Http;
+use crate::trust::Trust;
+use crate::{Error, client, lock, server};
+use home::{Home, SWITCH, sensor};
+use report::Report;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(70);
+
+/// Time for the homes to join, and for the provider to catch up after the run.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
+
+const COMMAND_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Most requests at a time, apart from commands.
+const PARALLEL: usize = 4;
+
+/// Options of `hearsay-home load`.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// REST address of the provider, such as https://127.0.0.1:7490
+    #[arg(value_parser = client::parse_url)]
+    url: Uri,
+    /// The operator's key; the variable keeps it out of the process list
+    #[arg(long, env = "HEARSAY_HOME_KEY", hide_env_values = true)]
+    key: String,
+    /// Number of homes
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=20_000))]
+    homes: u32,
+    /// Points of each home
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(i64).range(2..=10_000))]
+    points: i64,
+    /// Readings per second from all homes together; 0 is as many as the provider takes
+    #[arg(long, value_name = "N", default_value_t = 1000)]
+    rate: u32,
+    /// Length of the run
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    seconds: u64,
+    /// Region of the homes
+    #[arg(long, value_name = "NAME")]
+    region: Option<String>,
+    /// Number of sensors whose whole history is read back
+    #[arg(long, value_name = "N", default_value_t = 200)]
+    verify: usize,
+    /// Certificates to trust besides the system's, such as the provider's certificate.pem
+    #[arg(long, env = "HEARSAY_HOME_TRUST", value_name = "PEM")]
+    trust: Vec<PathBuf>,
+    /// Print JSON
+    #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::switch())]
+    json: bool,
+}
+
+struct Test {
+    options: Options,
+    http: Http,
+    /// The names of this run's homes start with it.
+    prefix: String,
+}
+
+type Homes = [Arc<Mutex<Home>>];
+
+/// Runs a test, and deletes its homes even after a failure or a signal.
+pub(crate) async fn run(options: Options) -> Result<(), Error> {
+    let signalled = server::prepare()?;
+    let tls = (options.url.scheme_str() == Some("https")).then(|| Trust::read(&options.trust)).transpose()?;
+    let http = Http::new(tls.map(Trust::connector).transpose().map_err(|error| Error(error.to_string()))?);
+    let test = Test { options, http, prefix: format!("load-{:.8}-", random_text()?) };
+    test.operate(Method::GET, "/api/homes", &Value::Null).await?;
+    let result = tokio::select! {
+        report = test.measure() => report.and_then(|report| report.print(test.options.json)),
+        () = signalled => Err(Error("interrupted".to_owned())),
+    };
+    info!("deleting the homes");
+    let left = |error| Error(format!("cannot delete the homes {}*: {error}", test.prefix));
+    test.clean().await.map_err(left).and(result)
+}
+
+/// Waits until all homes are in a state. Returns whether they are.
+async fn settle(homes: &Homes, is_done: impl Fn(&Home) -> bool) -> bool {
+    let end = Instant::now() + SETTLE_TIMEOUT;
+    while !homes.iter().all(|home| is_done(&lock(home))) {
+        if Instant::now() >= end {
+            return false;
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+    true
+}
+
+impl Test {
+    async fn call(&self, key: &str, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
+        let url = format!("{}{path}", self.options.url.to_string().trim_end_matches('/'));
+        let request = Request::builder().method(method).uri(url).header(header::AUTHORIZATION, format!("Bearer {key}"));
+        let request = request.body(if body.is_null() { Body::empty() } else { body.to_string().into() });
+        let response =
+            self.http.fetch(request.map_err(|error| Error(format!("invalid --key: {error}")))?, REQUEST_TIMEOUT);
+        let unreachable =
+            |reason| Error(format!("no response from {}: {reason}. Check the URL and --trust", self.options.url));
+        let response = response.await.map_err(|failure| unreachable(failure.reason))?;
+        let body = serde_json::from_slice(response.body()).unwrap_or(Value::Null);
+        if response.status().is_success() {
+            return Ok(body);
+        }
+        Err(Error(format!("status {}: {}", response.status().as_u16(), body["detail"].as_str().unwrap_or("no reason"))))
+    }
+
+    async fn operate(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
+        self.call(self.options.key.trim_start_matches('\u{feff}').trim(), method, path, body).await
+    }
+
+    async fn measure(&self) -> Result<Report, Error> {
+        let Options { homes: count, points, rate, seconds, ref region, .. } = self.options;
+        let create = async |index| {
+            let home = json!({ "name": format!("{}{index}", self.prefix), "region": region });
+            let created = self.operate(Method::POST, "/api/homes", &home).await?;
+            created["token"].as_str().unwrap_or_default().parse().map_err(|error: &str| Error(error.to_owned()))
+        };
+        let tokens: Vec<_> = stream::iter(0..count).map(create).buffered(PARALLEL).try_collect().await?;
+        let (mut homes, mut modules) = (Vec::new(), JoinSet::new());
+        for token in tokens {
+            let home = Arc::new(Mutex::new(Home::new(random_text()?, points - 1)));
+            modules.spawn(home::run(Arc::clone(&home), token));
+            homes.push(home);
+            // The homes then do not report in step.
+            sleep(Duration::from_secs(1) / count.max(50)).await;
+        }
+        if !settle(&homes, |home| home.is_joined).await {
+            let reason = homes.iter().find_map(|home| lock(home).errors.pop()).unwrap_or_default();
+            return Err(Error(format!("the homes cannot join: {reason}. Check the provider's --uplink")));
+        }
+        info!("{count} homes have joined: running for {seconds} s");
+        let (start, rate) = (Instant::now(), (rate > 0).then(|| f64::from(rate) / f64::from(count)));
+        homes.iter().for_each(|home| lock(home).running = Some((start, rate)));
+        let mut report = Report { homes: homes.len(), points, seconds: seconds as f64, ..Report::default() };
+        let end = start + Duration::from_secs(seconds);
+        let (stored, ()) = tokio::join!(stop_at(&homes, end), self.command(&homes, end, &mut report));
+        report.stored_per_second = stored as f64 / report.seconds;
+        info!("waiting for the last readings");
+        settle(&homes, |home| home.stored == home.produced).await;
+        for mut home in homes.iter().map(|home| lock(home)) {
+            (report.readings, report.unstored) =
+                (report.readings + home.produced, report.unstored + home.produced - home.stored);
+            home.errors.drain(..).for_each(|error| report.count_error(error));
+        }
+        self.verify(&homes, &mut report).await.map(|()| report)
+    }
+
+    /// Sends commands to the homes in turn, on a schedule that slow responses do not delay.
+    async fn command(&self, homes: &Homes, end: Instant, report: &mut Report) {
+        let (start, order) = (Instant::now(), json!({ "device": SWITCH.0, "point": SWITCH.1, "value": true }));
+        let times = (0..).map(|index| start + COMMAND_INTERVAL * index).take_while(|time| *time < end);
+        let send = async |(index, (time, home)): (usize, (Instant, &Arc<Mutex<Home>>))| {
+            sleep_until(time).await;
+            let (id, key) = (format!("c{index}"), lock(home).key.clone());
+            self.call(&key, Method::PUT, &format!("/api/commands/{id}"), &order)
+                .await
+                .map(|_| (id, time, Arc::clone(home)))
+        };
+        let sent: Vec<_> =
+            stream::iter(times.zip(homes.iter().cycle()).enumerate()).map(send).buffer_unordered(500).collect().await;
+        let mut latencies = Vec::new();
+        for result in sent {
+            let Ok((id, time, home)) = result.map_err(|error| report.count_error(error.0)) else { continue };
+            let arrival = || lock(&home).arrivals.get(&id).copied();
+            while arrival().is_none() && time.elapsed() < Duration::from_secs(10) {
+                sleep(COMMAND_INTERVAL).await;
+            }
+            report.commands += 1;
+            latencies.extend(arrival().map(|arrival| (arrival - time).as_secs_f64() * 1000.0));
+        }
+        report.set_latencies(latencies);
+    }
+
+    /// Compares the history of some sensors with their acknowledged readings.
+    async fn verify(&self, homes: &Homes, report: &mut Report) -> Result<(), Error> {
+        let sensors = self.options.points - 1;
+        let all = (0..sensors).flat_map(|round| homes.iter().zip(round..).map(move |(home, it)| (home, it % sensors)));
+        for (home, index) in all.take(self.options.verify) {
+            let key = lock(home).key.clone();
+            let stored = lock(home).stored;
+            let ((device, point), mut from, mut found) = (sensor(index), json!(0), HashSet::new());
+            while !from.is_null() {
+                let path = format!("/api/history?device={device}&point={point}&from={from}");
+                let page = self.call(&key, Method::GET, &path, &Value::Null).await?;
+                found.extend(page["readings"].as_array().into_iter().flatten().filter_map(|it| it[1].as_i64()));
+                from = page["next"].clone();
+            }
+            for n in (index..=stored).step_by(sensors as usize).filter(|&n| n > 0) {
+                report.verified += 1;
+                report.missing += usize::from(!found.contains(&n));
+            }
+        }
+        Ok(())
+    }
+
+    async fn clean(&self) -> Result<(), Error> {
+        let homes = self.operate(Method::GET, "/api/homes", &Value::Null).await?;
+        let names = homes.as_array().into_iter().flatten().filter_map(|home| home["name"].as_str());
+        let delete =
+            async |name| self.operate(Method::DELETE, &format!("/api/homes/{name}"), &Value::Null).await.map(drop);
+        let ours = stream::iter(names.filter(|name| name.starts_with(&self.prefix)));
+        ours.map(delete).buffer_unordered(PARALLEL).try_collect().await
+    }
+}
+
+/// Ends the production of readings at a time. Returns the number of those that were acknowledged until then.
+async fn stop_at(homes: &Homes, end: Instant) -> i64 {
+    sleep_until(end).await;
+    let stop = |home: &Arc<Mutex<Home>>| {
+        let mut home = lock(home);
+        home.produce();
+        home.running = None;
+        home.stored
+    };
+    homes.iter().map(stop).sum()
+}

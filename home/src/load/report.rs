@@ -1,0 +1,70 @@
+//! The result of a load test.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+
+use serde::Serialize;
+
+use crate::Error;
+use crate::client::printable;
+
+#[derive(Default, Serialize)]
+pub(super) struct Report {
+    pub(super) homes: usize,
+    pub(super) points: i64,
+    pub(super) seconds: f64,
+    /// Readings that the homes produced.
+    pub(super) readings: i64,
+    /// Readings that the provider acknowledged during the run, per second.
+    pub(super) stored_per_second: f64,
+    /// Readings that it had not acknowledged when the wait for them ended.
+    pub(super) unstored: i64,
+    /// Acknowledged readings that were looked up in the history, and those that were missing or wrong.
+    pub(super) verified: usize,
+    pub(super) missing: usize,
+    /// Commands that were accepted, and those of them that did not reach their home in time.
+    pub(super) commands: usize,
+    pub(super) commands_lost: usize,
+    /// From the request until the arrival at the home.
+    pub(super) command_p50_ms: Option<f64>,
+    pub(super) command_p99_ms: Option<f64>,
+    /// The count of each error.
+    pub(super) errors: BTreeMap<String, usize>,
+}
+
+impl Report {
+    pub(super) fn count_error(&mut self, error: String) {
+        *self.errors.entry(error).or_default() += 1;
+    }
+
+    pub(super) fn set_latencies(&mut self, mut milliseconds: Vec<f64>) {
+        milliseconds.sort_by(f64::total_cmp);
+        let percentile = |rank: usize| milliseconds.get((milliseconds.len() * rank).div_ceil(100).max(1) - 1).copied();
+        (self.command_p50_ms, self.command_p99_ms) = (percentile(50), percentile(99));
+        self.commands_lost = self.commands - milliseconds.len();
+    }
+
+    /// Prints the report. Fails if anything went wrong.
+    pub(super) fn print(&self, as_json: bool) -> Result<(), Error> {
+        let text = if as_json { format!("{}\n", serde_json::json!(self)) } else { self.table() };
+        io::stdout().write_all(text.as_bytes()).map_err(|error| Error(format!("cannot print the report: {error}")))?;
+        if self.unstored > 0 || self.missing + self.commands_lost + self.errors.len() > 0 {
+            return Err(Error("the provider lost readings or commands, or reported errors: see the report".to_owned()));
+        }
+        Ok(())
+    }
+
+    fn table(&self) -> String {
+        let time = |it: Option<f64>| it.map_or_else(|| "-".to_owned(), |it| format!("{it:.1} ms"));
+        let rows = [
+            ("homes", format!("{} of {} points, for {:.1} s", self.homes, self.points, self.seconds)),
+            ("readings", format!("{} produced, {} not acknowledged", self.readings, self.unstored)),
+            ("ingest", format!("{:.0} readings per second", self.stored_per_second)),
+            ("history", format!("{} readings looked up, {} missing", self.verified, self.missing)),
+            ("commands", format!("{} accepted, {} lost", self.commands, self.commands_lost)),
+            ("latency", format!("p50 {}, p99 {}", time(self.command_p50_ms), time(self.command_p99_ms))),
+        ];
+        let errors = self.errors.iter().map(|(error, count)| ("error", format!("{count} times: {}", printable(error))));
+        rows.into_iter().chain(errors).map(|(name, text)| format!("{name:<10}{text}\n")).collect::<Vec<_>>().concat()
+    }
+}

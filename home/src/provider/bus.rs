@@ -1,0 +1,247 @@
+//! Messages between roles: channels in one process, or NATS. Neither keeps a message, since modules repeat theirs.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_nats::connection::State;
+use async_nats::{Client, ConnectOptions, Event, Request, RequestErrorKind, ServerAddr};
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, stream};
+use gossip_node::http::Problem;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use server_base::address::Address;
+use server_base::tls;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+
+use super::unavailable;
+use crate::limits::Limits;
+use crate::lock;
+use crate::model::command::Command;
+use crate::uplink::{decode, encode};
+
+/// Most requests that one subscriber handles at a time.
+const REQUESTS_MAX: usize = 64;
+
+/// A failure is reported after this time, so that the success of another site comes first.
+const FAILURE_DELAY: Duration = Duration::from_millis(500);
+
+/// The second word of `hearsay.SUBJECT.HOME`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Subject {
+    Devices,
+    Live,
+    Down,
+    Changed,
+    Erase,
+}
+
+impl Subject {
+    fn of(self, home: &str) -> String {
+        format!("hearsay.{}.{home}", format!("{self:?}").to_lowercase())
+    }
+
+    /// Returns the role that responds, and the time that it has.
+    fn responder(self) -> (&'static str, Duration) {
+        match self {
+            Self::Devices => ("the registry", Duration::from_secs(4)),
+            Self::Erase => ("telemetry", Duration::from_secs(55)),
+            _ => ("the commander", Duration::from_secs(4)),
+        }
+    }
+}
+
+/// Tells streams to look at a home again.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Changed {
+    /// The commands that have a new state.
+    pub(super) commands: Vec<Command>,
+    /// True if the home has been deleted.
+    pub(super) deleted: bool,
+}
+
+/// Asks for the deletion of a home's history.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Erase {
+    pub(super) id: String,
+    pub(super) region: String,
+}
+
+/// The response to a request.
+#[derive(Default, Serialize, Deserialize)]
+struct Response {
+    /// The request should be repeated.
+    failure: Option<String>,
+    /// A part of it was left out for good.
+    refusal: Option<String>,
+}
+
+pub(super) struct Message {
+    pub(super) home: String,
+    pub(super) payload: Bytes,
+    reply: Option<Reply>,
+}
+
+enum Reply {
+    Channel(oneshot::Sender<Bytes>),
+    Nats(Client, async_nats::Subject),
+}
+
+pub(super) enum Bus {
+    Channels(Mutex<Vec<(Subject, mpsc::Sender<Message>)>>),
+    Nats(Client, Limits),
+}
+
+impl Bus {
+    /// Connects in the background, and again after each loss.
+    pub(super) async fn nats(url: &str, limits: Limits) -> Result<Self, String> {
+        let address = Address::parse(&url.trim().replacen("tls://", "natss://", 1), "nats", [4222; 2], &["ca"])?;
+        let servers: Result<Vec<ServerAddr>, _> = address.servers.iter().map(|server| server.parse()).collect();
+        let counters = limits.clone();
+        let mut options = ConnectOptions::new()
+            .name("hearsay-home")
+            .retry_on_initial_connect()
+            .ping_interval(Duration::from_secs(2))
+            .reconnect_delay_callback(|attempts| Duration::from_millis(100 * attempts.saturating_sub(1).min(10) as u64))
+            .event_callback(move |event| {
+                if !matches!(event, Event::Connected) {
+                    counters.exceed("bus", format_args!("the message bus (NATS): {event}. Check it and --nats"));
+                }
+                async {}
+            });
+        if let Some(config) = tls::config(&address)? {
+            options = options.require_tls(true).tls_client_config(Arc::unwrap_or_clone(config));
+        }
+        options = match address.login {
+            Some((user, token)) if user.is_empty() => options.token(token),
+            Some((user, password)) => options.user_and_password(user, password),
+            None => options,
+        };
+        let client = options.connect(servers.map_err(|error| error.to_string())?).await;
+        Ok(Self::Nats(client.map_err(|error| error.to_string())?, limits))
+    }
+
+    /// Fails while NATS is not connected.
+    pub(super) fn check(&self) -> Result<(), Problem> {
+        match self {
+            Self::Nats(client, _) if client.connection_state() != State::Connected => {
+                Err(self.failure("no connection"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn failure(&self, reason: impl std::fmt::Display) -> Problem {
+        match self {
+            Self::Nats(_, limits) => unavailable(limits, "bus", "the message bus (NATS)", reason),
+            Self::Channels(_) => Problem::new(503, "stopping", reason),
+        }
+    }
+
+    /// Returns the messages of all homes. Of the subscribers in one group, only one gets each.
+    pub(super) async fn subscribe(
+        &self,
+        subject: Subject,
+        group: Option<String>,
+    ) -> Result<BoxStream<'static, Message>, Problem> {
+        let client = match self {
+            Self::Nats(client, _) => client.clone(),
+            Self::Channels(subscribers) => {
+                let (sender, mut messages) = mpsc::channel(1024);
+                lock(subscribers).push((subject, sender));
+                return Ok(stream::poll_fn(move |context| messages.poll_recv(context)).boxed());
+            }
+        };
+        let messages = match group {
+            Some(group) => client.queue_subscribe(subject.of("*"), group).await,
+            None => client.subscribe(subject.of("*")).await,
+        };
+        let messages = messages.map_err(|error| self.failure(error))?.map(move |message| Message {
+            home: message.subject.rsplit('.').next().unwrap_or_default().to_owned(),
+            payload: message.payload,
+            reply: message.reply.map(|subject| Reply::Nats(client.clone(), subject)),
+        });
+        Ok(messages.boxed())
+    }
+
+    /// Sends a message that may be lost.
+    pub(super) async fn publish(&self, subject: Subject, home: &str, message: &(impl Serialize + Sync)) {
+        match self {
+            Self::Channels(_) => self.deliver(subject, home, encode(message), None).await,
+            // The client would keep the message until the next connection.
+            Self::Nats(..) if self.check().is_err() => {}
+            Self::Nats(client, _) => {
+                let _ = timeout(FAILURE_DELAY, client.publish(subject.of(home), encode(message))).await;
+            }
+        }
+    }
+
+    async fn deliver(&self, subject: Subject, home: &str, payload: Bytes, reply: Option<Reply>) {
+        let Self::Channels(subscribers) = self else { return };
+        // One process has each role once.
+        let subscriber = lock(subscribers).iter().find(|(its, _)| *its == subject).map(|(_, sender)| sender.clone());
+        if let Some(subscriber) = subscriber {
+            let _ = subscriber.send(Message { home: home.to_owned(), payload, reply }).await;
+        }
+    }
+
+    /// Sends a request. Returns the explanation of a refused part, if there is one.
+    pub(super) async fn request(
+        &self,
+        subject: Subject,
+        home: &str,
+        message: &(impl Serialize + Sync),
+    ) -> Result<Option<String>, Problem> {
+        self.check()?;
+        let (role, limit) = subject.responder();
+        let absent = |state: &str| Problem::new(503, "part unavailable", format!("{role} {state}: try again later"));
+        let exchange = async {
+            let Self::Nats(client, _) = self else {
+                let (sender, response) = oneshot::channel();
+                self.deliver(subject, home, encode(message), Some(Reply::Channel(sender))).await;
+                return response.await.map_err(|_| absent("is not running"));
+            };
+            let response = client.send_request(subject.of(home), Request::new().timeout(None).payload(encode(message)));
+            response.await.map(|response| response.payload).map_err(|error| match error.kind() {
+                RequestErrorKind::NoResponders => absent("is not running"),
+                _ => self.failure(error),
+            })
+        };
+        let response = timeout(limit, exchange).await.map_err(|_| absent("does not respond"))??;
+        let Response { failure, refusal } = decode(&response).map_err(|error| self.failure(error))?;
+        failure.map_or(Ok(refusal), |detail| Err(Problem::new(503, "part unavailable", detail)))
+    }
+}
+
+/// Responds to requests. `handle` gets the home and the message.
+pub(super) async fn serve<T, F>(mut requests: BoxStream<'static, Message>, handle: impl Fn(String, T) -> F)
+where
+    T: DeserializeOwned,
+    F: Future<Output = Result<Option<String>, Problem>> + Send + 'static,
+{
+    let room = Arc::new(Semaphore::new(REQUESTS_MAX));
+    while let Some(Message { home, payload, reply }) = requests.next().await {
+        let permit = Arc::clone(&room).acquire_owned().await;
+        let work = decode(&payload).map(|message| handle(home, message));
+        tokio::spawn(async move {
+            let result = match work {
+                Ok(work) => work.await.map_err(|problem| problem.detail),
+                Err(error) => Err(format!("a message between roles cannot be read: {error}")),
+            };
+            drop(permit);
+            let response = Response { failure: result.clone().err(), refusal: result.unwrap_or_default() };
+            match reply {
+                Some(Reply::Channel(sender)) => drop(sender.send(encode(&response))),
+                Some(Reply::Nats(client, subject)) => {
+                    if response.failure.is_some() {
+                        sleep(FAILURE_DELAY).await;
+                    }
+                    let _ = client.publish(subject, encode(&response)).await;
+                }
+                None => {}
+            }
+        });
+    }
+}

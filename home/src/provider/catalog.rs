@@ -1,0 +1,88 @@
+//! The described points of a home, as its module has reported them. It has no IO.
+
+use std::collections::{BTreeMap, HashMap};
+
+use gossip_node::http::Problem;
+use serde::{Deserialize, Serialize};
+
+use crate::model::point::Description;
+use crate::model::rule::Points;
+use crate::model::settings::{Key, Settings};
+use crate::model::view::{Device, Point};
+use crate::model::{check_text, no_device, no_point};
+use crate::uplink::{Live, Sample};
+
+/// Names the last live message that a copy of a home's state has taken.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Marker {
+    pub(super) boot: String,
+    pub(super) n: i64,
+}
+
+/// The place of a message relative to a marker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place {
+    Past,
+    Next,
+    /// Messages are missing in between, so the module must send everything again.
+    Gap,
+}
+
+impl Marker {
+    pub(super) fn of(live: &Live) -> Self {
+        Self { boot: live.boot.clone(), n: live.n }
+    }
+
+    /// Places a message that follows the one with the number `previous`.
+    pub(super) fn place(&self, live: &Live, previous: i64) -> Place {
+        let is_same_boot = self.boot == live.boot;
+        if is_same_boot && self.n >= live.n {
+            Place::Past
+        } else if live.full || (is_same_boot && self.n == previous) {
+            Place::Next
+        } else {
+            Place::Gap
+        }
+    }
+}
+
+/// Descriptions by device and point.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Catalog(BTreeMap<String, BTreeMap<String, Description>>);
+
+impl Catalog {
+    pub(super) fn apply(&mut self, live: Live) {
+        if live.full {
+            self.0.clear();
+        }
+        for (device, point) in &live.removed {
+            self.0.get_mut(device).and_then(|points| points.remove(point));
+        }
+        self.0.retain(|_, points| !points.is_empty());
+        for description in live.points {
+            self.0.entry(description.device.clone()).or_default().insert(description.point.clone(), description);
+        }
+    }
+
+    /// Returns the devices that a key sees. A point without a sample is unavailable.
+    pub(super) fn devices(&self, samples: &[Sample], settings: &Settings, key: &Key) -> Vec<Device> {
+        let samples: HashMap<_, _> = samples.iter().map(|sample| ((&sample.0, &sample.1), sample)).collect();
+        let show = |description: &Description| match samples.get(&(&description.device, &description.point)) {
+            Some((.., value, at, available)) => Point::new(description, value.clone(), *at, *available),
+            None => Point::new(description, None, None, false),
+        };
+        let device = |(id, points): (&String, &BTreeMap<String, Description>)| Device {
+            points: points.iter().map(|(id, description)| (id.clone(), show(description))).collect(),
+            ..Device::new(id, points.values().find_map(|it| it.device_name.as_ref()), settings)
+        };
+        self.0.iter().filter(|(id, _)| key.sees(id)).map(device).collect()
+    }
+}
+
+impl Points for Catalog {
+    fn description(&self, device: &str, point: &str) -> Result<&Description, Problem> {
+        check_text("device", device)?;
+        check_text("point", point)?;
+        self.0.get(device).ok_or_else(|| no_device(device))?.get(point).ok_or_else(|| no_point(point))
+    }
+}

@@ -1,0 +1,59 @@
+//! Processes find each other by gossip. Each announces its roles and its site; REST has the port of its gossip.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use gossip_node::{Agent, Events, State};
+use tokio::sync::watch;
+
+use super::Role;
+use crate::Error;
+
+/// Another live process.
+#[derive(Clone)]
+pub(super) struct Peer {
+    pub(super) address: SocketAddr,
+    pub(super) site: String,
+    roles: String,
+}
+
+impl Peer {
+    pub(super) fn has(&self, role: Role) -> bool {
+        self.roles.split(',').any(|name| name == role.name())
+    }
+}
+
+pub(super) async fn join(
+    address: SocketAddr,
+    seeds: &[String],
+    keyring: &Path,
+    site: &str,
+    roles: &[Role],
+) -> Result<(Agent, Events), Error> {
+    let roles: Vec<_> = roles.iter().map(|role| role.name()).collect();
+    let builder = Agent::builder().network("hearsay-home").bind(address).keyring(keyring);
+    let builder =
+        seeds.iter().fold(builder.tag("roles", roles.join(",")).tag("site", site), |it, seed| it.join(seed.trim()));
+    builder
+        .start()
+        .await
+        .map_err(|error| Error(format!("cannot gossip with --internal, --join and --keyring: {error}")))
+}
+
+/// Keeps a list of the other live processes.
+pub(super) async fn follow(agent: Agent, mut events: Events, peers: watch::Sender<Vec<Peer>>) {
+    while let Ok(members) = agent.members().await {
+        let others = members.into_iter().filter(|it| it.state == State::Alive && it.address != agent.address());
+        let peer = |mut member: gossip_node::Member| {
+            Some(Peer {
+                address: member.address,
+                site: member.tags.remove("site")?,
+                roles: member.tags.remove("roles")?,
+            })
+        };
+        peers.send_replace(others.filter_map(peer).collect());
+        if events.next().await.is_none() {
+            return;
+        }
+    }
+}

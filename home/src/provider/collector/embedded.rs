@@ -1,0 +1,247 @@
+//! The collector's MQTT 3.1.1 server. It routes nothing between clients, so no home can reach another.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
+use rmqtt::codec::types::QoS;
+use rmqtt::codec::v3::{Codec, Connect, ConnectAck, ConnectAckReason, Packet, SubscribeReturnCode};
+use server_base::secret;
+use server_base::tls::Stream;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::codec::{Decoder as _, Encoder as _};
+
+use super::{Collector, Job, Out};
+use crate::lock;
+use crate::mqtt::packet;
+use crate::provider::bus::Message;
+use crate::uplink::{MESSAGE_MAX, Topic, down_topic};
+
+const CONNECTIONS_MAX: usize = 10_000;
+
+/// Most messages that wait for a module. Further ones are dropped.
+const QUEUE: usize = 200;
+
+/// Largest packet before the login, and room for a topic after it, in bytes.
+const SMALL: usize = 4096;
+
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+const SILENCE_MAX: Duration = Duration::from_secs(90);
+
+/// The first byte of a TLS handshake.
+const HANDSHAKE: u8 = 0x16;
+
+struct Server {
+    collector: Arc<Collector>,
+    tls: TlsAcceptor,
+    allows_plain: bool,
+    sessions: Mutex<HashMap<String, mpsc::Sender<Out>>>,
+}
+
+/// Serves modules, and forwards the messages of `down` to them. A listener on loopback also takes plain connections.
+pub(in crate::provider) async fn run(
+    collector: Arc<Collector>,
+    listener: TcpListener,
+    tls: TlsAcceptor,
+    mut down: BoxStream<'static, Message>,
+) {
+    let allows_plain = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
+    let server = Arc::new(Server { collector, tls, allows_plain, sessions: Mutex::default() });
+    let (room, limits) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), &server.collector.context.limits);
+    let forward = async {
+        while let Some(Message { home, payload, .. }) = down.next().await {
+            if lock(&server.sessions).get(&home).is_some_and(|out| out.try_send(Out::Forward(payload)).is_err()) {
+                limits.exceed("subscriber_queue", format_args!("dropped a message: the home {home} reads too slowly"));
+            }
+        }
+    };
+    let accept = async {
+        loop {
+            let Ok((socket, _)) = listener.accept().await else {
+                // This process may have too many open files.
+                sleep(Duration::from_millis(100)).await;
+                continue;
+            };
+            let (server, Ok(permit)) = (Arc::clone(&server), Arc::clone(&room).try_acquire_owned()) else {
+                limits.exceed("connections", "refused a module: 10,000 are connected. Add a collector");
+                continue;
+            };
+            tokio::spawn(async move { (server.serve(socket).await, permit).0 });
+        }
+    };
+    tokio::select! {
+        () = forward => {}
+        () = accept => {}
+    }
+}
+
+impl Server {
+    async fn serve(&self, socket: TcpStream) -> io::Result<()> {
+        let (mut wire, home, login) = timeout(LOGIN_TIMEOUT, self.log_in(socket)).await??;
+        let ((out, queue), context) = (mpsc::channel(QUEUE), &self.collector.context);
+        if let Some(earlier) = lock(&self.sessions).insert(home.clone(), out.clone()) {
+            let remedy = "if this repeats, two modules have its token";
+            context.limits.exceed("client_id", format_args!("the home {home} replaced its connection: {remedy}"));
+            let _ = earlier.try_send(Out::Close);
+        }
+        context.totals.modules.fetch_add(1, Ordering::Relaxed);
+        wire.codec.set_max_size((MESSAGE_MAX + SMALL) as u32);
+        let mut session = Session { collector: &self.collector, wire, home, login, out, is_subscribed: false };
+        let result = session.run(queue).await;
+        context.totals.modules.fetch_sub(1, Ordering::Relaxed);
+        let mut sessions = lock(&self.sessions);
+        if sessions.get(&session.home).is_some_and(|latest| latest.same_channel(&session.out)) {
+            sessions.remove(&session.home);
+        }
+        result
+    }
+
+    /// Returns the connection, its home and the hash of its password.
+    async fn log_in(&self, socket: TcpStream) -> io::Result<(Wire, String, Arc<str>)> {
+        socket.set_nodelay(true)?;
+        let (from, mut first, limits) = (socket.peer_addr()?.ip(), [0], &self.collector.context.limits);
+        let refuse = |reason: &str| {
+            limits.exceed("mqtt_login", format_args!("refused the MQTT client at {from}: {reason}"));
+            io::Error::other("refused")
+        };
+        let stream: Box<dyn Stream> = match socket.peek(&mut first).await? {
+            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            _ if first[0] == HANDSHAKE => Box::new(self.tls.accept(socket).await?),
+            _ if self.allows_plain => Box::new(socket),
+            _ => return Err(refuse("it does not use TLS. --uplink must start with mqtts://")),
+        };
+        let mut wire = Wire { stream, codec: Codec::new(SMALL as u32), input: BytesMut::new() };
+        let Ok(Packet::Connect(connect)) = wire.read().await else {
+            return Err(refuse("it does not speak MQTT 3.1.1"));
+        };
+        let Connect { client_id, username, password, last_will, .. } = *connect;
+        let login = secret::hash(&String::from_utf8_lossy(&password.unwrap_or_default()));
+        let return_code = match self.collector.home(username.as_deref().unwrap_or_default(), Some(&login)).await {
+            Err(_) => ConnectAckReason::ServiceUnavailable,
+            Ok(None) => ConnectAckReason::BadUserNameOrPassword,
+            Ok(Some(home)) if *client_id != *home.name => ConnectAckReason::IdentifierRejected,
+            Ok(Some(_)) if last_will.is_some() => ConnectAckReason::NotAuthorized,
+            Ok(Some(_)) => ConnectAckReason::ConnectionAccepted,
+        };
+        wire.write(Packet::ConnectAck(ConnectAck { return_code, session_present: false })).await?;
+        if return_code != ConnectAckReason::ConnectionAccepted {
+            return Err(refuse(return_code.reason()));
+        }
+        Ok((wire, client_id.to_string(), login.into()))
+    }
+}
+
+struct Session<'a> {
+    collector: &'a Arc<Collector>,
+    wire: Wire,
+    home: String,
+    login: Arc<str>,
+    out: mpsc::Sender<Out>,
+    is_subscribed: bool,
+}
+
+impl Session<'_> {
+    async fn run(&mut self, mut queue: mpsc::Receiver<Out>) -> io::Result<()> {
+        let mut heard = Instant::now();
+        loop {
+            tokio::select! {
+                biased;
+                Some(out) = queue.recv() => match out {
+                    Out::Send(_, payload) => self.publish(payload).await?,
+                    Out::Forward(payload) => match self.collector.home(&self.home, Some(&self.login)).await {
+                        Ok(Some(_)) => self.publish(payload).await?,
+                        Ok(None) => return Ok(()),
+                        Err(_) => {}
+                    },
+                    Out::Close => return Ok(()),
+                },
+                packet = self.wire.read() => {
+                    heard = Instant::now();
+                    self.handle(packet?).await?;
+                }
+                () = sleep_until(heard + SILENCE_MAX) => return Ok(()),
+            }
+        }
+    }
+
+    async fn publish(&mut self, payload: Bytes) -> io::Result<()> {
+        if !self.is_subscribed {
+            return Ok(());
+        }
+        self.wire.write(Packet::Publish(packet(&down_topic(&self.home), payload, false))).await
+    }
+
+    async fn handle(&mut self, packet: Packet) -> io::Result<()> {
+        match packet {
+            Packet::Publish(publish) => {
+                let topic = Topic::parse(&publish.topic).filter(|(home, _)| *home == self.home);
+                let Some((_, topic)) = topic.filter(|_| publish.qos != QoS::ExactlyOnce) else {
+                    let detail = format!("disconnected the home {}: it used another topic, or QoS 2", self.home);
+                    self.collector.context.limits.exceed("mqtt_rights", &detail);
+                    return Err(io::Error::other(detail));
+                };
+                let job = Job { payload: publish.payload, login: Some(Arc::clone(&self.login)), out: self.out.clone() };
+                self.collector.receive(&self.home, topic, job);
+                let Some(packet_id) = publish.packet_id else { return Ok(()) };
+                self.wire.write(Packet::PublishAck { packet_id }).await
+            }
+            Packet::Subscribe { packet_id, topic_filters } => {
+                let (own, granted) = (down_topic(&self.home), SubscribeReturnCode::Success(QoS::AtMostOnce));
+                let judge = |filter: &str| if filter == own { granted } else { SubscribeReturnCode::Failure };
+                let status: Vec<_> = topic_filters.iter().map(|(filter, _)| judge(filter)).collect();
+                self.is_subscribed |= status.contains(&granted);
+                self.wire.write(Packet::SubscribeAck { packet_id, status }).await
+            }
+            Packet::PingRequest => self.wire.write(Packet::PingResponse).await,
+            _ => Err(io::ErrorKind::ConnectionAborted.into()),
+        }
+    }
+}
+
+/// Packets over a stream.
+struct Wire {
+    stream: Box<dyn Stream>,
+    codec: Codec,
+    input: BytesMut,
+}
+
+impl Wire {
+    /// Cancelling it loses nothing.
+    async fn read(&mut self) -> io::Result<Packet> {
+        loop {
+            if let Some((packet, size)) = self.codec.decode(&mut self.input).map_err(io::Error::other)? {
+                if size as usize > SMALL {
+                    // The rest would keep the whole buffer.
+                    self.input = BytesMut::from(&self.input[..]);
+                }
+                return Ok(packet);
+            }
+            if self.input.len() == self.input.capacity() {
+                self.input.reserve(SMALL);
+            }
+            if self.stream.read_buf(&mut self.input).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+    }
+
+    async fn write(&mut self, packet: Packet) -> io::Result<()> {
+        let mut bytes = BytesMut::new();
+        self.codec.encode(packet, &mut bytes).map_err(io::Error::other)?;
+        let write = async {
+            self.stream.write_all(&bytes).await?;
+            self.stream.flush().await
+        };
+        timeout(WRITE_TIMEOUT, write).await?
+    }
+}

@@ -1,0 +1,134 @@
+//! The collector: takes the messages of modules, saves their readings, and passes the rest to the other roles.
+
+pub(super) mod embedded;
+pub(super) mod external;
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::mem;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use gossip_node::http::Problem;
+use tokio::sync::mpsc;
+
+use super::bus::Subject;
+use super::catalog::Place;
+use super::context::Context;
+use super::database::Home;
+use crate::lock;
+use crate::uplink::{Down, Live, Readings, Seen, TIME_MAX, Topic, decode, encode};
+
+/// A task for a connection.
+pub(super) enum Out {
+    /// Publishes a message for a home.
+    Send(String, Bytes),
+    /// The same, for a message from the bus: the module's login must be checked first.
+    Forward(Bytes),
+    Close,
+}
+
+/// A message from a module.
+struct Job {
+    payload: Bytes,
+    /// The hash of the password that the module used, unless another broker checked it.
+    login: Option<Arc<str>>,
+    out: mpsc::Sender<Out>,
+}
+
+pub(super) struct Collector {
+    context: Arc<Context>,
+    /// The topics with a message in progress, each with the latest one that waits. A module repeats lost ones.
+    busy: Mutex<HashMap<(String, Topic), Option<Job>>>,
+}
+
+impl Collector {
+    pub(super) fn new(context: Arc<Context>) -> Arc<Self> {
+        Arc::new(Self { context, busy: Mutex::default() })
+    }
+
+    fn receive(self: &Arc<Self>, home: &str, topic: Topic, job: Job) {
+        self.context.totals.messages.fetch_add(1, Ordering::Relaxed);
+        match lock(&self.busy).entry((home.to_owned(), topic)) {
+            Entry::Occupied(mut waiting) => drop(waiting.insert(Some(job))),
+            Entry::Vacant(free) => {
+                tokio::spawn(Arc::clone(self).work(free.key().clone(), job));
+                free.insert(None);
+            }
+        }
+    }
+
+    async fn work(self: Arc<Self>, key: (String, Topic), mut job: Job) {
+        loop {
+            let out = match self.respond(&key.0, key.1, &job).await {
+                Ok(Some(down)) => Out::Send(key.0.clone(), encode(&down)),
+                Ok(None) if job.login.is_some() => Out::Close,
+                Ok(None) => Out::Send(key.0.clone(), encode(&Down::error("it has no such home".to_owned()))),
+                Err(problem) => Out::Send(key.0.clone(), encode(&Down::error(problem.detail))),
+            };
+            let _ = job.out.try_send(out);
+            let mut busy = lock(&self.busy);
+            let Some(next) = busy.get_mut(&key).and_then(Option::take) else {
+                busy.remove(&key);
+                return;
+            };
+            job = next;
+        }
+    }
+
+    /// Returns the home, unless it is being deleted or a login is no longer valid.
+    async fn home(&self, name: &str, login: Option<&str>) -> Result<Option<Home>, Problem> {
+        let is_valid = |hash: &str| !hash.is_empty() && login.is_none_or(|login| login == hash);
+        Ok(self.context.database.home(name).await?.filter(|home| is_valid(&home.password_hash)))
+    }
+
+    async fn respond(&self, name: &str, topic: Topic, job: &Job) -> Result<Option<Down>, Problem> {
+        let Some(home) = self.home(name, job.login.as_deref()).await? else { return Ok(None) };
+        match topic {
+            Topic::Live => self.live(home, &job.payload).await.map(Some),
+            Topic::Readings => self.readings(home, &job.payload).await.map(Some),
+        }
+    }
+
+    fn malformed(&self, home: &Home, reason: &str) -> Problem {
+        let reason = reason.escape_debug();
+        self.context.limits.exceed("malformed", format_args!("dropped a message of the home {}: {reason}", home.name));
+        Problem::new(400, "not valid", format!("it cannot use a message: {reason}"))
+    }
+
+    async fn readings(&self, home: Home, payload: &[u8]) -> Result<Down, Problem> {
+        let shard = self.context.shard(&home.region)?;
+        let _permit = shard.room.acquire_many(payload.len() as u32).await;
+        let mut batch: Readings = decode(payload).map_err(|reason| self.malformed(&home, &reason))?;
+        batch.check().map_err(|reason| self.malformed(&home, reason))?;
+        // One reading from a wild clock must not hold up all later ones.
+        let sent = batch.readings.len();
+        batch.readings.retain(|(_, _, at, _)| (0..TIME_MAX).contains(at));
+        let (count, after) = (batch.readings.len(), batch.after);
+        let error = (count < sent).then(|| self.malformed(&home, "readings outside the years 1970 to 2250").detail);
+        let stored = shard.save(home.id, batch).await?;
+        if stored.last > after {
+            self.context.totals.readings.fetch_add(count as u64, Ordering::Relaxed);
+        }
+        Ok(Down { stored: Some(stored), error, ..Down::default() })
+    }
+
+    async fn live(&self, mut home: Home, payload: &[u8]) -> Result<Down, Problem> {
+        let (Context { bus, database, .. }, mut down) = (&*self.context, Down::default());
+        let mut live: Live = decode(payload).map_err(|reason| self.malformed(&home, &reason))?;
+        live.check().map_err(|reason| self.malformed(&home, reason))?;
+        if live.changes_points() || live.settings.is_some() {
+            let (values, commands) = (mem::take(&mut live.values), mem::take(&mut live.commands));
+            down.error = bus.request(Subject::Devices, &home.name, &live).await?;
+            live = Live { values, commands, points: Vec::new(), settings: None, ..live };
+            home = database.home(&home.name).await?.unwrap_or(home);
+        }
+        bus.request(Subject::Live, &home.name, &live).await?;
+        down.resend = home.marker.place(&live, live.catalog) == Place::Gap;
+        if home.version > live.version {
+            down.settings = database.settings(&home.name).await?;
+        }
+        Ok(Down { seen: Some(Seen { boot: live.boot, n: live.n, version: home.version }), ..down })
+    }
+}

@@ -1,0 +1,151 @@
+//! The commander: the latest values of homes, and commands for their modules. Only a module decides about a command.
+
+mod streams;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use axum::routing::get;
+use axum::{Extension, Router};
+use gossip_node::http::{Body, Problem, Segment};
+use tokio::time::sleep;
+
+use super::bus::{Changed, Subject};
+use super::cache::Presence;
+use super::context::{Caller, Context};
+use crate::api::web::{self, Reply, created, json};
+use crate::clock;
+use crate::model::command::{Command, OPEN_MAX, Order, RECENT, State, no_command, too_many};
+use crate::model::rule::Points as _;
+use crate::model::view::{Device, DeviceList, Session};
+use crate::model::{check_id, no_device};
+use crate::uplink::{Down, Live};
+pub(super) use streams::Hub;
+
+/// Time that a module gets to refill an empty cache before a request goes on without it.
+const REFILL_WAIT: Duration = Duration::from_millis(300);
+
+pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>) -> Router {
+    type Shared = Extension<Arc<Hub>>;
+    let outcome = async |caller: Caller, hub: Shared, Segment(id): Segment| json(hub.outcome(caller, id).await);
+    Router::new()
+        .route("/api/session", get(session))
+        .route("/api/devices", get(devices))
+        .route("/api/devices/{device}", get(device))
+        .route("/api/commands", get(commands))
+        .route(
+            "/api/commands/{id}",
+            get(async |caller: Caller, Segment(id): Segment| json(caller.command(&id).await)).put(order),
+        )
+        .route("/api/stream", get(async |caller: Caller, hub: Shared| hub.watch(caller).map(web::events)))
+        .route("/internal/outcomes/{id}", get(outcome))
+        .layer(Extension(hub))
+        .with_state(context)
+}
+
+impl Caller {
+    /// Returns the module's last message, unless that is old.
+    async fn presence(&self) -> Result<Option<Presence>, Problem> {
+        let (Context { cache, bus, .. }, home) = (&*self.context, &self.home.name);
+        let mut presence = cache.presence(home).await?;
+        if presence.is_none() {
+            bus.publish(Subject::Down, home, &Down::resend()).await;
+            sleep(REFILL_WAIT).await;
+            presence = cache.presence(home).await?;
+        }
+        Ok(presence.filter(Presence::is_fresh))
+    }
+
+    async fn devices(&self) -> Result<Vec<Device>, Problem> {
+        let (_, catalog) = self.context.database.catalog(&self.home.name).await?;
+        Ok(catalog.devices(&self.context.cache.values(&self.home.name).await?, &self.settings, &self.key))
+    }
+
+    async fn command(&self, id: &str) -> Result<Command, Problem> {
+        let command = self.context.database.command(&self.home.name, id, clock::now().wall).await?;
+        command.filter(|command| self.key.sees(&command.device)).ok_or_else(no_command)
+    }
+
+    /// Returns the command with an id, and whether this call created it.
+    async fn order(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
+        let (Context { database, bus, limits, totals, .. }, home) = (&*self.context, &self.home.name);
+        check_id("id", &id)?;
+        if !self.key.sees(&order.device) {
+            return Err(no_device(&order.device));
+        }
+        if let Some(known) = database.command(home, &id, clock::now().wall).await? {
+            return order.check_repeat(&known).map(|()| (known, false));
+        }
+        order.check_expiry(clock::now().wall)?;
+        database.catalog(home).await?.1.check_command(&order.device, &order.point, &order.value)?;
+        if database.count_open(home, clock::now().wall).await? >= OPEN_MAX {
+            limits.exceed("open_commands", format_args!("the home {home} has {OPEN_MAX} open commands"));
+            return Err(too_many());
+        }
+        bus.check()?;
+        let detail = "the module has been silent for 30 s: check its power and its internet connection";
+        let presence = self.presence().await?.ok_or_else(|| Problem::new(503, "module not connected", detail))?;
+        let now = clock::now().wall;
+        let command = order.clone().into_command(id, State::Accepted, self.key.name.clone(), now);
+        let deadline = presence.deadline(command.expires_at.saturating_sub(now));
+        if !database.accept(home, &command).await? {
+            let known = database.command(home, &command.id, now).await?.ok_or_else(no_command)?;
+            return order.check_repeat(&known).map(|()| (known, false));
+        }
+        // In this order, streams get `accepted` before the module's result.
+        bus.publish(Subject::Changed, home, &Changed { commands: vec![command.clone()], deleted: false }).await;
+        bus.publish(Subject::Down, home, &Down::command(command.clone(), presence.boot, deadline)).await;
+        totals.commands.fetch_add(1, Ordering::Relaxed);
+        Ok((command, true))
+    }
+}
+
+async fn session(caller: Caller) -> Reply {
+    let presence = caller.presence().await?;
+    let (uplink, writable) = (Some(presence.is_some()), presence.as_ref().is_none_or(|it| it.writable));
+    let (connected, name, role) = (presence.is_some_and(|it| it.connected), caller.key.name, caller.key.role);
+    json(Ok(Session { name, role, now: clock::now().wall, connected, writable, server: "provider", uplink }))
+}
+
+async fn devices(caller: Caller) -> Reply {
+    let connected = caller.presence().await?.is_some_and(|presence| presence.connected);
+    let devices = caller.devices().await?;
+    json(Ok(DeviceList { now: clock::now().wall, connected, devices, skipped: Vec::new() }))
+}
+
+async fn device(caller: Caller, Segment(id): Segment) -> Reply {
+    json(caller.devices().await?.into_iter().find(|device| device.id == id).ok_or_else(|| no_device(&id)))
+}
+
+async fn commands(Caller { context, home, key, .. }: Caller) -> Reply {
+    let searched = if key.devices.is_some() { 10 * RECENT } else { RECENT };
+    let recent = context.database.recent(&home.name, searched, clock::now().wall).await?.into_iter();
+    json(Ok(recent.filter(|command| key.sees(&command.device)).take(RECENT).collect::<Vec<_>>()))
+}
+
+async fn order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -> Reply {
+    // A caller that disconnects must not leave a command saved but not forwarded.
+    let ordered = tokio::spawn(caller.order(id, order)).await;
+    ordered.map_err(|error| Problem::new(500, "internal error", error))?.map(created)
+}
+
+/// Takes the values and commands of a live message. Results of commands are saved even without a cache.
+pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Result<Option<String>, Problem> {
+    let (Context { database, bus, cache, .. }, now) = (&*context, clock::now().wall);
+    let applied = cache.apply(&home, &live).await;
+    if applied == Ok(false) {
+        bus.publish(Subject::Down, &home, &Down::resend()).await;
+    }
+    let commands = database.report(&home, &live.commands, now).await?;
+    if !commands.is_empty() || !live.values.is_empty() || live.changes_points() {
+        bus.publish(Subject::Changed, &home, &Changed { commands, deleted: false }).await;
+    }
+    // A response that is still `sent` must not cause the next question at once.
+    if live.commands.is_empty() {
+        for command in database.overdue(&home, now).await? {
+            bus.publish(Subject::Down, &home, &Down::command(command, live.boot.clone(), 0)).await;
+        }
+    }
+    applied.map(|_| None)
+}

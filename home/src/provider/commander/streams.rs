@@ -1,0 +1,176 @@
+//! Streams of changes. Each checks its key again every second.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::mem;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt as _, stream};
+use gossip_node::http::Problem;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::lock;
+use crate::model::command::{Command, State};
+use crate::model::view::{Device, STREAMS_MAX, Update, stream_too_slow, too_many_streams};
+use crate::provider::bus::{Changed, Message};
+use crate::provider::context::{Caller, Context};
+use crate::uplink::decode;
+
+const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Shortest time between two reads of a home's devices.
+const COALESCE: Duration = Duration::from_millis(100);
+
+/// Time after which the devices are read without a notice, since one may have been lost.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+
+type Notices = broadcast::Receiver<Arc<Changed>>;
+
+/// The channel of a home's notices, and the room for its streams.
+type Topic = (broadcast::Sender<Arc<Changed>>, Arc<Semaphore>);
+
+/// Passes notices from the bus to the streams of this process.
+#[derive(Default)]
+pub(in crate::provider) struct Hub(Mutex<HashMap<String, Topic>>);
+
+struct Watcher {
+    caller: Caller,
+    notices: Notices,
+    shown: BTreeMap<String, Device>,
+    /// The states of the commands whose results are still to be shown.
+    open: HashMap<String, State>,
+    ready: VecDeque<Update>,
+    check_due: Instant,
+    refresh_due: Instant,
+    not_before: Instant,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Hub {
+    pub(in crate::provider) async fn run(
+        self: Arc<Self>,
+        context: Arc<Context>,
+        mut notices: BoxStream<'static, Message>,
+    ) {
+        while let Some(Message { home, payload, .. }) = notices.next().await {
+            let Ok(changed) = decode::<Changed>(&payload) else { continue };
+            if changed.deleted {
+                let _ = context.cache.erase(&home).await;
+            }
+            let mut topics = lock(&self.0);
+            if topics.get(&home).is_some_and(|(sender, _)| sender.send(Arc::new(changed)).is_err()) {
+                topics.remove(&home);
+            }
+        }
+    }
+
+    fn subscribe(&self, home: &str) -> (Notices, Arc<Semaphore>) {
+        let mut topics = lock(&self.0);
+        let new = || (broadcast::Sender::new(256), Arc::new(Semaphore::new(STREAMS_MAX)));
+        let (sender, room) = topics.entry(home.to_owned()).or_insert_with(new);
+        (sender.subscribe(), Arc::clone(room))
+    }
+
+    /// Returns all devices, then each change of a device or a command. An error ends the stream.
+    pub(super) fn watch(&self, caller: Caller) -> Result<impl Stream<Item = Result<Update, Problem>> + use<>, Problem> {
+        let ((notices, room), now) = (self.subscribe(&caller.home.name), Instant::now());
+        let permit = room.try_acquire_owned().map_err(|_| too_many_streams());
+        let permit = permit.inspect_err(|problem| caller.context.limits.exceed("streams", &problem.detail))?;
+        let watcher = Watcher {
+            caller,
+            notices,
+            shown: BTreeMap::new(),
+            open: HashMap::new(),
+            ready: VecDeque::new(),
+            check_due: now + KEY_CHECK_INTERVAL,
+            refresh_due: now,
+            not_before: now,
+            _permit: permit,
+        };
+        Ok(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))
+    }
+
+    /// Returns a command when it has a result, or else after a second.
+    pub(super) async fn outcome(&self, caller: Caller, id: String) -> Result<Command, Problem> {
+        let (mut notices, _) = self.subscribe(&caller.home.name);
+        let (command, end) = (caller.command(&id).await?, Instant::now() + KEY_CHECK_INTERVAL);
+        while command.state.is_open()
+            && let Ok(Ok(changed)) = timeout_at(end, notices.recv()).await
+        {
+            if let Some(result) = changed.commands.iter().find(|it| it.id == id && !it.state.is_open()) {
+                return Ok(result.clone());
+            }
+        }
+        Ok(command)
+    }
+}
+
+impl Watcher {
+    async fn next(&mut self) -> Result<Update, Problem> {
+        loop {
+            if Instant::now() >= self.check_due {
+                self.check().await?;
+            }
+            if let Some(update) = self.ready.pop_front() {
+                return Ok(update);
+            }
+            tokio::select! {
+                biased;
+                () = sleep_until(self.refresh_due.max(self.not_before)) => self.refresh().await?,
+                changed = self.notices.recv() => {
+                    let changed = changed.map_err(|_| stream_too_slow())?;
+                    self.refresh_due = Instant::now();
+                    // The value that confirms a command comes before its confirmation.
+                    if changed.commands.iter().any(|command| command.state == State::Confirmed) {
+                        self.refresh().await?;
+                    }
+                    changed.commands.iter().for_each(|command| self.show(command));
+                }
+                () = sleep_until(self.check_due) => {}
+            }
+        }
+    }
+
+    fn show(&mut self, command: &Command) {
+        if !self.caller.key.sees(&command.device) {
+            return;
+        }
+        if command.state.is_open() {
+            self.open.insert(command.id.clone(), command.state);
+        } else {
+            self.open.remove(&command.id);
+        }
+        self.ready.push_back(Update::Command(command.clone()));
+    }
+
+    /// Checks the key, and finds the commands that have become unknown, for which there is no notice.
+    async fn check(&mut self) -> Result<(), Problem> {
+        self.check_due = Instant::now() + KEY_CHECK_INTERVAL;
+        self.caller.renew().await?;
+        for (id, shown) in self.open.clone() {
+            let command = self.caller.command(&id).await?;
+            if command.state != shown && (command.state == State::Unknown || self.notices.is_empty()) {
+                self.show(&command);
+            }
+        }
+        Ok(())
+    }
+
+    async fn refresh(&mut self) -> Result<(), Problem> {
+        let start = Instant::now();
+        self.caller.renew().await?;
+        let mut gone = mem::take(&mut self.shown);
+        for device in self.caller.devices().await? {
+            if gone.remove(&device.id).as_ref() != Some(&device) {
+                self.ready.push_back(Update::Device(device.clone()));
+            }
+            self.shown.insert(device.id.clone(), device);
+        }
+        self.ready.extend(gone.keys().map(|id| Update::Device(Device::new(id, None, &self.caller.settings))));
+        // A large home is read less often.
+        (self.not_before, self.refresh_due) = (start + COALESCE.max(5 * start.elapsed()), start + REFRESH_INTERVAL);
+        Ok(())
+    }
+}

@@ -1,0 +1,109 @@
+//! The engines that the roles of a process share, and the check of keys.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use gossip_node::http::Problem;
+use server_base::secret;
+
+use super::bus::Bus;
+use super::cache::Cache;
+use super::database::{Database, Home};
+use super::secrets::OPERATOR_KEY;
+use super::series::Shard;
+use crate::api::{key_hash, web};
+use crate::clock;
+use crate::limits::Limits;
+use crate::model::settings::{Key, Settings, unknown_key};
+
+pub(super) struct Context {
+    pub(super) site: String,
+    pub(super) database: Database,
+    pub(super) bus: Bus,
+    pub(super) cache: Cache,
+    /// By region.
+    pub(super) shards: BTreeMap<String, Shard>,
+    pub(super) limits: Limits,
+    pub(super) totals: Totals,
+}
+
+/// The metrics of a process.
+#[derive(Default)]
+pub(super) struct Totals {
+    pub(super) messages: AtomicU64,
+    pub(super) readings: AtomicU64,
+    pub(super) commands: AtomicU64,
+    pub(super) modules: AtomicUsize,
+}
+
+/// The holder of a valid key. The key selects the home: no request names one.
+#[derive(Clone)]
+pub(super) struct Caller {
+    pub(super) context: Arc<Context>,
+    pub(super) home: Home,
+    pub(super) settings: Settings,
+    pub(super) key: Key,
+    hash: String,
+}
+
+impl Context {
+    pub(super) fn shard(&self, region: &str) -> Result<&Shard, Problem> {
+        self.shards.get(region).ok_or_else(|| {
+            super::unavailable(
+                &self.limits,
+                "database",
+                &format!("the history of {region}"),
+                "--series does not name it",
+            )
+        })
+    }
+
+    /// Reads the database each time, so that a revoked key is refused at once by every process.
+    async fn admit(self: &Arc<Self>, hash: String) -> Result<Caller, Problem> {
+        let Some((home, settings)) = self.database.home_of_key(&hash).await? else {
+            if self.is_operator(&hash).await? {
+                return Err(Problem::new(403, "not allowed", "the operator's key works only for /api/homes"));
+            }
+            return Err(unknown_key());
+        };
+        let key = settings.admit(&hash, clock::now().wall)?.clone();
+        Ok(Caller { context: Arc::clone(self), home, settings, key, hash })
+    }
+
+    async fn is_operator(&self, hash: &str) -> Result<bool, Problem> {
+        Ok(self.database.secret(OPERATOR_KEY).await?.is_some_and(|key| secret::hash(&key) == hash))
+    }
+
+    pub(super) async fn admit_operator(self: &Arc<Self>, parts: &Parts) -> Result<(), Problem> {
+        let hash = key_hash(web::authorization(&parts.headers));
+        if self.is_operator(&hash).await? {
+            return Ok(());
+        }
+        self.admit(hash).await?;
+        Err(Problem::new(403, "not allowed", "this needs the operator's key"))
+    }
+}
+
+impl Caller {
+    /// Reads the home again. Fails if the key has been revoked or has expired.
+    pub(super) async fn renew(&mut self) -> Result<(), Problem> {
+        let renewed = self.context.admit(self.hash.clone()).await?;
+        // The key may have moved to another home with its module.
+        if renewed.home.id != self.home.id {
+            return Err(unknown_key());
+        }
+        *self = renewed;
+        Ok(())
+    }
+}
+
+impl FromRequestParts<Arc<Context>> for Caller {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, context: &Arc<Context>) -> Result<Self, Problem> {
+        context.admit(key_hash(web::authorization(&parts.headers))).await
+    }
+}

@@ -1,0 +1,114 @@
+//! The commands of all homes.
+
+use std::collections::BTreeMap;
+
+use gossip_node::http::Problem;
+
+use super::Database;
+use crate::model::command::{Command, ID_LIFETIME, MAX_LIFETIME, State};
+use crate::provider::sql::{Cell, Row, Statement, cells};
+
+/// Milliseconds after a command's expiry for its result to arrive.
+const GRACE: i64 = 2000;
+
+/// Returns a statement that lists the columns of a command between two parts.
+macro_rules! with_columns {
+    ($before:literal, $after:literal) => {
+        concat!($before, " id, device, point, value, at, expires_at, state, issuer, reason, due ", $after)
+    };
+}
+
+impl Database {
+    pub(in crate::provider) async fn command(
+        &self,
+        home: &str,
+        id: &str,
+        now: i64,
+    ) -> Result<Option<Command>, Problem> {
+        let sql = with_columns!("SELECT", "FROM home_commands WHERE home = ?1 AND id = ?2");
+        Ok(self.commands(&self.0.read(sql, cells![home, id]).await?, now)?.pop())
+    }
+
+    /// Returns the latest commands, newest first.
+    pub(in crate::provider) async fn recent(
+        &self,
+        home: &str,
+        count: usize,
+        now: i64,
+    ) -> Result<Vec<Command>, Problem> {
+        let sql = with_columns!("SELECT", "FROM home_commands WHERE home = ?1 ORDER BY at DESC, id DESC LIMIT ?2");
+        self.commands(&self.0.read(sql, cells![home, count as i64]).await?, now)
+    }
+
+    /// Returns some of the commands whose state is unknown.
+    pub(in crate::provider) async fn overdue(&self, home: &str, now: i64) -> Result<Vec<Command>, Problem> {
+        let sql = with_columns!(
+            "SELECT",
+            "FROM home_commands WHERE home = ?1 AND state IN ('accepted', 'sent') AND due <= ?2 LIMIT 50"
+        );
+        self.commands(&self.0.read(sql, cells![home, now]).await?, now)
+    }
+
+    pub(in crate::provider) async fn count_open(&self, home: &str, now: i64) -> Result<usize, Problem> {
+        let sql = "SELECT count(*) FROM home_commands WHERE home = ?1 AND state IN ('accepted', 'sent') AND due > ?2";
+        Ok(self.0.read(sql, cells![home, now]).await?.first().map_or(0, |row| row.int(0) as usize))
+    }
+
+    /// Saves a new command. Returns false if its id is taken.
+    pub(in crate::provider) async fn accept(&self, home: &str, command: &Command) -> Result<bool, Problem> {
+        let sql = "INSERT INTO home_commands {rows} ON CONFLICT DO NOTHING RETURNING id";
+        Ok(!self.0.write(vec![Statement::Many(sql, vec![row(home, command, command.at)])]).await?.is_empty())
+    }
+
+    /// Saves the states that a module reports. Returns the commands that changed.
+    ///
+    /// If the module has another command with the id of an accepted one, it has not run the accepted one.
+    pub(in crate::provider) async fn report(
+        &self,
+        home: &str,
+        commands: &[Command],
+        now: i64,
+    ) -> Result<Vec<Command>, Problem> {
+        let sql = with_columns!(
+            "INSERT INTO home_commands AS saved {rows} ON CONFLICT (home, id) DO UPDATE SET
+                state = CASE
+                    WHEN (saved.device, saved.point, saved.value) = (excluded.device, excluded.point, excluded.value)
+                    THEN excluded.state ELSE 'refused' END,
+                reason = CASE
+                    WHEN (saved.device, saved.point, saved.value) = (excluded.device, excluded.point, excluded.value)
+                    THEN excluded.reason ELSE 'another command has this id at the module: choose a new one' END
+            WHERE saved.state IN ('accepted', 'sent') AND saved.state <> excluded.state RETURNING",
+            ""
+        );
+        // One statement cannot change a row twice, and commanders of several sites must lock rows in one order.
+        let latest: BTreeMap<_, _> = commands.iter().map(|command| (&command.id, command)).collect();
+        let rows = latest.into_values().map(|command| row(home, command, now)).collect();
+        self.commands(&self.0.write(vec![Statement::Many(sql, rows)]).await?, now)
+    }
+
+    pub(in crate::provider) async fn prune_commands(&self, home: &str, now: i64) -> Result<(), Problem> {
+        let sql = "DELETE FROM home_commands WHERE home = ?1 AND due < ?2";
+        self.0.write(vec![Statement::One(sql, cells![home, now - ID_LIFETIME])]).await.map(drop)
+    }
+
+    fn commands(&self, rows: &[Row], now: i64) -> Result<Vec<Command>, Problem> {
+        let read = |row: &Row| {
+            let (mut state, mut reason) = (State::parse(&row.text(6)).unwrap_or(State::Unknown), row.maybe_text(8));
+            if state.is_open() && row.int(9) <= now {
+                (state, reason) =
+                    (State::Unknown, Some("the module has sent no result, but the device may have acted"));
+            }
+            let (id, device, point, by) = (row.text(0), row.text(1), row.text(2), row.text(7));
+            let (value, reason) = (self.parse(row, 3)?, reason.map(str::to_owned));
+            Ok(Command { id, device, point, value, at: row.int(4), expires_at: row.int(5), state, by, reason })
+        };
+        rows.iter().map(read).collect()
+    }
+}
+
+fn row(home: &str, command: &Command, now: i64) -> Vec<Cell> {
+    let Command { id, device, point, value, at, expires_at, state, by, reason } = command;
+    let due = now + expires_at.saturating_sub(*at).clamp(0, MAX_LIFETIME) + GRACE;
+    let value = serde_json::json!(value).to_string();
+    cells![home, id, device, point, &value, *at, *expires_at, state.name(), by, Cell::Text(reason.clone()), due]
+}

@@ -1,0 +1,125 @@
+//! The database that all processes of a provider share: secrets, homes and commands.
+
+mod commands;
+
+use gossip_node::http::Problem;
+use serde::de::DeserializeOwned;
+
+use super::catalog::{Catalog, Marker};
+use super::sql::{Failure, Row, Sql, Statement, cells};
+use crate::model::settings::Settings;
+
+/// A home without its settings and points.
+#[derive(Debug, Clone)]
+pub(super) struct Home {
+    pub(super) name: String,
+    /// Names its history. A later home with the same name has another.
+    pub(super) id: String,
+    pub(super) region: String,
+    pub(super) password_hash: String,
+    /// Version of its settings.
+    pub(super) version: i64,
+    pub(super) marker: Marker,
+}
+
+/// Returns a query for the columns of [`Home`].
+macro_rules! homes {
+    ($rest:literal) => {
+        concat!("SELECT name, id, region, password_hash, version, catalog_boot, catalog_n", $rest)
+    };
+}
+
+#[derive(Clone)]
+pub(super) struct Database(pub(super) Sql);
+
+impl Database {
+    pub(super) async fn prepare(&self) -> Result<(), Problem> {
+        self.0.prepare("registry", include_str!("schema.sql")).await
+    }
+
+    pub(super) async fn secret(&self, name: &str) -> Result<Option<String>, Problem> {
+        let rows = self.0.read("SELECT secret FROM home_secrets WHERE name = ?1", cells![name]).await?;
+        Ok(rows.first().map(|row| row.text(0)))
+    }
+
+    /// Saves a secret. Unless it `replaces` an existing one, that one stays. Returns the one that is in force.
+    pub(super) async fn save_secret(&self, name: &str, secret: &str, replaces: bool) -> Result<String, Problem> {
+        let sql = "INSERT INTO home_secrets VALUES (?1, ?2) ON CONFLICT (name)
+            DO UPDATE SET secret = CASE WHEN ?3 = 1 THEN ?2 ELSE home_secrets.secret END RETURNING secret";
+        let rows = self.0.write(vec![Statement::Required(sql, cells![name, secret, i64::from(replaces)])]).await?;
+        Ok(rows.iter().map(|row| row.text(0)).collect())
+    }
+
+    pub(super) async fn home(&self, name: &str) -> Result<Option<Home>, Problem> {
+        Ok(self.0.read(homes!(" FROM home_homes WHERE name = ?1"), cells![name]).await?.first().map(home))
+    }
+
+    pub(super) async fn homes(&self) -> Result<Vec<Home>, Problem> {
+        Ok(self.0.read(homes!(" FROM home_homes ORDER BY name"), cells![]).await?.iter().map(home).collect())
+    }
+
+    /// Returns the home that has a key with this hash.
+    pub(super) async fn home_of_key(&self, hash: &str) -> Result<Option<(Home, Settings)>, Problem> {
+        let sql = homes!(", settings FROM home_keys JOIN home_homes ON name = home WHERE hash = ?1");
+        self.0.read(sql, cells![hash]).await?.first().map(|row| Ok((home(row), self.parse(row, 7)?))).transpose()
+    }
+
+    pub(super) async fn settings(&self, name: &str) -> Result<Option<Settings>, Problem> {
+        let rows = self.0.read("SELECT settings FROM home_homes WHERE name = ?1", cells![name]).await?;
+        rows.first().map(|row| self.parse(row, 0)).transpose()
+    }
+
+    pub(super) async fn catalog(&self, name: &str) -> Result<(Marker, Catalog), Problem> {
+        let rows = self.0.read(homes!(", catalog FROM home_homes WHERE name = ?1"), cells![name]).await?;
+        rows.first().map_or_else(|| Ok(Default::default()), |row| Ok((home(row).marker, self.parse(row, 7)?)))
+    }
+
+    /// Returns false if the name is taken.
+    pub(super) async fn add_home(&self, home: &Home) -> Result<bool, Problem> {
+        let sql =
+            "INSERT INTO home_homes VALUES (?1, ?2, ?3, ?4, 0, '', 0, ?5, '{}') ON CONFLICT DO NOTHING RETURNING name";
+        let cells = cells![&home.name, &home.id, &home.region, &home.password_hash, &Settings::default().json()?];
+        Ok(!self.0.write(vec![Statement::One(sql, cells)]).await?.is_empty())
+    }
+
+    pub(super) async fn set_password(&self, home: &Home, hash: &str) -> Result<(), Problem> {
+        let sql = "UPDATE home_homes SET password_hash = ?3 WHERE name = ?1 AND id = ?2 RETURNING name";
+        self.0.write(vec![Statement::Required(sql, cells![&home.name, &home.id, hash])]).await.map(drop)
+    }
+
+    pub(super) async fn delete_home(&self, home: &Home) -> Result<(), Problem> {
+        let sql = "DELETE FROM home_homes WHERE name = ?1 AND id = ?2";
+        self.0.write(vec![Statement::One(sql, cells![&home.name, &home.id])]).await.map(drop)
+    }
+
+    /// Replaces the settings of a home, unless they have changed since it was read or another home has one of the keys.
+    pub(super) async fn save_settings(&self, home: &Home, settings: &Settings, json: &str) -> Result<(), Failure> {
+        let update = "UPDATE home_homes SET version = ?4, settings = ?5
+            WHERE name = ?1 AND id = ?2 AND version = ?3 RETURNING name";
+        let keys = settings.keys.keys().map(|hash| cells![hash, &home.name]).collect();
+        let statements = vec![
+            Statement::Required(update, cells![&home.name, &home.id, home.version, settings.version, json]),
+            Statement::One("DELETE FROM home_keys WHERE home = ?1", cells![&home.name]),
+            Statement::Many("INSERT INTO home_keys {rows}", keys),
+        ];
+        self.0.try_write(statements).await.map(drop)
+    }
+
+    /// Replaces the catalog that has the marker `old`.
+    pub(super) async fn save_catalog(&self, name: &str, old: &Marker, new: &Marker, json: &str) -> Result<(), Problem> {
+        let sql = "UPDATE home_homes SET catalog_boot = ?4, catalog_n = ?5, catalog = ?6
+            WHERE name = ?1 AND catalog_boot = ?2 AND catalog_n = ?3 RETURNING name";
+        let cells = cells![name, &old.boot, old.n, &new.boot, new.n, json];
+        self.0.write(vec![Statement::Required(sql, cells)]).await.map(drop)
+    }
+
+    fn parse<T: DeserializeOwned>(&self, row: &Row, column: usize) -> Result<T, Problem> {
+        let parsed = serde_json::from_str(row.maybe_text(column).unwrap_or_default());
+        parsed.map_err(|error| self.0.problem(Failure::Other(format!("it has damaged JSON: {error}"))))
+    }
+}
+
+fn home(row: &Row) -> Home {
+    let (name, id, region, password_hash) = (row.text(0), row.text(1), row.text(2), row.text(3));
+    Home { name, id, region, password_hash, version: row.int(4), marker: Marker { boot: row.text(5), n: row.int(6) } }
+}

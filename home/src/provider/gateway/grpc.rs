@@ -1,0 +1,126 @@
+//! The gateway translates gRPC to the REST API of the roles.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use axum::body::{BodyDataStream, to_bytes};
+use axum::http::{HeaderMap, Method, header};
+use axum::response::Response;
+use bytes::{Bytes, BytesMut};
+use futures_util::{StreamExt as _, stream};
+use gossip_node::http::Problem;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use super::{Call, Gateway};
+use crate::api::grpc::{Backend, Changes};
+use crate::model::check_id;
+use crate::model::command::{Command, Order};
+use crate::model::history::{History, Query};
+use crate::model::view::{Device, DeviceList};
+use crate::provider::Role;
+
+/// Time for which the result of a command is awaited while no commander responds.
+const OUTAGE_MAX: Duration = Duration::from_secs(10);
+
+fn get(role: Role, authorization: &str, path: String) -> Call {
+    let headers: HeaderMap = authorization.parse().map(|value| (header::AUTHORIZATION, value)).into_iter().collect();
+    Call { role, method: Method::GET, path, headers, body: Bytes::new() }
+}
+
+async fn parse<T: DeserializeOwned>(response: Response) -> Result<T, Problem> {
+    let unreadable = |error: &dyn std::fmt::Display| Problem::new(502, "no response", error);
+    let body = to_bytes(response.into_body(), usize::MAX).await.map_err(|error| unreadable(&error))?;
+    serde_json::from_slice(&body).map_err(|error| unreadable(&error))
+}
+
+impl Gateway {
+    /// Returns a successful response.
+    async fn open(&self, call: &Call) -> Result<Response, Problem> {
+        let response = self.send(call).await?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let body: Value = parse(response).await?;
+        let problem = Problem::new(status.as_u16(), "refused", body["detail"].as_str().unwrap_or_default());
+        Err(body["field"].as_str().into_iter().fold(problem, Problem::at))
+    }
+
+    async fn fetch<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Problem> {
+        parse(self.open(call).await?).await
+    }
+
+    async fn outcome(self, call: Call) -> Result<Command, Problem> {
+        let mut heard = Instant::now();
+        loop {
+            match self.fetch::<Command>(&call).await {
+                Ok(command) if command.state.is_open() => heard = Instant::now(),
+                Err(problem) if problem.status >= 500 && heard.elapsed() < OUTAGE_MAX => sleep(OUTAGE_MAX / 40).await,
+                result => return result,
+            }
+        }
+    }
+}
+
+/// The server-sent events of a commander.
+struct Events {
+    body: BodyDataStream,
+    input: BytesMut,
+    gateway: Gateway,
+    authorization: String,
+}
+
+impl Events {
+    async fn next_device(&mut self) -> Result<Device, Problem> {
+        loop {
+            while let Some(end) = self.input.windows(2).position(|pair| pair == b"\n\n") {
+                let event = self.input.split_to(end + 2);
+                if let Some(json) = event.strip_prefix(b"event: device\ndata: ") {
+                    return serde_json::from_slice(json).map_err(|error| Problem::new(502, "no response", error));
+                }
+            }
+            let Some(Ok(chunk)) = self.body.next().await else { break };
+            self.input.extend_from_slice(&chunk);
+        }
+        // The events end without a reason. Another request tells it.
+        self.gateway.open(&get(Role::Commander, &self.authorization, "/api/session".to_owned())).await?;
+        Err(Problem::new(503, "stream ended", "the stream was interrupted: open it again"))
+    }
+}
+
+#[tonic::async_trait]
+impl Backend for Gateway {
+    async fn devices(&self, authorization: String) -> Result<DeviceList, Problem> {
+        self.fetch(&get(Role::Commander, &authorization, "/api/devices".to_owned())).await
+    }
+
+    async fn watch(&self, authorization: String) -> Result<Changes<Device>, Problem> {
+        let body = self.open(&get(Role::Commander, &authorization, "/api/stream".to_owned())).await?.into_body();
+        let events =
+            Events { body: body.into_data_stream(), input: BytesMut::new(), gateway: self.clone(), authorization };
+        Ok(Box::pin(stream::try_unfold(events, async |mut events| Ok(Some((events.next_device().await?, events))))))
+    }
+
+    async fn follow(&self, authorization: String, id: String, order: Order) -> Result<Changes<Command>, Problem> {
+        check_id("id", &id)?;
+        let (call, body) =
+            (get(Role::Commander, &authorization, format!("/api/commands/{id}")), serde_json::json!(order));
+        let command: Command = self.fetch(&Call { method: Method::PUT, body: body.to_string().into(), ..call }).await?;
+        let call = get(Role::Commander, &authorization, format!("/internal/outcomes/{id}"));
+        let outcome = stream::iter(command.state.is_open().then(|| self.clone().outcome(call))).then(|outcome| outcome);
+        Ok(Box::pin(stream::iter([Ok(command)]).chain(outcome)))
+    }
+
+    async fn history(&self, authorization: String, query: Query) -> Result<History, Problem> {
+        let [device, point] =
+            [&query.device, &query.point].map(|id| utf8_percent_encode(id, NON_ALPHANUMERIC).to_string());
+        let mut path = format!("/api/history?device={device}&point={point}");
+        for (name, value) in [("from", query.from), ("to", query.to), ("step", query.step)] {
+            let _ = value.map(|value| write!(path, "&{name}={value}"));
+        }
+        self.fetch(&get(Role::Telemetry, &authorization, path)).await
+    }
+}

@@ -1,0 +1,153 @@
+//! The gateway: passes each request to a role in this process, or else to a live replica, its own site first.
+
+mod grpc;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::response::Response;
+use axum::routing::any;
+use bytes::Bytes;
+use gossip_node::http::Problem;
+use tokio::sync::watch;
+use tonic::codegen::Service as _;
+
+use super::Role;
+use super::cluster::Peer;
+use super::context::Context;
+use crate::http::{Failure, Http};
+
+/// Most replicas that one request tries.
+const ATTEMPTS_MAX: usize = 6;
+
+/// A request that can be repeated.
+struct Call {
+    role: Role,
+    method: Method,
+    /// With its query.
+    path: String,
+    headers: HeaderMap,
+    body: Bytes,
+}
+
+#[derive(Clone)]
+pub(super) struct Gateway {
+    pub(super) context: Arc<Context>,
+    pub(super) roles: Arc<[Role]>,
+    /// The routes of the roles in this process.
+    pub(super) local: Router,
+    pub(super) peers: watch::Receiver<Vec<Peer>>,
+    pub(super) http: Http,
+    pub(super) turn: Arc<AtomicUsize>,
+}
+
+impl Call {
+    fn request(&self, origin: &str) -> Result<Request, Problem> {
+        let request = Request::builder().method(&self.method).uri(format!("{origin}{}", self.path));
+        let mut request =
+            request.body(Body::from(self.body.clone())).map_err(|error| Problem::new(400, "not valid", error))?;
+        *request.headers_mut() = self.headers.clone();
+        Ok(request)
+    }
+}
+
+impl Gateway {
+    pub(super) fn router(self) -> Router {
+        Router::new().route("/api/{*path}", any(forward)).with_state(self)
+    }
+
+    /// Fails if no process has a role.
+    pub(super) fn check(&self, role: Role) -> Result<(), Problem> {
+        if self.roles.contains(&role) || self.peers.borrow().iter().any(|peer| peer.has(role)) {
+            return Ok(());
+        }
+        Err(super::unavailable(
+            &self.context.limits,
+            "replicas",
+            &format!("the {} role", role.name()),
+            "no replica is alive",
+        ))
+    }
+
+    async fn send(&self, call: &Call) -> Result<Response, Problem> {
+        if self.roles.contains(&call.role) {
+            let request = call.request("")?;
+            let Ok(response) = self.local.clone().call(request).await;
+            return Ok(response);
+        }
+        self.check(call.role)?;
+        let mut peers: Vec<_> = self.peers.borrow().iter().filter(|peer| peer.has(call.role)).cloned().collect();
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
+        peers.rotate_left(turn);
+        peers.sort_by_key(|peer| peer.site != self.context.site);
+        let is_repeatable = !matches!(call.method, Method::POST | Method::DELETE);
+        let (mut may_have_acted, mut reason) = (false, "no replica is alive".to_owned());
+        let mut refusal: Option<(&str, Response)> = None;
+        for peer in peers.iter().take(ATTEMPTS_MAX) {
+            // The replicas of a site share their engines, but another site has a cache of its own.
+            if refusal.as_ref().is_some_and(|(site, _)| *site == peer.site || call.role != Role::Commander) {
+                continue;
+            }
+            match self.attempt(call, call.request(&format!("https://{}", peer.address))?).await {
+                Ok(response) if response.status() != StatusCode::SERVICE_UNAVAILABLE => return Ok(response),
+                Ok(response) => refusal = Some((&peer.site, response)),
+                Err(failure) => {
+                    may_have_acted |= failure.was_sent && !call.method.is_safe();
+                    reason = failure.reason;
+                    if may_have_acted && !is_repeatable {
+                        break;
+                    }
+                }
+            }
+        }
+        if let Some((_, response)) = refusal.filter(|_| !may_have_acted) {
+            return Ok(response);
+        }
+        let problem =
+            super::unavailable(&self.context.limits, "replicas", &format!("the {} role", call.role.name()), reason);
+        if may_have_acted {
+            return Err(Problem::new(
+                502,
+                "no response",
+                format!("the request may have been carried out: {}", problem.detail),
+            ));
+        }
+        Err(problem)
+    }
+
+    async fn attempt(&self, call: &Call, request: Request) -> Result<Response, Failure> {
+        let is_long = call.role == Role::Telemetry || call.method == Method::DELETE;
+        let limit = Duration::from_secs(if is_long { 60 } else { 12 });
+        let mut response = if call.path.starts_with("/api/stream") {
+            self.http.open(request, limit).await?
+        } else {
+            self.http.fetch(request, limit).await?.map(Body::from)
+        };
+        for name in [header::CONNECTION, header::TRANSFER_ENCODING, header::DATE] {
+            response.headers_mut().remove(name);
+        }
+        Ok(response)
+    }
+}
+
+async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Response, Problem> {
+    let (parts, body) = request.into_parts();
+    let role = match parts.uri.path().split('/').nth(2).unwrap_or_default() {
+        "devices" if !parts.method.is_safe() => Role::Registry,
+        "session" | "devices" | "commands" | "stream" => Role::Commander,
+        "homes" | "keys" | "rules" => Role::Registry,
+        "history" => Role::Telemetry,
+        _ => return Err(crate::api::web::no_route()),
+    };
+    let passed = parts.headers.iter().filter(|(name, _)| [header::AUTHORIZATION, header::CONTENT_TYPE].contains(name));
+    let headers = passed.map(|(name, value)| (name.clone(), value.clone())).collect();
+    // The listener has read and limited the body.
+    let body = to_bytes(body, usize::MAX).await.map_err(|error| Problem::new(400, "not valid", error))?;
+    let path = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
+    gateway.send(&Call { role, method: parts.method, path, headers, body }).await
+}

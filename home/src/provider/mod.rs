@@ -1,0 +1,209 @@
+//! The provider: access from outside and a second copy of history for many homes. Five roles run in one process, or
+//! in many. `docs/home/provider.md` is its guide.
+
+mod bus;
+mod cache;
+mod catalog;
+mod cluster;
+mod collector;
+mod commander;
+mod context;
+mod database;
+mod gateway;
+mod health;
+mod operator;
+mod options;
+mod registry;
+mod secrets;
+mod series;
+mod sql;
+mod telemetry;
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use axum::Router;
+use gossip_node::Agent;
+use gossip_node::http::Problem;
+use server_base::certificate::Certificate;
+use server_base::folder::lock;
+use server_base::listener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tracing::info;
+
+use crate::api::web;
+use crate::http::Http;
+use crate::limits::Limits;
+use crate::mqtt::url::BrokerUrl;
+use crate::server::{self, Endpoint};
+use crate::trust::Trust;
+use crate::{Error, folder, store};
+use bus::Subject;
+use collector::{Collector, embedded, external};
+use commander::Hub;
+use context::Context;
+use gateway::Gateway;
+use operator::Operator;
+pub(crate) use options::Options;
+
+/// Name of the SQLite database in the data folder.
+pub(crate) const FILE: &str = "provider.db";
+
+/// The region whose history is in the database, unless `--series` names another store.
+const DEFAULT_REGION: &str = "default";
+
+/// A task of a provider.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Role {
+    Gateway,
+    Registry,
+    Commander,
+    Telemetry,
+    Collector,
+}
+
+impl Role {
+    const ALL: [Self; 5] = [Self::Gateway, Self::Registry, Self::Commander, Self::Telemetry, Self::Collector];
+
+    fn name(self) -> &'static str {
+        ["gateway", "registry", "commander", "telemetry", "collector"][self as usize]
+    }
+}
+
+/// Counts the failure of a part, and returns the error that names it.
+fn unavailable(limits: &Limits, counter: &'static str, part: &str, reason: impl Display) -> Problem {
+    let detail = format!("{part} is not available: {reason}");
+    limits.exceed(counter, &detail);
+    Problem::new(503, "part unavailable", detail)
+}
+
+/// A process that is starting.
+struct Process {
+    options: Options,
+    roles: Vec<Role>,
+    context: Arc<Context>,
+    certificate: Certificate,
+    tasks: JoinSet<()>,
+    agent: Option<Agent>,
+}
+
+/// Runs a provider until SIGTERM or SIGINT. Stopping loses nothing, since modules repeat what has no response.
+pub(crate) async fn run(options: Options) -> Result<(), Error> {
+    let broker = options.broker.as_deref().map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
+    let (roles, context) = (options.roles(), Arc::new(options.context().await));
+    let signalled = server::prepare()?;
+    let _lock = lock(&options.data)?;
+    folder::refuse_other(&options.data, store::FILE, "module")?;
+    context.database.prepare().await?;
+    let certificate = secrets::open(&options.data, &context.database, options.database.is_some()).await?.certificate;
+    let mut process = Process { options, roles, context, certificate, tasks: JoinSet::new(), agent: None };
+    process.start(broker).await?;
+    let result = tokio::select! {
+        () = signalled => Ok(()),
+        _ = process.tasks.join_next() => Err(Error("a task failed: restart the provider".to_owned())),
+    };
+    if let Some(agent) = process.agent {
+        let _ = agent.stop().await;
+    }
+    result
+}
+
+impl Process {
+    async fn start(&mut self, broker: Option<BrokerUrl>) -> Result<(), Error> {
+        let mqtt = self.start_collector(broker).await?;
+        let local = web::explain_others(self.start_services(mqtt.as_ref()).await?);
+        let (peers, known) = watch::channel(Vec::new());
+        let internal = self.start_cluster(local.clone(), peers).await?;
+        let tls = Trust::pinned(&self.certificate.der).connector().map_err(|error| Error(error.to_string()))?;
+        let (context, roles) = (Arc::clone(&self.context), self.roles.as_slice().into());
+        let gateway = Gateway { context, roles, local, peers: known, http: Http::new(Some(tls)), turn: Arc::default() };
+        let (apis, mut routes, mut grpc) = (&self.options.apis, health::router(gateway.clone()), None);
+        if self.roles.contains(&Role::Gateway) {
+            routes = routes.merge(web::files()).merge(gateway.clone().router());
+            grpc = Some(apis.serve_grpc(&self.certificate, gateway, &mut self.tasks).await?);
+        }
+        let routes = web::finish(routes, self.context.limits.clone());
+        let http = apis.serve_rest(&self.certificate, routes, &mut self.tasks).await?;
+        if grpc.is_some() {
+            info!("web UI and REST API: {}", http.public().join(" or "));
+            apis.explain_certificate(&http);
+        }
+        info!("the operator's key is in {}", self.options.data.join(secrets::OPERATOR_KEY).display());
+        let endpoints =
+            [("http", Some(&http)), ("grpc", grpc.as_ref()), ("mqtt", mqtt.as_ref()), ("internal", internal.as_ref())];
+        server::announce(&endpoints.into_iter().filter_map(|(name, it)| Some((name, it?))).collect::<Vec<_>>());
+        Ok(())
+    }
+
+    async fn start_collector(&mut self, broker: Option<BrokerUrl>) -> Result<Option<Endpoint>, Error> {
+        if !self.roles.contains(&Role::Collector) {
+            return Ok(broker.as_ref().map(Endpoint::external));
+        }
+        // Any collector of a site reaches all modules of its broker.
+        let group = broker.as_ref().map(|_| format!("collectors-{}", self.context.site));
+        let down = self.context.bus.subscribe(Subject::Down, group).await?;
+        let collector = Collector::new(Arc::clone(&self.context));
+        if let Some(url) = broker {
+            let endpoint = Endpoint::external(&url);
+            self.tasks.spawn(external::run(collector, url, format!("hearsayhome{:.12}", folder::random_text()?), down));
+            return Ok(Some(endpoint));
+        }
+        let (listener, address) =
+            server::bind(self.options.mqtt.unwrap_or(([0, 0, 0, 0], 8883).into()), "--mqtt").await?;
+        self.tasks.spawn(embedded::run(collector, listener, self.certificate.acceptor(), down));
+        Ok(Some(Endpoint::new(if address.ip().is_loopback() { "mqtt" } else { "mqtts" }, address)))
+    }
+
+    /// Starts registry, commander and telemetry, as far as this process has them. Returns their routes.
+    async fn start_services(&mut self, mqtt: Option<&Endpoint>) -> Result<Router, Error> {
+        let (mut routes, bus, context) = (Router::new(), &self.context.bus, || Arc::clone(&self.context));
+        if self.roles.contains(&Role::Registry) {
+            let mut uplinks = self.options.uplink.clone();
+            if let Some(own) = mqtt.filter(|_| uplinks.is_empty()) {
+                uplinks = own.public().to_vec();
+                info!(
+                    "tokens send modules to {}. If they reach it by another address, set --uplink",
+                    uplinks.join(" or ")
+                );
+            }
+            let certificate = self.options.broker.is_none().then(|| self.certificate.der.to_vec().into());
+            let operator = Operator { context: context(), uplinks, certificate };
+            routes = routes.merge(registry::router(context())).merge(operator.router());
+            let (requests, shared) = (bus.subscribe(Subject::Devices, Some("registry".to_owned())).await?, context());
+            self.tasks.spawn(bus::serve(requests, move |home, live| registry::take(Arc::clone(&shared), home, live)));
+        }
+        if self.roles.contains(&Role::Commander) {
+            let (hub, group) = (Arc::<Hub>::default(), format!("commanders-{}", self.context.site));
+            routes = routes.merge(commander::router(context(), Arc::clone(&hub)));
+            self.tasks.spawn(hub.run(context(), bus.subscribe(Subject::Changed, None).await?));
+            let (requests, shared) = (bus.subscribe(Subject::Live, Some(group)).await?, context());
+            self.tasks.spawn(bus::serve(requests, move |home, live| commander::take(Arc::clone(&shared), home, live)));
+        }
+        if self.roles.contains(&Role::Telemetry) {
+            routes = routes.merge(telemetry::router(context()));
+            self.tasks.spawn(telemetry::prune(context(), self.options.keep));
+            let (requests, shared) = (bus.subscribe(Subject::Erase, Some("telemetry".to_owned())).await?, context());
+            self.tasks.spawn(bus::serve(requests, move |_, erase| telemetry::erase(Arc::clone(&shared), erase)));
+        }
+        Ok(routes)
+    }
+
+    /// Offers this process's routes to gateways, and joins the others.
+    async fn start_cluster(
+        &mut self,
+        routes: Router,
+        peers: watch::Sender<Vec<cluster::Peer>>,
+    ) -> Result<Option<Endpoint>, Error> {
+        let Options { internal: Some(address), keyring: Some(keyring), join, site, .. } = &self.options else {
+            return Ok(None);
+        };
+        let (socket, address) = server::bind(*address, "--internal").await?;
+        let routes = web::finish(routes, self.context.limits.clone());
+        self.tasks.spawn(listener::serve(socket, Some(watch::channel(self.certificate.clone()).1), routes));
+        let (agent, events) = cluster::join(address, join, keyring, site, &self.roles).await?;
+        self.tasks.spawn(cluster::follow(agent.clone(), events, peers));
+        self.agent = Some(agent);
+        Ok(Some(Endpoint::new("https", address)))
+    }
+}

@@ -1,0 +1,123 @@
+//! The operator's part of the registry: homes and their tokens.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::routing::{delete, get, post};
+use bytes::Bytes;
+use gossip_node::http::{Body, Problem, Segment};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use server_base::secret;
+
+use super::DEFAULT_REGION;
+use super::bus::{Changed, Erase, Subject};
+use super::catalog::Marker;
+use super::context::Context;
+use super::database::Home;
+use crate::api::web::{self, Reply, created, deleted};
+use crate::folder::random_text;
+use crate::model::{check_id, invalid};
+use crate::uplink::Down;
+use crate::uplink::token::Token;
+
+/// The operator, with the parts that all tokens share.
+#[derive(Clone)]
+pub(super) struct Operator {
+    pub(super) context: Arc<Context>,
+    pub(super) uplinks: Vec<String>,
+    pub(super) certificate: Option<Bytes>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewHome {
+    name: String,
+    region: Option<String>,
+}
+
+impl FromRequestParts<Self> for Operator {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, operator: &Self) -> Result<Self, Problem> {
+        operator.context.admit_operator(parts).await.map(|()| operator.clone())
+    }
+}
+
+impl Operator {
+    pub(super) fn router(self) -> Router {
+        Router::new()
+            .route("/api/homes", get(list).post(add))
+            .route("/api/homes/{name}", delete(remove))
+            .route("/api/homes/{name}/token", post(renew))
+            .with_state(self)
+    }
+
+    async fn home(&self, name: &str) -> Result<Home, Problem> {
+        self.context
+            .database
+            .home(name)
+            .await?
+            .ok_or_else(|| Problem::new(404, "no such home", "no home has this name"))
+    }
+
+    fn credentials(self, Home { name, region, .. }: Home, password: &str) -> Value {
+        let Self { uplinks, certificate, .. } = self;
+        let token = Token { home: name, password: password.to_owned(), uplinks, certificate };
+        let (text, name, uplinks) = (token.to_string(), token.home, token.uplinks);
+        json!({ "name": name, "region": region, "token": text, "password": password, "uplinks": uplinks })
+    }
+
+    /// Replaces a password. A collector checks its module's password before it forwards any message.
+    async fn lock_out(&self, home: &Home, hash: &str) -> Result<(), Problem> {
+        self.context.database.set_password(home, hash).await?;
+        let notice = Down::error("the operator has withdrawn the home's token".to_owned());
+        self.context.bus.publish(Subject::Down, &home.name, &notice).await;
+        Ok(())
+    }
+}
+
+async fn list(operator: Operator) -> Reply {
+    let homes = operator.context.database.homes().await?.into_iter();
+    web::json(Ok(homes.map(|home| json!({ "name": home.name, "region": home.region })).collect::<Vec<_>>()))
+}
+
+async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) -> Reply {
+    check_id("name", &name)?;
+    let (region, shards) = (region.unwrap_or_else(|| DEFAULT_REGION.to_owned()), &operator.context.shards);
+    if !shards.contains_key(&region) {
+        return Err(invalid(
+            "region",
+            format!("use one of {:?}, or add it with --series", Vec::from_iter(shards.keys())),
+        ));
+    }
+    let (id, password) = (format!("{name}.{:.12}", random_text()?), random_text()?);
+    let home = Home { name, id, region, password_hash: secret::hash(&password), version: 0, marker: Marker::default() };
+    if !operator.context.database.add_home(&home).await? {
+        return Err(Problem::new(409, "name taken", "a home has this name: use another").at("name"));
+    }
+    Ok(created((operator.credentials(home, &password), true)))
+}
+
+async fn renew(operator: Operator, Segment(name): Segment) -> Reply {
+    let (home, password) = (operator.home(&name).await?, random_text()?);
+    operator.lock_out(&home, &secret::hash(&password)).await?;
+    Ok(created((operator.credentials(home, &password), true)))
+}
+
+/// The home stays listed until its history is gone, so that a failed deletion can be repeated.
+async fn remove(operator: Operator, Segment(name): Segment) -> Reply {
+    let (home, Context { bus, database, .. }) = (operator.home(&name).await?, &*operator.context);
+    operator.lock_out(&home, "").await?;
+    let erased = bus.request(Subject::Erase, &name, &Erase { id: home.id.clone(), region: home.region.clone() }).await;
+    erased.map_err(|problem| {
+        let detail =
+            format!("the home's token is void, but its history remains until you repeat this: {}", problem.detail);
+        Problem::new(503, problem.title, detail)
+    })?;
+    database.delete_home(&home).await?;
+    bus.publish(Subject::Changed, &name, &Changed { deleted: true, ..Changed::default() }).await;
+    Ok(deleted(()))
+}

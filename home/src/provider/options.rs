@@ -1,0 +1,164 @@
+//! The command line of a provider, and the engines that it names.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::bus::Bus;
+use super::cache::{Cache, Valkey};
+use super::context::{Context, Totals};
+use super::database::Database;
+use super::series::{Influx, Shard, SqlStore, Store};
+use super::sql::Sql;
+use super::{DEFAULT_REGION, FILE, Role};
+use crate::limits::Limits;
+use crate::model::check_id;
+use crate::mqtt::url::BrokerUrl;
+use crate::server::Apis;
+use crate::{DEFAULT_DATA, usage_error};
+
+const LIMITS: [&str; 15] = [
+    "body_size",
+    "broker",
+    "bus",
+    "cache",
+    "catalog_size",
+    "client_id",
+    "connections",
+    "database",
+    "malformed",
+    "mqtt_login",
+    "mqtt_rights",
+    "open_commands",
+    "replicas",
+    "streams",
+    "subscriber_queue",
+];
+
+/// Options of `hearsay-home provider`.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Folder for the operator's key and the certificate, and for the database unless --database names one
+    #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA)]
+    pub(super) data: PathBuf,
+    #[command(flatten)]
+    pub(super) apis: Apis,
+    /// Address at which modules connect; uses TLS outside loopback [default: 0.0.0.0:8883]
+    #[arg(long, env = "HEARSAY_HOME_MQTT", value_name = "IP:PORT", conflicts_with = "broker")]
+    pub(super) mqtt: Option<SocketAddr>,
+    /// Let modules connect to an existing broker: mqtt://USER:PASSWORD@HOST:PORT, or mqtts:// for TLS
+    #[arg(long, env = "HEARSAY_HOME_BROKER", value_name = "URL", hide_env_values = true)]
+    pub(super) broker: Option<String>,
+    /// Address for new tokens, as modules reach it: mqtts://HOST:PORT; one per site [default: this process]
+    #[arg(long, env = "HEARSAY_HOME_UPLINK", value_name = "URL", value_delimiter = ',', value_parser = uplink)]
+    pub(super) uplink: Vec<String>,
+    /// Age at which readings are deleted
+    #[arg(long, env = "HEARSAY_HOME_KEEP", value_name = "TIME", default_value = "90d", value_parser = crate::period)]
+    pub(super) keep: i64,
+    /// PostgreSQL in place of SQLite: postgres://USER:PASSWORD@HOST/NAME
+    #[arg(long, env = "HEARSAY_HOME_DATABASE", value_name = "URL", hide_env_values = true)]
+    pub(super) database: Option<String>,
+    /// Store for the history of a region: postgres://… or, for InfluxDB 1, http://HOST:PORT/NAME; can be repeated
+    #[arg(long, env = "HEARSAY_HOME_SERIES", value_name = "REGION=URL", value_delimiter = ' ', hide_env_values = true)]
+    series: Vec<String>,
+    /// Roles of this process [default: all]
+    #[arg(long, env = "HEARSAY_HOME_ROLES", value_delimiter = ',', ignore_case = true, help_heading = "Replicas")]
+    roles: Vec<Role>,
+    /// NATS: nats://USER:PASSWORD@HOST:PORT,HOST:PORT, or tls://…
+    #[arg(long, env = "HEARSAY_HOME_NATS", value_name = "URL", hide_env_values = true, help_heading = "Replicas")]
+    #[arg(requires_all = ["database", "cache"])]
+    nats: Option<String>,
+    /// Valkey of this site: redis://:PASSWORD@HOST:PORT, or rediss://…
+    #[arg(long, env = "HEARSAY_HOME_CACHE", value_name = "URL", hide_env_values = true, help_heading = "Replicas")]
+    cache: Option<String>,
+    /// Name of this site
+    #[arg(long, env = "HEARSAY_HOME_SITE", value_name = "NAME", default_value = "default", value_parser = name)]
+    #[arg(help_heading = "Replicas")]
+    pub(super) site: String,
+    /// Address for gossip (UDP) and for requests from gateways (TCP), on a private network
+    #[arg(long, env = "HEARSAY_HOME_INTERNAL", value_name = "IP:PORT", help_heading = "Replicas")]
+    #[arg(requires_all = ["keyring", "nats"])]
+    pub(super) internal: Option<SocketAddr>,
+    /// Internal addresses of other processes, separated by commas: HOST:PORT
+    #[arg(long, env = "HEARSAY_HOME_JOIN", value_name = "HOSTS", value_delimiter = ',', requires = "internal")]
+    #[arg(help_heading = "Replicas")]
+    pub(super) join: Vec<String>,
+    /// File with the keys that encrypt gossip
+    #[arg(long, env = "HEARSAY_HOME_KEYRING", value_name = "FILE", requires = "internal", help_heading = "Replicas")]
+    pub(super) keyring: Option<PathBuf>,
+}
+
+fn name(text: &str) -> Result<String, String> {
+    check_id("", text.trim()).map(|()| text.trim().to_owned()).map_err(|problem| problem.detail)
+}
+
+fn uplink(text: &str) -> Result<String, &'static str> {
+    let url: BrokerUrl = text.parse()?;
+    if url.user.is_some() { Err("omit user and password: each token has its own") } else { Ok(url.to_string()) }
+}
+
+fn valid<T>(flag: &str, result: Result<T, String>) -> T {
+    result.unwrap_or_else(|reason| usage_error(&format!("invalid {flag}: {reason}")))
+}
+
+impl Options {
+    /// Returns the roles of this process. Exits if they lack a flag.
+    pub(super) fn roles(&self) -> Vec<Role> {
+        let roles: Vec<_> =
+            Role::ALL.into_iter().filter(|it| self.roles.is_empty() || self.roles.contains(it)).collect();
+        if roles != Role::ALL && self.nats.is_none() {
+            usage_error("--roles needs --database, --nats and --cache, which the processes share");
+        }
+        if roles != Role::ALL && roles != [Role::Collector] && self.internal.is_none() {
+            usage_error("--roles needs --internal and --keyring, so that gateways find the other roles");
+        }
+        let knows_uplink = !self.uplink.is_empty() || self.broker.is_some() || roles.contains(&Role::Collector);
+        if roles.contains(&Role::Registry) && !knows_uplink {
+            usage_error("a registry without a collector needs --uplink for its tokens");
+        }
+        roles
+    }
+
+    /// Returns the engines, which connect when they are used. Exits if a URL is not valid.
+    pub(super) async fn context(&self) -> Context {
+        let limits = Limits::new(&LIMITS);
+        let sql = match &self.database {
+            Some(url) => valid("--database", Sql::postgres(url.trim(), "the database", limits.clone())),
+            None => Sql::sqlite(&self.data.join(FILE), "the database", limits.clone()),
+        };
+        let mut shards = BTreeMap::new();
+        for text in self.series.iter().map(|text| text.trim()).filter(|text| !text.is_empty()) {
+            let (region, store) = valid("--series", store(text, &limits));
+            if shards.insert(region, Shard::start(store)).is_some() {
+                usage_error("invalid --series: a region is named twice");
+            }
+        }
+        shards.entry(DEFAULT_REGION.to_owned()).or_insert_with(|| Shard::start(Arc::new(SqlStore::new(&sql))));
+        let cache = self.cache.as_ref().map(|url| Box::new(valid("--cache", Valkey::new(url, limits.clone()))));
+        let cache = cache.map_or_else(|| Cache::Memory(std::sync::Mutex::default()), Cache::Valkey);
+        let bus = match &self.nats {
+            Some(url) => valid("--nats", Bus::nats(url, limits.clone()).await),
+            None => Bus::Channels(std::sync::Mutex::default()),
+        };
+        Context {
+            site: self.site.clone(),
+            database: Database(sql),
+            bus,
+            cache,
+            shards,
+            limits,
+            totals: Totals::default(),
+        }
+    }
+}
+
+fn store(text: &str, limits: &Limits) -> Result<(String, Arc<dyn Store>), String> {
+    let parts = text.split_once('=').and_then(|(region, url)| Some((name(region).ok()?, url)));
+    let (region, url) = parts.ok_or("write REGION=URL, with a region of the characters a-z, 0-9, _ and -")?;
+    let name = format!("the history store of the region {region}");
+    if url.to_lowercase().starts_with("http") {
+        return Ok((region, Arc::new(Influx::new(url, &name, limits.clone())?)));
+    }
+    Ok((region, Arc::new(SqlStore::new(&Sql::postgres(url, &name, limits.clone())?))))
+}

@@ -1,0 +1,141 @@
+//! The registry: the settings and the described points of homes.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::routing::{delete, get, patch, put};
+use gossip_node::http::{Body, Problem, Segment};
+use server_base::secret;
+
+use super::bus::{Changed, Subject};
+use super::catalog::{Marker, Place};
+use super::context::{Caller, Context};
+use super::sql::Failure;
+use crate::api::web::{Later, Reply, created, deleted, json};
+use crate::clock;
+use crate::folder::random_text;
+use crate::model::no_device;
+use crate::model::rule::{NamedRule, Rule};
+use crate::model::settings::{Key, NewKey, Relabel, Role, Settings};
+use crate::uplink::{Down, Live, TIME_MAX};
+
+/// Largest catalog of a home, in bytes of JSON.
+const CATALOG_MAX: usize = 16 << 20;
+
+/// Milliseconds for which a change is tried again while others come first.
+const CONFLICT_TIMEOUT: i64 = 5000;
+
+pub(super) fn router(context: Arc<Context>) -> Router {
+    let rules = async |caller: Caller| json(caller.key.require(Role::Owner).map(|()| caller.settings.list_rules()));
+    let keys = async |caller: Caller| json(caller.key.require(Role::Owner).map(|()| caller.settings.list_keys()));
+    Router::new()
+        .route("/api/devices/{device}", patch(relabel).delete(forget))
+        .route("/api/rules", get(rules))
+        .route("/api/rules/{name}", put(put_rule).delete(delete_rule))
+        .route("/api/keys", get(keys).post(add_key))
+        .route("/api/keys/{name}", delete(delete_key))
+        .with_state(context)
+}
+
+/// Commits a change of the settings. A module that misses the message gets them with its next response.
+async fn configure<T>(caller: &mut Caller, change: impl Fn(&mut Settings) -> Result<T, Problem>) -> Result<T, Problem> {
+    let (context, end) = (Arc::clone(&caller.context), clock::now().ticks + CONFLICT_TIMEOUT);
+    loop {
+        caller.key.require(Role::Owner)?;
+        let result = change(&mut caller.settings)?;
+        caller.settings.raise_version(clock::now().wall);
+        let (home, settings) = (&caller.home, &caller.settings);
+        match context.database.save_settings(home, settings, &settings.json()?).await {
+            Ok(()) => {
+                let down = Down { settings: Some(settings.clone()), ..Down::default() };
+                context.bus.publish(Subject::Down, &home.name, &down).await;
+                context.bus.publish(Subject::Changed, &home.name, &Changed::default()).await;
+                return Ok(result);
+            }
+            Err(Failure::Conflict) if clock::now().ticks < end => caller.renew().await?,
+            Err(failure) => return Err(context.database.0.problem(failure)),
+        }
+    }
+}
+
+async fn relabel(mut caller: Caller, Segment(id): Segment, change: Later<Body<Relabel>>) -> Reply {
+    caller.key.require_owner_of(&id)?;
+    let (change, context) = (change?.0, Arc::clone(&caller.context));
+    let (_, catalog) = context.database.catalog(&caller.home.name).await?;
+    let values = context.cache.values(&caller.home.name).await?;
+    let find = |caller: &Caller| {
+        let mut devices = catalog.devices(&values, &caller.settings, &caller.key).into_iter();
+        devices.find(|device| device.id == id).ok_or_else(|| no_device(&id))
+    };
+    find(&caller)?;
+    configure(&mut caller, |settings| settings.relabel(&id, change.clone())).await?;
+    json(find(&caller))
+}
+
+async fn forget(caller: Caller, Segment(id): Segment) -> Reply {
+    caller.key.require_owner_of(&id)?;
+    Err(Problem::new(409, "only at the module", "delete the device at home, in the module's web UI or API"))
+}
+
+async fn put_rule(mut caller: Caller, Segment(name): Segment, rule: Later<Body<Rule>>) -> Reply {
+    caller.key.require(Role::Owner)?;
+    let rule = rule?.0;
+    rule.check(&name, &caller.context.database.catalog(&caller.home.name).await?.1)?;
+    let is_new = configure(&mut caller, |it| Ok(it.rules.insert(name.clone(), rule.clone()).is_none())).await?;
+    Ok(created((NamedRule { name, rule }, is_new)))
+}
+
+async fn delete_rule(mut caller: Caller, Segment(name): Segment) -> Reply {
+    configure(&mut caller, |settings| settings.remove_rule(&name)).await.map(deleted)
+}
+
+async fn add_key(mut caller: Caller, rights: Later<Body<Key>>) -> Reply {
+    caller.key.require(Role::Owner)?;
+    let (key, rights) = (random_text()?, rights?.0);
+    configure(&mut caller, |settings| settings.add_key(secret::hash(&key), rights.clone(), clock::now().wall)).await?;
+    Ok(created((NewKey { key, rights }, true)))
+}
+
+async fn delete_key(mut caller: Caller, Segment(name): Segment) -> Reply {
+    configure(&mut caller, |settings| settings.remove_key(&name)).await.map(deleted)
+}
+
+/// Takes the settings and descriptions of a live message. Returns the reason if it refuses them.
+pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) -> Result<Option<String>, Problem> {
+    let mut refusal = None;
+    if let Some(settings) = live.settings.take() {
+        refusal = take_settings(&context, &home, &settings).await?.map(|it| format!("it refuses the settings: {it}"));
+    }
+    if !live.changes_points() {
+        return Ok(refusal);
+    }
+    let (old, mut catalog) = context.database.catalog(&home).await?;
+    if old.place(&live, live.catalog) != Place::Next {
+        return Ok(refusal);
+    }
+    let (new, before) = (Marker::of(&live), serde_json::json!(catalog).to_string());
+    catalog.apply(live);
+    let mut json = serde_json::json!(catalog).to_string();
+    if json.len() > CATALOG_MAX {
+        context.limits.exceed("catalog_size", format_args!("the points of the home {home} have over 16 MiB"));
+        (json, refusal) = (before, Some("it lacks some points: their descriptions have over 16 MiB".to_owned()));
+    }
+    context.database.save_catalog(&home, &old, &new, &json).await.map(|()| refusal)
+}
+
+async fn take_settings(context: &Context, name: &str, settings: &Settings) -> Result<Option<String>, Problem> {
+    let home = context.database.home(name).await?;
+    let Some(home) = home.filter(|home| home.version < settings.version) else { return Ok(None) };
+    // Settings that cannot be read back would lock the home out.
+    let json = settings.json().ok().filter(|json| serde_json::from_str::<Settings>(json).is_ok());
+    let is_valid = settings.version < TIME_MAX && settings.keys.keys().all(|hash| hash.len() == 64);
+    let Some(json) = json.filter(|_| is_valid) else { return Ok(Some("they are not valid".to_owned())) };
+    match context.database.save_settings(&home, settings, &json).await {
+        Ok(()) => {
+            context.bus.publish(Subject::Changed, name, &Changed::default()).await;
+            Ok(None)
+        }
+        Err(Failure::Taken) => Ok(Some("another home has one of their keys. Ask the operator to delete it".to_owned())),
+        Err(failure) => Err(context.database.0.problem(failure)),
+    }
+}

@@ -1,0 +1,102 @@
+//! The history of the homes of one region. A reading is durable here before its cursor is.
+
+mod influx;
+mod sql;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use gossip_node::http::Problem;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use crate::model::history::{History, Period};
+use crate::uplink::{Readings, Stored};
+pub(super) use influx::Influx;
+pub(super) use sql::SqlStore;
+
+/// Readings from which a transaction takes no further batch. With SQLite, commands wait for it.
+const GROUP_READINGS: usize = 5000;
+
+/// Most batches in a transaction.
+const GROUP_BATCHES: usize = 200;
+
+/// Most bytes of messages that are decoded and wait for a store.
+const ROOM: usize = 4 << 20;
+
+/// Journal, and number of the last reading.
+pub(super) type Cursor = (String, i64);
+
+/// A database for readings. Homes are named by their ids.
+#[async_trait]
+pub(super) trait Store: Send + Sync {
+    async fn cursors(&self, homes: &[&str]) -> Result<Vec<Option<Cursor>>, Problem>;
+    /// Saves batches of different homes, and moves their cursors on from the given ones. A repeat changes nothing.
+    async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem>;
+    /// Returns nothing if the point has no readings at any time.
+    async fn history(&self, home: &str, device: &str, point: &str, period: Period) -> Result<Option<History>, Problem>;
+    async fn erase(&self, home: &str) -> Result<(), Problem>;
+    /// Deletes readings before a time, but at most a day of the oldest, in case the clock has jumped.
+    async fn prune(&self, before: i64) -> Result<(), Problem>;
+}
+
+struct Job {
+    home: String,
+    batch: Readings,
+    done: oneshot::Sender<Result<Stored, Problem>>,
+}
+
+/// A store, with the task that saves the batches of many homes in one transaction.
+pub(super) struct Shard {
+    pub(super) store: Arc<dyn Store>,
+    /// Has a permit for each byte.
+    pub(super) room: Semaphore,
+    jobs: mpsc::Sender<Job>,
+}
+
+impl Shard {
+    pub(super) fn start(store: Arc<dyn Store>) -> Self {
+        let (jobs, queue) = mpsc::channel(GROUP_BATCHES);
+        tokio::spawn(write(Arc::clone(&store), queue));
+        Self { store, room: Semaphore::new(ROOM), jobs }
+    }
+
+    /// Saves a batch unless it is beyond the home's cursor.
+    pub(super) async fn save(&self, home: String, batch: Readings) -> Result<Stored, Problem> {
+        let (done, result) = oneshot::channel();
+        let _ = self.jobs.send(Job { home, batch, done }).await;
+        result.await.map_err(|_| Problem::new(503, "stopping", "the provider is stopping"))?
+    }
+}
+
+async fn write(store: Arc<dyn Store>, mut queue: mpsc::Receiver<Job>) {
+    while let Some(first) = queue.recv().await {
+        let (mut readings, mut group) = (first.batch.readings.len(), vec![first]);
+        while readings < GROUP_READINGS
+            && group.len() < GROUP_BATCHES
+            && let Ok(job) = queue.try_recv()
+        {
+            readings += job.batch.readings.len();
+            group.push(job);
+        }
+        let result = write_group(&*store, &group).await;
+        for (index, job) in group.into_iter().enumerate() {
+            let _ = job.done.send(result.as_ref().map(|responses| responses[index].clone()).map_err(Problem::clone));
+        }
+    }
+}
+
+async fn write_group(store: &dyn Store, group: &[Job]) -> Result<Vec<Stored>, Problem> {
+    let homes: Vec<_> = group.iter().map(|job| job.home.as_str()).collect();
+    let (mut responses, mut batches) = (Vec::new(), Vec::new());
+    for (Job { home, batch, .. }, cursor) in group.iter().zip(store.cursors(&homes).await?) {
+        let response = batch.response(cursor.as_ref());
+        if response.last > batch.after {
+            batches.push((home.as_str(), cursor, batch));
+        }
+        responses.push(response);
+    }
+    if !batches.is_empty() {
+        store.save(&batches).await?;
+    }
+    Ok(responses)
+}

@@ -1,0 +1,152 @@
+//! The parts that module and provider share as server processes: listeners, signals and the line of a ready server.
+
+use std::io::{self, Write as _};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+
+use axum::Router;
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
+use server_base::certificate::Certificate;
+use server_base::listener;
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tracing::info;
+
+use crate::Error;
+use crate::api::{grpc, web};
+use crate::mqtt::url::BrokerUrl;
+
+/// Options of the two APIs.
+#[derive(clap::Args)]
+pub(crate) struct Apis {
+    /// Address of the web UI and the REST API; uses TLS outside loopback
+    #[arg(long, env = "HEARSAY_HOME_HTTP", value_name = "IP:PORT", default_value = "0.0.0.0:7490")]
+    http: SocketAddr,
+    /// Address of the gRPC API; uses TLS outside loopback
+    #[arg(long, env = "HEARSAY_HOME_GRPC", value_name = "IP:PORT", default_value = "0.0.0.0:7491")]
+    grpc: SocketAddr,
+    /// Certificate chain (PEM) for both APIs, in place of the self-signed one
+    #[arg(long, env = "HEARSAY_HOME_CERTIFICATE", value_name = "FILE", requires = "certificate_key")]
+    certificate: Option<PathBuf>,
+    /// Private key (PEM) of that certificate
+    #[arg(long, env = "HEARSAY_HOME_CERTIFICATE_KEY", value_name = "FILE", requires = "certificate")]
+    certificate_key: Option<PathBuf>,
+    /// Serve both APIs without TLS, for a reverse proxy on another machine
+    #[arg(long, env = "HEARSAY_HOME_PLAIN_HTTP", conflicts_with = "certificate", value_parser = crate::switch())]
+    plain_http: bool,
+}
+
+impl Apis {
+    /// Serves REST. `own` is the self-signed certificate.
+    pub(crate) async fn serve_rest(
+        &self,
+        own: &Certificate,
+        router: Router,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<Endpoint, Error> {
+        let (certificate, (socket, address)) = (self.choose(self.http, own)?, bind(self.http, "--http").await?);
+        let endpoint = Endpoint::web(address, certificate.as_ref());
+        let certificate = certificate.map(|certificate| watch::channel(certificate).1);
+        tasks.spawn(listener::serve_with_fallback(socket, certificate, router, Some(web::plain_router())));
+        Ok(endpoint)
+    }
+
+    pub(crate) async fn serve_grpc(
+        &self,
+        own: &Certificate,
+        backend: impl grpc::Backend,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<Endpoint, Error> {
+        let (certificate, (socket, address)) = (self.choose(self.grpc, own)?, bind(self.grpc, "--grpc").await?);
+        let endpoint = Endpoint::web(address, certificate.as_ref());
+        tasks.spawn(grpc::serve(socket, certificate, backend));
+        Ok(endpoint)
+    }
+
+    fn choose(&self, address: SocketAddr, own: &Certificate) -> Result<Option<Certificate>, Error> {
+        let files = self.certificate.clone().zip(self.certificate_key.clone());
+        Ok(Certificate::choose(address, files.as_ref(), self.plain_http, own)?)
+    }
+
+    /// Logs the fingerprint with which people can check a self-signed certificate.
+    pub(crate) fn explain_certificate(&self, http: &Endpoint) {
+        if let Some(fingerprint) = http.fingerprint.as_ref().filter(|_| self.certificate.is_none()) {
+            info!("browsers warn about the self-signed certificate. Its SHA-256 fingerprint is {fingerprint}");
+        }
+    }
+}
+
+/// Listens at the address of a flag. Returns it with the port that the system chose.
+pub(crate) async fn bind(address: SocketAddr, flag: &str) -> Result<(TcpListener, SocketAddr), Error> {
+    listener::bind(address).await.map_err(|error| Error(format!("{error} with {flag}")))
+}
+
+/// Prepares the process. The result completes at SIGTERM or SIGINT.
+pub(crate) fn prepare() -> Result<impl Future<Output = ()>, Error> {
+    let listen = |kind| signal(kind).map_err(|error| Error(format!("cannot start: {error}")));
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    // The usual soft limit is below what a thousand connections need.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    // The history of a home is private, also in a folder that others can read.
+    umask(Mode::RWXG | Mode::RWXO);
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
+}
+
+/// Prints the line of a ready server: a JSON object with the URL of each listener.
+pub(crate) fn announce(endpoints: &[(&str, &Endpoint)]) {
+    let field =
+        |(name, endpoint): &(&str, &Endpoint)| format!("\"{name}\":{}", serde_json::Value::from(&*endpoint.url));
+    // A server is useful without a reader.
+    let _ = writeln!(io::stdout(), "{{{}}}", endpoints.iter().map(field).collect::<Vec<_>>().join(","));
+}
+
+/// A listener, or an existing broker.
+pub(crate) struct Endpoint {
+    /// URL on this machine.
+    pub(crate) url: String,
+    /// URLs for other machines, if it listens on all addresses.
+    pub(crate) outside: Vec<String>,
+    fingerprint: Option<String>,
+}
+
+impl Endpoint {
+    fn web(address: SocketAddr, certificate: Option<&Certificate>) -> Self {
+        let fingerprint = certificate.map(Certificate::fingerprint);
+        Self { fingerprint, ..Self::new(if certificate.is_some() { "https" } else { "http" }, address) }
+    }
+
+    pub(crate) fn external(url: &BrokerUrl) -> Self {
+        Self { url: url.to_string(), outside: Vec::new(), fingerprint: None }
+    }
+
+    pub(crate) fn new(scheme: &str, address: SocketAddr) -> Self {
+        let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
+        let ips = interfaces.filter(|it| it.is_oper_up() && !it.is_loopback()).map(|it| it.ip());
+        let ips = ips.filter(|ip| address.ip().is_unspecified() && ip.is_ipv4());
+        let outside = ips.map(|ip| format!("{scheme}://{ip}:{}", address.port())).collect();
+        Self { url: format!("{scheme}://{}", local(address)), outside, fingerprint: None }
+    }
+
+    /// Returns the URLs that other machines can use, or else the one on this machine.
+    pub(crate) fn public(&self) -> &[String] {
+        if self.outside.is_empty() { std::slice::from_ref(&self.url) } else { &self.outside }
+    }
+}
+
+/// Returns the address at which this machine reaches a listener.
+pub(crate) fn local(address: SocketAddr) -> SocketAddr {
+    match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, address.port()).into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, address.port()).into(),
+        _ => address,
+    }
+}

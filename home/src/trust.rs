@@ -1,0 +1,121 @@
+//! The certificates that a client trusts.
+
+use std::fmt::Display;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use server_base::certificate::provider;
+use server_base::identity::SERVER_NAME;
+use server_base::tls::Stream;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use tokio_rustls::rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::{self, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+
+use crate::Error;
+
+/// A self-signed certificate of a module or a provider has a fixed name, since their addresses change. It is accepted
+/// at any address, and is no authority for others.
+#[derive(Debug)]
+pub(crate) struct Trust {
+    pinned: Vec<CertificateDer<'static>>,
+    roots: RootCertStore,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+/// Starts TLS on connections.
+#[derive(Clone)]
+pub(crate) struct Connector(pub(crate) Arc<ClientConfig>);
+
+impl Trust {
+    /// Trusts some certificates besides the system's.
+    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
+        let (pinned, authorities): (Vec<_>, Vec<_>) = certificates.into_iter().partition(|certificate| {
+            let name = ServerName::try_from(SERVER_NAME).ok().zip(ParsedCertificate::try_from(certificate).ok());
+            name.is_some_and(|(name, parsed)| verify_server_name(&parsed, &name).is_ok())
+        });
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        roots.add_parsable_certificates(authorities);
+        Self { pinned, roots, algorithms: provider().signature_verification_algorithms }
+    }
+
+    /// Trusts one certificate only.
+    pub(crate) fn pinned(certificate: &[u8]) -> Self {
+        let algorithms = provider().signature_verification_algorithms;
+        Self { pinned: vec![certificate.to_vec().into()], roots: RootCertStore::empty(), algorithms }
+    }
+
+    /// Reads the files of `--trust`.
+    pub(crate) fn read(files: &[PathBuf]) -> Result<Self, Error> {
+        let certificates: Result<Vec<_>, _> = files.iter().map(|file| read_certificates(file)).collect();
+        Ok(Self::new(certificates?.concat()))
+    }
+
+    pub(crate) fn connector(self) -> io::Result<Connector> {
+        let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let config = config.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(Arc::new(self));
+        Ok(Connector(Arc::new(config.with_no_client_auth())))
+    }
+}
+
+impl ServerCertVerifier for Trust {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if !self.pinned.contains(certificate) {
+            let parsed = ParsedCertificate::try_from(certificate)?;
+            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, self.algorithms.all)?;
+            verify_server_name(&parsed, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+impl Connector {
+    pub(crate) async fn encrypt(&self, host: &str, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        Ok(Box::new(TlsConnector::from(Arc::clone(&self.0)).connect(name, stream).await?))
+    }
+}
+
+fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let invalid = |reason: &dyn Display| Error(format!("cannot use --trust {}: {reason}", file.display()));
+    let bytes = std::fs::read(file).map_err(|error| invalid(&error))?;
+    let sections = CertificateDer::pem_slice_iter(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes));
+    let certificates = sections.collect::<Result<Vec<_>, _>>().map_err(|error| invalid(&error))?;
+    if certificates.is_empty() { Err(invalid(&"it has no certificate in the format PEM")) } else { Ok(certificates) }
+}

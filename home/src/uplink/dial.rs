@@ -1,0 +1,112 @@
+//! Keeps a module connected to one of its provider's sites.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use server_base::secret;
+use tokio::net::lookup_host;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::sender::{HEARTBEAT, Up};
+use super::token::Token;
+use super::{Down, Topic, decode, down_topic, encode};
+use crate::mqtt::connection::{Connection, Incoming, Target};
+use crate::mqtt::packet;
+use crate::mqtt::url::BrokerUrl;
+
+/// Time without a response to a live message after which the next site is tried.
+const SILENCE_MAX: Duration = Duration::from_millis(HEARTBEAT as u64 + 12_000);
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Shortest and longest pause after all uplinks have failed. A random part spreads the modules of a provider.
+const PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(8)];
+
+/// A notification from the connection.
+pub(crate) enum Event {
+    /// There is a new connection to a URL, with an empty queue of its own.
+    Connected(String, mpsc::UnboundedSender<Up>),
+    Message(Box<Down>),
+    /// A connection has ended or could not be opened, for this reason.
+    Failed(String),
+}
+
+/// Tries each address of each uplink in turn, starting with the first.
+pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
+    let mut pause = PAUSES[0];
+    loop {
+        for url in token.urls() {
+            let tell =
+                async |error: io::Error| drop(events.send(Event::Failed(format!("{url}: {error}")).into()).await);
+            let addresses = match resolve(&url).await {
+                Ok(addresses) => addresses,
+                Err(error) => {
+                    tell(error).await;
+                    continue;
+                }
+            };
+            for address in addresses {
+                let started = Instant::now();
+                let Err(error) = serve(&token, &url, address, &events).await;
+                if started.elapsed() > SILENCE_MAX {
+                    pause = PAUSES[0];
+                }
+                tell(error).await;
+            }
+        }
+        let random = secret::draw().map_or(0, |bytes| bytes[0]);
+        sleep(pause.mul_f64(0.5 + f64::from(random) / 510.0)).await;
+        pause = (2 * pause).min(PAUSES[1]);
+    }
+}
+
+async fn resolve(url: &BrokerUrl) -> io::Result<Vec<SocketAddr>> {
+    let addresses = timeout(LOOKUP_TIMEOUT, lookup_host((url.host.as_str(), url.port))).await;
+    Ok(addresses.map_err(|_| io::Error::other("the name server does not respond"))??.collect())
+}
+
+async fn serve<T: From<Event>>(
+    token: &Token,
+    url: &BrokerUrl,
+    address: SocketAddr,
+    events: &mpsc::Sender<T>,
+) -> io::Result<Infallible> {
+    let (home, pinned) = (token.home.as_str(), token.certificate.as_deref());
+    let filters = vec![down_topic(home)];
+    let target = Target { url, client_id: home, filters, address: Some(address), pinned, write_timeout: WRITE_TIMEOUT };
+    let mut connection = Connection::open(&target).await?;
+    let tell = async |event: Event| events.send(event.into()).await.map_err(|_| io::Error::other("it is stopping"));
+    let (sender, mut outbox) = mpsc::unbounded_channel();
+    tell(Event::Connected(url.to_string(), sender)).await?;
+    let mut seen = Instant::now();
+    loop {
+        tokio::select! {
+            biased;
+            Some(up) = outbox.recv() => {
+                let (topic, payload) = match up {
+                    Up::Live(live) => (Topic::Live, encode(&live)),
+                    Up::Readings(readings) => (Topic::Readings, encode(&readings)),
+                };
+                connection.publish(packet(&topic.of(home), payload, false)).await?;
+            }
+            incoming = connection.receive() => match incoming? {
+                // A broker's retained message is old.
+                Incoming::Message(publish) if !publish.retain => {
+                    let unreadable = |error| Down::error(format!("it sent a message that cannot be read: {error}"));
+                    let down = decode(&publish.payload).unwrap_or_else(unreadable);
+                    if down.seen.is_some() {
+                        seen = Instant::now();
+                    }
+                    tell(Event::Message(Box::new(down))).await?;
+                }
+                Incoming::PingDue => connection.ping().await?,
+                Incoming::Message(_) | Incoming::Oversized(_) => {}
+            },
+            () = sleep_until(seen + SILENCE_MAX) => return Err(io::Error::other("it does not take the home's state")),
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! A sender and a provider's cursor, over a line that loses, repeats and reorders messages.
+
+use std::collections::BTreeSet;
+
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::Xoshiro256PlusPlus;
+
+use super::sender::{Batch, Item, Sender, Source, Status, Up};
+use super::token::Token;
+use super::{Down, Live, Readings, decode, encode};
+use crate::model::point::Value;
+use crate::model::settings::Settings;
+
+/// A module with this many readings.
+struct Module(i64);
+
+impl Source for Module {
+    fn status(&self) -> Status {
+        Status::default()
+    }
+
+    fn settings(&self) -> Settings {
+        Settings::default()
+    }
+
+    fn is_urgent(&self) -> bool {
+        false
+    }
+
+    fn changes(&mut self, _: bool) -> Vec<Item> {
+        Vec::new()
+    }
+
+    fn fill(&mut self, batch: &mut Batch) {
+        while batch.last() < self.0 && !batch.is_full() {
+            batch.push(batch.last() + 1, ("d".repeat(200), "p".to_owned(), batch.last() + 1, Value::Bool(true)));
+        }
+    }
+}
+
+#[derive(Clone, Default)]
+struct Provider {
+    times: BTreeSet<i64>,
+    cursor: Option<(String, i64)>,
+}
+
+impl Provider {
+    fn take(&mut self, batch: &Readings) -> Down {
+        let stored = batch.response(self.cursor.as_ref());
+        if stored.last > batch.after {
+            self.times.extend(batch.readings.iter().map(|reading| reading.2));
+            self.cursor = Some((stored.journal.clone(), stored.last));
+        }
+        Down { stored: Some(stored), ..Down::default() }
+    }
+}
+
+#[test]
+fn no_reading_is_lost_by_faults_restarts_and_restores() {
+    for seed in 0..50 {
+        let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
+        let (mut module, mut provider, mut backup) = (Module(0), Provider::default(), Provider::default());
+        let (mut sender, mut ups, mut downs) = (Sender::new("b".into(), "1".into(), 0), Vec::new(), Vec::new());
+        for now in (0..400_000).step_by(500) {
+            let is_faulty = now < 200_000;
+            match random.random_range(0..40) {
+                0 if is_faulty => backup = provider.clone(),
+                1 if is_faulty => provider = backup.clone(),
+                2 if is_faulty => sender = Sender::new("b".into(), "1".into(), sender.position() / 2),
+                3 if is_faulty => sender.connected(),
+                4..10 if is_faulty => module.0 += random.random_range(0..30),
+                _ => {}
+            }
+            let mut delays = || -> Vec<i64> {
+                if is_faulty {
+                    (0..random.random_range(0..3)).map(|_| random.random_range(0..8000)).collect()
+                } else {
+                    vec![0]
+                }
+            };
+            for up in sender.poll(&mut module, now) {
+                let Up::Readings(batch) = up else { continue };
+                ups.extend(delays().into_iter().map(|delay| (now + delay, batch.clone())));
+            }
+            for (_, batch) in ups.extract_if(.., |(due, _)| *due <= now) {
+                let down = provider.take(&batch);
+                downs.extend(delays().into_iter().map(|delay| (now + delay, down.clone())));
+            }
+            downs.extract_if(.., |(due, _)| *due <= now).for_each(|(_, down)| sender.receive(&down, now));
+        }
+        assert_eq!((provider.times, sender.position()), ((1..=module.0).collect(), module.0), "seed {seed}");
+    }
+}
+
+#[test]
+fn damaged_and_deep_messages_are_errors() {
+    let live = Live { boot: "b".into(), values: vec![("d".into(), "p".into(), None, None, true)], ..Live::default() };
+    let bytes = encode(&live);
+    assert_eq!(decode(&bytes), Ok(live));
+    assert!((0..bytes.len()).all(|length| decode::<Live>(&bytes[..length]).is_err()));
+    assert!(decode::<Live>(&[&b"\x81\xa1x"[..], &[0x91; 100_000]].concat()).is_err());
+}
+
+#[test]
+fn a_token_of_version_1_is_read_as_people_paste_it() {
+    let stored = "home1_hKRob21loWGocGFzc3dvcmShcKd1cGxpbmtzka5tcXR0czovL2g6ODg4M6tjZXJ0aWZpY2F0ZcQCAQI";
+    let wrapped = format!("\u{feff}\"{}\r\n  {}\"\r\n", &stored[..30], &stored[30..]);
+    let token: Token = wrapped.parse().unwrap();
+    assert_eq!((&*token.home, &*token.password, &*token.urls()[0].to_string()), ("a", "p", "mqtts://h:8883"));
+    assert_eq!((token.certificate.as_deref(), &*token.to_string()), (Some(&[1, 2][..]), stored));
+    assert!(stored[..stored.len() - 4].parse::<Token>().is_err());
+}

@@ -1,0 +1,55 @@
+//! A token has everything that a module needs to join a provider.
+
+use std::fmt::{self, Display, Formatter};
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{decode, encode};
+use crate::model::check_id;
+use crate::mqtt::url::BrokerUrl;
+
+/// Names the format and its version. A MessagePack map in Base64 follows.
+const PREFIX: &str = "home1_";
+
+/// A secret.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Token {
+    pub(crate) home: String,
+    pub(crate) password: String,
+    /// MQTT URLs of the provider's sites.
+    pub(crate) uplinks: Vec<String>,
+    /// The collectors' self-signed certificate. Without one, the system's authorities are trusted.
+    pub(crate) certificate: Option<Bytes>,
+}
+
+impl Token {
+    /// Returns the uplinks with the home's login.
+    pub(crate) fn urls(&self) -> Vec<BrokerUrl> {
+        let (user, password) = (Some(self.home.clone()), Some(self.password.clone().into_bytes()));
+        let urls = self.uplinks.iter().filter_map(|url| url.parse().ok());
+        urls.map(|url| BrokerUrl { user: user.clone(), password: password.clone(), ..url }).collect()
+    }
+}
+
+impl Display for Token {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{PREFIX}{}", URL_SAFE_NO_PAD.encode(encode(self)))
+    }
+}
+
+impl FromStr for Token {
+    type Err = &'static str;
+
+    /// Mail breaks long lines, and `jq` adds quotes.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text: String = text.chars().filter(|&it| !it.is_whitespace() && !"\u{feff}\"'".contains(it)).collect();
+        let text = text.strip_prefix(PREFIX).ok_or("a token starts with home1_: use the `token` from the provider")?;
+        let token = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| decode::<Self>(&bytes).ok());
+        let is_whole = |token: &Self| check_id("", &token.home).is_ok() && !token.urls().is_empty();
+        token.filter(is_whole).ok_or("the token is incomplete or damaged: copy all of it")
+    }
+}

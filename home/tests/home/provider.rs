@@ -1,0 +1,211 @@
+//! A provider in one process, with real modules. `home/check.sh roles` has the engines.
+
+use std::time::{Duration, Instant};
+
+use rumqttc::{Connect, ConnectReturnCode, QoS};
+use serde_json::{Value, json};
+
+use crate::support::house::{Devices, LEVEL, POWER, switch, switch_on};
+use crate::support::http::history_path;
+use crate::support::module::{address, client};
+use crate::support::mqtt::Mqtt;
+use crate::support::process::{Process, program, run};
+use crate::support::provider::{Household, Provider};
+use crate::support::relay::{Relay, Route};
+use crate::support::{assert_fits, becomes, column, until};
+
+/// Waits until the provider has the same readings and buckets of `a-meter` as the module.
+#[track_caller]
+fn await_history(provider: &Provider, home: &Household, count: usize) {
+    let (api, expected) = (provider.api(&home.module), home.module.api.readings("a-meter", LEVEL));
+    assert_eq!(expected.as_array().unwrap().len(), count);
+    becomes(&expected, || api.readings("a-meter", LEVEL));
+    let buckets = history_path("a-meter", LEVEL, &format!("&from={}&step=60000", api.now() - 3_600_000));
+    assert_eq!(api.get(&buckets), home.module.api.get(&buckets));
+}
+
+#[test]
+fn two_homes_neither_see_nor_command_each_other() {
+    let provider = Provider::start();
+    let (mut a, mut b) = (provider.join("a"), provider.join("b"));
+    let (api, other) = (provider.api(&a.module), provider.api(&b.module));
+    b.devices.levels("b-meter", [7]);
+    switch_on(&other, "theirs", "b-lamp");
+    becomes(&json!([7]), || other.history("b-meter", LEVEL));
+
+    assert_eq!(api.devices(), a.module.api.devices());
+    for path in ["/api/devices/b-lamp", "/api/commands/theirs", &history_path("b-meter", LEVEL, "")] {
+        assert_eq!(api.status("GET", path), 404, "{path}");
+    }
+    api.expect(404, "PUT", "/api/commands/x", &switch("b-lamp", false));
+    assert_eq!((api.status("GET", "/api/homes"), provider.operator.status("GET", "/api/devices")), (403, 403));
+    assert_eq!(api.with_key(None).status("GET", "/api/homes"), 401);
+
+    let grpc = |arguments: &[&str]| run(&mut client(&api, provider.url("grpc"), arguments));
+    let listed = grpc(&["devices"]).success();
+    assert!(listed.contains("a-lamp") && !listed.contains("b-lamp"), "{listed}");
+    grpc(&["set", "b-lamp", POWER, "off"]).failure(1, "no device");
+    grpc(&["history", "b-meter", LEVEL]).failure(1, "no device");
+
+    a.module.stop();
+    let log_in = |id: &str, user: &str| {
+        let mut connect = Connect::new(id);
+        connect.set_login(user, &a.password);
+        Mqtt::connect(address(provider.url("mqtt")), connect)
+    };
+    assert_eq!(log_in("b", "b").err(), Some(ConnectReturnCode::BadUserNamePassword));
+    assert_eq!(log_in("b", "a").err(), Some(ConnectReturnCode::BadClientId));
+    let mut mqtt = log_in("a", "a").unwrap();
+    for filter in ["#", "hearsay/+/down", "hearsay/b/down", "hearsay/a/down"] {
+        assert_eq!(mqtt.may_subscribe(filter, QoS::AtMostOnce), filter == "hearsay/a/down", "{filter}");
+    }
+    mqtt.publish("hearsay/a/live", "not MessagePack");
+    until("an error", || mqtt.messages(), |all| all.iter().any(|it| it.payload.contains("cannot use a message")));
+    assert!(!mqtt.offer("hearsay/b/down", "x", QoS::AtLeastOnce, false));
+    assert_eq!(b.devices.commands(1), ["b-lamp/power/set ON"]);
+}
+
+#[test]
+fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
+    let provider = Provider::start();
+    let mut home = provider.join("a");
+    let (api, direct) = (provider.api(&home.module), home.module.api.clone());
+    direct.expect(409, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
+    api.expect(409, "DELETE", "/api/devices/a-lamp", &Value::Null);
+    api.expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
+    let rule = json!({ "when": { "device": "a-meter", "point": LEVEL, "above": 5 }, "then": switch("a-lamp", true) });
+    api.expect(201, "PUT", "/api/rules/full", &rule);
+    let guest = api.create_key(&json!({ "name": "visitor", "role": "guest", "devices": ["a-lamp"] }));
+    let at_home = direct.with_key(guest.key.as_deref());
+    until("the key at the module", || at_home.status("GET", "/api/devices"), |&status| status == 200);
+    assert_fits(&at_home.devices(), &json!([{ "id": "a-lamp", "room": "Hall" }]));
+    assert_eq!(column(&guest.devices(), "id"), json!(["a-lamp"]));
+
+    let streams = [&guest, &at_home].map(|holder| holder.stream().unwrap());
+    let mut owners = api.stream().unwrap();
+    home.devices.levels("a-meter", [6]);
+    owners.through(&json!({ "command": { "by": "rule:full" } }));
+    api.expect(204, "DELETE", "/api/keys/visitor", &Value::Null);
+    let revoked = Instant::now();
+    for stream in streams {
+        assert!(!json!(stream.rest()).to_string().contains("a-meter"));
+    }
+    // The bound is for a machine that runs other tests. Keys are checked every second.
+    assert!(revoked.elapsed() < Duration::from_secs(10));
+    assert_eq!(guest.status("GET", "/api/devices"), 401);
+}
+
+#[test]
+fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
+    let mut provider = Provider::start();
+    let mut home = provider.join("a");
+    home.devices.levels("a-meter", 0..5);
+    await_history(&provider, &home, 5);
+    let (shelf, restored) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let file = shelf.path().join("backup");
+    run(program().arg("backup").arg(&file).arg("--data").arg(provider.folder.path())).success();
+
+    provider.relay.switch(Route::Close);
+    home.devices.levels("a-meter", 5..100);
+    home.module.kill();
+    home.module.resume();
+    home.devices = Devices::connect(&home.module);
+    home.devices.levels("a-meter", 100..200);
+    provider.reconnect();
+    await_history(&provider, &home, 200);
+    provider.api(&home.module).expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "name": "Late" }));
+    becomes(&json!({ "name": "Late" }), || home.module.api.get("/api/devices/a-lamp"));
+
+    run(program().arg("restore").arg(&file).arg("--data").arg(restored.path())).success();
+    let key = provider.operator.key.clone();
+    provider.replace(restored);
+    assert_eq!(provider.operator.key, key);
+    await_history(&provider, &home, 200);
+    becomes(&home.module.api.devices(), || provider.api(&home.module).devices());
+}
+
+#[test]
+fn a_command_on_both_paths_switches_once() {
+    let provider = Provider::start();
+    let mut home = provider.join("a");
+    let api = provider.api(&home.module);
+    provider.relay.hold(|| {
+        assert_eq!(switch_on(&api, "both", "a-lamp")["state"], "accepted");
+        switch_on(&home.module.api, "both", "a-lamp");
+        let mut off = switch("a-lamp", false);
+        off["expires_at"] = json!(api.now() + 59_000);
+        api.expect(201, "PUT", "/api/commands/clash", &off);
+        switch_on(&home.module.api, "clash", "a-lamp");
+    });
+    api.await_state("clash", "refused");
+    assert_eq!(home.devices.commands(2), ["a-lamp/power/set ON"; 2]);
+    home.devices.0.publish("a-lamp/power", "ON");
+    api.await_state("both", "confirmed");
+
+    // The direct path is closed, so the client takes the reserve.
+    let closed = Relay::start(Route::Close);
+    let arguments = ["set", "a-lamp", POWER, "off", "--expires-in=60s", "--reserve", provider.url("grpc")];
+    let set = Process::start(&mut client(&api, &format!("http://{}", closed.address), &arguments));
+    assert_eq!(home.devices.commands(3)[2..], ["a-lamp/power/set OFF"]);
+    home.devices.0.publish("a-lamp/power", "OFF");
+    assert!(set.finish().success().starts_with("confirmed"));
+}
+
+#[test]
+fn a_command_that_is_held_past_its_expiry_never_switches() {
+    let provider = Provider::start();
+    let mut home = provider.join("a");
+    let api = provider.api(&home.module);
+    provider.relay.hold(|| {
+        let mut command = switch("a-lamp", false);
+        command["expires_at"] = json!(api.now() + 500);
+        api.expect(201, "PUT", "/api/commands/late", &command);
+        api.await_state("late", "unknown");
+    });
+    api.await_state("late", "expired");
+    switch_on(&api, "next", "a-lamp");
+    assert_eq!(home.devices.commands(1), ["a-lamp/power/set ON"]);
+}
+
+#[test]
+fn a_deleted_home_leaves_nothing_to_the_next_one_with_its_name() {
+    let provider = Provider::start();
+    let mut old = provider.join("a");
+    old.devices.levels("a-meter", [1]);
+    await_history(&provider, &old, 1);
+    provider.operator.expect(409, "POST", "/api/homes", &json!({ "name": "a" }));
+    provider.operator.refuses("region", "POST", "/api/homes", &json!({ "name": "b", "region": "moon" }));
+    provider.operator.expect(204, "DELETE", "/api/homes/a", &Value::Null);
+    assert_eq!(provider.api(&old.module).status("GET", "/api/devices"), 401);
+    until("the loss in the log", || old.module.log(), |log| log.contains("lost the provider"));
+    let database = rusqlite::Connection::open(provider.folder.path().join("provider.db")).unwrap();
+    assert_eq!(database.query_row("SELECT count(*) FROM home_readings", [], |row| row.get::<_, i64>(0)).unwrap(), 0);
+    let new = provider.join("a");
+    assert_eq!(provider.api(&new.module).history("a-meter", LEVEL), json!([]));
+}
+
+#[test]
+fn load_finds_its_readings_and_deletes_its_homes() {
+    let provider = Provider::start();
+    let mut load = program();
+    load.args(["load", provider.url("http"), "--homes=3", "--points=5", "--rate=60", "--seconds=1", "--json"]);
+    let outcome = run(load.env("HEARSAY_HOME_KEY", provider.operator.key.as_ref().unwrap()));
+    let report: Value = serde_json::from_str(&outcome.success()).unwrap();
+    assert!(report["readings"].as_i64() >= Some(60) && report["commands"].as_i64() > Some(0), "{report}");
+    assert_fits(&report, &json!({ "verified": report["readings"], "missing": 0, "commands_lost": 0 }));
+    assert_eq!(provider.operator.get("/api/homes"), json!([]));
+}
+
+#[test]
+fn mistakes_in_flags_are_named_without_their_secrets() {
+    for (arguments, words) in [
+        (&["module", "--provider", "home1_secret"][..], "incomplete or damaged"),
+        (&["provider", "--roles", "gateway"], "--roles needs --database"),
+        (&["provider", "--database", "mysql://u:secret@h/d"], "invalid --database"),
+        (&["provider", "--series", "postgres://u:secret@h/d"], "REGION=URL"),
+    ] {
+        let outcome = run(program().args(arguments));
+        outcome.failure(2, words);
+        assert!(!outcome.stderr.contains("secret"), "{outcome:?}");
+    }
+}

@@ -1,0 +1,82 @@
+//! A provider in one process. Modules reach it by TLS through a relay.
+
+use std::path::Path;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::house::{Devices, LEVEL};
+use super::http::Api;
+use super::module::{Module, address, start_server};
+use super::process::{Process, program};
+use super::relay::{Relay, Route};
+use super::until;
+
+pub(crate) struct Provider {
+    process: Process,
+    pub(crate) folder: TempDir,
+    pub(crate) relay: Relay,
+    pub(crate) ready: Value,
+    pub(crate) operator: Api,
+}
+
+/// A joined module with a lamp and a meter, whose ids start with the home's name.
+pub(crate) struct Household {
+    pub(crate) module: Module,
+    pub(crate) devices: Devices,
+    pub(crate) password: String,
+}
+
+impl Provider {
+    pub(crate) fn start() -> Self {
+        Self::open(tempfile::tempdir().unwrap())
+    }
+
+    pub(crate) fn open(folder: TempDir) -> Self {
+        let relay = Relay::start(Route::Close);
+        let (process, ready, operator) = launch(folder.path(), &relay);
+        Self { process, folder, relay, ready, operator }
+    }
+
+    pub(crate) fn url(&self, protocol: &str) -> &str {
+        self.ready[protocol].as_str().unwrap()
+    }
+
+    /// Cuts all uplinks, and lets new ones through.
+    pub(crate) fn reconnect(&self) {
+        self.relay.switch(Route::To(address(self.url("mqtt")).to_owned()));
+    }
+
+    /// Kills the process, and starts another on a folder.
+    pub(crate) fn replace(&mut self, folder: TempDir) {
+        self.process.end(Signal::KILL);
+        (self.process, self.ready, self.operator) = launch(folder.path(), &self.relay);
+        self.folder = folder;
+    }
+
+    /// Returns a client of the provider with the key of a module's owner.
+    pub(crate) fn api(&self, module: &Module) -> Api {
+        self.operator.with_key(module.api.key.as_deref())
+    }
+
+    pub(crate) fn join(&self, name: &str) -> Household {
+        let created = self.operator.expect(201, "POST", "/api/homes", &json!({ "name": name }));
+        let module = Module::with(&["--provider", created["token"].as_str().unwrap()]);
+        let (mut devices, meter, api) = (Devices::connect(&module), format!("{name}-meter"), self.api(&module));
+        devices.lamp(&format!("{name}-lamp"));
+        devices.meter(&meter);
+        until("the owner's key", || api.status("GET", "/api/session"), |&status| status == 200);
+        api.await_point(&meter, LEVEL, &json!({ "available": true }));
+        Household { module, devices, password: created["password"].as_str().unwrap().to_owned() }
+    }
+}
+
+fn launch(data: &Path, relay: &Relay) -> (Process, Value, Api) {
+    let mut command = program();
+    command.arg("provider").arg("--data").arg(data).arg(format!("--uplink=mqtts://{}", relay.address));
+    command.args(["--http", "--grpc", "--mqtt"].map(|flag| format!("{flag}=127.0.0.1:0")));
+    let started = start_server(&mut command, &data.join("operator-key"));
+    relay.switch(Route::To(address(started.1["mqtt"].as_str().unwrap()).to_owned()));
+    started
+}
