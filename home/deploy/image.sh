@@ -1,0 +1,26 @@
+#!/usr/bin/env bash
+# Builds the container image from a built hearsay-home and this machine's libraries: image.sh PROGRAM [NAME]
+set -euo pipefail
+if [ $# -lt 1 ] || [ $# -gt 2 ] || [ ! -f "$1" ]; then
+    echo "usage: $0 PROGRAM [NAME], where PROGRAM is a built hearsay-home" >&2
+    exit 2
+fi
+# The image's user must be able to read every folder.
+umask 022
+context=$(mktemp -d)
+trap 'rm -rf "$context"' EXIT
+root=$context/root
+mkdir "$context/data"
+install -D "$1" "$root/usr/bin/hearsay-home"
+# These let the operator read and replace the key with `kubectl exec`.
+install /bin/sh /bin/cat /bin/rm "$root/usr/bin"
+# ldd fails on a static program.
+for program in "$root"/usr/bin/*; do ldd "$program" 2>/dev/null || true; done | grep -o '/[^ ]*' | sort -u |
+    xargs cp --dereference --parents --target-directory="$root"
+authorities=/etc/ssl/certs/ca-certificates.crt
+if [ -f "$authorities" ]; then
+    install -D -m 644 "$authorities" "$root$authorities"
+else
+    echo "warning: $authorities is missing, so the image trusts no authority for TLS to engines" >&2
+fi
+docker build --quiet --file "$(dirname "${BASH_SOURCE[0]}")/Dockerfile" --tag "${2:-hearsay-home}" "$context"
