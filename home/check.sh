@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks hearsay-home with outside servers and tools: home/check.sh [STEP...]
-# Without an argument it runs all steps except `benchmark`. A failed step does not stop the others.
+# Without an argument it runs all steps except `benchmark` and `scale`. A failed step does not stop the others.
 #
 #   HOME_PROGRAM    a built hearsay-home; by default the script builds one
 #   HOME_ASSISTANT  the folder in which `benchmark` installs Home Assistant, or finds it
@@ -11,7 +11,7 @@ pictures=${HOME_PICTURES:+$(realpath -m "$HOME_PICTURES")}
 # shellcheck source=.ci/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../.ci/common.sh"
 
-steps=(mosquitto clients kills grpc limits openapi installed systemd browser roles)
+steps=(mosquitto clients kills grpc limits openapi installed systemd browser roles messages kubernetes)
 program=$work/hearsay-home
 mkdir "$work/bin"
 PATH=$work/bin:$PATH
@@ -68,6 +68,18 @@ need_engines() {
     chmod o+x "$work"
 }
 
+# Puts the programs of conda-forge packages with the same names into the PATH. Fails without micromamba.
+from_conda() {
+    local name
+    for name; do
+        ! command -v "$name" >/dev/null || continue
+        command -v micromamba >/dev/null || return 1
+        [ -d "$tools/$name" ] || quietly micromamba create -y -p "$tools/$name" -c conda-forge "$name" ||
+            fail "cannot install $name"
+        ln -s "$tools/$name/bin/$name" "$work/bin"
+    done
+}
+
 has_namespaces() { [ "$(id -u)" = 0 ] && unshare --net --mount true 2>/dev/null && apt_install ip iproute2; }
 
 # Runs a command with mounts of its own, and a network that has only a loopback interface.
@@ -109,11 +121,7 @@ step_kills() {
 
 step_grpc() {
     step 'gRPC with grpcurl'
-    if ! command -v grpcurl >/dev/null; then
-        command -v micromamba >/dev/null || { skip 'grpcurl needs micromamba'; return; }
-        [ -d "$tools/grpcurl" ] || quietly micromamba create -y -p "$tools/grpcurl" -c conda-forge grpcurl
-        ln -s "$tools/grpcurl/bin/grpcurl" "$work/bin"
-    fi
+    from_conda grpcurl || { skip 'grpcurl needs micromamba'; return; }
     need openssl openssl
     checks grpcurl.py
 }
@@ -174,14 +182,40 @@ step_browser() {
 
 step_roles() {
     step "a provider's roles as separate processes on PostgreSQL, NATS, Valkey and InfluxDB"
+    from_conda valkey-server grpcurl || { skip 'valkey-server and grpcurl need micromamba'; return; }
     need_mosquitto
-    if ! command -v valkey-server >/dev/null; then
-        command -v micromamba >/dev/null || { skip 'valkey-server needs micromamba'; return; }
-        [ -d "$tools/valkey" ] || quietly micromamba create -y -p "$tools/valkey" -c conda-forge valkey-server
-        ln -s "$tools/valkey/bin/valkey-server" "$work/bin"
-    fi
     need_engines
     checks roles.py
+}
+
+step_messages() {
+    step 'the messages between roles, and the AsyncAPI file'
+    from_conda valkey-server || { skip 'valkey-server needs micromamba'; return; }
+    need_engines
+    python3 -m venv "$work/python"
+    quietly "$work/python/bin/pip" install jsonschema msgpack
+    PATH=$work/python/bin:$PATH checks messages.py
+}
+
+step_kubernetes() {
+    step 'the manifests on an API server, and their containers in Docker'
+    has_docker || { skip 'the image needs root and a Docker engine'; return; }
+    command -v micromamba >/dev/null || { skip 'kube-apiserver needs micromamba'; return; }
+    [ -d "$tools/kubernetes" ] ||
+        quietly micromamba create -y -p "$tools/kubernetes" -c conda-forge kubernetes-server kubernetes-client etcd
+    ln -s "$tools"/kubernetes/bin/{kube-apiserver,kubectl,etcd} "$work/bin"
+    from_conda valkey-server
+    need_engines
+    need openssl openssl
+    need_program
+    # Not isolated, since it must reach Docker's network.
+    home/checks/kubernetes.py "$program"
+}
+
+step_scale() {
+    step 'a provider with 1,000 homes, and its ingest beside that of its stores'
+    need_engines
+    checks scale.py
 }
 
 step_benchmark() {
@@ -202,7 +236,7 @@ step_benchmark() {
 [ $# -gt 0 ] || set -- "${steps[@]}"
 for name; do
     declare -F "step_$name" >/dev/null ||
-        fail "unknown step '$name'; usage: home/check.sh [STEP...], of: ${steps[*]} benchmark"
+        fail "unknown step '$name'; usage: home/check.sh [STEP...], of: ${steps[*]} benchmark scale"
 done
 if [ $# = 1 ]; then
     "step_$1"

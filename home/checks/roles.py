@@ -10,10 +10,12 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 from engines import Engine, Influx, Nats, Postgres, Valkey
+from grpcurl import Caller, receive
 from harness import (
     HOUR,
     POWER,
@@ -323,6 +325,52 @@ def replicas(scene: Scene) -> None:
     home.recovers()
 
 
+def revoked(scene: Scene) -> None:
+    """a revoked key ends its REST and gRPC streams within two seconds, at the gateway and at the module"""
+    provider = Provider(scene)
+    home = Home(provider, "first", "default")
+    key = provider.gateway.call("POST", "/api/keys", {"name": "tenant", "role": "member"}, 201, home.module.key)["key"]
+    until(lambda: home.module.request("GET", "/api/session", key=key)[0], 200, "the key at the module", PATIENCE)
+    servers = [provider.gateway, home.module]
+    events = [scene.enter_context(contextlib.closing(it.send("GET", "/api/stream", key=key))) for it in servers]
+    responses = [connection.getresponse() for connection in events]
+    watches = [Caller(server, key).stream("Watch") for server in servers]
+    for watch in watches:
+        equal(receive(watch, PATIENCE)["id"], "plug", "the first device of a stream")
+    provider.gateway.call("DELETE", "/api/keys/tenant", status=204, key=home.module.key)
+    start = time.monotonic()
+    for response in responses:
+        expect(b"event: device" in response.read(), "a stream has no device")
+    # grpcurl exits with 64 plus the code UNAUTHENTICATED.
+    equal([watch.child.wait(PATIENCE) for watch in watches], [80, 80], "the exit codes of grpcurl")
+    expect((elapsed := time.monotonic() - start) < 2, f"the streams ended after {elapsed:.1f} s")
+
+
+def retention(scene: Scene) -> None:
+    """--keep deletes old readings in both stores, and modules do not send them again"""
+    provider = Provider(scene)
+    homes = provider.homes()
+    for home in homes:
+        equal(home.equal_history(POWER), [0.25], f"the history of {home.name}")
+    telemetry = provider.replicas["telemetry"]
+    telemetry.process.stop()
+    provider.flags += ["--keep", "1s"]
+    telemetry.start()
+
+    def values(home: Home) -> object:
+        status, page = home.remote(home.history_path())
+        return [value for _, value in page["readings"]] if status == 200 else page
+
+    for home in homes:
+        until(partial(values, home), [], f"the old history of {home.name}", PATIENCE)
+    telemetry.process.stop()
+    del provider.flags[-2:]
+    telemetry.start()
+    for home in homes:
+        home.plug.report(1.5)
+        until(partial(values, home), [1.5], f"the new history of {home.name}", PATIENCE)
+
+
 def broker(scene: Scene) -> None:
     """modules reach two collectors through mosquitto, and one of them suffices"""
     provider = Provider(scene, Mosquitto(scene))
@@ -337,4 +385,4 @@ def broker(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(regions, killed_roles, killed_engines, load, replicas, broker)
+    main(regions, killed_roles, killed_engines, load, replicas, revoked, retention, broker)
