@@ -34,7 +34,6 @@ class Database(Postgres):
         self.shared = f"postgres://hearsay:{ENCODED_PASSWORD}@{HUB}:{self.port}"
         if not primary:
             self.sql(f"ALTER ROLE hearsay PASSWORD '{PASSWORD}'")
-            self.sql("ALTER ROLE hearsay SET idle_in_transaction_session_timeout = '10s'")
 
     def prepare(self) -> list[object]:
         command = super().prepare()

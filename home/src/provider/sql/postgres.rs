@@ -19,6 +19,10 @@ const ESCAPE: char = '\u{ffff}';
 /// Makes processes that start together create the tables in turn. The number has no meaning.
 const SCHEMA_LOCK: &str = "SELECT pg_advisory_xact_lock(7490);";
 
+/// A process that vanishes within a transaction must not keep its locks, since another site takes its homes over.
+const BEGIN: &str = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL tcp_keepalives_idle = 10;
+    SET LOCAL tcp_keepalives_interval = 2; SET LOCAL tcp_keepalives_count = 3";
+
 type Parameter = (Box<dyn ToSql + Send + Sync>, Type);
 
 pub(super) struct Pool {
@@ -46,7 +50,7 @@ impl Pool {
         };
         let (is_transaction, mut found) = (statements.len() > 1, Vec::new());
         if is_transaction {
-            client.batch_execute("BEGIN").await?;
+            client.batch_execute(BEGIN).await?;
         }
         for statement in statements {
             found.extend(execute(&client, statement).await?);
