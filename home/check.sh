@@ -11,7 +11,7 @@ pictures=${HOME_PICTURES:+$(realpath -m "$HOME_PICTURES")}
 # shellcheck source=.ci/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../.ci/common.sh"
 
-steps=(mosquitto clients kills grpc limits openapi installed systemd browser roles messages kubernetes)
+steps=(mosquitto clients kills grpc limits openapi installed systemd browser roles messages sites kubernetes)
 program=$work/hearsay-home
 mkdir "$work/bin"
 PATH=$work/bin:$PATH
@@ -195,6 +195,19 @@ step_messages() {
     python3 -m venv "$work/python"
     quietly "$work/python/bin/pip" install jsonschema msgpack
     PATH=$work/python/bin:$PATH checks messages.py
+}
+
+step_sites() {
+    step 'a provider at three sites, HAProxy, backups and a standby'
+    has_namespaces || { skip 'sites need root and namespaces'; return; }
+    from_conda valkey-server || { skip 'valkey-server needs micromamba'; return; }
+    need openssl openssl
+    need_engines
+    local packages
+    mapfile -t packages < <(apt-get install --simulate --no-install-recommends haproxy rclone |
+        awk '$1 == "Inst" { print $2 }')
+    [ "${#packages[@]}" = 0 ] || unpack "${packages[@]}"
+    LD_LIBRARY_PATH=$LD_LIBRARY_PATH$(printf ':%s' "$work"/packages/usr/lib{,/*-linux-gnu*}) checks sites.py
 }
 
 step_kubernetes() {

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-import jsonschema
-import msgpack
+import jsonschema  # type: ignore[import-untyped]
+import msgpack  # type: ignore[import-not-found]
 from harness import Scene, equal, main, until
 from roles import PATIENCE, Home, Provider
 

@@ -26,7 +26,8 @@ impl Output {
             return print_json(&json!({ "now": now, "connected": connected, "devices": devices }));
         }
         if !connected {
-            let _ = writeln!(io::stderr(), "The module is not connected to its broker: the values may be out of date.");
+            let warning = "The module is not connected to its broker or its provider: the values may be out of date.";
+            let _ = writeln!(io::stderr(), "{warning}");
         }
         if devices.is_empty() {
             let _ = writeln!(io::stderr(), "No devices.");

@@ -185,6 +185,21 @@ fn a_deleted_home_leaves_nothing_to_the_next_one_with_its_name() {
 }
 
 #[test]
+fn a_new_token_voids_the_old_one_and_keeps_the_history() {
+    let provider = Provider::start();
+    let mut home = provider.join("a");
+    home.devices.levels("a-meter", [1]);
+    await_history(&provider, &home, 1);
+    let renewed = provider.operator.expect(201, "POST", "/api/homes/a/token", &Value::Null);
+    until("the refusal in the log", || home.module.log(), |log| log.contains("refuses the user name or password"));
+    home.devices.levels("a-meter", [2]);
+    assert_eq!(provider.api(&home.module).history("a-meter", LEVEL), json!([1]));
+    home.module.flags[1] = renewed["token"].as_str().unwrap().to_owned();
+    home.module.restart();
+    await_history(&provider, &home, 2);
+}
+
+#[test]
 fn load_finds_its_readings_and_deletes_its_homes() {
     let provider = Provider::start();
     let mut load = program();

@@ -1,0 +1,109 @@
+#!/usr/bin/env python3
+"""Measures one provider process with `hearsay-home load`. It prints figures, and fails after a loss or an error."""
+
+import contextlib
+import http.client
+import json
+import sqlite3
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from engines import Influx, Postgres
+from harness import Scene, equal, free_port, main, run
+
+SECONDS = 10
+HOMES, SENSORS, BATCH, BATCHES = 100, 99, 5000, 100
+TABLE = """CREATE TABLE own (
+    series BIGINT NOT NULL, at BIGINT NOT NULL, flag BIGINT, number DOUBLE PRECISION, text TEXT,
+    PRIMARY KEY (series, at)
+)"""
+
+
+def measure(scene: Scene, name: str, homes: int, rate: int, *flags: str) -> dict[str, Any]:
+    """Returns the report of a run over TLS, with the provider's CPU time during it and its peak memory."""
+    data, mqtt = scene.folder / name, f"127.0.0.1:{free_port()}"
+    listeners = ["--http=127.0.0.1:0", "--grpc=127.0.0.1:0", f"--mqtt={mqtt}", f"--uplink=mqtts://{mqtt}"]
+    provider = scene.spawn(name, scene.program, "provider", "--data", data, *listeners, *flags)
+    url, key = json.loads(provider.line())["http"], (data / "operator-key").read_text().strip()
+    command = [str(scene.program), "load", url, f"--key={key}", f"--homes={homes}", f"--rate={rate}"]
+    command += [f"--seconds={SECONDS}", "--json"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as load:
+        assert load.stdout and load.stderr
+        # The first two lines mark the start and the end of the run.
+        log = [(line, provider.cpu_seconds()) for line in load.stderr]
+        output = load.stdout.read()
+    equal(load.returncode, 0, f"exit code of load, after {output} {log}")
+    report = json.loads(output) | {"cpu": log[1][1] - log[0][1], "memory": provider.memory("VmHWM")}
+    provider.stop()
+    return report
+
+
+def size(scene: Scene) -> None:
+    """homes of 100 points with one reading a second each, on SQLite"""
+    for homes in (100, 1000):
+        it = measure(scene, f"size-{homes}", homes, homes)
+        cost = it["cpu"] / SECONDS / homes * 1000
+        print(f"{homes} homes: peak {it['memory']:.0f} MiB, {cost:.2f} CPU ms per home and second, ", end="")
+        print(f"command p99 {it['command_p99_ms']:.0f} ms", flush=True)
+
+
+def batches() -> Iterator[list[tuple[int, int]]]:
+    """Yields series and time of readings, in the order in which the simulated homes send them."""
+    for batch in range(BATCHES):
+        first = batch // HOMES * BATCH
+        yield [(batch % HOMES * SENSORS + at % SENSORS, at) for at in range(first, first + BATCH)]
+
+
+def compare(scene: Scene, name: str, write_all: Callable[[], object], *flags: str) -> None:
+    start = time.monotonic()
+    write_all()
+    own = BATCH * BATCHES / (time.monotonic() - start)
+    ours = measure(scene, f"ingest-{name}", HOMES, 0, *flags)["stored_per_second"]
+    print(f"{name}: {ours:.0f} readings a second, {ours / own:.2f} of its own {own:.0f}", flush=True)
+
+
+def sqlite(scene: Scene) -> None:
+    """ingest beside SQLite's own rate"""
+    rows = list(batches())
+    with contextlib.closing(sqlite3.connect(scene.folder / "own.db")) as database:
+        database.executescript(f"PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {TABLE} WITHOUT ROWID")
+
+        def write_all() -> None:
+            for batch in rows:
+                with database:
+                    database.executemany("INSERT INTO own VALUES (?1, ?2, NULL, ?2, NULL)", batch)
+
+        compare(scene, "SQLite", write_all)
+
+
+def postgres(scene: Scene) -> None:
+    """ingest beside PostgreSQL's own rate with COPY"""
+    url, script = Postgres(scene).url, scene.folder / "own.sql"
+    copies = ("".join(f"{series}\t{at}\t{at}\n" for series, at in batch) for batch in batches())
+    script.write_text(f"{TABLE};\n" + "".join(f"COPY own (series, at, number) FROM stdin;\n{it}\\.\n" for it in copies))
+    compare(scene, "PostgreSQL", lambda: run("psql", url, "-qvON_ERROR_STOP=1", "-f", script), "--database", url)
+
+
+def influx(scene: Scene) -> None:
+    """ingest beside InfluxDB's own rate"""
+    engine = Influx(scene)
+    bodies = ["".join(f"own,series={series} number={at} {at}\n" for series, at in batch) for batch in batches()]
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", engine.port, timeout=60)) as connection:
+
+        def post(path: str, body: str, status: int) -> None:
+            connection.request("POST", path, body)
+            with connection.getresponse() as response:
+                equal(response.status, status, f"the status of {path}: {response.read()!r}")
+
+        def write_all() -> None:
+            for body in bodies:
+                post("/write?db=own&precision=ms", body, 204)
+
+        post("/query?q=CREATE+DATABASE+own", "", 200)
+        compare(scene, "InfluxDB", write_all, f"--series=default={engine.url}")
+
+
+if __name__ == "__main__":
+    main(size, sqlite, postgres, influx)
