@@ -35,7 +35,8 @@ def measure(scene: Scene, name: str, homes: int, rate: int, *flags: str) -> dict
         log = [(line, provider.cpu_seconds()) for line in load.stderr]
         output = load.stdout.read()
     equal(load.returncode, 0, f"exit code of load, after {output} {log}")
-    report = json.loads(output) | {"cpu": log[1][1] - log[0][1], "memory": provider.memory("VmHWM")}
+    report: dict[str, Any] = json.loads(output)
+    report |= {"cpu": log[1][1] - log[0][1], "memory": provider.memory("VmHWM")}
     provider.stop()
     return report
 
