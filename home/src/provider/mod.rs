@@ -47,9 +47,6 @@ use gateway::Gateway;
 use operator::Operator;
 pub(crate) use options::Options;
 
-/// Name of the SQLite database in the data folder.
-pub(crate) const FILE: &str = "provider.db";
-
 /// The region whose history is in the database, unless `--series` names another store.
 const DEFAULT_REGION: &str = "default";
 

@@ -11,11 +11,12 @@ use super::context::{Context, Totals};
 use super::database::Database;
 use super::series::{Influx, Shard, SqlStore, Store};
 use super::sql::Sql;
-use super::{DEFAULT_REGION, FILE, Role};
+use super::{DEFAULT_REGION, Role};
 use crate::limits::Limits;
 use crate::model::check_id;
 use crate::mqtt::url::BrokerUrl;
 use crate::server::Apis;
+use crate::store::PROVIDER_FILE;
 use crate::{DEFAULT_DATA, usage_error};
 
 const LIMITS: [&str; 15] = [
@@ -125,7 +126,7 @@ impl Options {
         let limits = Limits::new(&LIMITS);
         let sql = match &self.database {
             Some(url) => valid("--database", Sql::postgres(url.trim(), "the database", limits.clone())),
-            None => Sql::sqlite(&self.data.join(FILE), "the database", limits.clone()),
+            None => Sql::sqlite(&self.data.join(PROVIDER_FILE), "the database", limits.clone()),
         };
         let mut shards = BTreeMap::new();
         for text in self.series.iter().map(|text| text.trim()).filter(|text| !text.is_empty()) {

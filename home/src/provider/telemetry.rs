@@ -52,8 +52,11 @@ pub(super) async fn erase(context: Arc<Context>, Erase { id, region }: Erase) ->
 
 /// Deletes readings that are older than `keep` milliseconds, and old commands. Failures are logged where they occur.
 pub(super) async fn prune(context: Arc<Context>, keep: i64) {
+    let interval = Duration::from_millis(keep.clamp(1000, 3_600_000) as u64);
+    // The first pass comes early, since a process may not live for a whole interval.
+    let mut pause = interval.min(Duration::from_secs(60));
     loop {
-        sleep(Duration::from_millis(keep.clamp(1000, 3_600_000) as u64)).await;
+        sleep(std::mem::replace(&mut pause, interval)).await;
         let now = clock::now().wall;
         for shard in context.shards.values() {
             let _ = shard.store.prune(now.saturating_sub(keep)).await;

@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use rusqlite::{Connection, OptionalExtension as _};
 use server_base::folder::{is_missing, lock, write_secret};
 
-use super::{FILE, open_reader, version};
+use super::{FILE, PROVIDER_FILE, open_reader, version};
+use crate::Error;
 use crate::folder::SECRETS;
-use crate::{Error, provider};
 
 /// Writes a backup of a data folder, whether or not a server is running there.
 pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
-    let name = if is_missing(&data.join(provider::FILE)) { FILE } else { provider::FILE };
+    let name = if is_missing(&data.join(PROVIDER_FILE)) { FILE } else { PROVIDER_FILE };
     let (database, target) = (data.join(name), file.display());
     let failed = |error: &dyn Display| Error(format!("cannot write the backup {target}: {error}"));
     if !is_missing(file) {
@@ -59,7 +59,7 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
     let failed = |error: &dyn Display| Error(format!("cannot restore into {}: {error}", data.display()));
     // SQLite would apply a log that is left over to the restored file.
     if let Some(name) =
-        [FILE, "home.db-wal", provider::FILE, "provider.db-wal"].into_iter().find(|name| !is_missing(&data.join(name)))
+        [FILE, "home.db-wal", PROVIDER_FILE, "provider.db-wal"].into_iter().find(|name| !is_missing(&data.join(name)))
     {
         return Err(failed(&format!("it has a database ({name}). Move the folder away, or name another with --data")));
     }
@@ -82,7 +82,7 @@ type Secrets = Vec<(&'static str, String)>;
 /// Returns the name that a database has in its folder, or nothing if it is empty.
 fn database_name(database: &Connection, path: &Path) -> Result<Option<&'static str>, Error> {
     if database.table_exists(None, "home_versions").unwrap_or_default() {
-        return Ok(Some(provider::FILE));
+        return Ok(Some(PROVIDER_FILE));
     }
     Ok((version(database, path)? > 0).then_some(FILE))
 }

@@ -21,6 +21,9 @@ pub(crate) use prune::Retention;
 /// Name of the database in the data folder.
 pub(crate) const FILE: &str = "home.db";
 
+/// Name of a provider's SQLite database in its data folder.
+pub(crate) const PROVIDER_FILE: &str = "provider.db";
+
 /// Version of the tables, in `PRAGMA user_version`.
 const VERSION: i64 = MIGRATIONS.len() as i64;
 
