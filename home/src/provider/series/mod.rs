@@ -2,7 +2,10 @@
 
 mod influx;
 mod sql;
+#[cfg(test)]
+mod tests;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -69,6 +72,8 @@ impl Shard {
 }
 
 async fn write(store: Arc<dyn Store>, mut queue: mpsc::Receiver<Job>) {
+    // The homes of a transaction that the store rejected. Each gets one of its own next, so that only the cause fails.
+    let mut suspects = HashSet::new();
     while let Some(first) = queue.recv().await {
         let (mut readings, mut group) = (first.batch.readings.len(), vec![first]);
         while readings < GROUP_READINGS
@@ -78,14 +83,18 @@ async fn write(store: Arc<dyn Store>, mut queue: mpsc::Receiver<Job>) {
             readings += job.batch.readings.len();
             group.push(job);
         }
-        let result = write_group(&*store, &group).await;
-        for (index, job) in group.into_iter().enumerate() {
-            let _ = job.done.send(result.as_ref().map(|responses| responses[index].clone()).map_err(Problem::clone));
+        let (alone, together): (Vec<_>, Vec<_>) = group.into_iter().partition(|job| suspects.remove(&job.home));
+        let groups = std::iter::once(together).chain(alone.into_iter().map(|job| vec![job]));
+        for group in groups.filter(|group| !group.is_empty()) {
+            let result = write_group(&*store, &group, &mut suspects).await;
+            for (index, job) in group.into_iter().enumerate() {
+                let _ = job.done.send(result.as_ref().map(|all| all[index].clone()).map_err(Problem::clone));
+            }
         }
     }
 }
 
-async fn write_group(store: &dyn Store, group: &[Job]) -> Result<Vec<Stored>, Problem> {
+async fn write_group(store: &dyn Store, group: &[Job], suspects: &mut HashSet<String>) -> Result<Vec<Stored>, Problem> {
     let homes: Vec<_> = group.iter().map(|job| job.home.as_str()).collect();
     let (mut responses, mut batches) = (Vec::new(), Vec::new());
     for (Job { home, batch, .. }, cursor) in group.iter().zip(store.cursors(&homes).await?) {
@@ -96,7 +105,7 @@ async fn write_group(store: &dyn Store, group: &[Job]) -> Result<Vec<Stored>, Pr
         responses.push(response);
     }
     if !batches.is_empty() {
-        store.save(&batches).await?;
+        store.save(&batches).await.inspect_err(|_| suspects.extend(group.iter().map(|job| job.home.clone())))?;
     }
     Ok(responses)
 }

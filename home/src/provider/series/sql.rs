@@ -21,6 +21,9 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(50);
 /// Most homes whose ids are remembered.
 const HOMES_MAX: usize = 20_000;
 
+/// Most ids that are remembered of one home. A module has at most half as many points at a time.
+const IDS_MAX: usize = 20_000;
+
 /// The ids of a home's series, by device and point.
 type Ids = HashMap<String, HashMap<String, i64>>;
 
@@ -105,24 +108,38 @@ impl Store for SqlStore {
     }
 
     async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem> {
-        let (all, mut readings, mut cursors) = (self.ids(batches).await?, Vec::new(), Vec::new());
-        for ((home, _, batch), ids) in batches.iter().zip(&all) {
-            for (device, point, at, value) in &batch.readings {
-                let series = find(ids, device, point).ok_or_else(|| self.sql.problem(Failure::Conflict))?;
-                readings.push(reading(series, *at, value));
+        let all = self.ids(batches).await?;
+        let transaction = |insert: fn(Vec<Vec<Cell>>) -> Statement| {
+            let (mut readings, mut cursors) = (Vec::new(), Vec::new());
+            for ((home, _, batch), ids) in batches.iter().zip(&all) {
+                for (device, point, at, value) in &batch.readings {
+                    let series = find(ids, device, point).ok_or_else(|| self.sql.problem(Failure::Conflict))?;
+                    readings.push(reading(series, *at, value));
+                }
+                cursors.push(cells![*home, &batch.journal, batch.last]);
             }
-            cursors.push(cells![*home, &batch.journal, batch.last]);
+            let advance = "INSERT INTO home_cursors {rows}
+                ON CONFLICT (home) DO UPDATE SET journal = excluded.journal, last = excluded.last";
+            Ok::<_, Problem>(vec![insert(readings), Statement::Many(advance, cursors)])
+        };
+        // Readings that follow their cursor are new, unless the module has been restored.
+        let mut result = Err(Failure::Taken);
+        if batches.iter().all(|(_, cursor, batch)| cursor.as_ref().is_none_or(|(_, last)| *last == batch.after)) {
+            result = self.sql.try_write(transaction(|rows| Statement::Append("home_readings", rows))?).await;
         }
-        let advance = "INSERT INTO home_cursors {rows}
-            ON CONFLICT (home) DO UPDATE SET journal = excluded.journal, last = excluded.last";
-        let insert = Statement::Many("INSERT INTO home_readings {rows} ON CONFLICT DO NOTHING", readings);
-        self.sql.write(vec![insert, Statement::Many(advance, cursors)]).await?;
+        if let Err(Failure::Taken) = result {
+            let insert = |rows| Statement::Many("INSERT INTO home_readings {rows} ON CONFLICT DO NOTHING", rows);
+            result = self.sql.try_write(transaction(insert)?).await;
+        }
+        result.map_err(|failure| self.sql.problem(failure))?;
         let mut known = lock(&self.known);
         if known.len() > HOMES_MAX {
             known.clear();
         }
         for ((home, _, batch), ids) in batches.iter().zip(all) {
-            known.insert((*home).to_owned(), ((batch.journal.clone(), batch.last), ids));
+            if ids.values().map(HashMap::len).sum::<usize>() <= IDS_MAX {
+                known.insert((*home).to_owned(), ((batch.journal.clone(), batch.last), ids));
+            }
         }
         Ok(())
     }

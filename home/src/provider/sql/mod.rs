@@ -93,6 +93,8 @@ pub(super) enum Statement {
     Required(&'static str, Vec<Cell>),
     /// An insert in which `{rows}` stands for any number of rows.
     Many(&'static str, Vec<Vec<Cell>>),
+    /// Rows for a table, with all its columns. Faster than an insert, but fails with [`Failure::Taken`] if one exists.
+    Append(&'static str, Vec<Vec<Cell>>),
     /// Statements without parameters. `{serial}` is the type of a generated key, and `{clustered}` follows a table
     /// that needs no other index than its key.
     Schema(&'static str),
@@ -156,7 +158,7 @@ impl Sql {
     }
 
     async fn run(&self, mut statements: Vec<Statement>, writes: bool) -> Result<Vec<Row>, Failure> {
-        statements.retain(|statement| !matches!(statement, Statement::Many(_, rows) if rows.is_empty()));
+        statements.retain(|it| !matches!(it, Statement::Many(_, rows) | Statement::Append(_, rows) if rows.is_empty()));
         let run = async {
             match &*self.engine {
                 _ if statements.is_empty() => Ok(Vec::new()),

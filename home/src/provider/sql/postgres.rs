@@ -1,10 +1,12 @@
 //! A pool of connections to PostgreSQL. They keep no state, so a pooler may be in between.
 
+use std::pin::pin;
 use std::sync::Mutex;
 
 use server_base::postgres::{self, Target};
 use tokio::sync::Semaphore;
 use tokio_postgres::Client;
+use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 
@@ -74,6 +76,7 @@ async fn execute(client: &Client, statement: Statement) -> Result<Vec<Row>, Fail
             let marks: Vec<_> = (1..=columns.len()).map(|number| format!("${number}")).collect();
             (sql.replace("{rows}", &format!("SELECT * FROM unnest({})", marks.join(", "))), columns)
         }
+        Statement::Append(table, rows) => return copy(client, table, rows).await.map(|()| Vec::new()),
         Statement::Schema(sql) => {
             let sql = sql.replace("{serial}", "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY");
             client.batch_execute(&format!("{SCHEMA_LOCK}\n{}", sql.replace("{clustered}", ""))).await?;
@@ -93,6 +96,29 @@ async fn execute(client: &Client, statement: Statement) -> Result<Vec<Row>, Fail
     };
     let row = |row: &tokio_postgres::Row| (0..row.len()).map(|column| cell(row, column)).collect::<Result<_, _>>();
     Ok(rows.iter().map(|it| row(it).map(Row)).collect::<Result<_, _>>()?)
+}
+
+async fn copy(client: &Client, table: &str, rows: Vec<Vec<Cell>>) -> Result<(), Failure> {
+    let kinds: Vec<_> = rows.iter().take(1).flatten().map(|cell| scalar(cell.clone()).1).collect();
+    let sink = client.copy_in(&format!("COPY {table} FROM STDIN (FORMAT binary)")).await?;
+    let mut writer = pin!(BinaryCopyInWriter::new(sink, &kinds));
+    for mut row in rows {
+        for cell in &mut row {
+            if let Cell::Text(Some(text)) = cell {
+                *text = escape(text);
+            }
+        }
+        writer.as_mut().write_raw(row.iter().map(as_sql)).await?;
+    }
+    Ok(writer.finish().await.map(drop)?)
+}
+
+fn as_sql(cell: &Cell) -> &(dyn ToSql + Sync) {
+    match cell {
+        Cell::Int(number) => number,
+        Cell::Float(number) => number,
+        Cell::Text(text) => text,
+    }
 }
 
 fn scalar(cell: Cell) -> Parameter {

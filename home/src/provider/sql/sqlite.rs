@@ -78,10 +78,9 @@ fn run(connection: &Connection, statements: &[Statement]) -> Result<Vec<Row>, Fa
                     return Err(Failure::Conflict);
                 }
             }
-            Statement::Many(sql, rows) => {
-                let marks = vec!["?"; rows.first().map_or(0, Vec::len)].join(", ");
-                let mut prepared = connection.prepare_cached(&sql.replace("{rows}", &format!("VALUES ({marks})")))?;
-                rows.iter().try_for_each(|cells| query(&mut prepared, cells, &mut found))?;
+            Statement::Many(sql, rows) => insert(connection, sql, rows, &mut found)?,
+            Statement::Append(table, rows) => {
+                insert(connection, &format!("INSERT INTO {table} {{rows}}"), rows, &mut found)?;
             }
             Statement::Schema(sql) => {
                 let sql = sql.replace("{serial}", "INTEGER PRIMARY KEY AUTOINCREMENT");
@@ -90,6 +89,12 @@ fn run(connection: &Connection, statements: &[Statement]) -> Result<Vec<Row>, Fa
         }
     }
     Ok(found)
+}
+
+fn insert(connection: &Connection, sql: &str, rows: &[Vec<Cell>], found: &mut Vec<Row>) -> rusqlite::Result<()> {
+    let marks = vec!["?"; rows.first().map_or(0, Vec::len)].join(", ");
+    let mut prepared = connection.prepare_cached(&sql.replace("{rows}", &format!("VALUES ({marks})")))?;
+    rows.iter().try_for_each(|cells| query(&mut prepared, cells, found))
 }
 
 fn query(statement: &mut rusqlite::Statement<'_>, cells: &[Cell], found: &mut Vec<Row>) -> rusqlite::Result<()> {
