@@ -13,3 +13,4 @@ mod rights;
 mod rules;
 mod samples;
 mod support;
+mod uplink;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::support::house::{Devices, LEVEL, POWER, switch, switch_on};
 use crate::support::http::history_path;
-use crate::support::module::{address, client};
+use crate::support::module::{Module, address, client};
 use crate::support::mqtt::Mqtt;
 use crate::support::process::{Process, program, run};
 use crate::support::provider::{Household, Provider};
@@ -122,6 +122,51 @@ fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
     assert_eq!(provider.operator.key, key);
     await_history(&provider, &home, 200);
     becomes(&home.module.api.devices(), || provider.api(&home.module).devices());
+}
+
+#[test]
+fn a_restored_module_adds_to_its_history_and_gets_the_later_settings() {
+    let provider = Provider::start();
+    let mut home = provider.join("a");
+    let (api, shelf, restored) =
+        (provider.api(&home.module), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    home.devices.levels("a-meter", [1, 2]);
+    let file = shelf.path().join("backup");
+    run(program().arg("backup").arg(&file).arg("--data").arg(home.module.data())).success();
+    home.devices.levels("a-meter", [3, 4, 5]);
+    await_history(&provider, &home, 5);
+    api.expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "name": "Late" }));
+    home.module.kill();
+
+    run(program().arg("restore").arg(&file).arg("--data").arg(restored.path())).success();
+    let module = Module::open(restored, &Vec::from_iter(home.module.flags.iter().map(String::as_str)));
+    Devices::connect(&module).levels("a-meter", [6]);
+    becomes(&json!([1, 2, 3, 4, 5, 6]), || api.history("a-meter", LEVEL));
+    becomes(&json!({ "name": "Late" }), || module.api.get("/api/devices/a-lamp"));
+}
+
+#[test]
+fn readings_older_than_keep_are_deleted_at_the_provider_only() {
+    let provider = Provider::with(tempfile::tempdir().unwrap(), &["--keep=1s"]);
+    let mut home = provider.join("a");
+    home.devices.levels("a-meter", [1, 2]);
+    until("the readings", || provider.operator.metric("hearsay_home_readings_total"), |&count| count >= 2.0);
+    becomes(&json!([]), || provider.api(&home.module).history("a-meter", LEVEL));
+    assert_eq!(home.module.api.history("a-meter", LEVEL), json!([1, 2]));
+}
+
+#[test]
+fn an_engine_that_closes_its_connections_is_named() {
+    let closed = Relay::start(Route::Close);
+    let [cache, series] =
+        ["--cache=redis://{}", "--series=eu=http://{}/home"].map(|it| it.replace("{}", &closed.address));
+    let provider = Provider::with(tempfile::tempdir().unwrap(), &[&cache, &series]);
+    provider.operator.expect(201, "POST", "/api/homes", &json!({ "name": "a", "region": "eu" }));
+    for (method, path, part) in [("GET", "/health", "Valkey"), ("DELETE", "/api/homes/a", "region eu (InfluxDB)")] {
+        let (status, body) = provider.operator.text(method, path, "");
+        assert!(status == 503 && body.contains(part), "{path}: {status}: {body}");
+    }
+    assert_eq!(provider.operator.get("/api/homes"), json!([{ "name": "a", "region": "eu" }]));
 }
 
 #[test]

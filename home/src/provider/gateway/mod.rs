@@ -1,6 +1,8 @@
 //! The gateway: passes each request to a role in this process, or else to a live replica, its own site first.
 
 mod grpc;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -108,6 +108,11 @@ impl Mqtt {
         assert!(self.offer(topic, payload, QoS::AtLeastOnce, false), "the broker acknowledges");
     }
 
+    #[track_caller]
+    pub(crate) fn publish_bytes(&mut self, topic: &str, payload: Vec<u8>) {
+        self.write(&Packet::Publish(Publish::new(topic, QoS::AtMostOnce, payload))).unwrap();
+    }
+
     /// Publishes a retained message with QoS 1 and waits for the acknowledgement.
     #[track_caller]
     pub(crate) fn retain(&mut self, topic: &str, payload: &str) {
@@ -131,6 +136,11 @@ impl Mqtt {
     /// Returns all messages so far.
     pub(crate) fn messages(&self) -> Vec<Message> {
         self.messages.lock().unwrap().clone()
+    }
+
+    /// Removes and returns all messages so far.
+    pub(crate) fn take(&self) -> Vec<Message> {
+        std::mem::take(&mut self.messages.lock().unwrap())
     }
 
     /// Returns all messages that the broker has for this client by now: it sends itself a marker, and waits for that.

@@ -34,8 +34,12 @@ impl Provider {
     }
 
     pub(crate) fn open(folder: TempDir) -> Self {
+        Self::with(folder, &[])
+    }
+
+    pub(crate) fn with(folder: TempDir, flags: &[&str]) -> Self {
         let relay = Relay::start(Route::Close);
-        let (process, ready, operator) = launch(folder.path(), &relay);
+        let (process, ready, operator) = launch(folder.path(), &relay, flags);
         Self { process, folder, relay, ready, operator }
     }
 
@@ -51,7 +55,7 @@ impl Provider {
     /// Kills the process, and starts another on a folder.
     pub(crate) fn replace(&mut self, folder: TempDir) {
         self.process.end(Signal::KILL);
-        (self.process, self.ready, self.operator) = launch(folder.path(), &self.relay);
+        (self.process, self.ready, self.operator) = launch(folder.path(), &self.relay, &[]);
         self.folder = folder;
     }
 
@@ -72,10 +76,10 @@ impl Provider {
     }
 }
 
-fn launch(data: &Path, relay: &Relay) -> (Process, Value, Api) {
+fn launch(data: &Path, relay: &Relay, flags: &[&str]) -> (Process, Value, Api) {
     let mut command = program();
     command.arg("provider").arg("--data").arg(data).arg(format!("--uplink=mqtts://{}", relay.address));
-    command.args(["--http", "--grpc", "--mqtt"].map(|flag| format!("{flag}=127.0.0.1:0")));
+    command.args(["--http", "--grpc", "--mqtt"].map(|flag| format!("{flag}=127.0.0.1:0"))).args(flags);
     let started = start_server(&mut command, &data.join("operator-key"));
     relay.switch(Route::To(address(started.1["mqtt"].as_str().unwrap()).to_owned()));
     started

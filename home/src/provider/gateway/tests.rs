@@ -1,0 +1,126 @@
+//! A gateway that finds replicas by gossip, and calls them over TLS. The replicas only say who they are.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::to_bytes;
+use axum::http::{HeaderMap, Method, StatusCode};
+use clap::{Args as _, FromArgMatches as _};
+use gossip_node::Agent;
+use server_base::certificate::Certificate;
+use server_base::identity::Identity;
+use server_base::listener;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::{Call, Gateway};
+use crate::http::Http;
+use crate::provider::{Options, Role, cluster};
+use crate::trust::Trust;
+
+const SOON: Duration = Duration::from_secs(30);
+
+/// A gateway at the site `default`.
+struct Cluster {
+    folder: tempfile::TempDir,
+    certificate: Certificate,
+    gateway: Gateway,
+    agents: Vec<Agent>,
+}
+
+impl Cluster {
+    async fn start() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let keyring = folder.path().join("keyring");
+        fs::write(&keyring, format!("1 {}\n", "5a".repeat(32))).unwrap();
+        fs::set_permissions(&keyring, fs::Permissions::from_mode(0o600)).unwrap();
+        let (address, (peers, known)) = (SocketAddr::from(([127, 0, 0, 1], 0)), watch::channel(Vec::new()));
+        let (agent, events) = cluster::join(address, &[], &keyring, "default", &[Role::Gateway]).await.unwrap();
+        tokio::spawn(cluster::follow(agent.clone(), events, peers));
+        let flags = Options::augment_args(clap::Command::new("provider")).get_matches_from(["provider"]);
+        let context = Arc::new(Options::from_arg_matches(&flags).unwrap().context().await);
+        let certificate = Identity::generate(Some("localhost")).unwrap().certificate;
+        let http = Http::new(Some(Trust::pinned(&certificate.der).connector().unwrap()));
+        let (roles, local) = ([Role::Gateway].into(), Router::new());
+        let gateway = Gateway { context, roles, local, peers: known, http, turn: Arc::default() };
+        Self { folder, certificate, gateway, agents: vec![agent] }
+    }
+
+    /// Announces a replica, and returns its socket once the gateway knows it.
+    async fn announce(&mut self, site: &str, role: Role) -> TcpListener {
+        let (seeds, keyring) = ([self.agents[0].address().to_string()], self.folder.path().join("keyring"));
+        // Another test may have the UDP port with the same number.
+        for _ in 0..10 {
+            let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = socket.local_addr().unwrap();
+            let Ok((agent, _)) = cluster::join(address, &seeds, &keyring, site, &[role]).await else { continue };
+            self.agents.push(agent);
+            let known = self.gateway.peers.wait_for(|peers| peers.iter().any(|peer| peer.address == address));
+            drop(timeout(SOON, known).await.unwrap().unwrap());
+            return socket;
+        }
+        panic!("no free port")
+    }
+
+    async fn add(&mut self, site: &'static str, role: Role, status: StatusCode) {
+        let (socket, routes) = (self.announce(site, role).await, Router::new().fallback(async move || (status, site)));
+        tokio::spawn(listener::serve(socket, Some(watch::channel(self.certificate.clone()).1), routes));
+    }
+
+    async fn call(&self, role: Role, method: Method) -> (u16, String) {
+        let call = Call { role, method, path: "/api/x".to_owned(), headers: HeaderMap::new(), body: "".into() };
+        match self.gateway.send(&call).await {
+            Ok(response) => {
+                let (parts, body) = response.into_parts();
+                (parts.status.as_u16(), String::from_utf8(to_bytes(body, 100).await.unwrap().into()).unwrap())
+            }
+            Err(problem) => (problem.status, problem.detail),
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_own_site_comes_first_and_a_missing_role_is_named() {
+    let mut cluster = Cluster::start().await;
+    cluster.add("far", Role::Registry, StatusCode::OK).await;
+    drop(cluster.announce("default", Role::Registry).await);
+    assert_eq!(cluster.call(Role::Registry, Method::POST).await, (200, "far".to_owned()));
+    cluster.add("default", Role::Registry, StatusCode::OK).await;
+    for _ in 0..3 {
+        assert_eq!(cluster.call(Role::Registry, Method::GET).await, (200, "default".to_owned()));
+    }
+    let missing = "the telemetry role is not available: no replica is alive".to_owned();
+    assert_eq!(cluster.call(Role::Telemetry, Method::GET).await, (503, missing));
+}
+
+#[tokio::test]
+async fn only_a_commander_of_another_site_is_asked_after_a_refusal() {
+    let mut cluster = Cluster::start().await;
+    for role in [Role::Commander, Role::Registry] {
+        cluster.add("default", role, StatusCode::SERVICE_UNAVAILABLE).await;
+        cluster.add("far", role, StatusCode::OK).await;
+    }
+    assert_eq!(cluster.call(Role::Commander, Method::PUT).await, (200, "far".to_owned()));
+    assert_eq!(cluster.call(Role::Registry, Method::PUT).await, (503, "default".to_owned()));
+}
+
+#[tokio::test]
+async fn a_request_without_a_response_is_repeated_only_if_that_is_harmless() {
+    let mut cluster = Cluster::start().await;
+    cluster.add("far", Role::Registry, StatusCode::OK).await;
+    let (socket, tls) = (cluster.announce("default", Role::Registry).await, cluster.certificate.acceptor());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = socket.accept().await {
+            tls.accept(stream).await.unwrap().read_u8().await.unwrap();
+        }
+    });
+    assert_eq!(cluster.call(Role::Registry, Method::PUT).await, (200, "far".to_owned()));
+    let (status, detail) = cluster.call(Role::Registry, Method::POST).await;
+    assert!(status == 502 && detail.contains("may have been carried out"), "{status}: {detail}");
+}

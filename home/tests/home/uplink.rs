@@ -1,0 +1,111 @@
+//! A provider does not trust its modules: seeded mutations of their messages. `HOME_TEST_SEEDS` sets the count.
+
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::Xoshiro256PlusPlus as Random;
+use rumqttc::{Connect, QoS};
+use serde_json::{Value, json};
+
+use crate::support::house::LEVEL;
+use crate::support::http::history_path;
+use crate::support::module::address;
+use crate::support::mqtt::Mqtt;
+use crate::support::provider::Provider;
+use crate::support::{becomes, until};
+
+const ROUNDS: i64 = 10;
+
+fn live(key: &str, n: i64) -> Value {
+    let point = json!({ "device": "d", "point": "p", "name": "P", "type": "number", "writable": true, "reports": true,
+        "min": 0, "max": 9, "step": 1, "unit": "W", "options": ["x"] });
+    let command = json!({ "id": format!("c{n}"), "device": "d", "point": "p", "value": 1, "at": 5, "expires_at": 9,
+        "state": "sent", "by": "owner", "reason": "none" });
+    let when = json!({ "device": "d", "point": "p", "above": 1 });
+    let settings = json!({ "version": n + 1, "labels": { "d": { "name": "D", "room": "R" } },
+        "rules": { "r": { "when": when, "then": { "device": "d", "point": "p", "value": 0 } } },
+        "keys": { server_base::secret::hash(key): { "name": "owner", "role": "owner", "expires_at": 1_i64 << 50 } } });
+    json!({ "boot": "b", "n": n, "ticks": 7, "version": n + 1, "connected": true, "writable": true, "full": true,
+        "catalog": 0, "removed": [["d", "q"]], "points": [point], "values": [["d", "p", 1, 5, true]],
+        "commands": [command], "settings": settings })
+}
+
+fn readings(n: i64) -> Value {
+    json!({ "journal": "1", "after": 0, "last": n + 1, "readings": [["d", "p", 2 * n, 1.5], ["d", "p", 2 * n + 1, 2]] })
+}
+
+/// Replaces a random part of a message, mostly by an extreme value of its own type.
+fn mutate(part: &mut Value, random: &mut Random) {
+    let numbers = [json!(i64::MIN), json!(-1), json!(0), json!(i64::MAX), json!(u64::MAX), json!(f64::MAX)];
+    let texts = ["", "\0", "a'\"\\\n%", "../..", &"\u{ffff}".repeat(85), &"x".repeat(5000)].map(Value::from);
+    let others = [Value::Null, json!(false), json!(0.5), json!("x"), json!([]), json!({})];
+    let (choice, index) = (random.random_range(0..6), random.random_range(0..1 << 16));
+    let is_replaced = random.random_range(0..12) == 0;
+    match part {
+        Value::Array(items) if !is_replaced && !items.is_empty() => {
+            let index = index % items.len();
+            mutate(&mut items[index], random);
+        }
+        Value::Object(fields) if !is_replaced && !fields.is_empty() => {
+            let index = index % fields.len();
+            mutate(fields.values_mut().nth(index).unwrap(), random);
+        }
+        Value::Number(_) if !is_replaced => *part = numbers[choice].clone(),
+        Value::String(_) if !is_replaced => *part = texts[choice].clone(),
+        _ => *part = others[choice].clone(),
+    }
+}
+
+fn damaged(mut message: Value, random: &mut Random) -> Vec<u8> {
+    (0..random.random_range(1..3)).for_each(|_| mutate(&mut message, random));
+    let mut bytes = rmp_serde::to_vec(&message).unwrap();
+    if random.random_range(0..4) == 0 {
+        let at = random.random_range(0..bytes.len());
+        bytes[at] = random.random();
+    }
+    bytes
+}
+
+/// Returns whether the provider took a message.
+fn exchange(mqtt: &mut Mqtt, topic: &str, payload: Vec<u8>) -> bool {
+    mqtt.publish_bytes(topic, payload);
+    let is_response = |text: &String| ["seen", "stored", "error"].iter().any(|field| text.contains(field));
+    let next = || mqtt.take().into_iter().map(|message| message.payload).find(is_response);
+    let response = until("a response", next, Option::is_some).unwrap();
+    assert!(!response.contains("not available"), "{topic}: {response}");
+    !response.contains("error")
+}
+
+#[test]
+fn damaged_messages_get_a_response_and_break_no_route() {
+    let seeds = std::env::var("HOME_TEST_SEEDS").map_or(10, |count| count.parse().unwrap());
+    let provider = Provider::start();
+    let (mut neighbour, mut taken) = (provider.join("a"), 0);
+    let history = |query| history_path("d", "p", query);
+    let paths = ["/api/devices", "/api/commands", "/api/rules", "/api/keys", "/api/session"].map(str::to_owned);
+    let paths = [&paths[..], &[history("&from=0"), history("&from=0&to=5000&step=1000")]].concat();
+    for seed in 0..seeds {
+        let (mut random, name, key) = (Random::seed_from_u64(seed), format!("h{seed}"), format!("key-of-{seed:032}"));
+        let created = provider.operator.expect(201, "POST", "/api/homes", &json!({ "name": name }));
+        let mut connect = Connect::new(&name);
+        connect.set_login(&name, created["password"].as_str().unwrap());
+        let mut mqtt = Mqtt::connect(address(provider.url("mqtt")), connect).unwrap();
+        mqtt.subscribe(&format!("hearsay/{name}/down"), QoS::AtMostOnce);
+        let (api, topic) = (provider.operator.with_key(Some(&key)), |kind| format!("hearsay/{name}/{kind}"));
+        assert!(exchange(&mut mqtt, &topic("live"), rmp_serde::to_vec(&live(&key, 0)).unwrap()));
+        paths.iter().for_each(|path| drop(api.get(path)));
+        for n in 1..=ROUNDS {
+            taken += u64::from(exchange(&mut mqtt, &topic("live"), damaged(live(&key, n), &mut random)));
+            taken += u64::from(exchange(&mut mqtt, &topic("readings"), damaged(readings(n), &mut random)));
+            for path in &paths {
+                let (status, body) = api.text("GET", path, "");
+                assert!(status < 500, "seed {seed}, round {n}: {path}: {body}");
+            }
+            let order = json!({ "device": "d", "point": "p", "value": 2 });
+            let (status, body) = api.send("PUT", &format!("/api/commands/own{n}"), &order);
+            assert!(status < 500 || body["title"] == "module not connected", "seed {seed}, round {n}: {body}");
+        }
+        assert_eq!(provider.operator.status("DELETE", &format!("/api/homes/{name}")), 204);
+    }
+    assert!((seeds..19 * seeds).contains(&taken), "{taken} messages were taken");
+    neighbour.devices.levels("a-meter", [7]);
+    becomes(&json!([7]), || provider.api(&neighbour.module).history("a-meter", LEVEL));
+}
