@@ -32,6 +32,9 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser};
 use gossip_node::http::Problem;
 use tokio::runtime::Builder;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
 use client::Client;
 
@@ -106,7 +109,11 @@ struct Backup {
 
 fn main() -> ExitCode {
     let command = Command::parse();
-    tracing_subscriber::fmt().with_writer(io::stderr).with_target(false).log_internal_errors(false).init();
+    let log = tracing_subscriber::fmt().with_writer(io::stderr).with_target(false).log_internal_errors(false);
+    // The bus reports the failures of its client, which would log each attempt.
+    log.finish()
+        .with(Targets::new().with_default(LevelFilter::INFO).with_target("async_nats", LevelFilter::OFF))
+        .init();
     let is_large = matches!(command, Command::Provider(_));
     let runtime =
         if is_large { Builder::new_multi_thread() } else { Builder::new_current_thread() }.enable_all().build();

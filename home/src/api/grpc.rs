@@ -4,11 +4,14 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::time::Duration;
 
+use axum::http::header;
+use axum::middleware::{self, Next};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use gossip_node::http::Problem;
 use server_base::certificate::Certificate;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status};
 use tracing::error;
@@ -56,11 +59,13 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
 /// Serves the API, encrypted if there is a certificate.
 pub(crate) async fn serve(listener: TcpListener, certificate: Option<Certificate>, backend: impl Backend) {
+    let service = HomeServer::new(Service(backend)).max_decoding_message_size(REQUEST_MAX);
+    let routes = Routes::new(service).into_axum_router().layer(middleware::from_fn(refuse_rest));
     let server = Server::builder()
         .http2_keepalive_interval(Some(PING_INTERVAL))
         .http2_keepalive_timeout(Some(PING_INTERVAL))
         .max_concurrent_streams(CALLS_PER_CONNECTION)
-        .add_service(HomeServer::new(Service(backend)).max_decoding_message_size(REQUEST_MAX));
+        .add_routes(routes.into());
     let connections = stream::unfold(listener, async |listener| {
         loop {
             if let Ok((stream, _)) = listener.accept().await {
@@ -82,6 +87,14 @@ pub(crate) async fn serve(listener: TcpListener, certificate: Option<Certificate
     if let Err(error) = served {
         error!(%error, "the gRPC API failed");
     }
+}
+
+/// Errors of gRPC have the status 200, which a client of REST would take for a success.
+async fn refuse_rest(request: axum::extract::Request, next: Next) -> Result<axum::response::Response, Problem> {
+    if request.headers().get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc")) {
+        return Ok(next.run(request).await);
+    }
+    Err(Problem::new(415, "not gRPC", "this port serves gRPC: use the port of --http, by default 7490"))
 }
 
 fn status(Problem { status, field, detail, .. }: Problem) -> Status {

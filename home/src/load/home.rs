@@ -151,7 +151,7 @@ pub(super) async fn run(home: Arc<Mutex<Home>>, token: Token) {
                     link = Some(new);
                     uplink.connected();
                 }
-                Some(Event::Failed(reason)) => {
+                Some(Event::Failed(reason, _)) => {
                     link = None;
                     lock(&home).errors.push(reason);
                 }

@@ -28,7 +28,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(70);
 /// Time for the homes to join, and for the provider to catch up after the run.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-const COMMAND_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Most requests at a time, apart from commands.
 const PARALLEL: usize = 4;
@@ -51,6 +51,9 @@ pub(crate) struct Options {
     /// Readings per second from all homes together; 0 is as many as the provider takes
     #[arg(long, value_name = "N", default_value_t = 1000)]
     rate: u32,
+    /// Commands per second for all homes together
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(..=1000))]
+    commands: u32,
     /// Length of the run
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
@@ -100,7 +103,7 @@ async fn settle(homes: &Homes, is_done: impl Fn(&Home) -> bool) -> bool {
         if Instant::now() >= end {
             return false;
         }
-        sleep(Duration::from_millis(50)).await;
+        sleep(POLL_INTERVAL).await;
     }
     true
 }
@@ -166,7 +169,8 @@ impl Test {
     /// Sends commands to the homes in turn, on a schedule that slow responses do not delay.
     async fn command(&self, homes: &Homes, end: Instant, report: &mut Report) {
         let (start, order) = (Instant::now(), json!({ "device": SWITCH.0, "point": SWITCH.1, "value": true }));
-        let times = (0..).map(|index| start + COMMAND_INTERVAL * index).take_while(|time| *time < end);
+        let interval = Duration::from_secs(1).checked_div(self.options.commands);
+        let times = (0..).map_while(|index| Some(start + interval? * index)).take_while(|time| *time < end);
         let send = async |(index, (time, home)): (usize, (Instant, &Arc<Mutex<Home>>))| {
             sleep_until(time).await;
             let (id, key) = (format!("c{index}"), lock(home).key.clone());
@@ -181,7 +185,7 @@ impl Test {
             let Ok((id, time, home)) = result.map_err(|error| report.count_error(error.0)) else { continue };
             let arrival = || lock(&home).arrivals.get(&id).copied();
             while arrival().is_none() && time.elapsed() < Duration::from_secs(10) {
-                sleep(COMMAND_INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
             report.commands += 1;
             latencies.extend(arrival().map(|arrival| (arrival - time).as_secs_f64() * 1000.0));

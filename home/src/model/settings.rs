@@ -14,6 +14,9 @@ const OWNER: &str = "owner";
 /// Largest size of the settings as JSON, in bytes.
 const SIZE_MAX: usize = 256 << 10;
 
+/// Most revoked keys that are remembered.
+const REVOKED_MAX: usize = 100;
+
 /// The settings of a home.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Settings {
@@ -23,6 +26,9 @@ pub(crate) struct Settings {
     pub(crate) rules: BTreeMap<String, Rule>,
     /// Keys by their hashes.
     pub(crate) keys: BTreeMap<String, Key>,
+    /// The hashes of the latest revoked keys, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) revoked: Vec<String>,
 }
 
 /// Name and room of a device.
@@ -164,9 +170,24 @@ impl Settings {
             let remedy = "to replace this key, delete the file owner-key and restart the module";
             return Err(Problem::new(409, "the owner's key stays", remedy));
         }
+        let is_found = self.revoke(|_, key| key.name == name);
+        if is_found { Ok(()) } else { Err(Problem::new(404, "no such key", "no key has this name")) }
+    }
+
+    /// Prepares these settings to replace others, whose revoked keys must not return.
+    pub(crate) fn keep_revoked(&mut self, replaced: &Self) {
+        let revoked: BTreeSet<_> = replaced.revoked.iter().collect();
+        if self.revoke(|hash, key| key.name != OWNER && revoked.contains(hash)) {
+            self.version = self.version.saturating_add(1);
+        }
+    }
+
+    /// Returns whether any key was chosen.
+    fn revoke(&mut self, is_chosen: impl Fn(&String, &Key) -> bool) -> bool {
         let before = self.keys.len();
-        self.keys.retain(|_, key| key.name != name);
-        if self.keys.len() < before { Ok(()) } else { Err(Problem::new(404, "no such key", "no key has this name")) }
+        self.revoked.extend(self.keys.extract_if(.., |hash, key| is_chosen(hash, key)).map(|(hash, _)| hash));
+        self.revoked.drain(..self.revoked.len().saturating_sub(REVOKED_MAX));
+        self.keys.len() < before
     }
 
     pub(crate) fn relabel(&mut self, device: &str, change: Relabel) -> Result<(), Problem> {

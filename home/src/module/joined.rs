@@ -76,12 +76,12 @@ impl Driver {
                 joined.link = Some((url, link));
                 joined.sender.connected();
             }
-            Event::Failed(reason) => {
+            Event::Failed(reason, remedy) => {
                 joined.link = None;
                 if std::mem::take(&mut joined.is_heard) {
                     warn!("lost the provider at {reason}");
                 } else {
-                    let remedy = "The home works without it, and keeps trying. Check the network and --provider";
+                    let remedy = format!("The home works without it, and keeps trying. {remedy}");
                     self.limits.exceed("uplink", format_args!("no connection to the provider at {reason}. {remedy}"));
                 }
             }
@@ -117,6 +117,7 @@ impl Driver {
             settings.set_owner(owner.clone());
             settings.version = settings.version.saturating_add(1);
         }
+        settings.keep_revoked(self.house.settings());
         // After a failure, the provider sends them again with its next response.
         let _ = self.install(settings);
     }

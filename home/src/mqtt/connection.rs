@@ -113,7 +113,7 @@ impl Connection {
         match ack.return_code {
             ConnectAckReason::ConnectionAccepted => Ok(()),
             ConnectAckReason::BadUserNameOrPassword | ConnectAckReason::NotAuthorized => {
-                Err(io::Error::other("it refuses the user name or password"))
+                Err(io::Error::new(ErrorKind::PermissionDenied, "it refuses the user name or password"))
             }
             ConnectAckReason::ServiceUnavailable => Err(io::Error::other("it is not available at present")),
             reason => Err(io::Error::other(reason.reason())),
@@ -176,10 +176,11 @@ impl Connection {
                 Err(error) => return Err(io::Error::other(format!("it does not speak MQTT 3.1.1: {error}"))),
             }
             self.input.reserve(READ_SIZE);
-            if self.stream.read_buf(&mut self.input).await? == 0 {
-                return Err(io::Error::new(ErrorKind::UnexpectedEof, "it closed the connection"));
+            match self.stream.read_buf(&mut self.input).await {
+                Ok(1..) => self.heard = true,
+                Err(error) if error.kind() != ErrorKind::UnexpectedEof => return Err(error),
+                _ => return Err(io::Error::new(ErrorKind::UnexpectedEof, "it closed the connection")),
             }
-            self.heard = true;
         }
     }
 

@@ -91,7 +91,8 @@ enum Reply {
 
 pub(super) enum Bus {
     Channels(Mutex<Vec<(Subject, mpsc::Sender<Message>)>>),
-    Nats(Client, Limits),
+    /// With the last reason why it is not connected.
+    Nats(Client, Limits, Arc<Mutex<String>>),
 }
 
 impl Bus {
@@ -99,7 +100,8 @@ impl Bus {
     pub(super) async fn nats(url: &str, limits: Limits) -> Result<Self, String> {
         let address = Address::parse(&url.trim().replacen("tls://", "natss://", 1), "nats", [4222; 2], &["ca"])?;
         let servers: Result<Vec<ServerAddr>, _> = address.servers.iter().map(|server| server.parse()).collect();
-        let counters = limits.clone();
+        let (trouble, is_tls) = (Arc::new(Mutex::new("no connection".to_owned())), address.is_tls);
+        let (counters, last) = (limits.clone(), Arc::clone(&trouble));
         let mut options = ConnectOptions::new()
             .name("hearsay-home")
             .retry_on_initial_connect()
@@ -107,7 +109,9 @@ impl Bus {
             .reconnect_delay_callback(|attempts| Duration::from_millis(100 * attempts.saturating_sub(1).min(10) as u64))
             .event_callback(move |event| {
                 if !matches!(event, Event::Connected) {
-                    counters.exceed("bus", format_args!("the message bus (NATS): {event}. Check it and --nats"));
+                    let reason = explain(&event, is_tls);
+                    counters.exceed("bus", format_args!("the message bus (NATS): {reason}. Check it and --nats"));
+                    *lock(&last) = reason;
                 }
                 async {}
             });
@@ -120,14 +124,14 @@ impl Bus {
             None => options,
         };
         let client = options.connect(servers.map_err(|error| error.to_string())?).await;
-        Ok(Self::Nats(client.map_err(|error| error.to_string())?, limits))
+        Ok(Self::Nats(client.map_err(|error| error.to_string())?, limits, trouble))
     }
 
     /// Fails while NATS is not connected.
     pub(super) fn check(&self) -> Result<(), Problem> {
         match self {
-            Self::Nats(client, _) if client.connection_state() != State::Connected => {
-                Err(self.failure("no connection"))
+            Self::Nats(client, _, trouble) if client.connection_state() != State::Connected => {
+                Err(self.failure(lock(trouble)))
             }
             _ => Ok(()),
         }
@@ -135,7 +139,7 @@ impl Bus {
 
     fn failure(&self, reason: impl std::fmt::Display) -> Problem {
         match self {
-            Self::Nats(_, limits) => unavailable(limits, "bus", "the message bus (NATS)", reason),
+            Self::Nats(_, limits, _) => unavailable(limits, "bus", "the message bus (NATS)", reason),
             Self::Channels(_) => Problem::new(503, "stopping", reason),
         }
     }
@@ -147,7 +151,7 @@ impl Bus {
         group: Option<String>,
     ) -> Result<BoxStream<'static, Message>, Problem> {
         let client = match self {
-            Self::Nats(client, _) => client.clone(),
+            Self::Nats(client, ..) => client.clone(),
             Self::Channels(subscribers) => {
                 let (sender, mut messages) = mpsc::channel(1024);
                 lock(subscribers).push((subject, sender));
@@ -172,7 +176,7 @@ impl Bus {
             Self::Channels(_) => self.deliver(subject, home, encode(message), None).await,
             // The client would keep the message until the next connection.
             Self::Nats(..) if self.check().is_err() => {}
-            Self::Nats(client, _) => {
+            Self::Nats(client, ..) => {
                 let _ = timeout(FAILURE_DELAY, client.publish(subject.of(home), encode(message))).await;
             }
         }
@@ -198,7 +202,7 @@ impl Bus {
         let (role, limit) = subject.responder();
         let absent = |state: &str| Problem::new(503, "part unavailable", format!("{role} {state}: try again later"));
         let exchange = async {
-            let Self::Nats(client, _) = self else {
+            let Self::Nats(client, ..) = self else {
                 let (sender, response) = oneshot::channel();
                 self.deliver(subject, home, encode(message), Some(Reply::Channel(sender))).await;
                 return response.await.map_err(|_| absent("is not running"));
@@ -212,6 +216,15 @@ impl Bus {
         let response = timeout(limit, exchange).await.map_err(|_| absent("does not respond"))??;
         let Response { failure, refusal } = decode(&response).map_err(|error| self.failure(error))?;
         failure.map_or(Ok(refusal), |detail| Err(Problem::new(503, "part unavailable", detail)))
+    }
+}
+
+/// The client reports a refused connection and a certificate that is not trusted alike.
+fn explain(event: &Event, is_tls: bool) -> String {
+    match event.to_string().trim_start_matches("client error: ").trim_start_matches("nats: ") {
+        "IO error" if is_tls => "no connection, or its certificate is not trusted (?ca=FILE)".to_owned(),
+        "IO error" => "no connection".to_owned(),
+        other => other.to_owned(),
     }
 }
 

@@ -27,7 +27,7 @@ use gossip_node::Agent;
 use gossip_node::http::Problem;
 use server_base::certificate::Certificate;
 use server_base::folder::lock;
-use server_base::listener;
+use server_base::{listener, secret};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::info;
@@ -81,6 +81,8 @@ struct Process {
     roles: Vec<Role>,
     context: Arc<Context>,
     certificate: Certificate,
+    /// Names the collectors' subscription at a broker. It is the same in all processes.
+    share: String,
     tasks: JoinSet<()>,
     agent: Option<Agent>,
 }
@@ -93,8 +95,9 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let _lock = lock(&options.data)?;
     folder::refuse_other(&options.data, store::FILE, "module")?;
     context.database.prepare().await?;
-    let certificate = secrets::open(&options.data, &context.database, options.database.is_some()).await?.certificate;
-    let mut process = Process { options, roles, context, certificate, tasks: JoinSet::new(), agent: None };
+    let identity = secrets::open(&options.data, &context.database, options.database.is_some()).await?;
+    let (share, certificate) = (format!("{:.32}", secret::hash(&identity.pem)), identity.certificate);
+    let mut process = Process { options, roles, context, certificate, share, tasks: JoinSet::new(), agent: None };
     process.start(broker).await?;
     let result = tokio::select! {
         () = signalled => Ok(()),
@@ -143,7 +146,8 @@ impl Process {
         let collector = Collector::new(Arc::clone(&self.context));
         if let Some(url) = broker {
             let endpoint = Endpoint::external(&url);
-            self.tasks.spawn(external::run(collector, url, format!("hearsayhome{:.12}", folder::random_text()?), down));
+            let client_id = format!("hearsayhome{:.12}", folder::random_text()?);
+            self.tasks.spawn(external::run(collector, url, client_id, self.share.clone(), down));
             return Ok(Some(endpoint));
         }
         let (listener, address) =

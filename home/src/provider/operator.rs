@@ -7,13 +7,16 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::routing::{delete, get, post};
 use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gossip_node::http::{Body, Problem, Segment};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use server_base::secret;
+use tracing::info;
 
 use super::DEFAULT_REGION;
 use super::bus::{Changed, Erase, Subject};
+use super::cache::Presence;
 use super::catalog::Marker;
 use super::context::Context;
 use super::database::Home;
@@ -22,6 +25,9 @@ use crate::folder::random_text;
 use crate::model::{check_id, invalid};
 use crate::uplink::Down;
 use crate::uplink::token::Token;
+
+/// Most homes that a listing looks up in the cache at a time.
+const LOOKUPS_MAX: usize = 64;
 
 /// The operator, with the parts that all tokens share.
 #[derive(Clone)]
@@ -79,9 +85,16 @@ impl Operator {
     }
 }
 
-async fn list(operator: Operator) -> Reply {
-    let homes = operator.context.database.homes().await?.into_iter();
-    web::json(Ok(homes.map(|home| json!({ "name": home.name, "region": home.region })).collect::<Vec<_>>()))
+/// Without the cache, `connected` is null.
+async fn list(Operator { context, .. }: Operator) -> Reply {
+    let homes = context.database.homes().await?;
+    let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
+    let found: Vec<_> = stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await.unwrap_or_default();
+    let show = |(index, home): (usize, &Home)| {
+        let connected = found.get(index).map(|presence| presence.as_ref().is_some_and(Presence::is_fresh));
+        json!({ "name": home.name, "region": home.region, "connected": connected })
+    };
+    web::json(Ok(homes.iter().enumerate().map(show).collect::<Vec<_>>()))
 }
 
 async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) -> Reply {
@@ -98,12 +111,14 @@ async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) 
     if !operator.context.database.add_home(&home).await? {
         return Err(Problem::new(409, "name taken", "a home has this name: use another").at("name"));
     }
+    info!("created the home {}", home.name);
     Ok(created((operator.credentials(home, &password), true)))
 }
 
 async fn renew(operator: Operator, Segment(name): Segment) -> Reply {
     let (home, password) = (operator.home(&name).await?, random_text()?);
     operator.lock_out(&home, &secret::hash(&password)).await?;
+    info!("replaced the token of the home {name}");
     Ok(created((operator.credentials(home, &password), true)))
 }
 
@@ -118,6 +133,7 @@ async fn remove(operator: Operator, Segment(name): Segment) -> Reply {
         Problem::new(503, problem.title, detail)
     })?;
     database.delete_home(&home).await?;
+    info!("deleted the home {name}");
     bus.publish(Subject::Changed, &name, &Changed { deleted: true, ..Changed::default() }).await;
     Ok(deleted(()))
 }

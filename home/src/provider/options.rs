@@ -19,7 +19,7 @@ use crate::server::Apis;
 use crate::store::PROVIDER_FILE;
 use crate::{DEFAULT_DATA, usage_error};
 
-const LIMITS: [&str; 15] = [
+const LIMITS: [&str; 16] = [
     "body_size",
     "broker",
     "bus",
@@ -28,6 +28,7 @@ const LIMITS: [&str; 15] = [
     "client_id",
     "connections",
     "database",
+    "key_taken",
     "malformed",
     "mqtt_login",
     "mqtt_rights",

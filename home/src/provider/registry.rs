@@ -104,7 +104,7 @@ async fn delete_key(mut caller: Caller, Segment(name): Segment) -> Reply {
 pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) -> Result<Option<String>, Problem> {
     let mut refusal = None;
     if let Some(settings) = live.settings.take() {
-        refusal = take_settings(&context, &home, &settings).await?.map(|it| format!("it refuses the settings: {it}"));
+        refusal = take_settings(&context, &home, settings).await?.map(|it| format!("it refuses the settings: {it}"));
     }
     if !live.changes_points() {
         return Ok(refusal);
@@ -123,19 +123,27 @@ pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) ->
     context.database.save_catalog(&home, &old, &new, &json).await.map(|()| refusal)
 }
 
-async fn take_settings(context: &Context, name: &str, settings: &Settings) -> Result<Option<String>, Problem> {
+async fn take_settings(context: &Context, name: &str, mut settings: Settings) -> Result<Option<String>, Problem> {
     let home = context.database.home(name).await?;
     let Some(home) = home.filter(|home| home.version < settings.version) else { return Ok(None) };
+    settings.keep_revoked(&context.database.settings(name).await?.unwrap_or_default());
     // Settings that cannot be read back would lock the home out.
     let json = settings.json().ok().filter(|json| serde_json::from_str::<Settings>(json).is_ok());
     let is_valid = settings.version < TIME_MAX && settings.keys.keys().all(|hash| hash.len() == 64);
     let Some(json) = json.filter(|_| is_valid) else { return Ok(Some("they are not valid".to_owned())) };
-    match context.database.save_settings(&home, settings, &json).await {
+    match context.database.save_settings(&home, &settings, &json).await {
         Ok(()) => {
             context.bus.publish(Subject::Changed, name, &Changed::default()).await;
             Ok(None)
         }
-        Err(Failure::Taken) => Ok(Some("another home has one of their keys. Ask the operator to delete it".to_owned())),
+        Err(Failure::Taken) => {
+            let holder = context.database.home_of_key(settings.owner().map_or("", String::as_str)).await?;
+            let other = holder.map(|(home, _)| home.name).filter(|other| other != name);
+            let other = other.map_or_else(|| "another home".to_owned(), |other| format!("the home {other}"));
+            let detail = format!("refused the keys of the home {name}: {other} has one. Delete it if its module moved");
+            context.limits.exceed("key_taken", detail);
+            Ok(Some("another home has one of their keys. Ask the operator to delete it".to_owned()))
+        }
         Err(failure) => Err(context.database.0.problem(failure)),
     }
 }

@@ -31,8 +31,8 @@ pub(crate) enum Event {
     /// There is a new connection to a URL, with an empty queue of its own.
     Connected(String, mpsc::UnboundedSender<Up>),
     Message(Box<Down>),
-    /// A connection has ended or could not be opened, for this reason.
-    Failed(String),
+    /// A connection has ended or could not be opened: the reason, and a remedy.
+    Failed(String, &'static str),
 }
 
 /// Tries each address of each uplink in turn, starting with the first.
@@ -40,8 +40,9 @@ pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
     let mut pause = PAUSES[0];
     loop {
         for url in token.urls() {
-            let tell =
-                async |error: io::Error| drop(events.send(Event::Failed(format!("{url}: {error}")).into()).await);
+            let tell = async |error: io::Error| {
+                drop(events.send(Event::Failed(format!("{url}: {error}"), remedy(&error)).into()).await);
+            };
             let addresses = match resolve(&url).await {
                 Ok(addresses) => addresses,
                 Err(error) => {
@@ -61,6 +62,14 @@ pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
         let random = secret::draw().map_or(0, |bytes| bytes[0]);
         sleep(pause.mul_f64(0.5 + f64::from(random) / 510.0)).await;
         pause = (2 * pause).min(PAUSES[1]);
+    }
+}
+
+fn remedy(error: &io::Error) -> &'static str {
+    if error.kind() == io::ErrorKind::PermissionDenied && error.raw_os_error().is_none() {
+        "The token may have been replaced, or the home deleted: ask the operator"
+    } else {
+        "Check the network and --provider"
     }
 }
 

@@ -248,3 +248,14 @@ fn the_demo_has_devices_that_obey() {
         becomes(&json!(!on), || items(&api.history(&device, &point)).last().cloned().unwrap_or_default());
     }
 }
+
+#[tokio::test]
+async fn a_rest_request_at_the_port_of_grpc_fails() {
+    use tonic::codegen::Service as _;
+    let module = Module::start();
+    let endpoint = tonic::transport::Endpoint::from_shared(module.url("grpc").to_owned()).unwrap();
+    let mut channel = endpoint.connect().await.unwrap();
+    std::future::poll_fn(|context| channel.poll_ready(context)).await.unwrap();
+    let request = axum::http::Request::delete("/api/keys/guest").body(tonic::body::Body::empty()).unwrap();
+    assert_eq!(channel.call(request).await.unwrap().status(), 415);
+}

@@ -6,7 +6,7 @@ use rumqttc::{Connect, ConnectReturnCode, QoS};
 use serde_json::{Value, json};
 
 use crate::support::house::{Devices, LEVEL, POWER, switch, switch_on};
-use crate::support::http::history_path;
+use crate::support::http::{Api, history_path};
 use crate::support::module::{Module, address, client};
 use crate::support::mqtt::Mqtt;
 use crate::support::process::{Process, program, run};
@@ -40,6 +40,7 @@ fn two_homes_neither_see_nor_command_each_other() {
     api.expect(404, "PUT", "/api/commands/x", &switch("b-lamp", false));
     assert_eq!((api.status("GET", "/api/homes"), provider.operator.status("GET", "/api/devices")), (403, 403));
     assert_eq!(api.with_key(None).status("GET", "/api/homes"), 401);
+    assert_eq!(column(&provider.operator.get("/api/homes"), "connected"), json!([true, true]));
 
     let grpc = |arguments: &[&str]| run(&mut client(&api, provider.url("grpc"), arguments));
     let listed = grpc(&["devices"]).success();
@@ -93,6 +94,31 @@ fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
     // The bound is for a machine that runs other tests. Keys are checked every second.
     assert!(revoked.elapsed() < Duration::from_secs(10));
     assert_eq!(guest.status("GET", "/api/devices"), 401);
+}
+
+#[test]
+fn a_revoked_key_stays_revoked_when_the_settings_of_the_other_side_win() {
+    let provider = Provider::start();
+    let mut home = provider.join("a");
+    let api = provider.api(&home.module);
+    for is_revoked_at_home in [true, false] {
+        let key = api.create_key(&json!({ "name": "tenant", "role": "member" })).key;
+        let status = |server: &Api| server.with_key(key.as_deref()).status("GET", "/api/session");
+        until("the key at the module", || status(&home.module.api), |&status| status == 200);
+        let flags = std::mem::take(&mut home.module.flags);
+        home.module.restart();
+        let (first, second) = if is_revoked_at_home { (&home.module.api, &api) } else { (&api, &home.module.api) };
+        first.expect(204, "DELETE", "/api/keys/tenant", &Value::Null);
+        let (revoked_at, room) = (first.now(), json!({ "room": is_revoked_at_home.to_string() }));
+        until("a later time", || second.now(), |&now| now > revoked_at + 1);
+        second.expect(200, "PATCH", "/api/devices/a-lamp", &room);
+        home.module.flags = flags;
+        home.module.restart();
+        for server in [&home.module.api, &api] {
+            becomes(&room, || server.get("/api/devices/a-lamp"));
+            until("a refusal", || status(server), |&status| status == 401);
+        }
+    }
 }
 
 #[test]
@@ -166,7 +192,7 @@ fn an_engine_that_closes_its_connections_is_named() {
         let (status, body) = provider.operator.text(method, path, "");
         assert!(status == 503 && body.contains(part), "{path}: {status}: {body}");
     }
-    assert_eq!(provider.operator.get("/api/homes"), json!([{ "name": "a", "region": "eu" }]));
+    assert_eq!(provider.operator.get("/api/homes"), json!([{ "name": "a", "region": "eu", "connected": null }]));
 }
 
 #[test]
@@ -236,7 +262,7 @@ fn a_new_token_voids_the_old_one_and_keeps_the_history() {
     home.devices.levels("a-meter", [1]);
     await_history(&provider, &home, 1);
     let renewed = provider.operator.expect(201, "POST", "/api/homes/a/token", &Value::Null);
-    until("the refusal in the log", || home.module.log(), |log| log.contains("refuses the user name or password"));
+    until("the refusal in the log", || home.module.log(), |log| log.contains("token may have been replaced"));
     home.devices.levels("a-meter", [2]);
     assert_eq!(provider.api(&home.module).history("a-meter", LEVEL), json!([1]));
     home.module.flags[1] = renewed["token"].as_str().unwrap().to_owned();

@@ -135,7 +135,8 @@ impl Server {
         };
         wire.write(Packet::ConnectAck(ConnectAck { return_code, session_present: false })).await?;
         if return_code != ConnectAckReason::ConnectionAccepted {
-            return Err(refuse(return_code.reason()));
+            let name = username.as_deref().unwrap_or_default().escape_debug().to_string();
+            return Err(refuse(&format!("the home {name:.64}: {}", return_code.reason())));
         }
         Ok((wire, client_id.to_string(), login.into()))
     }

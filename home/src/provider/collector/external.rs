@@ -23,14 +23,16 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Most responses that wait for the broker: two for each of 10,000 modules.
 const QUEUE: usize = 20_000;
 
-/// Stays connected. The collectors of a broker share one subscription.
+/// Stays connected. The collectors of a broker share the subscription `group`. Homes must not know its name: mosquitto
+/// gives a member its turns even if it may not read them.
 pub(in crate::provider) async fn run(
     collector: Arc<Collector>,
     url: BrokerUrl,
     client_id: String,
+    group: String,
     mut down: BoxStream<'static, Message>,
 ) {
-    let filters = [Topic::Live, Topic::Readings].map(|topic| format!("$share/collectors/{}", topic.of("+"))).into();
+    let filters = [Topic::Live, Topic::Readings].map(|topic| format!("$share/{group}/{}", topic.of("+"))).into();
     let target = Target { filters, ..Target::new(&url, &client_id) };
     loop {
         let Err(error) = serve(&collector, &target, &mut down).await;
