@@ -11,7 +11,7 @@ pictures=${HOME_PICTURES:+$(realpath -m "$HOME_PICTURES")}
 # shellcheck source=.ci/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../.ci/common.sh"
 
-steps=(mosquitto clients kills grpc limits openapi installed systemd browser roles messages sites kubernetes)
+steps=(mosquitto clients kills grpc limits openapi installed systemd browser roles secured messages sites kubernetes)
 program=$work/hearsay-home
 mkdir "$work/bin"
 PATH=$work/bin:$PATH
@@ -186,6 +186,15 @@ step_roles() {
     need_mosquitto
     need_engines
     checks roles.py
+}
+
+step_secured() {
+    step "a provider's engines and broker with logins and TLS"
+    from_conda valkey-server || { skip 'valkey-server needs micromamba'; return; }
+    need openssl openssl
+    need_mosquitto
+    need_engines
+    checks secured.py
 }
 
 step_messages() {

@@ -44,14 +44,15 @@ def publication(topic: str, payload: object, retain: bool = False, packet_id: in
 class Client:
     """A connection with a clean session. Raises ConnectionError when the broker refuses or closes it."""
 
-    def __init__(self, port: int, password: str = "") -> None:
+    def __init__(self, port: int, password: str = "", user: str = "devices", client_id: str = "") -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), TIMEOUT)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.packet_id = 0
         self.poll = select.poll()
         self.poll.register(self.socket, select.POLLIN)
-        flags, login = (0xC2, text("devices") + text(password)) if password else (0x02, b"")
-        body = text("MQTT") + struct.pack(">BBH", 4, flags, 3600) + text(f"check-{next(client_numbers)}") + login
+        flags, login = (0xC2, text(user) + text(password)) if password else (0x02, b"")
+        client_id = client_id or f"check-{next(client_numbers)}"
+        body = text("MQTT") + struct.pack(">BBH", 4, flags, 3600) + text(client_id) + login
         try:
             self.socket.sendall(packet(CONNECT, 0, body))
             if code := self.read_until(CONNACK)[1]:

@@ -100,12 +100,35 @@ class Provider:
         return [Home(self, "first", "default"), Home(self, "second", "eu")]
 
 
-class Home:
-    """A module with a plug, which has joined a provider."""
+class Single(Module):
+    """A provider in one process. Its requests carry the operator's key."""
 
-    def __init__(self, provider: Provider, name: str, region: str) -> None:
+    def __init__(self, scene: Scene, *flags: object, name: str = "provider") -> None:
+        self.scene, self.name, self.data, self.trust = scene, name, scene.folder / name, None
+        self.gateway: Module = self
+        self.command_line = [scene.program, "provider", "--data", self.data, *flags]
+        self.command_line += ["--http=127.0.0.1:0", "--grpc=127.0.0.1:0"]
+        if "--broker" not in flags:
+            self.command_line += [f"--mqtt=127.0.0.1:{free_port()}"]
+        self.start()
+
+    def start(self) -> None:
+        self.process = self.scene.spawn(self.name, *self.command_line)
+        expect(line := self.process.line(PATIENCE), f"{self.name} did not become ready")
+        self.urls = json.loads(line)
+        self.key = (self.data / "operator-key").read_text().strip()
+
+
+def add_home(gateway: Module, name: str, region: str = "default") -> Any:
+    return gateway.call("POST", "/api/homes", {"name": name, "region": region}, 201)
+
+
+class Home:
+    """A module with a plug, which has joined a provider. Without a token, the home is created first."""
+
+    def __init__(self, provider: Provider | Single, name: str, region: str, token: str = "") -> None:
         self.name, self.gateway = name, provider.gateway
-        token = self.gateway.call("POST", "/api/homes", {"name": name, "region": region}, 201)["token"]
+        token = token or add_home(self.gateway, name, region)["token"]
         self.module = Module(provider.scene, "--provider", token, name=name)
         self.plug = Plug(self.module)
         self.start = self.module.now() - HOUR

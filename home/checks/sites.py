@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 from engines import Influx, Postgres
 from harness import POWER, Module, Process, Scene, equal, expect, main, make_certificate, run, until
-from roles import PATIENCE, Home, Provider, Replica, flowing, is_healthy, works
+from roles import PATIENCE, Home, Provider, Replica, Single, add_home, flowing, is_healthy, works
 
 DEPLOY = Path(__file__).resolve().parent.parent / "deploy"
 # The sites have the addresses of haproxy.cfg. Modules, HAProxy and the stores are outside them, at HUB.
@@ -263,26 +263,16 @@ def restored(scene: Scene) -> None:
     served(homes, sites.all)
 
 
-class Single(Module):
-    """A provider with SQLite, whose region `eu` is in InfluxDB."""
-
-    def __init__(self, scene: Scene, data: Path, influx: Influx) -> None:
-        flags = ["--data", data, "--http=127.0.0.1:0", "--grpc=127.0.0.1:0", "--mqtt=127.0.0.1:8883"]
-        self.process = scene.spawn("provider", scene.program, "provider", *flags, f"--series=eu={influx.url}")
-        expect(line := self.process.line(PATIENCE), "the provider did not become ready")
-        self.urls, self.trust, self.key = json.loads(line), None, (data / "operator-key").read_text().strip()
-
-
 def backup_port(influx: Influx) -> str:
     return str(re.findall(r'bind-address = "127.0.0.1:(\d+)"', (influx.folder / "influxdb.conf").read_text())[0])
 
 
 def other_stores(scene: Scene) -> None:
     """backups of SQLite and InfluxDB can be restored, and backup.sh names each store that it cannot dump"""
-    influx, data = Influx(scene), scene.folder / "provider"
-    provider = Single(scene, data, influx)
-    token = provider.call("POST", "/api/homes", {"name": "first", "region": "eu"}, 201)["token"]
-    module = Module(scene, "--demo", "--provider", token)
+    influx = Influx(scene)
+    provider = Single(scene, f"--series=eu={influx.url}")
+    data = provider.data
+    module = Module(scene, "--demo", "--provider", add_home(provider, "first", "eu")["token"])
     until(lambda: "point=" in influx.series(), True, "InfluxDB has readings", PATIENCE)
     module.process.stop()
     port = backup_port(influx)
@@ -296,7 +286,7 @@ def other_stores(scene: Scene) -> None:
     new = Influx(scene)
     run("influxd", "restore", "-portable", "-host", f"127.0.0.1:{backup_port(new)}", backup / "series-eu")
     until(lambda: "point=" in new.series(), True, "the restored InfluxDB has readings")
-    provider = Single(scene, scene.folder / "new", new)
+    provider = Single(scene, f"--series=eu={new.url}", name="new")
     equal([home["name"] for home in provider.get("/api/homes")], ["first"], "the restored homes")
 
     influx.kill()
