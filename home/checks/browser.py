@@ -21,6 +21,7 @@ from urllib.parse import quote
 
 import harness
 from harness import DAY, Failure, Module, Scene, add_past, equal, expect, free_port, is_listening, until
+from roles import Single, add_home
 
 LAMP, LIGHT = "demo-lamp", "light.light"
 HOSTILE_NAME = '<img src=x onerror="window.pwned=1">{{ 6*7 }}' + "W" * 200
@@ -377,6 +378,33 @@ def at_width(width: int, pictures: Path) -> Callable[[Scene], None]:
     return browser
 
 
+def through_provider(width: int, pictures: Path) -> Callable[[Scene], None]:
+    def remote(scene: Scene) -> None:
+        page, provider = Browser(scene, width, pictures), Single(scene)
+        module = Module(scene, "--demo")
+        until(lambda: module.value(LAMP, LIGHT) is not None, True, "the demo's lamp reports")
+        module.command_line += ["--provider", add_home(provider, "smith")["token"]]
+        add_past(module, range(module.now() - DAY, module.now() - 60_000, 299_993))
+        until(lambda: provider.request("GET", "/api/session", key=module.key)[0], 200, "the key at the provider", 60)
+        page.open(f"{provider.urls['http']}/#{module.key}")
+        page.find(f"{card(LAMP)} .point:not(.stale)")
+        switch_lamp(page, module)
+        page.look("provider-switched")
+        page.click(None, f"{card('demo-thermometer')} h3 a")
+        page.find(".chart canvas")
+        page.touch(".u-over")
+        page.find(".readout b")
+        page.look("provider-chart")
+        page.click("All devices")
+        module.process.stop()
+        page.see("The home is not connected to the provider.", seconds=60)
+        equal(page.texts(".point:not(.stale)"), [], "values that look current")
+        page.look("provider-stale")
+
+    remote.__doc__ = f"The web UI works through a provider at {width} pixels."
+    return remote
+
+
 def main() -> None:
     if len(sys.argv) != 3:
         sys.exit(__doc__)
@@ -385,7 +413,8 @@ def main() -> None:
     harness.prepare_process()
     program, pictures = Path(sys.argv[1]).resolve(), Path(sys.argv[2])
     pictures.mkdir(parents=True, exist_ok=True)
-    if not all(harness.passes(program, at_width(width, pictures)) for width in (390, 1280)):
+    checks = [scenario(width, pictures) for scenario in (at_width, through_provider) for width in (390, 1280)]
+    if not all(harness.passes(program, check) for check in checks):
         sys.exit(1)
 
 
