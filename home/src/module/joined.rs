@@ -6,6 +6,7 @@ use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use super::driver::Driver;
+use crate::client::printable;
 use crate::clock;
 use crate::house::{House, Mirror};
 use crate::model::Now;
@@ -18,6 +19,9 @@ use crate::uplink::{Down, Remote};
 
 /// Most commands whose states wait for the provider. It asks for older ones that it cares about.
 const REPORTS_MAX: usize = 1000;
+
+/// Seconds by which the provider's time may differ. A message can take a good part of them.
+const CLOCK_TOLERANCE: u64 = 60;
 
 /// The state of a module that has a provider.
 pub(super) struct Joined {
@@ -62,7 +66,12 @@ impl Driver {
             return i64::MAX;
         };
         let mut home = Home { house: &self.house, store: &self.store, mirror, reports, writable, now, failure: None };
-        sender.poll(&mut home, now.ticks).into_iter().for_each(|up| drop(link.send(up)));
+        for up in sender.poll(&mut home, now.ticks) {
+            if matches!(up, Up::Readings(_)) && sender.is_stuck() {
+                self.limits.exceed("uplink", "the provider does not store readings. They wait here: tell its operator");
+            }
+            let _ = link.send(up);
+        }
         if let Some(error) = home.failure {
             self.limits.exceed("database", format_args!("the database cannot be read for the provider: {error}"));
         }
@@ -90,6 +99,7 @@ impl Driver {
                 if let Some((url, _)) = joined.link.as_ref().filter(|_| down.seen.is_some() && !joined.is_heard) {
                     info!("connected to the provider at {url}");
                     joined.is_heard = true;
+                    down.seen.iter().filter_map(|seen| seen.now).for_each(compare_clock);
                 }
                 if down.stored.is_some() {
                     self.store.set_position(joined.position());
@@ -101,7 +111,7 @@ impl Driver {
 
     fn obey(&mut self, Down { settings, command, error, .. }: Down) {
         if let Some(error) = error {
-            self.limits.exceed("provider", format_args!("the provider reports: {}", error.escape_debug()));
+            self.limits.exceed("provider", format_args!("the provider reports: {}", printable(&error)));
         }
         if let Some(settings) = settings.filter(|settings| settings.version > self.house.settings().version) {
             self.adopt(settings);
@@ -129,6 +139,13 @@ impl Driver {
         if let Some((joined, known)) = self.joined.as_mut().zip(known) {
             joined.report(known);
         }
+    }
+}
+
+fn compare_clock(provider: i64) {
+    let seconds = clock::now().wall.abs_diff(provider) / 1000;
+    if seconds > CLOCK_TOLERANCE {
+        warn!("this clock differs from the provider's by {seconds} s, and readings get its time: set it by NTP");
     }
 }
 

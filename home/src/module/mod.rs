@@ -105,7 +105,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
         explain(&options, &secrets, &http, &mqtt);
         server::announce(&[("http", &http), ("grpc", &grpc), ("mqtt", &mqtt)]);
         if let Some(token) = token {
-            tasks.spawn(dial::run(token, sender.clone()));
+            tasks.spawn(dial::run(token.for_module(&secret::hash(&secrets.identity.public_pem())), sender.clone()));
         }
         tasks.join_next().await;
         Err(Error("a listener failed: restart the module".to_owned()))

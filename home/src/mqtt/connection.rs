@@ -115,6 +115,9 @@ impl Connection {
             ConnectAckReason::BadUserNameOrPassword | ConnectAckReason::NotAuthorized => {
                 Err(io::Error::new(ErrorKind::PermissionDenied, "it refuses the user name or password"))
             }
+            ConnectAckReason::IdentifierRejected => {
+                Err(io::Error::new(ErrorKind::AlreadyExists, "it refuses this client"))
+            }
             ConnectAckReason::ServiceUnavailable => Err(io::Error::other("it is not available at present")),
             reason => Err(io::Error::other(reason.reason())),
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -37,6 +37,8 @@ pub(super) struct Totals {
     pub(super) readings: AtomicU64,
     pub(super) commands: AtomicU64,
     pub(super) modules: AtomicUsize,
+    /// True while the collector has no connection to `--broker`.
+    pub(super) lacks_broker: AtomicBool,
 }
 
 /// The holder of a valid key. The key selects the home: no request names one.

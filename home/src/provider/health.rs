@@ -23,6 +23,9 @@ async fn health(State(gateway): State<Gateway>) -> Reply {
         context.database.home("").await?;
         context.bus.check()?;
     }
+    if context.totals.lacks_broker.load(Ordering::Relaxed) {
+        return Err(Problem::new(503, "part unavailable", "the broker is not available: the log has the reason"));
+    }
     if has(Role::Commander) {
         context.cache.presence("").await?;
     }

@@ -23,6 +23,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::routing::any;
 use gossip_node::Agent;
 use gossip_node::http::Problem;
 use server_base::certificate::Certificate;
@@ -30,7 +31,7 @@ use server_base::folder::lock;
 use server_base::{listener, secret};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::api::web;
 use crate::http::Http;
@@ -94,7 +95,8 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let signalled = server::prepare()?;
     let _lock = lock(&options.data)?;
     folder::refuse_other(&options.data, store::FILE, "module")?;
-    context.database.prepare().await?;
+    let remedy = if options.database.is_some() { "Check it and --database" } else { "Check --data" };
+    context.database.prepare().await.map_err(|problem| Error(format!("{}. {remedy}", problem.detail)))?;
     let identity = secrets::open(&options.data, &context.database, options.database.is_some()).await?;
     let (share, certificate) = (format!("{:.32}", secret::hash(&identity.pem)), identity.certificate);
     let mut process = Process { options, roles, context, certificate, share, tasks: JoinSet::new(), agent: None };
@@ -122,6 +124,9 @@ impl Process {
         if self.roles.contains(&Role::Gateway) {
             routes = routes.merge(web::files()).merge(gateway.clone().router());
             grpc = Some(apis.serve_grpc(&self.certificate, gateway, &mut self.tasks).await?);
+        } else {
+            let refuse = async || Problem::new(404, "no gateway", "this process has no gateway role: ask one that has");
+            routes = routes.route("/api/{*path}", any(refuse));
         }
         let routes = web::finish(routes, self.context.limits.clone());
         let http = apis.serve_rest(&self.certificate, routes, &mut self.tasks).await?;
@@ -156,18 +161,23 @@ impl Process {
         Ok(Some(Endpoint::new(if address.ip().is_loopback() { "mqtt" } else { "mqtts" }, address)))
     }
 
+    /// Returns the addresses for new tokens, and logs them.
+    fn uplinks(&self, mqtt: Option<&Endpoint>) -> Vec<String> {
+        let named = &self.options.uplink;
+        let uplinks = mqtt.filter(|_| named.is_empty()).map_or_else(|| named.clone(), |own| own.public().to_vec());
+        info!("tokens send modules to {}. If they need another address, set --uplink", uplinks.join(" or "));
+        let needs_tls = self.options.broker.is_none() && mqtt.is_some_and(|own| own.url.starts_with("mqtts:"));
+        if needs_tls && uplinks.iter().any(|url| url.starts_with("mqtt:")) {
+            warn!("the collector refuses modules without TLS: --uplink must start with mqtts://");
+        }
+        uplinks
+    }
+
     /// Starts registry, commander and telemetry, as far as this process has them. Returns their routes.
     async fn start_services(&mut self, mqtt: Option<&Endpoint>) -> Result<Router, Error> {
         let (mut routes, bus, context) = (Router::new(), &self.context.bus, || Arc::clone(&self.context));
         if self.roles.contains(&Role::Registry) {
-            let mut uplinks = self.options.uplink.clone();
-            if let Some(own) = mqtt.filter(|_| uplinks.is_empty()) {
-                uplinks = own.public().to_vec();
-                info!(
-                    "tokens send modules to {}. If they reach it by another address, set --uplink",
-                    uplinks.join(" or ")
-                );
-            }
+            let uplinks = self.uplinks(mqtt);
             let certificate = self.options.broker.is_none().then(|| self.certificate.der.to_vec().into());
             let operator = Operator { context: context(), uplinks, certificate };
             routes = routes.merge(registry::router(context())).merge(operator.router());

@@ -1,7 +1,7 @@
 //! The command line of a provider, and the engines that it names.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -97,6 +97,9 @@ fn name(text: &str) -> Result<String, String> {
 
 fn uplink(text: &str) -> Result<String, &'static str> {
     let url: BrokerUrl = text.parse()?;
+    if url.host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified()) {
+        return Err("use an address or a name at which modules reach the provider");
+    }
     if url.user.is_some() { Err("omit user and password: each token has its own") } else { Ok(url.to_string()) }
 }
 

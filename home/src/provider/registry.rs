@@ -142,7 +142,8 @@ async fn take_settings(context: &Context, name: &str, mut settings: Settings) ->
             let other = other.map_or_else(|| "another home".to_owned(), |other| format!("the home {other}"));
             let detail = format!("refused the keys of the home {name}: {other} has one. Delete it if its module moved");
             context.limits.exceed("key_taken", detail);
-            Ok(Some("another home has one of their keys. Ask the operator to delete it".to_owned()))
+            let remedy = "Ask the operator to delete it. They are offered again every minute";
+            Ok(Some(format!("another home has one of their keys. {remedy}")))
         }
         Err(failure) => Err(context.database.0.problem(failure)),
     }

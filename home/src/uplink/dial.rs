@@ -1,7 +1,7 @@
 //! Keeps a module connected to one of its provider's sites.
 
 use std::convert::Infallible;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -66,10 +66,11 @@ pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
 }
 
 fn remedy(error: &io::Error) -> &'static str {
-    if error.kind() == io::ErrorKind::PermissionDenied && error.raw_os_error().is_none() {
-        "The token may have been replaced, or the home deleted: ask the operator"
-    } else {
-        "Check the network and --provider"
+    match error.kind() {
+        _ if error.raw_os_error().is_some() => "Check the network and --provider",
+        ErrorKind::PermissionDenied => "The token may have been replaced, or the home deleted: ask the operator",
+        ErrorKind::AlreadyExists => "Another module has used this token: restore its backup, or ask for a new token",
+        _ => "Check the network, or ask the operator",
     }
 }
 

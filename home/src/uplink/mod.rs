@@ -133,6 +133,8 @@ pub(crate) struct Seen {
     pub(crate) n: i64,
     /// Version of the provider's settings.
     pub(crate) version: i64,
+    /// The provider's time.
+    pub(crate) now: Option<i64>,
 }
 
 /// A command from the provider.

@@ -117,6 +117,8 @@ pub(crate) struct Sender {
     position: i64,
     /// Number of the last reading in the batch that awaits its response.
     unstored: Option<i64>,
+    /// Repeats of that batch.
+    repeats: u32,
     has_backlog: bool,
     batch_sent: i64,
     /// Time of the last search for new readings.
@@ -141,6 +143,7 @@ impl Sender {
             journal,
             position,
             unstored: None,
+            repeats: 0,
             has_backlog: false,
             batch_sent: NEVER,
             searched: NEVER,
@@ -151,6 +154,11 @@ impl Sender {
         self.position
     }
 
+    /// Returns whether a batch has had no response for half a minute.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.unstored.is_some() && self.repeats >= 6
+    }
+
     /// Notes a new connection. The messages of the last one may be lost.
     pub(crate) fn connected(&mut self) {
         (self.live_sent, self.batch_sent, self.searched, self.unstored) = (NEVER, NEVER, NEVER, None);
@@ -159,7 +167,7 @@ impl Sender {
 
     /// Takes the responses in a message.
     pub(crate) fn receive(&mut self, down: &Down, now: i64) {
-        if let Some(Seen { boot, n, version }) = &down.seen
+        if let Some(Seen { boot, n, version, .. }) = &down.seen
             && self.unseen.take_if(|live| (&live.boot, live.n) == (boot, *n)).is_some()
         {
             let (at, offered) = self.settings_sent;
@@ -258,6 +266,7 @@ impl Sender {
         if if is_retry { waited < RETRY } else { !self.has_backlog && now - self.searched < INTERVAL } {
             return None;
         }
+        self.repeats = if is_retry { self.repeats.saturating_add(1) } else { 0 };
         if is_retry {
             self.adapt(waited);
         }

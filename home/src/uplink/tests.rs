@@ -7,7 +7,7 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::sender::{Batch, Item, Sender, Source, Status, Up};
 use super::token::Token;
-use super::{Down, Live, Readings, decode, encode};
+use super::{Down, Live, Readings, Stored, decode, encode};
 use crate::model::point::Value;
 use crate::model::settings::Settings;
 
@@ -90,6 +90,19 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
         }
         assert_eq!((provider.times, sender.position()), ((1..=module.0).collect(), module.0), "seed {seed}");
     }
+}
+
+#[test]
+fn a_batch_without_a_response_is_stuck_after_half_a_minute() {
+    let (mut sender, mut module) = (Sender::new("b".into(), "1".into(), 0), Module(1));
+    let stuck = (0..60_000).step_by(500).find(|&now| {
+        sender.poll(&mut module, now);
+        sender.is_stuck()
+    });
+    assert_eq!(stuck, Some(30_000));
+    let stored = Stored { journal: "1".into(), after: 0, last: 1 };
+    sender.receive(&Down { stored: Some(stored), ..Down::default() }, 30_000);
+    assert!(!sender.is_stuck());
 }
 
 #[test]

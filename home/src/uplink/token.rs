@@ -27,6 +27,11 @@ pub(crate) struct Token {
 }
 
 impl Token {
+    /// Adds a module's id to the password. A collector then refuses other modules; an existing broker cannot.
+    pub(crate) fn for_module(self, id: &str) -> Self {
+        if self.certificate.is_none() { self } else { Self { password: format!("{}:{id}", self.password), ..self } }
+    }
+
     /// Returns the uplinks with the home's login.
     pub(crate) fn urls(&self) -> Vec<BrokerUrl> {
         let (user, password) = (Some(self.home.clone()), Some(self.password.clone().into_bytes()));

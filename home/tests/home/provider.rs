@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::support::house::{Devices, LEVEL, POWER, switch, switch_on};
 use crate::support::http::{Api, history_path};
-use crate::support::module::{Module, address, client};
+use crate::support::module::{Module, address, client, start_server};
 use crate::support::mqtt::Mqtt;
 use crate::support::process::{Process, program, run};
 use crate::support::provider::{Household, Provider};
@@ -271,6 +271,39 @@ fn a_new_token_voids_the_old_one_and_keeps_the_history() {
 }
 
 #[test]
+fn a_token_serves_one_module_and_a_new_token_its_successor() {
+    let provider = Provider::start();
+    let mut home = provider.join("a");
+    let api = provider.api(&home.module);
+    api.create_key(&json!({ "name": "ours", "role": "member" }));
+    let keys = becomes(&api.get("/api/keys"), || home.module.api.get("/api/keys"));
+    let mut stranger = Module::start();
+    stranger.api.create_key(&json!({ "name": "theirs", "role": "member" }));
+    stranger.flags = home.module.flags.clone();
+    stranger.restart();
+    until("the refusal in the log", || stranger.log(), |log| log.contains("Another module has used this token"));
+    assert_eq!((api.get("/api/keys"), home.module.api.get("/api/keys")), (keys.clone(), keys.clone()));
+    assert_eq!(column(&stranger.api.get("/api/keys"), "name"), json!(["owner", "theirs"]));
+    assert!(!home.module.log().contains("lost the provider"));
+
+    home.module.kill();
+    let renewed = provider.operator.expect(201, "POST", "/api/homes/a/token", &Value::Null);
+    let successor = Module::with(&["--provider", renewed["token"].as_str().unwrap()]);
+    becomes(&keys, || successor.api.get("/api/keys"));
+    becomes(&keys, || provider.api(&successor).send("GET", "/api/keys", &Value::Null).1);
+}
+
+#[test]
+fn a_provider_without_its_broker_is_not_healthy() {
+    let (folder, closed) = (tempfile::tempdir().unwrap(), Relay::start(Route::Close));
+    let mut command = program();
+    command.arg("provider").arg("--data").arg(folder.path()).arg(format!("--broker=mqtt://{}", closed.address));
+    command.args(["--http=127.0.0.1:0", "--grpc=127.0.0.1:0"]);
+    let (_process, _, api) = start_server(&mut command, &folder.path().join("operator-key"));
+    until("an error", || api.text("GET", "/health", ""), |(status, body)| *status == 503 && body.contains("broker"));
+}
+
+#[test]
 fn load_finds_its_readings_and_deletes_its_homes() {
     let provider = Provider::start();
     let mut load = program();
@@ -286,6 +319,7 @@ fn load_finds_its_readings_and_deletes_its_homes() {
 fn mistakes_in_flags_are_named_without_their_secrets() {
     for (arguments, words) in [
         (&["module", "--provider", "home1_secret"][..], "incomplete or damaged"),
+        (&["provider", "--uplink", "mqtts://0.0.0.0:8883"], "at which modules reach"),
         (&["provider", "--roles", "gateway"], "--roles needs --database"),
         (&["provider", "--database", "mysql://u:secret@h/d"], "invalid --database"),
         (&["provider", "--series", "postgres://u:secret@h/d"], "REGION=URL"),

@@ -41,6 +41,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(90);
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
+type Refusal = (ConnectAckReason, &'static str);
+
 struct Server {
     collector: Arc<Collector>,
     tls: TlsAcceptor,
@@ -124,21 +126,36 @@ impl Server {
         let Ok(Packet::Connect(connect)) = wire.read().await else {
             return Err(refuse("it does not speak MQTT 3.1.1"));
         };
-        let Connect { client_id, username, password, last_will, .. } = *connect;
-        let login = secret::hash(&String::from_utf8_lossy(&password.unwrap_or_default()));
-        let return_code = match self.collector.home(username.as_deref().unwrap_or_default(), Some(&login)).await {
-            Err(_) => ConnectAckReason::ServiceUnavailable,
-            Ok(None) => ConnectAckReason::BadUserNameOrPassword,
-            Ok(Some(home)) if *client_id != *home.name => ConnectAckReason::IdentifierRejected,
-            Ok(Some(_)) if last_will.is_some() => ConnectAckReason::NotAuthorized,
-            Ok(Some(_)) => ConnectAckReason::ConnectionAccepted,
-        };
+        let password = String::from_utf8_lossy(connect.password.as_deref().unwrap_or_default());
+        let (password, module) = password.split_once(':').map_or((&*password, None), |(it, id)| (it, Some(id)));
+        let (name, login) = (connect.username.as_deref().unwrap_or_default(), secret::hash(password));
+        let refusal = self.admit(&connect, name, &login, module).await.err();
+        let return_code = refusal.map_or(ConnectAckReason::ConnectionAccepted, |(code, _)| code);
         wire.write(Packet::ConnectAck(ConnectAck { return_code, session_present: false })).await?;
-        if return_code != ConnectAckReason::ConnectionAccepted {
-            let name = username.as_deref().unwrap_or_default().escape_debug().to_string();
-            return Err(refuse(&format!("the home {name:.64}: {}", return_code.reason())));
+        if let Some((_, reason)) = refusal {
+            return Err(refuse(&format!("the home {:.64}: {reason}", name.escape_debug().to_string())));
         }
-        Ok((wire, client_id.to_string(), login.into()))
+        Ok((wire, name.to_owned(), login.into()))
+    }
+
+    async fn admit(&self, connect: &Connect, name: &str, login: &str, module: Option<&str>) -> Result<(), Refusal> {
+        let unavailable = |_| (ConnectAckReason::ServiceUnavailable, "the database is not available");
+        let Some(home) = self.collector.home(name, Some(login)).await.map_err(unavailable)? else {
+            return Err((ConnectAckReason::BadUserNameOrPassword, "it does not exist, or has another token"));
+        };
+        if *connect.client_id != *name {
+            return Err((ConnectAckReason::IdentifierRejected, "the client id must be its name"));
+        }
+        if connect.last_will.is_some() {
+            return Err((ConnectAckReason::NotAuthorized, "a will is not allowed"));
+        }
+        // A token that reaches the wrong household would replace the settings of both.
+        if let Some(module) = module
+            && !self.collector.context.database.claim(&home, module).await.map_err(unavailable)?
+        {
+            return Err((ConnectAckReason::IdentifierRejected, "another module has used its token"));
+        }
+        Ok(())
     }
 }
 

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -36,6 +37,7 @@ pub(in crate::provider) async fn run(
     let target = Target { filters, ..Target::new(&url, &client_id) };
     loop {
         let Err(error) = serve(&collector, &target, &mut down).await;
+        collector.context.totals.lacks_broker.store(true, Ordering::Relaxed);
         let detail = format!("no connection to the broker {url}: {error}. Check the broker and --broker");
         collector.context.limits.exceed("broker", detail);
         // These messages would be late.
@@ -50,6 +52,7 @@ async fn serve(
 ) -> io::Result<Infallible> {
     let mut connection = Connection::open(target).await?;
     info!("connected to the broker {}", target.url);
+    collector.context.totals.lacks_broker.store(false, Ordering::Relaxed);
     let (out, mut queue) = mpsc::channel(QUEUE);
     loop {
         let (home, payload) = tokio::select! {

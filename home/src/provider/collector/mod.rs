@@ -17,8 +17,8 @@ use super::bus::Subject;
 use super::catalog::Place;
 use super::context::Context;
 use super::database::Home;
-use crate::lock;
 use crate::uplink::{Down, Live, Readings, Seen, TIME_MAX, Topic, decode, encode};
+use crate::{clock, lock};
 
 /// A task for a connection.
 pub(super) enum Out {
@@ -129,6 +129,7 @@ impl Collector {
         if home.version > live.version {
             down.settings = database.settings(&home.name).await?;
         }
-        Ok(Down { seen: Some(Seen { boot: live.boot, n: live.n, version: home.version }), ..down })
+        let seen = Seen { boot: live.boot, n: live.n, version: home.version, now: Some(clock::now().wall) };
+        Ok(Down { seen: Some(seen), ..down })
     }
 }

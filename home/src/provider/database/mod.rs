@@ -82,9 +82,20 @@ impl Database {
         Ok(!self.0.write(vec![Statement::One(sql, cells)]).await?.is_empty())
     }
 
+    /// Gives a home's token to the first module that uses it. Returns whether that is this one.
+    pub(super) async fn claim(&self, home: &Home, module: &str) -> Result<bool, Problem> {
+        let name = claim_of(home);
+        let holder = match self.secret(&name).await? {
+            Some(holder) => holder,
+            None => self.save_secret(&name, module, false).await?,
+        };
+        Ok(holder == module)
+    }
+
     pub(super) async fn set_password(&self, home: &Home, hash: &str) -> Result<(), Problem> {
         let sql = "UPDATE home_homes SET password_hash = ?3 WHERE name = ?1 AND id = ?2 RETURNING name";
-        self.0.write(vec![Statement::Required(sql, cells![&home.name, &home.id, hash])]).await.map(drop)
+        let release = Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![&claim_of(home)]);
+        self.0.write(vec![Statement::Required(sql, cells![&home.name, &home.id, hash]), release]).await.map(drop)
     }
 
     pub(super) async fn delete_home(&self, home: &Home) -> Result<(), Problem> {
@@ -117,6 +128,11 @@ impl Database {
         let parsed = serde_json::from_str(row.maybe_text(column).unwrap_or_default());
         parsed.map_err(|error| self.0.problem(Failure::Other(format!("it has damaged JSON: {error}"))))
     }
+}
+
+/// Returns the name of the secret that has the id of a token's module.
+fn claim_of(home: &Home) -> String {
+    format!("module/{}", home.password_hash)
 }
 
 fn home(row: &Row) -> Home {

@@ -90,7 +90,8 @@ impl Influx {
         }
         // The rest of an error can quote another home's readings.
         let text = String::from_utf8_lossy(response.body());
-        Err(format!("status {}: {:.60}", response.status(), text.trim().trim_start_matches("{\"error\":")))
+        let text = text.trim().trim_start_matches("{\"error\":").trim_end_matches('}');
+        Err(format!("status {}: {text:.60}", response.status()))
     }
 
     async fn try_query(&self, query: &str) -> Result<Vec<Vec<Json>>, String> {
