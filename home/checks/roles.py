@@ -6,6 +6,7 @@ import itertools
 import json
 import math
 import secrets
+import shutil
 import threading
 import time
 from collections.abc import Iterator
@@ -275,12 +276,22 @@ def killed_roles(scene: Scene) -> None:
             replica.kill()
             if role in paths:
                 names(provider.gateway, paths[role], homes[0].module.key, f"the {role} role")
+            if role == "collector":
+                refuses_commands(homes[0], "the collector is not running")
             time.sleep(2)
             replica.start()
             for home in homes:
                 for path in paths.values():
                     works(home, path)
                 home.recovers()
+
+
+def refuses_commands(home: Home, reason: str) -> None:
+    # NATS must notice the closed connection first.
+    time.sleep(1)
+    status, problem = home.remote("/api/commands/refused", "PUT", {"device": "plug", "point": RELAY, "value": True})
+    expect(status == 503 and reason in problem["detail"], f"the response to a command: {status} {problem}")
+    equal(home.remote("/api/commands/refused")[0], 404, "the status of a refused command")
 
 
 def works(home: Home, path: str) -> None:
@@ -294,7 +305,7 @@ def killed_engines(scene: Scene) -> None:
     outages: list[tuple[Engine, Module, str, str]] = [
         (provider.influx, provider.gateway, second.history_path(), "the region eu (InfluxDB)"),
         (provider.valkey, provider.gateway, "/api/devices", "Valkey"),
-        (provider.nats, provider.replicas["commander"], "/health", "NATS"),
+        (provider.nats, provider.gateway, "/health", "NATS"),
         (provider.postgres, provider.gateway, "/api/rules", "the database"),
     ]
     with flowing(homes):
@@ -394,6 +405,30 @@ def retention(scene: Scene) -> None:
         until(partial(values, home), [1.5], f"the new history of {home.name}", PATIENCE)
 
 
+def restores(scene: Scene) -> None:
+    """PostgreSQL takes the history of a restored module again, and a refused start leaves it empty"""
+    postgres = Postgres(scene)
+    provider = Single(scene, "--database", postgres.url)
+    home, backup = Home(provider, "first", "default"), scene.folder / "backup"
+    # More than one batch: only the later ones continue the cursor.
+    home.plug.client.publish_all(("plug/state", {"power": number}) for number in range(2 * PAGE))
+    home.equal_history(POWER)
+    home.module.process.stop()
+    run(scene.program, "backup", backup, "--data", home.module.data)
+    shutil.rmtree(home.module.data)
+    run(scene.program, "restore", backup, "--data", home.module.data)
+    home.module.start()
+    home.plug = Plug(home.module)
+    home.recovers()
+
+    provider.process.stop()
+    run("psql", postgres.url, "-qc", "DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+    refused = scene.spawn("refused", *provider.command_line)
+    equal(refused.child.wait(PATIENCE), 1, "the exit code on an empty database")
+    expect("the database is empty" in refused.log.read_text(), "the error does not name the cause")
+    equal(run("psql", postgres.url, "-Atc", "SELECT to_regclass('home_versions')"), "\n", "a table")
+
+
 def broker(scene: Scene) -> None:
     """modules reach two collectors through mosquitto, and one of them suffices"""
     provider = Provider(scene, Mosquitto(scene))
@@ -408,4 +443,4 @@ def broker(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(regions, killed_roles, killed_engines, load, replicas, revoked, retention, broker)
+    main(regions, killed_roles, killed_engines, load, replicas, revoked, retention, restores, broker)

@@ -310,6 +310,7 @@ def broker_passwords(scene: Scene) -> None:
     broker = Broker(scene)
     provider = broker.provider(f"{PASSWORD}!")
     logs(provider, "broker", "refuses the user name or password")
+    names(provider, "/health", "", "broker")
     provider.process.stop()
     provider = broker.provider()
     home = add_home(provider, "first")

@@ -86,7 +86,8 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let tls = (options.url.scheme_str() == Some("https")).then(|| Trust::read(&options.trust)).transpose()?;
     let http = Http::new(tls.map(Trust::connector).transpose().map_err(|error| Error(error.to_string()))?);
     let test = Test { options, http, prefix: format!("load-{:.8}-", random_text()?) };
-    test.operate(Method::GET, "/api/homes", &Value::Null).await?;
+    let refused = |error| Error(format!("cannot list the homes with this URL and --key: {error}"));
+    test.operate(Method::GET, "/api/homes", &Value::Null).await.map_err(refused)?;
     let result = tokio::select! {
         report = test.measure() => report.and_then(|report| report.print(test.options.json)),
         () = signalled => Err(Error("interrupted".to_owned())),

@@ -36,6 +36,7 @@ pub(super) enum Subject {
     Down,
     Changed,
     Erase,
+    Probe,
 }
 
 impl Subject {
@@ -47,6 +48,7 @@ impl Subject {
     fn responder(self) -> (&'static str, Duration) {
         match self {
             Self::Devices => ("the registry", Duration::from_secs(4)),
+            Self::Probe => ("the collector", Duration::from_secs(4)),
             Self::Erase => ("telemetry", Duration::from_secs(55)),
             _ => ("the commander", Duration::from_secs(4)),
         }
@@ -68,6 +70,10 @@ pub(super) struct Erase {
     pub(super) id: String,
     pub(super) region: String,
 }
+
+/// Asks whether any collector is running.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Probe {}
 
 /// The response to a request.
 #[derive(Default, Serialize, Deserialize)]

@@ -33,7 +33,7 @@ pub(super) async fn join(
     let roles: Vec<_> = roles.iter().map(|role| role.name()).collect();
     let builder = Agent::builder().network("hearsay-home").bind(address).keyring(keyring);
     let builder =
-        seeds.iter().fold(builder.tag("roles", roles.join(",")).tag("site", site), |it, seed| it.join(seed.trim()));
+        seeds.iter().fold(builder.tag("roles", roles.join(",")).tag("site", site), |it, seed| it.join(seed.as_str()));
     builder
         .start()
         .await

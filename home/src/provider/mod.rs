@@ -40,7 +40,7 @@ use crate::mqtt::url::BrokerUrl;
 use crate::server::{self, Endpoint};
 use crate::trust::Trust;
 use crate::{Error, folder, store};
-use bus::Subject;
+use bus::{Probe, Subject};
 use collector::{Collector, embedded, external};
 use commander::Hub;
 use context::Context;
@@ -95,8 +95,6 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let signalled = server::prepare()?;
     let _lock = lock(&options.data)?;
     folder::refuse_other(&options.data, store::FILE, "module")?;
-    let remedy = if options.database.is_some() { "Check it and --database" } else { "Check --data" };
-    context.database.prepare().await.map_err(|problem| Error(format!("{}. {remedy}", problem.detail)))?;
     let identity = secrets::open(&options.data, &context.database, options.database.is_some()).await?;
     let (share, certificate) = (format!("{:.32}", secret::hash(&identity.pem)), identity.certificate);
     let mut process = Process { options, roles, context, certificate, share, tasks: JoinSet::new(), agent: None };
@@ -148,6 +146,8 @@ impl Process {
         // Any collector of a site reaches all modules of its broker.
         let group = broker.as_ref().map(|_| format!("collectors-{}", self.context.site));
         let down = self.context.bus.subscribe(Subject::Down, group).await?;
+        let probes = self.context.bus.subscribe(Subject::Probe, None).await?;
+        self.tasks.spawn(bus::serve(probes, async |_, Probe {}| Ok(None)));
         let collector = Collector::new(Arc::clone(&self.context));
         if let Some(url) = broker {
             let endpoint = Endpoint::external(&url);
@@ -186,7 +186,7 @@ impl Process {
         }
         if self.roles.contains(&Role::Commander) {
             let (hub, group) = (Arc::<Hub>::default(), format!("commanders-{}", self.context.site));
-            routes = routes.merge(commander::router(context(), Arc::clone(&hub)));
+            routes = routes.merge(commander::router(context(), Arc::clone(&hub))).merge(health::commander(context()));
             self.tasks.spawn(hub.run(context(), bus.subscribe(Subject::Changed, None).await?));
             let (requests, shared) = (bus.subscribe(Subject::Live, Some(group)).await?, context());
             self.tasks.spawn(bus::serve(requests, move |home, live| commander::take(Arc::clone(&shared), home, live)));

@@ -84,7 +84,7 @@ pub(crate) struct Options {
     pub(super) internal: Option<SocketAddr>,
     /// Internal addresses of other processes, separated by commas: HOST:PORT
     #[arg(long, env = "HEARSAY_HOME_JOIN", value_name = "HOSTS", value_delimiter = ',', requires = "internal")]
-    #[arg(help_heading = "Replicas")]
+    #[arg(help_heading = "Replicas", value_parser = seed)]
     pub(super) join: Vec<String>,
     /// File with the keys that encrypt gossip
     #[arg(long, env = "HEARSAY_HOME_KEYRING", value_name = "FILE", requires = "internal", help_heading = "Replicas")]
@@ -93,6 +93,15 @@ pub(crate) struct Options {
 
 fn name(text: &str) -> Result<String, String> {
     check_id("", text.trim()).map(|()| text.trim().to_owned()).map_err(|problem| problem.detail)
+}
+
+fn seed(text: &str) -> Result<String, &'static str> {
+    let has_port = text.trim().rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    if has_port {
+        Ok(text.trim().to_owned())
+    } else {
+        Err("write HOST:PORT, with the port of that process's --internal")
+    }
 }
 
 fn uplink(text: &str) -> Result<String, &'static str> {

@@ -68,7 +68,7 @@ pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         _ if error.raw_os_error().is_some() => "Check the network and --provider",
-        ErrorKind::PermissionDenied => "The token may have been replaced, or the home deleted: ask the operator",
+        ErrorKind::PermissionDenied => "The token may have been replaced, or not be entered yet: ask the operator",
         ErrorKind::AlreadyExists => "Another module has used this token: restore its backup, or ask for a new token",
         _ => "Check the network, or ask the operator",
     }

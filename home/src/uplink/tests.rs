@@ -117,7 +117,7 @@ fn damaged_and_deep_messages_are_errors() {
 #[test]
 fn a_token_of_version_1_is_read_as_people_paste_it() {
     let stored = "home1_hKRob21loWGocGFzc3dvcmShcKd1cGxpbmtzka5tcXR0czovL2g6ODg4M6tjZXJ0aWZpY2F0ZcQCAQI";
-    let wrapped = format!("\u{feff}\"{}\r\n  {}\"\r\n", &stored[..30], &stored[30..]);
+    let wrapped = format!("\u{feff}\"{}\r\n> {}\"\r\n", &stored[..30], &stored[30..]);
     let token: Token = wrapped.parse().unwrap();
     assert_eq!((&*token.home, &*token.password, &*token.urls()[0].to_string()), ("a", "p", "mqtts://h:8883"));
     assert_eq!((token.certificate.as_deref(), &*token.to_string()), (Some(&[1, 2][..]), stored));

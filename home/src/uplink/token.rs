@@ -49,9 +49,9 @@ impl Display for Token {
 impl FromStr for Token {
     type Err = &'static str;
 
-    /// Mail breaks long lines, and `jq` adds quotes.
+    /// Mail breaks and quotes lines, and `jq` adds quotation marks.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let text: String = text.chars().filter(|&it| !it.is_whitespace() && !"\u{feff}\"'".contains(it)).collect();
+        let text: String = text.chars().filter(|&it| !it.is_whitespace() && !"\u{feff}\"'>".contains(it)).collect();
         let text = text.strip_prefix(PREFIX).ok_or("a token starts with home1_: use the `token` from the provider")?;
         let token = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| decode::<Self>(&bytes).ok());
         let is_whole = |token: &Self| check_id("", &token.home).is_ok() && !token.urls().is_empty();

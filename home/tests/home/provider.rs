@@ -62,6 +62,8 @@ fn two_homes_neither_see_nor_command_each_other() {
     }
     mqtt.publish("hearsay/a/live", "not MessagePack");
     until("an error", || mqtt.messages(), |all| all.iter().any(|it| it.payload.contains("cannot use a message")));
+    let (replaced, mut mqtt) = (mqtt, log_in("a", "a").unwrap());
+    until("a notice", || replaced.messages(), |all| all.iter().any(|it| it.payload.contains("a copy of the module")));
     assert!(!mqtt.offer("hearsay/b/down", "x", QoS::AtLeastOnce, false));
     assert_eq!(b.devices.commands(1), ["b-lamp/power/set ON"]);
 }
@@ -304,6 +306,22 @@ fn a_provider_without_its_broker_is_not_healthy() {
 }
 
 #[test]
+fn a_start_on_the_wrong_database_is_refused_and_does_not_block_a_restore() {
+    let mut provider = Provider::start();
+    provider.operator.expect(201, "POST", "/api/homes", &json!({ "name": "a" }));
+    let (used, shelf) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let file = shelf.path().join("backup");
+    run(program().arg("backup").arg(&file).arg("--data").arg(provider.folder.path())).success();
+    std::fs::copy(provider.folder.path().join("certificate.pem"), used.path().join("certificate.pem")).unwrap();
+    let start = |flags: &[&str]| run(program().arg("provider").arg("--data").arg(used.path()).args(flags));
+    start(&[]).failure(1, "the database is empty");
+    run(program().arg("restore").arg(&file).arg("--data").arg(used.path())).success();
+    start(&[&format!("--database=postgres://u@{}/d", provider.relay.address)]).failure(1, "would ignore the homes");
+    provider.replace(used);
+    assert_eq!(column(&provider.operator.get("/api/homes"), "name"), json!(["a"]));
+}
+
+#[test]
 fn load_finds_its_readings_and_deletes_its_homes() {
     let provider = Provider::start();
     let mut load = program();
@@ -320,6 +338,7 @@ fn mistakes_in_flags_are_named_without_their_secrets() {
     for (arguments, words) in [
         (&["module", "--provider", "home1_secret"][..], "incomplete or damaged"),
         (&["provider", "--uplink", "mqtts://0.0.0.0:8883"], "at which modules reach"),
+        (&["provider", "--join", "10.0.0.2"], "write HOST:PORT"),
         (&["provider", "--roles", "gateway"], "--roles needs --database"),
         (&["provider", "--database", "mysql://u:secret@h/d"], "invalid --database"),
         (&["provider", "--series", "postgres://u:secret@h/d"], "REGION=URL"),

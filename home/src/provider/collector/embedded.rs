@@ -24,7 +24,7 @@ use super::{Collector, Job, Out};
 use crate::lock;
 use crate::mqtt::packet;
 use crate::provider::bus::Message;
-use crate::uplink::{MESSAGE_MAX, Topic, down_topic};
+use crate::uplink::{Down, MESSAGE_MAX, Topic, down_topic, encode};
 
 const CONNECTIONS_MAX: usize = 10_000;
 
@@ -92,8 +92,10 @@ impl Server {
         let (mut wire, home, login) = timeout(LOGIN_TIMEOUT, self.log_in(socket)).await??;
         let ((out, queue), context) = (mpsc::channel(QUEUE), &self.collector.context);
         if let Some(earlier) = lock(&self.sessions).insert(home.clone(), out.clone()) {
-            let remedy = "if this repeats, two modules have its token";
+            let remedy = "if this repeats, a copy of the module is running. Stop one";
             context.limits.exceed("client_id", format_args!("the home {home} replaced its connection: {remedy}"));
+            let notice = Down::error(format!("another connection replaced this one: {remedy}"));
+            let _ = earlier.try_send(Out::Send(home.clone(), encode(&notice)));
             let _ = earlier.try_send(Out::Close);
         }
         context.totals.modules.fetch_add(1, Ordering::Relaxed);

@@ -11,7 +11,7 @@ use axum::{Extension, Router};
 use gossip_node::http::{Body, Problem, Segment};
 use tokio::time::sleep;
 
-use super::bus::{Changed, Subject};
+use super::bus::{Changed, Probe, Subject};
 use super::cache::Presence;
 use super::context::{Caller, Context};
 use crate::api::web::{self, Reply, created, json};
@@ -83,7 +83,7 @@ impl Caller {
             limits.exceed("open_commands", format_args!("the home {home} has {OPEN_MAX} open commands"));
             return Err(too_many());
         }
-        bus.check()?;
+        bus.request(Subject::Probe, home, &Probe {}).await?;
         let detail = "the module has been silent for 30 s: check its power and its internet connection";
         let presence = self.presence().await?.ok_or_else(|| Problem::new(503, "module not connected", detail))?;
         let now = clock::now().wall;

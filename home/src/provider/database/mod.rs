@@ -37,6 +37,11 @@ impl Database {
         self.0.prepare("registry", include_str!("schema.sql")).await
     }
 
+    pub(super) async fn exists_in_postgres(&self) -> Result<bool, Problem> {
+        let rows = self.0.read("SELECT to_regclass('home_secrets')::text", cells![]).await?;
+        Ok(rows.iter().any(|row| row.maybe_text(0).is_some()))
+    }
+
     pub(super) async fn secret(&self, name: &str) -> Result<Option<String>, Problem> {
         let rows = self.0.read("SELECT secret FROM home_secrets WHERE name = ?1", cells![name]).await?;
         Ok(rows.first().map(|row| row.text(0)))

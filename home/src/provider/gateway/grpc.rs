@@ -49,6 +49,11 @@ impl Gateway {
         Err(body["field"].as_str().into_iter().fold(problem, Problem::at))
     }
 
+    /// Fails unless a replica has a route that needs no key, and reports success there.
+    pub(in crate::provider) async fn ask(&self, role: Role, path: &str) -> Result<(), Problem> {
+        self.open(&get(role, "", path.to_owned())).await.map(drop)
+    }
+
     async fn fetch<T: DeserializeOwned>(&self, call: &Call) -> Result<T, Problem> {
         parse(self.open(call).await?).await
     }

@@ -63,26 +63,12 @@ impl Gateway {
         Router::new().route("/api/{*path}", any(forward)).with_state(self)
     }
 
-    /// Fails if no process has a role.
-    pub(super) fn check(&self, role: Role) -> Result<(), Problem> {
-        if self.roles.contains(&role) || self.peers.borrow().iter().any(|peer| peer.has(role)) {
-            return Ok(());
-        }
-        Err(super::unavailable(
-            &self.context.limits,
-            "replicas",
-            &format!("the {} role", role.name()),
-            "no replica is alive",
-        ))
-    }
-
     async fn send(&self, call: &Call) -> Result<Response, Problem> {
         if self.roles.contains(&call.role) {
             let request = call.request("")?;
             let Ok(response) = self.local.clone().call(request).await;
             return Ok(response);
         }
-        self.check(call.role)?;
         let mut peers: Vec<_> = self.peers.borrow().iter().filter(|peer| peer.has(call.role)).cloned().collect();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
         peers.rotate_left(turn);
