@@ -55,7 +55,7 @@ start_vsftpd() {
     eventually listens "$port"
 }
 
-ftp() { curl -sS --netrc --ssl-reqd "${@:2}" "ftp://127.0.0.1:$port/$1"; }
+ftp() { curl -sS --netrc --ssl-reqd --tls-max 1.2 "${@:2}" "ftp://127.0.0.1:$port/$1"; }
 
 # Uploads standard input as a job: upload FILE
 upload() { ftp "in/$1" -T - && ftp "in/${1%.*}.ready" -T /dev/null; }
