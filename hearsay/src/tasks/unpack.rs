@@ -12,6 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use flate2::bufread::MultiGzDecoder;
 use rustix::fs::{statvfs, syncfs};
+use rustix::io::retry_on_intr;
 use tar::{Archive, Entry, EntryType};
 
 /// Most bytes of all files. The holes of sparse files count.
@@ -43,12 +44,13 @@ const REMEDY: &str = "pack it with `tar -czf FILE -C FOLDER .`";
 
 /// Unpacks a plain or gzipped tar file into an empty folder, durably. After an error the caller deletes the folder.
 pub(super) fn unpack(archive: &Path, folder: &Path) -> Result<(), String> {
-    let disk = statvfs(folder).map_err(|error| format!("cannot examine {}: {error}", folder.display()))?;
+    let disk = retry_on_intr(|| statvfs(folder));
+    let disk = disk.map_err(|error| format!("cannot examine {}: {error}", folder.display()))?;
     let file = File::open(archive).map_err(|error| format!("cannot read {}: {error}", archive.display()))?;
     // Other programs need some of the disk as well.
     let room = Room { bytes: BYTES_MAX, entries: ENTRIES_MAX, disk: disk.f_bavail * disk.f_frsize / 10 * 9 };
     extract(file, folder, room)?;
-    let synced = File::open(folder).and_then(|folder| Ok(syncfs(folder)?));
+    let synced = File::open(folder).and_then(|folder| Ok(retry_on_intr(|| syncfs(&folder))?));
     synced.map_err(|error| format!("cannot write {}: {error}", folder.display()))
 }
 

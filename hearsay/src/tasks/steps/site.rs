@@ -12,6 +12,7 @@ use control::model::component::COMPONENTS_MAX;
 use control::model::release::Release;
 use control::model::step::Ticket;
 use rustix::fs::syncfs;
+use rustix::io::retry_on_intr;
 use rustix::process::getpid;
 use serde::Deserialize;
 
@@ -81,7 +82,7 @@ impl Site {
             if let Ok(folder) = File::open(path)
                 && folder.metadata().is_ok_and(|folder| devices.insert(folder.dev()))
             {
-                syncfs(folder).map_err(cannot("sync the file system of", path))?;
+                retry_on_intr(|| syncfs(&folder)).map_err(cannot("sync the file system of", path))?;
             }
         }
         Ok(())

@@ -42,7 +42,7 @@ pub(super) struct Exit {
 /// Makes all changes in a folder's file system durable.
 pub(super) fn sync(folder: &Path) -> Result<(), String> {
     let opened = File::open(folder).map_err(cannot("open", folder))?;
-    rustix::fs::syncfs(opened).map_err(cannot("sync the file system of", folder))
+    rustix::io::retry_on_intr(|| rustix::fs::syncfs(&opened)).map_err(cannot("sync the file system of", folder))
 }
 
 impl Site {
