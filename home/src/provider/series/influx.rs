@@ -197,9 +197,13 @@ impl Store for Influx {
         self.query(&format!("DROP SERIES FROM cursors, readings WHERE home = '{}'", encode(home))).await.map(drop)
     }
 
+    /// The day starts after the last deletion, so that a module whose clock is far behind does not hold up its region.
     async fn prune(&self, before: i64) -> Result<(), Problem> {
         let earlier = self.query("SELECT until FROM pruned").await?.first().and_then(|row| row.get(1)?.as_i64());
-        let until = earlier.map_or(before, |earlier| before.min(earlier + DAY)).max(0);
+        let (earlier, before) = (earlier.unwrap_or(0), before.max(0));
+        let due = format!("SELECT number, text FROM readings WHERE time >= {earlier}ms AND time < {before}ms LIMIT 1");
+        let oldest = self.query(&due).await?.first().and_then(|row| row.first()?.as_i64());
+        let until = before.min(oldest.map_or(earlier, |oldest| oldest + DAY));
         self.query(&format!("DELETE FROM readings WHERE time < {until}ms")).await?;
         self.write(format!("pruned until={until}i 0")).await
     }
