@@ -18,6 +18,7 @@ from urllib.parse import urlencode, urlsplit
 from engines import Engine, Influx, Nats, Postgres, Valkey
 from grpcurl import Caller, receive
 from harness import (
+    DAY,
     HOUR,
     POWER,
     RELAY,
@@ -25,6 +26,7 @@ from harness import (
     Mosquitto,
     Plug,
     Scene,
+    add_past,
     command_numbers,
     equal,
     expect,
@@ -43,6 +45,10 @@ PAGE = 5000
 PATIENCE = 90
 # The history of a day has at most 5,000 buckets.
 STEPS = [20_000, 60_007, HOUR]
+
+
+class OtherNats(Nats):
+    name = "other-nats"
 
 
 class Replica(Module):
@@ -405,6 +411,40 @@ def retention(scene: Scene) -> None:
         until(partial(values, home), [1.5], f"the new history of {home.name}", PATIENCE)
 
 
+def clock_ahead(scene: Scene) -> None:
+    """when all readings look too old, the first pass of --keep deletes only a day of them"""
+    postgres, influx = Postgres(scene), Influx(scene)
+    provider = Single(scene, "--database", postgres.url, "--series", f"eu={influx.url}")
+    homes = [Home(provider, "a", "eu"), Home(provider, "b", "eu"), Home(provider, "c", "default")]
+    now = homes[0].module.now()
+
+    def oldest(home: Home) -> int | None:
+        page = provider.call("GET", home.history_path(to=now), key=home.module.key)
+        return min((at for at, _ in page["readings"]), default=None)
+
+    for home, days in zip(homes, [5, 10, 10], strict=True):
+        home.start = now - days * DAY
+        add_past(home.module, range(home.start, now - DAY, HOUR))
+        until(partial(oldest, home), home.start, f"the past of {home.name}", PATIENCE)
+    provider.process.stop()
+    provider.command_line += ["--keep", "1h"]
+    provider.start()
+    for home in homes[1:]:
+        until(partial(oldest, home), home.start + DAY, f"the oldest reading of {home.name}", 2 * PATIENCE)
+    equal(oldest(homes[0]), homes[0].start, "the oldest reading of the younger home")
+
+
+def other_bus(scene: Scene) -> None:
+    """a collector on another NATS than the other roles names the cause"""
+    provider = Provider(scene)
+    collector = provider.replicas["collector"]
+    collector.process.stop()
+    provider.flags[provider.flags.index("--nats") + 1] = OtherNats(scene).url
+    collector.start()
+    Module(scene, "--provider", add_home(provider.gateway, "first")["token"])
+    until(lambda: "or has another --nats" in collector.process.log.read_text(), True, "the warning", PATIENCE)
+
+
 def restores(scene: Scene) -> None:
     """PostgreSQL takes the history of a restored module again, and a refused start leaves it empty"""
     postgres = Postgres(scene)
@@ -443,4 +483,5 @@ def broker(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(regions, killed_roles, killed_engines, load, replicas, revoked, retention, restores, broker)
+    failures = [killed_roles, killed_engines, clock_ahead, other_bus]
+    main(regions, *failures, load, replicas, revoked, retention, restores, broker)

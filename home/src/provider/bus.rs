@@ -208,14 +208,17 @@ impl Bus {
         let (role, limit) = subject.responder();
         let absent = |state: &str| Problem::new(503, "part unavailable", format!("{role} {state}: try again later"));
         let exchange = async {
-            let Self::Nats(client, ..) = self else {
+            let Self::Nats(client, limits, _) = self else {
                 let (sender, response) = oneshot::channel();
                 self.deliver(subject, home, encode(message), Some(Reply::Channel(sender))).await;
                 return response.await.map_err(|_| absent("is not running"));
             };
             let response = client.send_request(subject.of(home), Request::new().timeout(None).payload(encode(message)));
             response.await.map(|response| response.payload).map_err(|error| match error.kind() {
-                RequestErrorKind::NoResponders => absent("is not running"),
+                RequestErrorKind::NoResponders => {
+                    limits.exceed("replicas", format_args!("{role} is not running, or has another --nats"));
+                    absent("is not running")
+                }
                 _ => self.failure(error),
             })
         };
