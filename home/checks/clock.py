@@ -6,6 +6,7 @@ import signal
 import time
 
 from harness import DAY, HOUR, POWER, RELAY, Module, Plug, Scene, add_past, equal, expect, main, until
+from roles import Single, add_home
 
 
 def stepping_module(scene: Scene, *flags: object) -> Module:
@@ -92,5 +93,18 @@ def keep(scene: Scene) -> None:
     Plug(module).works()
 
 
+def against_provider(scene: Scene) -> None:
+    """a module warns if its clock differs from its provider's, and only then"""
+    provider = Single(scene)
+    module = stepping_module(scene, "--provider", add_home(provider, "first")["token"])
+    until(lambda: provider.get("/api/homes")[0]["connected"], True, "the module is connected")
+    warning = "this clock differs from the provider's by"
+    expect(warning not in module.process.log.read_text(), "the right clock causes a warning")
+    set_clock(module, -HOUR)
+    module.process.stop()
+    module.start()
+    until(lambda: warning in module.process.log.read_text(), True, "the warning")
+
+
 if __name__ == "__main__":
-    main(backward, forward, frozen, keep)
+    main(backward, forward, frozen, keep, against_provider)
