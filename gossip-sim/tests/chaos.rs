@@ -58,14 +58,19 @@ fn plans_that_failed_once_break_no_promise() {
     ] {
         let plan = Plan::parse(plan).unwrap();
         // After any change of the protocol, one run may pass by chance.
-        for seed in (100..110).chain([plan.seed]) {
-            let outcome = run(&Plan { seed, ..plan.clone() }, None);
-            assert_eq!(
-                outcome.violation.map(|violation| violation.to_string()),
-                None,
-                "plan {}, seed {seed}",
-                plan.seed
-            );
-        }
+        std::thread::scope(|scope| {
+            for seed in (100..110).chain([plan.seed]) {
+                let plan = &plan;
+                scope.spawn(move || {
+                    let violation = run(&Plan { seed, ..plan.clone() }, None).violation;
+                    assert_eq!(
+                        violation.map(|violation| violation.to_string()),
+                        None,
+                        "plan {}, seed {seed}",
+                        plan.seed
+                    );
+                });
+            }
+        });
     }
 }
