@@ -146,6 +146,35 @@ fn a_gate_table_is_read_and_an_unreadable_one_is_never_overwritten() {
 }
 
 #[test]
+fn no_output_displaces_an_input() {
+    let copy = unpack("ac33f68");
+    let (path, times) = (|name| copy.path().join(name), "1000\n2000\n");
+    fs::write(path("wan.csv"), times).unwrap();
+    std::os::unix::fs::symlink("wan.csv", path("link")).unwrap();
+    for network in [
+        "network.latency = { file = 'wan.csv' }",
+        "network.latency = { file = './link', unit = 'us' }",
+        "[[setting]]\nname = 's'\nnetwork.latency = { file = 'node/../wan.csv' }",
+    ] {
+        fs::write(path("wan.toml"), format!("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n{network}\n")).unwrap();
+        for (command, code) in [
+            ("gate wan.toml --store", 2),
+            ("gate wan.toml", 2),
+            ("gate wan.toml --store --table wan.toml", 2),
+            ("times wan.toml --out wan.csv", 1),
+            ("times results/sim --out results/sim/records.jsonl", 1),
+            ("latency latency --out latency/n007.1.rec", 1),
+        ] {
+            assert_contains(&run(PROGRAM, &copy, command, code), "is an input of this command");
+        }
+        assert_contains(&run(PROGRAM, &copy, "gate wan.toml --store --table node", 2), "not a regular file");
+        run(PROGRAM, &copy, "gate wan.toml --store --table table.csv", 0);
+        run(PROGRAM, &copy, "gate wan.toml --table table.csv", 0);
+        assert_eq!(fs::read_to_string(path("wan.csv")).unwrap(), times);
+    }
+}
+
+#[test]
 fn a_file_named_latest_is_not_replaced_by_the_link() {
     let copy = unpack("5318529/lab");
     fs::write(copy.path().join("latest"), "mine").unwrap();

@@ -216,6 +216,15 @@ impl Latency {
         }
     }
 
+    /// Returns the names of the files that are not read yet.
+    pub(super) fn files(&self) -> Vec<&str> {
+        match self {
+            Self::File(name) => vec![source::Options::detach(name).0],
+            Self::Regions(Regions { between }) => between.iter().flatten().flat_map(Self::files).collect(),
+            Self::Constant(_) | Self::Uniform(_) | Self::Lognormal(_) | Self::Table(_) => Vec::new(),
+        }
+    }
+
     fn resolve(&mut self, folder: &Path) -> Result<(), String> {
         match self {
             Self::File(name) => *self = source::read(folder, name)?,

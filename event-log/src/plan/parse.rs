@@ -2,7 +2,7 @@
 //! not those of this program's types.
 
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 use toml::Spanned;
@@ -76,6 +76,16 @@ impl ExtendedPlan {
     /// [`PlanError::Invalid`].
     pub fn parse(file: &str, text: &str) -> Result<Self, PlanError> {
         parse(file, text, Keys::Extended)
+    }
+
+    /// Returns the files that [`load`](Self::load) reads: the plan, and those that it names.
+    #[doc(hidden)]
+    pub fn inputs(path: &Path) -> Result<Vec<PathBuf>, String> {
+        let text = read_text(path).map_err(|error| error.to_string())?;
+        let plan = Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?.plan;
+        let networks = plan.settings.iter().filter_map(|setting| setting.network.as_ref()).chain(&plan.network);
+        let named = networks.flat_map(|network| network.latency.files()).map(|name| path.with_file_name(name));
+        Ok(named.chain([path.to_owned()]).collect())
     }
 
     /// Reads the keys of a plan, retired ones too, without checking their values or reading the files that they name.

@@ -5,16 +5,20 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use event_log::plan::ExtendedPlan;
 use gossip_sim::gate::{SEEDS, check_rows, compare, keys_of, measure_extended, read_table, table_of, to_csv};
 use gossip_sim::run::Show;
 
-use super::plans;
+use super::{output, plans};
 
 /// Compares how fast events spread with a stored table: ends with 0 if it is as fast, 1 if it is slower, 2 if that cannot be told.
 #[derive(Debug, Args)]
 pub(crate) struct Gate {
-    /// File of the plan. The table is the file beside it that ends with .csv.
+    /// File of the plan.
     plan: PathBuf,
+    /// File of the table. Default: the plan's, with the ending .csv.
+    #[arg(long, value_name = "FILE")]
+    table: Option<PathBuf>,
     /// Replace the table by what is measured.
     #[arg(long)]
     store: bool,
@@ -39,9 +43,14 @@ pub(crate) fn run(arguments: &Gate) -> ExitCode {
 
 fn check(arguments: &Gate) -> Result<Vec<String>, String> {
     let plan = plans::load(&arguments.plan)?;
-    let path = table_of(&arguments.plan);
+    let path = arguments.table.clone().unwrap_or_else(|| table_of(&arguments.plan));
+    output::check_not_input(&path, &ExtendedPlan::inputs(&arguments.plan)?, "--table")?;
     let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     let stored = if arguments.store {
+        if path.metadata().is_ok_and(|file| !file.is_file()) {
+            return Err(named(&"this is not a regular file: name another one with --table"));
+        }
+        output::check_writable(&path)?;
         Vec::new()
     } else {
         let bytes = event_log::file::read(&path).map_err(|error| match error.kind() {

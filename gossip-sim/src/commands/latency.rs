@@ -33,7 +33,11 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let keys = arguments.keyring.as_deref().map(super::inputs::read_keys).transpose()?.unwrap_or_default();
     let mut collected = Collected::default();
-    for path in recordings(&arguments.path).map_err(|error| format!("{}: {error}", arguments.path.display()))? {
+    let paths = recordings(&arguments.path).map_err(|error| format!("{}: {error}", arguments.path.display()))?;
+    if let Some(out) = &arguments.out {
+        super::output::check_not_input(out, &[&paths, arguments.keyring.as_slice()].concat(), "--out")?;
+    }
+    for path in paths {
         collected.add(&path, &keys)?;
     }
     let after = arguments.after_events.map(|span| u64::try_from(span.get().as_nanos()).unwrap_or(u64::MAX));

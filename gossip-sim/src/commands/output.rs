@@ -1,7 +1,8 @@
 //! Output of the commands that compute tables.
 
 use std::io::{self, Write as _};
-use std::path::Path;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 /// Formats rows as CSV. The first one is the header.
 pub(crate) fn csv(rows: &[Vec<String>]) -> String {
@@ -58,6 +59,15 @@ pub(crate) fn check_writable(path: &Path) -> Result<(), String> {
         Err(_) => tempfile::tempfile_in(folder).map(drop),
     };
     checked.map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
+
+/// Refuses a file that is one of the command's inputs, under any name. `flag` chooses another file.
+pub(crate) fn check_not_input(path: &Path, inputs: &[PathBuf], flag: &str) -> Result<(), String> {
+    let identity = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
+    if identity(path).is_some_and(|own| inputs.iter().any(|input| identity(input) == Some(own))) {
+        return Err(format!("{} is an input of this command: name another file with {flag}", path.display()));
+    }
+    Ok(())
 }
 
 /// Writes a file.

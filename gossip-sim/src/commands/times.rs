@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use event_log::folder::{PLAN, RECORDS};
+use event_log::plan::ExtendedPlan;
 use gossip_sim::run::Show;
 use gossip_sim::run::measure::{Measured, measure};
 use netem::spec::Span;
@@ -49,7 +51,13 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
     }
     let plan = plans::for_band(plan, arguments.clusters);
     let out = arguments.out.clone().or_else(|| is_result.then(|| arguments.plan.join(SIMULATED)));
-    out.as_deref().map(output::check_writable).transpose()?;
+    if let Some(out) = &out {
+        let source = &arguments.plan;
+        let inputs =
+            if is_result { vec![source.join(RECORDS), source.join(PLAN)] } else { ExtendedPlan::inputs(source)? };
+        output::check_not_input(out, &inputs, "--out")?;
+        output::check_writable(out)?;
+    }
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
     let mut curves = measure(&plan, threads, Show::Yes, |it| curve(&it)).map_err(|error| error.to_string())?;
     let keys = (curves.len() / arguments.clusters as usize) as u32;
