@@ -168,10 +168,13 @@ fn the_report_can_be_written_elsewhere_and_an_older_one_is_replaced() {
     let out = folder.join("out");
     fs::create_dir_all(out.join("plots")).expect("a folder");
     fs::write(out.join("plots/run-99-old.svg"), "old").expect("written");
+    fs::write(out.join("report.md"), "![Old](plots/run-99-old.svg)\n").expect("written");
+    fs::write(out.join("plots/thesis.svg"), "mine").expect("written");
     let output = analyse(&[&folder.join("records.jsonl"), Path::new("--out"), &out]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(out.join("report.html").is_file() && !folder.join("report.html").exists());
     assert!(!out.join("plots/run-99-old.svg").exists(), "a picture of another report was left behind");
+    assert_eq!(text(&out.join("plots/thesis.svg")), "mine");
     assert!(text(&out.join("report.md")).contains("N = 16 is the only size"));
 }
 

@@ -136,7 +136,7 @@ pub(crate) fn write_with(study: &Study, supplement: &Supplement, folder: &Path) 
     Ok(page)
 }
 
-/// Writes `report` as `STEM.html` and `STEM.md` with its figures in `plots/`. Older figures are removed.
+/// Writes `report` as `STEM.html` and `STEM.md` with its figures in `plots/`. Its older figures are removed.
 pub(crate) fn write_pages(report: &Report, folder: &Path, stem: &str) -> Result<PathBuf, ReportError> {
     write_laid_out(report, &html::Layout::default(), folder, stem)
 }
@@ -145,7 +145,7 @@ fn write_laid_out(report: &Report, layout: &html::Layout, folder: &Path, stem: &
     let plots = folder.join("plots");
     let io = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
     fs::create_dir_all(&plots).map_err(|source| io(&plots, source))?;
-    remove_old(&plots).map_err(|source| io(&plots, source))?;
+    remove_old(&folder.join(format!("{stem}.md")), &plots).map_err(|source| io(&plots, source))?;
     for block in &report.blocks {
         if let Block::Figure(figure) = block {
             figure.write(&plots)?;
@@ -159,11 +159,13 @@ fn write_laid_out(report: &Report, layout: &html::Layout, folder: &Path, stem: &
     put("html", html::laid_out(report, layout))
 }
 
-/// Removes the figures of an earlier analysis, and nothing else.
-fn remove_old(plots: &Path) -> io::Result<()> {
+/// Removes the figures that an earlier page shows. Other images belong to the user or to another report.
+fn remove_old(page: &Path, plots: &Path) -> io::Result<()> {
+    let page = fs::read_to_string(page).unwrap_or_default();
     for entry in fs::read_dir(plots)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "svg" || extension == "png") {
+        let is_shown = page.contains(&format!("](plots/{}.svg)", path.file_stem().unwrap_or_default().display()));
+        if is_shown && path.extension().is_some_and(|extension| extension == "svg" || extension == "png") {
             fs::remove_file(path)?;
         }
     }
