@@ -25,10 +25,13 @@ const REQUESTS_MAX: usize = 256;
 
 const RESPONSE: u8 = 0;
 
+/// Bit in the response to [`Service::Hello`]: the agent takes queries to its address although it has a name.
+pub(crate) const QUERIES_BY_ADDRESS: u8 = 1;
+
 /// What an agent offers to others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Service {
-    /// Responds with nothing, which shows that the agent takes calls.
+    /// Responds with a byte of capabilities. Release a4a1164 responds with nothing.
     Hello = 1,
     /// Tags that do not fit into the metadata.
     Tags = 2,
@@ -132,7 +135,7 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
     while let Some(Incoming { from, id, service, payload }) = requests.recv().await {
         let response = match (served.iter().find(|(call, _)| *call == (from, id)), service) {
             (Some((_, response)), _) => response.clone(),
-            (None, Service::Hello) => Bytes::new(),
+            (None, Service::Hello) => Bytes::from_static(&[QUERIES_BY_ADDRESS]),
             (None, Service::Keys) => keys::serve(agent.clone(), from, payload).await,
             (None, Service::Tags) => agent.with(move |driver| driver.serve_tags(&payload)).await?,
         };

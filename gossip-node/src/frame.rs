@@ -5,7 +5,7 @@
 //!   event      len name | payload
 //!   query      len name | count | len addressee | … | payload               a count of 0: to all
 //! ```
-//! An addressee is a name, or the address of a member without one. Metadata that leave tags out end with `len marker`,
+//! An addressee is a name or an address; see `queries::addressees`. Metadata that leave tags out end with `len marker`,
 //! a key without a value, which older agents ignore. The marker identifies the whole set of tags.
 
 use std::collections::BTreeMap;

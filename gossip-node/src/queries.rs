@@ -1,5 +1,6 @@
 //! Queries of this agent that are open, and those of others that it may answer.
 
+mod addressees;
 mod start;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -187,7 +188,8 @@ impl Driver {
         let stamp = self.clock.receive(now_ms());
         let query = frame::read_query(payload);
         self.shown.refused += u64::from(query.is_none());
-        match query.filter(|(_, to, _)| to.is_empty() || to.contains(&self.who(self.node.local()))) {
+        let me = self.node.local();
+        match query.filter(|(_, to, _)| addressees::include(to, &self.who(me), me)) {
             Some((name, ..)) if name == PING => self.queries.pings.push(id),
             Some((name, _, payload)) => {
                 let ends_at = now_ms() + respond_within.as_millis() as u64;

@@ -10,8 +10,9 @@ use gossip_core::{Command, CommandError, Outcome, Priority, QueryOptions, event_
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use super::{ANSWERS_MAX, Answers, Open, PING, Query, without_frame};
+use super::{ANSWERS_MAX, Answers, Open, PING, Query, addressees, without_frame};
 use crate::agent::check_name;
+use crate::calls::{QUERIES_BY_ADDRESS, Service};
 use crate::history::{EventKind, now_ms};
 use crate::{Agent, Driver, Error, Member, State, frame};
 
@@ -27,11 +28,18 @@ type Filter = Arc<dyn Fn(&Member) -> bool + Send + Sync>;
 /// One query of the core: its frame, and the members that it asks.
 type Part = (Bytes, BTreeSet<SocketAddr>);
 
+enum Attempt {
+    Started(Answers),
+    /// Nothing was sent, since this member's name would address another one too.
+    Ambiguous(String, SocketAddr),
+}
+
 impl Agent {
     /// Asks members, and returns their answers as they arrive.
     ///
     /// # Errors
-    /// If a member is unknown or not alive, the payload too long, or too many queries are open.
+    /// If a member is unknown or not alive, the payload too long, or too many queries are open. Also if a member shares
+    /// its name with one that is not asked, and does not confirm that it can be addressed apart from it.
     pub async fn query(&self, query: Query) -> Result<Answers, Error> {
         self.ask(query, None, false).await
     }
@@ -40,7 +48,7 @@ impl Agent {
     /// is sent and [`Answers::members`] is 0.
     ///
     /// # Errors
-    /// As [`query`](Self::query). Also if an accepted member has the same name as another live one.
+    /// As [`query`](Self::query).
     pub async fn query_matching(
         &self,
         query: Query,
@@ -55,7 +63,40 @@ impl Agent {
             Some(filter) => Some(self.matching(&filter).await?),
             None => None,
         };
-        self.with(move |driver| driver.query(&query, matching.as_ref(), receipts)).await?
+        let mut confirmed = BTreeSet::new();
+        loop {
+            let (query, matching, by_address) = (query.clone(), matching.clone(), confirmed.clone());
+            let attempt = move |driver: &mut Driver| {
+                let asked = driver.asked(&query, matching.as_ref())?;
+                let parts = if query.to.is_empty() && matching.is_none() {
+                    vec![(frame::write_query(&query.name, &[], &query.payload)?, asked)]
+                } else if let Some(&member) = asked.difference(&by_address).find(|&&it| driver.is_ambiguous(it, &asked))
+                {
+                    return Ok(Attempt::Ambiguous(driver.who(member), member));
+                } else {
+                    driver.parts(&query, asked, &by_address)?
+                };
+                driver.query(&query, parts, receipts).map(Attempt::Started)
+            };
+            match self.with(attempt).await?? {
+                Attempt::Started(answers) => return Ok(answers),
+                Attempt::Ambiguous(name, member) => {
+                    self.check_addressable(&name, member).await?;
+                    confirmed.insert(member);
+                }
+            }
+        }
+    }
+
+    /// Checks that a member takes a query to its address.
+    async fn check_addressable(&self, name: &str, member: SocketAddr) -> Result<(), Error> {
+        match self.call(member, Service::Hello, Bytes::new()).await {
+            Ok(response) if response.first().is_some_and(|bits| bits & QUERIES_BY_ADDRESS != 0) => Ok(()),
+            Ok(_) | Err(Error::OldMember(_)) => Err(Error::OldMember(format!(
+                "{member}, which shares the name {name} with a member that is not asked,"
+            ))),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the live members that a filter accepts, once all tags are known.
@@ -72,26 +113,12 @@ impl Agent {
             sleep(TAGS_INTERVAL).await;
         }
         let live = self.members().await?.into_iter().filter(|member| member.state == State::Alive);
-        let (accepted, others): (Vec<Member>, Vec<Member>) = live.partition(|member| filter(member));
-        let other_names: BTreeSet<&String> = others.iter().map(|member| &member.name).collect();
-        match accepted.iter().find(|member| other_names.contains(&member.name)) {
-            Some(member) => Err(Error::config(
-                "tags",
-                format!("{} is also the name of a member that does not match: rename one", member.name),
-            )),
-            None => Ok(accepted.iter().map(|member| member.address).collect()),
-        }
+        Ok(live.filter(|member| filter(member)).map(|member| member.address).collect())
     }
 }
 
 impl Driver {
-    fn query(
-        &mut self,
-        query: &Query,
-        matching: Option<&BTreeSet<SocketAddr>>,
-        receipts: bool,
-    ) -> Result<Answers, Error> {
-        let parts = self.parts(query, matching)?;
+    fn query(&mut self, query: &Query, parts: Vec<Part>, receipts: bool) -> Result<Answers, Error> {
         let abandoned = self.queries.open.values().filter(|open| open.answers.is_closed());
         self.queries.finished.extend(abandoned.map(|open| open.id));
         self.close_queries();
@@ -124,23 +151,36 @@ impl Driver {
         Ok(Answers { answers: receiver, members })
     }
 
-    /// Finds the addressees, and divides them among as many queries as their names need.
-    fn parts(&self, query: &Query, matching: Option<&BTreeSet<SocketAddr>>) -> Result<Vec<Part>, Error> {
+    /// Finds the addressees.
+    fn asked(&self, query: &Query, matching: Option<&BTreeSet<SocketAddr>>) -> Result<BTreeSet<SocketAddr>, Error> {
         let to = query.to.iter().map(|member| self.find(member, true)).collect::<Result<BTreeSet<_>, _>>()?;
         let live = self.node.members().filter(|member| member.state.is_live()).map(|member| member.addr);
         let mut asked: BTreeSet<SocketAddr> = live.filter(|member| to.is_empty() || to.contains(member)).collect();
         if asked.len() < to.len() {
             return Err(CommandError::NotAMember.into());
         }
-        let to_all = frame::write_query(&query.name, &[], &query.payload)?;
-        if to.is_empty() && matching.is_none() {
-            return Ok(vec![(to_all, asked)]);
-        }
         asked.retain(|member| matching.is_none_or(|matching| matching.contains(member)));
-        let room = event_payload_max::<SocketAddr>(self.node.config()).saturating_sub(to_all.len());
-        let groups = divide(asked.into_iter().map(|member| (self.who(member), member)).collect(), room);
-        let part =
-            |(names, asked): (Vec<String>, _)| Ok((frame::write_query(&query.name, &names, &query.payload)?, asked));
+        Ok(asked)
+    }
+
+    /// Returns true if a live member that is not asked has the same name.
+    fn is_ambiguous(&self, member: SocketAddr, asked: &BTreeSet<SocketAddr>) -> bool {
+        self.node.members_named(&self.who(member)).any(|other| other.state.is_live() && !asked.contains(&other.addr))
+    }
+
+    /// Divides the addressees among as many queries as their names need.
+    fn parts(
+        &self,
+        query: &Query,
+        asked: BTreeSet<SocketAddr>,
+        by_address: &BTreeSet<SocketAddr>,
+    ) -> Result<Vec<Part>, Error> {
+        let write = |to: &[String]| frame::write_query(&query.name, to, &query.payload);
+        let room = event_payload_max::<SocketAddr>(self.node.config()).saturating_sub(write(&[])?.len());
+        let label =
+            |member: SocketAddr| if by_address.contains(&member) { member.to_string() } else { self.who(member) };
+        let groups = divide(asked.into_iter().map(|member| (label(member), member)).collect(), room);
+        let part = |(labels, asked)| Ok((write(&addressees::with_addresses(labels, &asked, room))?, asked));
         groups.into_iter().map(part).collect()
     }
 }

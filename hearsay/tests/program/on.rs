@@ -171,3 +171,30 @@ fn a_script_without_its_interpreter_is_not_called_missing() {
         wait_for(&log, expected);
     }
 }
+
+#[test]
+fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
+    let place = Place::new(74);
+    let n1 = place.start(1, &[]);
+    let twins = [2, 3].map(|number| {
+        let (api, log) = (place.path(&format!("{number}.sock")), place.path(&format!("{number}.log")));
+        let mut command =
+            hearsay(&["agent", "--name=db", "--bind", &place.address(number), "--join", &place.address(1)]);
+        command.arg(format!("--tags=twin={number}")).arg("--api").arg(&api).stderr(Stdio::null());
+        let agent = Agent { process: Process(command.spawn().unwrap()), api, log };
+        let handler = on(&agent, &["query", "--", "tee", "-a", agent.log.to_str().unwrap()]);
+        (agent, handler)
+    });
+    for agent in [&n1, &twins[0].0] {
+        until("the tags of both", || agent.run(&["members"]).out.matches("twin=").count() == 2);
+    }
+    let ask_both =
+        |text| n1.run(&["query", "wipe", text, "--tag", "twin=2|3", "--timeout", "1s"]).out.lines().count() == 2;
+    until("both handlers", || ask_both("both"));
+    assert_eq!(n1.print(&["query", "wipe", "address", "--to", &place.address(3)]), "db  address\n");
+    assert_eq!(twins[0].0.print(&["query", "wipe", "itself", "--to", &place.address(2)]), "db  itself\n");
+    assert_eq!(n1.print(&["query", "wipe", "tag", "--tag", "twin=2"]), "db  tag\n");
+    until("both handlers", || ask_both("both"));
+    let runs = twins.map(|(agent, _)| fs::read_to_string(agent.log).unwrap().replace("both\n", ""));
+    assert_eq!(runs, ["itself\ntag\n", "address\n"]);
+}

@@ -1,0 +1,48 @@
+//! The list of addressees in a query: `LABEL…`, or `LABEL… "" ADDRESS…`.
+//!
+//! A label is a member's name, or its address if the name is missing or ambiguous. Where the addresses follow, they
+//! alone decide, which also excludes a namesake that the origin does not know to be alive. Agents up to release
+//! a4a1164 only look for their name, or for their address if they have none.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+/// Appends the addresses to the labels, if all fits into `room` bytes.
+pub(super) fn with_addresses(labels: Vec<String>, addresses: &BTreeSet<SocketAddr>, room: usize) -> Vec<String> {
+    let addresses = addresses.iter().map(SocketAddr::to_string);
+    let all: Vec<String> = labels.iter().cloned().chain([String::new()]).chain(addresses).collect();
+    let fits = all.len() <= u8::MAX.into() && all.iter().map(|text| 1 + text.len()).sum::<usize>() <= room;
+    if fits { all } else { labels }
+}
+
+/// Returns true if a query is for the member with this name and address.
+pub(super) fn include(to: &[String], name: &str, address: SocketAddr) -> bool {
+    // The scope of an IPv6 address differs between machines.
+    let is_own =
+        |text: &String| text.parse().is_ok_and(|it: SocketAddr| (it.ip(), it.port()) == (address.ip(), address.port()));
+    match to.iter().position(String::is_empty) {
+        Some(start) => to[start..].iter().any(is_own),
+        None => to.is_empty() || to.iter().any(|label| label == name || is_own(label)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_exclude_an_unknown_namesake_and_never_cost_payload() {
+        let [one, other] = [1, 2].map(|last| SocketAddr::from(([10, 0, 0, last], 7)));
+        let list = |room| with_addresses(vec!["db".to_owned()], &[one].into(), room);
+        assert_eq!(
+            crate::frame::write_query("q", &list(15), b"?").unwrap(),
+            &b"\x01q\x03\x02db\x00\x0a10.0.0.1:7?"[..]
+        );
+        assert_eq!(list(14), ["db"]);
+        for (to, expected) in
+            [(list(15), [true, false]), (list(14), [true; 2]), (vec![other.to_string()], [false, true])]
+        {
+            assert_eq!([one, other].map(|address| include(&to, "db", address)), expected, "{to:?}");
+        }
+    }
+}
