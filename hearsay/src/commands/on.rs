@@ -29,6 +29,9 @@ pub(crate) struct Arguments {
     /// Longest time that the command may take. Then it is killed with all that it started.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "1m", value_name = "TIME")]
     timeout: Duration,
+    /// Respond to a query with standard output alone, even if it is empty. Standard error is inherited.
+    #[arg(long)]
+    stdout_response: bool,
     /// The command. It reads the payload from standard input. For a query, anything that it prints to standard output
     /// or standard error is the response.
     #[arg(last = true, required = true)]
@@ -66,7 +69,11 @@ impl Arguments {
     async fn connect(&self, api: Option<&Path>) -> Result<Runner, Error> {
         let filter = Filter::parse(&self.what).map_err(Error::Failed)?;
         let mut start = Start { what: filter.for_api(), with_members: self.current, ..Start::default() };
-        let action = Action::Program { arguments: self.command.clone(), timeout: self.timeout };
+        let action = Action::Program {
+            arguments: self.command.clone(),
+            timeout: self.timeout,
+            stdout_response: self.stdout_response,
+        };
         let (_, handlers) = watch::channel(vec![Handler { filter, action }]);
         let begin = Instant::now();
         loop {

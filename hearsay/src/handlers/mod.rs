@@ -33,7 +33,7 @@ pub(crate) enum Action {
     /// A line for the shell. It has no time limit, and its output goes to the debug log.
     Script(String),
     /// A program with its arguments. It shares the runner's output, and its responses lose their final newlines.
-    Program { arguments: Vec<OsString>, timeout: Duration },
+    Program { arguments: Vec<OsString>, timeout: Duration, stdout_response: bool },
 }
 
 impl Handler {

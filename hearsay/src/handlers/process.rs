@@ -50,7 +50,7 @@ struct Running {
 }
 
 impl Invocation<'_> {
-    /// Runs the handler to its end. Returns the response, if this is a query and the handler printed anything.
+    /// Runs the handler to its end. Returns the response, if this is a query and the handler has one.
     pub(super) async fn run(self) -> Result<Option<Vec<u8>>, String> {
         let running = self.start().map_err(|error| format!("cannot start: {}", self.explain(&error)))?;
         let mut finish = std::pin::pin!(running.finish(&self.input));
@@ -72,13 +72,17 @@ impl Invocation<'_> {
             return Err(format!("ended with {status}{}", excerpt(&output)));
         }
         debug!("{} succeeded{}", self.action, excerpt(&output));
-        if !self.is_query || output.is_empty() {
+        if !self.is_query || (output.is_empty() && !self.responds_with_stdout()) {
             return Ok(None);
         }
         if matches!(self.action, Action::Program { .. }) {
             output.truncate(output.iter().rposition(|&byte| byte != b'\n').map_or(0, |last| last + 1));
         }
         Ok(Some(output))
+    }
+
+    fn responds_with_stdout(&self) -> bool {
+        matches!(self.action, Action::Program { stdout_response: true, .. })
     }
 
     fn start(&self) -> io::Result<Running> {
@@ -118,7 +122,10 @@ impl Invocation<'_> {
         let mut command = Command::new(program);
         command.process_group(0).stdin(Stdio::piped()).envs(self.variables.iter().cloned());
         if let Some(output) = output {
-            command.stdout(output.try_clone()?).stderr(output.try_clone()?);
+            command.stdout(output.try_clone()?);
+            if !self.responds_with_stdout() {
+                command.stderr(output.try_clone()?);
+            }
         }
         Ok(command)
     }

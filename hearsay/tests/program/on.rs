@@ -198,3 +198,20 @@ fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
     let runs = twins.map(|(agent, _)| fs::read_to_string(agent.log).unwrap().replace("both\n", ""));
     assert_eq!(runs, ["itself\ntag\n", "address\n"]);
 }
+
+#[test]
+fn an_option_brings_the_responses_of_5318529() {
+    let place = Place::new(75);
+    let n1 = place.start(1, &[]);
+    let noisy = "echo warning >&2; echo 42";
+    for (name, flag, script, expected) in [
+        ("silent", "--stdout-response", "true", ""),
+        ("noisy", "--stdout-response", noisy, "42"),
+        ("default", "--timeout=1m", noisy, "warning\n42"),
+    ] {
+        let _handler = on(&n1, &[&format!("query:{name}"), flag, "--", "sh", "-c", script]);
+        until("a response", || n1.run(&["query", name, "--timeout", "500ms"]).code == Some(0));
+        let response: serde_json::Value = serde_json::from_str(&n1.print(&["--json", "query", name])).unwrap();
+        assert_eq!(response["payload"], expected);
+    }
+}
