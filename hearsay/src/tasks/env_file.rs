@@ -1,11 +1,15 @@
 //! The format of env files: lines `NAME=value`. Nothing in them is expanded or executed.
 //!
 //! An unquoted value is the literal rest of its line. A value that begins with a quote is one word of sh.
+//! `compat` has the literal reading of release 5318529, and chooses between the two.
 
+mod compat;
 #[cfg(test)]
 mod tests;
 
 use std::str::Chars;
+
+pub(super) use compat::parse;
 
 const NO_ASSIGNMENT: &str = "this is no line NAME=value";
 const NOT_UTF_8: &str = "this line is not UTF-8: save the file as UTF-8";
@@ -42,7 +46,7 @@ struct Value {
     warning: Option<&'static str>,
 }
 
-pub(super) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
+fn parse_as_sh(bytes: &[u8]) -> Result<EnvFile, Note> {
     let text = decode(bytes)?;
     let (mut rest, mut line, mut file) = (text.as_str(), 1, EnvFile::default());
     loop {

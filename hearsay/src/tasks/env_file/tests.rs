@@ -1,6 +1,6 @@
 use std::process::Command;
 
-use super::*;
+use super::{parse_as_sh as parse, *};
 
 fn values(text: &str) -> Vec<String> {
     parse(text.as_bytes()).unwrap().variables.into_iter().map(|(_, value)| value).collect()
@@ -11,7 +11,7 @@ fn warnings(text: &str) -> Vec<(usize, &'static str)> {
 }
 
 /// Returns a text as other systems save it.
-fn encodings(text: &str) -> [Vec<u8>; 5] {
+pub(super) fn encodings(text: &str) -> [Vec<u8>; 5] {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf_16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();
     let ends = |end| text.replace('\n', end).into_bytes();
@@ -131,6 +131,7 @@ fn any_bytes_give_valid_variables_or_a_line_of_the_file() {
         let bytes: Vec<u8> = (0..draw.below(12)).map(|_| alphabet[draw.below(alphabet.len())]).collect();
         let lines = 1 + bytes.iter().filter(|byte| b"\r\n".contains(byte)).count();
         let is_valid = |(name, value): &(String, String)| is_name(name) && !value.contains(['\0', '\r']);
+        assert!(super::parse(&bytes).is_ok() || parse(&bytes).is_err(), "{}", bytes.escape_ascii());
         match parse(&bytes) {
             Ok(file) => assert!(file.variables.iter().all(is_valid), "{}", bytes.escape_ascii()),
             Err(note) => assert!((1..=lines).contains(&note.line), "{}", bytes.escape_ascii()),
