@@ -11,6 +11,9 @@ pub(crate) enum Error {
     /// Refused, failed, or without an answer.
     #[error("{0}")]
     Failed(String),
+    /// The agent or server does not know the request.
+    #[error("{0}")]
+    Outdated(String),
     /// Wrong arguments or configuration.
     #[error("{0}")]
     Usage(String),
@@ -51,7 +54,7 @@ impl Error {
 
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Failed(_) | Self::Lost(_) | Self::Reported => 1.into(),
+            Self::Failed(_) | Self::Outdated(_) | Self::Lost(_) | Self::Reported => 1.into(),
             Self::Usage(_) => 2.into(),
             Self::NoAgent(_) | Self::NoServer(..) => 3.into(),
             #[cfg(feature = "kafka")]

@@ -80,6 +80,9 @@ impl Command {
             Self::Follow { id, style } => follow::run(client, &Job::read(client, id).await?, style, json, None).await,
             Self::Cancel { id } => client.send("POST", &format!("/api/jobs/{id}/cancel"), "").await.map(drop),
             Self::Retry { id, follow, style } => {
+                if follow {
+                    submit::check_can_follow(client).await?;
+                }
                 let interrupts = follow.then(Interrupts::catch).transpose()?;
                 let job: Job = parse(&client.send("POST", &format!("/api/jobs/{id}/retry"), "").await?)?;
                 if follow {

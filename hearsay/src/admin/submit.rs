@@ -45,6 +45,9 @@ impl Submit {
         json: bool,
     ) -> Result<(), Error> {
         let Self { key, detach, style } = self;
+        if !detach {
+            check_can_follow(client).await?;
+        }
         let interrupts = (!detach).then(Interrupts::catch).transpose()?;
         let has_key = key.is_some();
         let text = send_job(client, spec, key).await?;
@@ -114,6 +117,25 @@ pub(super) async fn send_as(
             return Err(error);
         }
         sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Fails if the server lacks the stream of a job. A job would run there although its command fails.
+pub(super) async fn check_can_follow(client: &Client) -> Result<(), Error> {
+    let begin = Instant::now();
+    loop {
+        // No job has this number, so a server with the route refuses for another reason.
+        match client.get("/api/jobs/0/stream").await {
+            Err(Error::Outdated(_)) => {
+                return Err(Error::Outdated(format!(
+                    "{client} runs an older release, whose jobs this program cannot follow. Nothing was started: \
+                     upgrade the server, or use the command line of its release"
+                )));
+            }
+            Err(Error::Lost(_)) if begin.elapsed() < RETRY_TIME => sleep(RETRY_PAUSE).await,
+            Err(error @ (Error::Lost(_) | Error::NoServer(..))) => return Err(error),
+            _ => return Ok(()),
+        }
     }
 }
 

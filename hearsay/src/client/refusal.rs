@@ -43,10 +43,10 @@ pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, 
             "{request}: {client} has no such route. Check the path of the address: a proxy must strip its sub-path"
         )),
         (_, 404, Some(reason)) if reason.contains("/api/openapi.json") => {
-            Error::Failed(format!("{client} runs an older release: upgrade it ({request} is unknown there)"))
+            Error::Outdated(format!("{client} runs an older release: upgrade it ({request} is unknown there)"))
         }
-        (Client::Agent(_), 400, Some(reason)) if reason.starts_with("unknown field") => {
-            Error::Failed(format!("{client} runs an older release: upgrade it ({reason})"))
+        (_, 400, Some(reason)) if reason.starts_with("unknown field") => {
+            Error::Outdated(format!("{client} runs an older release: upgrade it ({reason})"))
         }
         (_, _, reason) => Error::Failed(reason.unwrap_or_else(foreign)),
     }

@@ -1,12 +1,12 @@
-//! The command line reads the login files and job files of release 5318529.
+//! The command line with the login files, job files and server of release 5318529.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 
 use crate::jobs::Demo;
-use crate::support::{Process, RELEASED_HOST, hearsay, until};
+use crate::support::{Ended, Place, Process, RELEASED_HOST, hearsay, until};
 
 /// Runs a command with a stored login, and accepts its connection at the address in that login.
 fn connect(name: &str) -> (Process, TcpStream, toml::Table) {
@@ -50,5 +50,36 @@ fn the_job_files_of_5318529_are_accepted() {
     ] {
         let plan = demo.print(&["job", "submit", "--dry-run", &format!("{RELEASED_HOST}/jobs/{name}.toml")]);
         assert_eq!(plan.split_whitespace().collect::<Vec<_>>().join(" "), expected, "{name}");
+    }
+}
+
+/// `.ci/mixed-versions` tries the same with the real server.
+#[test]
+fn nothing_is_submitted_to_a_server_whose_jobs_cannot_be_followed() {
+    let (place, listener) = (Place::new(0), TcpListener::bind("127.0.0.1:0").unwrap());
+    let login =
+        place.write("login", &format!("server = '{}'\naccount = 'a'\ntoken = 't'", listener.local_addr().unwrap()));
+    let (sender, requests) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let head: Vec<_> =
+                BufReader::new(&stream).lines().map(Result::unwrap).take_while(|it| !it.is_empty()).collect();
+            sender.send(head[0].clone()).unwrap();
+            let body = r#"{"title":"no such route","detail":"GET /api/openapi.json lists them"}"#;
+            write!(stream, "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n{body}").unwrap();
+        }
+    });
+    place.write("job.toml", "[[stage]]\non = 'h1'\nexec.command = ['true']");
+    for command in [
+        "exec --on h1 -- true",
+        "put job.toml /a --on h1",
+        "get /a . --on h1",
+        "job submit job.toml",
+        "job retry 1 --follow",
+    ] {
+        let mut process = hearsay(&command.split(' ').collect::<Vec<_>>());
+        let ended: Ended = process.env("HEARSAY_LOGIN", &login).current_dir(place.path("")).output().unwrap().into();
+        assert_eq!(requests.try_iter().find(|request| !request.starts_with("GET ")), None, "{command}");
+        assert!(ended.code == Some(1) && ended.error.contains("Nothing was started"), "{command}: {ended:?}");
     }
 }

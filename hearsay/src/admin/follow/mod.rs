@@ -124,6 +124,7 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bo
     let is_live = !json && !style.group && !style.quiet;
     let watched = match watch(client, job, style.quiet, is_live.then(|| Live::of_job(job))).await {
         Err(Error::Closed) => finish_unseen(client, job, is_own).await,
+        Err(error @ Error::Outdated(_)) => return Err(error),
         watched => watched,
     };
     let mut progress = watched.inspect_err(|_| {

@@ -47,6 +47,7 @@ impl Arguments {
         // Reading harms nothing, so a host without the file does not stop the others.
         spec.options.keep_going = true;
         let tolerated = spec.job.stage[0].tolerate as usize;
+        submit::check_can_follow(client).await?;
         submit::check(client, &spec).await?;
         let destination = Arc::new(Destination::open(&folder, name)?);
         let mut interrupts = Interrupts::catch()?;
