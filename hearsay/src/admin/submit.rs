@@ -31,6 +31,9 @@ pub(crate) struct Submit {
     /// Print the job's number, and do not wait. `hearsay job follow` waits for it later.
     #[arg(long, conflicts_with_all = ["group", "quiet"])]
     detach: bool,
+    /// When standard output is closed, as by `| grep -q`, cancel the job, even a rollout, and exit with 0.
+    #[arg(long, conflicts_with = "detach")]
+    cancel_on_close: bool,
     #[command(flatten)]
     style: Style,
 }
@@ -44,7 +47,8 @@ impl Submit {
         private: &[PrivateFile],
         json: bool,
     ) -> Result<(), Error> {
-        let Self { key, detach, style } = self;
+        let Self { key, detach, cancel_on_close, mut style } = self;
+        style.cancel_on_close = cancel_on_close;
         if !detach {
             check_can_follow(client).await?;
         }
@@ -73,6 +77,9 @@ impl Submit {
     /// Like [`run`](Self::run), through Kafka.
     #[cfg(feature = "kafka")]
     pub(super) async fn run_via(self, via: &follow::via::Via, spec: &JobSpec, json: bool) -> Result<(), Error> {
+        if self.cancel_on_close {
+            return Err(Error::Usage("--cancel-on-close needs a login: leave out --via".to_owned()));
+        }
         via.submit(spec, self.key.map_or_else(draw_key, Ok)?, self.detach, json).await
     }
 }

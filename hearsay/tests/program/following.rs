@@ -155,3 +155,13 @@ fn output_is_grouped_quiet_or_json() {
     let found = json!([ended.code, tasks[0]["exit_code"], tasks[0]["output_base64"], tasks[2]["output"]]);
     assert_eq!(found, json!([1, 3, "bm//", "yes\n"]));
 }
+
+#[test]
+fn cancel_on_close_ends_a_pipeline_with_0() {
+    let demo = Demo::up("1");
+    let mut child =
+        start(&demo, &["exec", "--on=h1", "--cancel-on-close", "--shell", "while sleep 0.1; do echo ready; done"]);
+    assert!(first_line(child.stdout.take().unwrap()).contains("ready"));
+    assert_eq!(finish(child).code, Some(0));
+    until("the cancellation", || demo.print(&["job", "show", "1"]).contains(" CANCELED by admin"));
+}

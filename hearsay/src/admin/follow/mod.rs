@@ -38,6 +38,9 @@ pub(crate) struct Style {
     /// Print nothing but the output of hosts that fail.
     #[arg(long, short)]
     quiet: bool,
+    /// Only the commands that start a job have this flag.
+    #[arg(skip)]
+    pub(super) cancel_on_close: bool,
 }
 
 /// Ctrl-C and SIGTERM, which cancel a job that this process has started.
@@ -123,6 +126,14 @@ async fn cancel(client: &Client, id: JobId) -> Result<(), Error> {
 async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bool) -> Result<(), Error> {
     let is_live = !json && !style.group && !style.quiet;
     let watched = match watch(client, job, style.quiet, is_live.then(|| Live::of_job(job))).await {
+        Err(Error::Closed) if style.cancel_on_close => {
+            output::complain(format_args!("standard output was closed: cancelling job {}", job.id));
+            cancel(client, job.id).await?;
+            if Job::read(client, job.id).await?.state != State::Failed {
+                return Err(Error::Closed);
+            }
+            watch(client, job, true, None).await
+        }
         Err(Error::Closed) => finish_unseen(client, job, is_own).await,
         Err(error @ Error::Outdated(_)) => return Err(error),
         watched => watched,
