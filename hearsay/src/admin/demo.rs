@@ -78,7 +78,7 @@ struct Demo {
 
 impl Demo {
     async fn up(&self, hosts: u32, flags: Vec<String>) -> Result<(), Error> {
-        if login::exists(&self.login)? && !self.folder.exists() {
+        if login::exists(&self.login)? && !self.owns_login()? {
             let login = self.login.display();
             return Err(Error::Failed(format!(
                 "{login} is a login to another server, which the demo would replace: set HEARSAY_LOGIN to a new file first"
@@ -211,12 +211,17 @@ impl Demo {
             }
             sleep(LOOK * 10).await;
         }
-        // Only delete what is recognisably a demo and a login.
-        self.saved_ports().map_err(Error::failed)?;
-        let has_login = login::exists(&self.login)?;
+        // Only delete what is recognisably a demo and its login.
+        let has_login = self.owns_login()?;
         let remove_login = |()| if has_login { fs::remove_file(&self.login) } else { Ok(()) };
         let removed = fs::remove_dir_all(&self.folder).and_then(remove_login);
         removed.map_err(|error| self.cannot_write(&error))
+    }
+
+    /// Returns whether the login is the demo's. The user may have logged in elsewhere since the demo began.
+    fn owns_login(&self) -> Result<bool, Error> {
+        let ports = if self.folder.exists() { self.saved_ports().map_err(Error::failed)? } else { None };
+        ports.map_or(Ok(false), |[http, _]| login::is_at_port(&self.login, http))
     }
 
     /// Returns the join token of a host. One that has died keeps its token: with a new one its commands would end.

@@ -12,7 +12,7 @@ pub(crate) struct Url {
     pub(crate) is_https: bool,
     /// An IPv6 address stands in brackets.
     host: String,
-    port: u16,
+    pub(crate) port: u16,
     /// The prefix of all routes behind a proxy: empty, or with a slash at its beginning and none at its end.
     pub(crate) path: String,
 }

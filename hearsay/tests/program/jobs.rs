@@ -161,3 +161,12 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
     let tasks: Vec<&str> = table(&shown).map(|line| line.split_once("  ").unwrap().0).collect();
     assert_eq!(tasks, ["1 exec", "1 exec", "2 exec"], "{shown}");
 }
+
+#[test]
+fn a_demo_neither_uses_nor_deletes_a_later_login_to_another_server() {
+    let (demo, other) = (Demo::up("1"), Demo::up("1"));
+    fs::copy(other.0.path("login.toml"), demo.0.path("login.toml")).unwrap();
+    assert!(demo.run(&["demo", "up", "2"]).error.contains("is a login to another server"));
+    demo.print(&["demo", "down"]);
+    assert_eq!(demo.print(&["--json", "host", "ls"]).lines().count(), 1);
+}

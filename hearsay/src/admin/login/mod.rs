@@ -107,6 +107,11 @@ pub(crate) fn exists(path: &Path) -> Result<bool, Error> {
     Ok(Login::find(path)?.is_some())
 }
 
+/// Returns whether a file holds a login to this port on loopback.
+pub(crate) fn is_at_port(path: &Path, port: u16) -> Result<bool, Error> {
+    Ok(Login::find(path)?.is_some_and(|login| login.url.is_loopback() && login.url.port == port))
+}
+
 fn read() -> Result<Login, Error> {
     let path = file()?;
     Login::find(&path)?.ok_or_else(|| {
