@@ -51,6 +51,12 @@ pub(crate) fn remove(data: &Path, job: JobId) -> io::Result<()> {
     }
 }
 
+/// Renames the logs that are stored under the number of a new job. Returns their new place, if there are any.
+pub(crate) fn set_aside(data: &Path, job: JobId) -> io::Result<Option<PathBuf>> {
+    let folder = folder(data, job);
+    folder.exists().then(|| gossip_node::set_aside(&folder)).transpose()
+}
+
 /// Returns whether a tenth of the disk is free, or 1 GiB.
 pub(crate) fn has_room(data: &Path) -> bool {
     let free = |disk: rustix::fs::StatVfs| {

@@ -283,10 +283,12 @@ impl Driver {
         }
         for change in &changes {
             // Another database may have had a job with this number.
-            if let Write::Change(engine::Change::Job(Job { id, state: State::Pending, .. })) = change
-                && let Err(error) = logs::remove(&self.data, *id)
-            {
-                warn!(job = id, %error, "cannot delete the logs of another job with this number");
+            if let Write::Change(engine::Change::Job(Job { id, state: State::Pending, .. })) = change {
+                match logs::set_aside(&self.data, *id) {
+                    Ok(None) => {}
+                    Ok(Some(kept)) => warn!(job = id, "set the logs of another database aside as {}", kept.display()),
+                    Err(error) => warn!(job = id, %error, "cannot set the logs of another database aside"),
+                }
             }
         }
         self.shared.feed.publish(&changes);

@@ -7,7 +7,6 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::model::digest::Digest;
 use control::model::job::JobId;
 use control::model::time::Time;
 use gossip_node::http::Problem;
@@ -40,21 +39,14 @@ pub(crate) async fn clean(app: Arc<App>) {
     }
 }
 
+/// A file without a row stays: the database may be an empty or an older one.
 async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
-    let mut names: Vec<Digest> = names(app.artifacts.folder.clone()).await?;
     let rows = app.read(|store| store.artifacts(None, None, u64::MAX)).await?;
-    names.retain(|name| rows.binary_search_by(|row| row.sha256.cmp(name)).is_err());
-    names.extend(rows.into_iter().filter(is_expired).map(|row| row.sha256));
-    for sha256 in names {
+    for sha256 in rows.into_iter().filter(is_expired).map(|row| row.sha256) {
         // It may have been uploaded since.
         let _held = app.artifacts.catalogue.lock().await;
-        let (name, path) = (sha256.clone(), app.artifacts.path(&sha256));
-        let is_due = match app.read(move |store| store.artifact(&name, None)).await? {
-            Some(row) => is_expired(&row),
-            // A crash left it, or the database is not the right one yet.
-            None => blocking(move || Ok(is_older(&path, UNUSED_MAX))).await.unwrap_or(false),
-        };
-        if is_due {
+        let name = sha256.clone();
+        if app.read(move |store| store.artifact(&name, None)).await?.is_some_and(|row| is_expired(&row)) {
             match app.remove_under_lock(sha256.clone(), None).await {
                 Ok(()) => info!(%sha256, "deleted an unused artifact"),
                 Err(problem) if problem.status == 409 => {}

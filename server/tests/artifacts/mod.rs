@@ -220,7 +220,7 @@ async fn only_a_running_get_uploads_and_only_operators_download() {
 
 fn age_files(folder: &Path) {
     for entry in fs::read_dir(folder).unwrap() {
-        let long_ago = SystemTime::now() - Duration::from_secs(2 * 86_400);
+        let long_ago = SystemTime::now() - Duration::from_secs(40 * 86_400);
         File::open(entry.unwrap().path()).unwrap().set_modified(long_ago).unwrap();
     }
 }
@@ -245,6 +245,9 @@ async fn unused_files_are_deleted() {
         .execute_batch("UPDATE artifact SET uploaded_at = 1 WHERE size > 3; UPDATE job SET created_at = 1")
         .unwrap();
     fs::create_dir_all(data.path().join("fetched/99/1-h1")).unwrap();
+    let foreign = data.path().join("artifacts").join(sha256(b"of another database"));
+    fs::write(&foreign, "of another database").unwrap();
+    age_files(&data.path().join("artifacts"));
 
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let admin = Client::login(&server, data.path()).await;
@@ -253,5 +256,6 @@ async fn unused_files_are_deleted() {
         assert_eq!(status(&admin, "GET", &route(content.as_bytes())).await, code, "{content}");
     }
     assert!(!data.path().join("fetched/99").exists());
+    assert!(foreign.exists());
     server.end().await;
 }
