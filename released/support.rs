@@ -10,7 +10,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 /// The folders with the laboratory's data, one per release.
-pub(crate) const LABS: [&str; 2] = ["ac33f68", "5318529/lab"];
+pub(crate) const LABS: [&str; 3] = ["ac33f68", "5318529/lab", "a4a1164/lab"];
 
 /// Returns the folder `released`.
 pub(crate) fn root() -> PathBuf {
@@ -49,17 +49,18 @@ pub(crate) fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
 }
 
-/// Returns the rest of each line that begins with `first_word`, in the `surface.txt` of all releases.
+/// Returns the rest of each line that begins with `first_word`, in the `surface*.txt` of all releases.
 pub(crate) fn surface(first_word: &str) -> Vec<String> {
     let releases = entries(&root()).into_iter().filter(|path| path.is_dir());
-    let text: String = releases.map(|release| fs::read_to_string(release.join("surface.txt")).unwrap()).collect();
+    let more = |release: &Path| fs::read_to_string(release.join("surface-more.txt")).unwrap_or_default();
+    let text: String = releases.map(|it| fs::read_to_string(it.join("surface.txt")).unwrap() + &more(&it)).collect();
     let lines = text.lines().filter_map(|line| line.split_once(' ')).filter(|(word, _)| *word == first_word);
     let lines: Vec<String> = lines.map(|(_, rest)| rest.to_owned()).collect();
     assert!(!lines.is_empty(), "no release has {first_word}");
     lines
 }
 
-/// Checks that the help of a program still offers each released command and flag, apart from the `removed` commands.
+/// Checks that the help of a program offers each released command, flag and variable, apart from the `removed` commands.
 pub(crate) fn assert_surface(program: &str, removed: &[&str]) {
     let name = Path::new(program).file_name().unwrap().to_str().unwrap();
     let mut helps = BTreeMap::new();
@@ -76,5 +77,13 @@ pub(crate) fn assert_surface(program: &str, removed: &[&str]) {
         let mut flags = options.filter_map(|line| line.split([' ', '[', '=']).find(|word| word.starts_with("--")));
         !(help.contains(&format!("Usage: {name} {command}")) && (flag.is_empty() || flags.any(|found| found == flag)))
     });
+    let is_named = |variable: &str| {
+        helps
+            .values()
+            .flat_map(|help| help.split("[env:").skip(1))
+            .any(|rest| rest.trim_start().split(['=', ']']).next() == Some(variable))
+    };
+    let is_gone = |line: &String| line.split_once(' ').is_some_and(|(owner, it)| owner == name && !is_named(it));
+    missing.extend(surface("env").into_iter().filter(is_gone));
     assert!(missing.is_empty(), "{name} no longer offers {missing:#?}: see docs/compatibility.md");
 }

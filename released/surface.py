@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints a release's surface.txt: the commands and flags of some programs, and the routes of the OpenAPI files.
+"""Prints a release's surface.txt: the commands, flags and variables of some programs, and all routes and gRPC methods.
 
 Run it in the root of the release's checkout: released/surface.py PROGRAM...
 """
@@ -18,6 +18,8 @@ def commands(program: Path, words: list[str]) -> Iterator[str]:
     yield name
     for flag in re.findall(r"(?m)^ {2,6}(?:-\w, )?(--[\w-]+)", text):
         yield f"{name} {flag}"
+    for variable in re.findall(r"\[env:\s+(\w+)", text):
+        yield f"env {program.name} {variable}"
     for title, body in re.findall(r"(?m)^(\S.*):\n((?:  .*\n)+)", text):
         if not title.startswith(("Example", "Usage")):
             for word in re.findall(r"(?m)^  (?!help )([a-z][\w-]*)  ", body):
@@ -25,7 +27,10 @@ def commands(program: Path, words: list[str]) -> Iterator[str]:
 
 
 def routes() -> Iterator[str]:
-    for file in Path().glob("*/src/**/openapi.json"):
+    for file in Path().glob("*/proto/*.proto"):
+        for method in re.findall(r"(?m)^ *rpc (\w+)", file.read_text()):
+            yield f"rpc {file.parts[0]} {method}"
+    for file in [*Path().glob("*/src/**/openapi.json"), *Path().glob("*/src/**/openapi/*.json")]:
         for path, methods in json.loads(file.read_text())["paths"].items():
             for method in methods.keys() - {"parameters"}:
                 yield f"route {file.parts[0]} {method.upper()} {path}"

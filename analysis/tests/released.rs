@@ -47,7 +47,7 @@ fn results_give_the_same_tables_and_name_their_retired_settings() {
 
 #[test]
 fn kernel_sweeps_give_the_same_verdicts() {
-    for copy in LABS.map(unpack) {
+    for copy in ["ac33f68", "5318529/lab"].map(unpack) {
         let verdicts = read_to_string(copy.path().join("kernel/verdicts.txt")).unwrap();
         assert_contains(&run(PROGRAM, &copy, "laws kernel/runs.jsonl --out new", 0), &verdicts);
     }

@@ -63,7 +63,7 @@ fn a_result_of_a_removed_strategy_is_not_rerun_with_another_one() {
 
 #[test]
 fn recordings_are_listed_and_counted() {
-    for (lab, verdict) in LABS.into_iter().zip(["not replayed", "equal outputs"]) {
+    for (lab, verdict) in LABS.into_iter().zip(["not replayed", "equal outputs", "equal outputs"]) {
         let copy = unpack(lab);
         let facts: serde_json::Value =
             serde_json::from_slice(&fs::read(copy.path().join("lab.json")).unwrap()).unwrap();
@@ -136,6 +136,7 @@ fn a_chaos_plan_runs_after_the_upgrade_steps() {
 
 #[test]
 fn a_gate_table_is_read_and_an_unreadable_one_is_never_overwritten() {
+    run(PROGRAM, unpack("a4a1164/lab"), "gate gate/gate.toml", 0);
     let copy = unpack("5318529/lab");
     let folder = copy.path().join("gate");
     run(PROGRAM, &folder, "gate gate.toml", 0);

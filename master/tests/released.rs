@@ -19,7 +19,8 @@ fn shipped_plans_are_valid_unless_their_strategy_was_removed() {
     let counts = LABS.map(|lab| {
         let copy = unpack(lab);
         let (mut valid, mut refused) = (0, 0);
-        for plan in ["plans", "plans/answer"].iter().flat_map(|folder| entries(&copy.path().join(folder))) {
+        let with_subfolders = |path: std::path::PathBuf| if path.is_dir() { entries(&path) } else { vec![path] };
+        for plan in entries(&copy.path().join("plans")).into_iter().flat_map(with_subfolders) {
             let command = format!("check {}", plan.strip_prefix(&copy).unwrap().display());
             if command.contains("sqrt-tree") || command.contains("median-counter") {
                 assert_contains(&run(PROGRAM, &copy, &command, 1), "upgrade steps in docs/compatibility.md");
@@ -31,7 +32,7 @@ fn shipped_plans_are_valid_unless_their_strategy_was_removed() {
         }
         (valid, refused)
     });
-    assert_eq!(counts, [(34, 5), (35, 0)]);
+    assert_eq!(counts, [(34, 5), (35, 0), (43, 0)]);
 }
 
 #[test]

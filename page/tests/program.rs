@@ -1,5 +1,8 @@
 //! Runs the program, and asks it over HTTP while its log grows and is replaced.
 
+#[path = "../../released/support.rs"]
+mod released;
+
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -137,5 +140,15 @@ fn a_missing_folder_and_a_port_in_use_are_named() {
     {
         let output = Command::new(PROGRAM).arg(path).args(["--port", port]).output().unwrap();
         assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(remedy), "{output:?}");
+    }
+}
+
+#[test]
+fn released_flags_are_still_offered_and_released_results_are_shown() {
+    released::assert_surface(PROGRAM, &[]);
+    let copy = released::unpack("a4a1164/lab");
+    for result in released::entries(&copy.path().join("results")) {
+        let members = Page::start(&result, &[]).members();
+        assert!(members.as_array().is_some_and(|members| members.len() > 1), "{}: {members}", result.display());
     }
 }

@@ -24,6 +24,8 @@ mod page;
 mod readme;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod released;
+#[cfg(all(feature = "server", feature = "tasks"))]
+mod released_fleet;
 mod serf_config;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod services;

@@ -1,5 +1,10 @@
-//! Module and provider open a stored sample of each version of their databases. All samples have the same home.
+//! Module and provider open a stored sample of each version of their databases, and offer what releases offered.
+//! The samples in `tests/samples/` have the same home.
 
+#[path = "../../../released/answers.rs"]
+mod answers;
+#[path = "../../../released/support.rs"]
+mod released;
 #[path = "../../../released/times.rs"]
 mod times;
 
@@ -94,4 +99,49 @@ fn a_data_folder_of_version_1_opens_whole() {
         fs::write(folder.path().join(secret), format!("{}\n", shown[secret].as_str().unwrap())).unwrap();
     }
     assert_whole(&Module::open(folder, &[]), &shown);
+}
+
+/// Checks the stored responses of release a4a1164 for each of its users.
+fn assert_responses(api: &Api, stored: &Value) {
+    for (user, responses) in stored.as_object().unwrap() {
+        let api = api.with_key(Some(&format!("sample-{user}-key-1")));
+        for (path, stored) in responses.as_object().unwrap() {
+            answers::assert_kept(&format!("{user} {path}"), &api.get(&format!("/{path}")), stored);
+        }
+    }
+}
+
+#[test]
+fn the_module_of_a4a1164_opens_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let stored = answers::load("home/database.sql", &folder.path().join("home.db"));
+    fs::write(folder.path().join("owner-key"), "sample-owner-key-1\n").unwrap();
+    let mut module = Module::open(folder, &[]);
+    assert_responses(&module.api, &stored);
+    module.restart();
+    assert_responses(&module.api, &stored);
+}
+
+#[test]
+fn the_backup_of_a4a1164_restores_whole() {
+    let (shelf, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let file = shelf.path().join("backup");
+    let stored = answers::load("home/backup.sql", &file);
+    run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).success();
+    let module = Module::open(folder, &[]);
+    assert_eq!(module.mqtt_password(), "sample-mqtt-password-1");
+    assert_responses(&module.api, &stored);
+}
+
+#[test]
+fn the_provider_of_a4a1164_opens_whole() {
+    let folder = tempfile::tempdir().unwrap();
+    let stored = answers::load("provider/database.sql", &folder.path().join("provider.db"));
+    fs::write(folder.path().join("operator-key"), "sample-operator-key-1\n").unwrap();
+    assert_responses(&Provider::open(folder).operator, &stored);
+}
+
+#[test]
+fn commands_flags_and_variables_are_still_offered() {
+    released::assert_surface(env!("CARGO_BIN_EXE_hearsay-home"), &[]);
 }

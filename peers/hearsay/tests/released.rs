@@ -49,7 +49,8 @@ fn flags_are_still_offered() {
 
 #[test]
 fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
-    for lab in LABS {
+    for (lab, (network, port)) in LABS.into_iter().zip([(41, 17431), (41, 17431), (42, 28431)]) {
+        let address = |last| SocketAddr::from(([127, 83, network, last], port));
         for (program, flag) in [(PROGRAM, "--data ."), (DEPRECATED, "--snapshot snapshot")] {
             let copy = unpack(lab);
             let folder = copy.path().join("node");

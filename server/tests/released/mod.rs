@@ -1,5 +1,7 @@
-//! The server opens the database and task logs that release 5318529 stored, and a sample of each later schema.
+//! The server opens the databases and files that releases stored, and a sample of each schema between them.
 
+#[path = "../../../released/answers.rs"]
+mod answers;
 #[path = "../../../released/times.rs"]
 mod times;
 
@@ -83,6 +85,29 @@ async fn the_data_of_5318529_opens_whole() {
     }
     assert_eq!(client.exec(&["true"]).await, 4, "job numbers continue");
     assert!(data.path().join("hearsay.db.1").exists(), "the old schema stays as a copy");
+    server.end().await;
+}
+
+#[tokio::test]
+async fn the_data_of_a4a1164_gives_the_responses_of_that_release() {
+    let data = tempfile::tempdir().unwrap();
+    let stored = answers::load("server/database.sql", &data.path().join("hearsay.db"));
+    let mut tar = std::process::Command::new("tar");
+    assert!(
+        tar.args(["xozf", "../released/a4a1164/server/files.tar.gz", "-C"])
+            .arg(data.path())
+            .status()
+            .unwrap()
+            .success()
+    );
+    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let client = Client { http: server.http(), token: String::new() }.log_in("sample", "sample-password-1").await;
+    for (path, stored) in stored["admin"].as_object().unwrap() {
+        let (status, text) = client.text("GET", &format!("/{path}"), &[], &Value::Null).await;
+        assert_eq!(status, 200, "{path}: {text}");
+        let today = if stored.is_string() { text.into() } else { serde_json::from_str(&text).unwrap() };
+        answers::assert_kept(path, &today, stored);
+    }
     server.end().await;
 }
 
