@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use gossip_core::names::split_name;
 use gossip_core::{Command, CommandError, Outcome, Priority, QueryOptions, event_payload_max};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -70,8 +71,7 @@ impl Agent {
                 let asked = driver.asked(&query, matching.as_ref())?;
                 let parts = if query.to.is_empty() && matching.is_none() {
                     vec![(frame::write_query(&query.name, &[], &query.payload)?, asked)]
-                } else if let Some(&member) = asked.difference(&by_address).find(|&&it| driver.is_ambiguous(it, &asked))
-                {
+                } else if let Some(&member) = driver.ambiguous(&asked).difference(&by_address).next() {
                     return Ok(Attempt::Ambiguous(driver.who(member), member));
                 } else {
                     driver.parts(&query, asked, &by_address)?
@@ -163,9 +163,11 @@ impl Driver {
         Ok(asked)
     }
 
-    /// Returns true if a live member that is not asked has the same name.
-    fn is_ambiguous(&self, member: SocketAddr, asked: &BTreeSet<SocketAddr>) -> bool {
-        self.node.members_named(&self.who(member)).any(|other| other.state.is_live() && !asked.contains(&other.addr))
+    /// Returns the asked members that have the name of a live one that is not asked.
+    fn ambiguous(&self, asked: &BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
+        let others = self.node.members().filter(|member| member.state.is_live() && !asked.contains(&member.addr));
+        let names: BTreeSet<&str> = others.filter_map(|member| Some(split_name(member.metadata)?.0)).collect();
+        asked.iter().copied().filter(|&member| names.contains(self.who(member).as_str())).collect()
     }
 
     /// Divides the addressees among as many queries as their names need.
