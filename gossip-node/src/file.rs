@@ -107,9 +107,21 @@ fn folder(path: &Path) -> &Path {
 /// # Errors
 /// Those of the system. The file then stays in place.
 pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
+    rename_numbered(path, "unreadable")
+}
+
+/// Like [`set_aside`], for a file that is about to be replaced. It becomes `NAME.replaced-N`.
+///
+/// # Errors
+/// Those of the system. The file then stays in place.
+pub fn keep_replaced(path: &Path) -> io::Result<PathBuf> {
+    rename_numbered(path, "replaced")
+}
+
+fn rename_numbered(path: &Path, reason: &str) -> io::Result<PathBuf> {
     let mut number = 1_u64;
     loop {
-        let target = path.with_added_extension(format!("unreadable-{number}"));
+        let target = path.with_added_extension(format!("{reason}-{number}"));
         match target.symlink_metadata() {
             Ok(_) => number += 1,
             Err(error) if error.kind() == ErrorKind::NotFound => {

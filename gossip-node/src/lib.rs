@@ -63,7 +63,7 @@ pub use config::{Config, Key, PORT};
 pub use driver::{Counters, Driver};
 pub use error::Error;
 #[doc(hidden)]
-pub use file::{read_text, set_aside};
+pub use file::{keep_replaced, read_text, set_aside};
 pub use frame::Tags;
 pub use gossip_core;
 pub use gossip_core::protocol::{Preset, Protocol};

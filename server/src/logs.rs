@@ -54,7 +54,7 @@ pub(crate) fn remove(data: &Path, job: JobId) -> io::Result<()> {
 /// Renames the logs that are stored under the number of a new job. Returns their new place, if there are any.
 pub(crate) fn set_aside(data: &Path, job: JobId) -> io::Result<Option<PathBuf>> {
     let folder = folder(data, job);
-    folder.exists().then(|| gossip_node::set_aside(&folder)).transpose()
+    folder.exists().then(|| gossip_node::keep_replaced(&folder)).transpose()
 }
 
 /// Returns whether a tenth of the disk is free, or 1 GiB.

@@ -40,7 +40,7 @@ async fn a_job_runs_and_its_log_arrives() {
 
     let job = client.exec(&["uname", "-r"]).await;
     let order = session.order().await;
-    assert_eq!(std::fs::read(data.path().join("logs/1.unreadable-1/1/h1.0")).unwrap(), b"not of this job");
+    assert_eq!(std::fs::read(data.path().join("logs/1.replaced-1/1/h1.0")).unwrap(), b"not of this job");
     assert_eq!((order.number, order.action.as_str()), (1, r#"{"exec":{"command":["uname","-r"]}}"#));
     let mut follower = client.open("GET", &format!("/api/jobs/{job}/log?follow=true"), &[], &Value::Null).await;
     session.log(1, 0, "").await;

@@ -131,7 +131,14 @@ impl Identity {
             let (orders, _) = Orders::open(Machine, &data).map_err(failed)?;
             let machine = machine(&data, machine_id(&data).await?)?;
             let EnrolReply { gossip_key } = identity.ask(name, machine, orders.last()).await?;
-            write(&data.join("keyring"), gossip_key.as_bytes()).map_err(failed)?;
+            let keyring = data.join("keyring");
+            if stored::read_unless_blank(&keyring).map_err(failed)?.is_some_and(|former| former != gossip_key) {
+                warn!(
+                    "the former gossip keys are now in {}",
+                    gossip_node::keep_replaced(&keyring).map_err(failed)?.display()
+                );
+            }
+            write(&keyring, gossip_key.as_bytes()).map_err(failed)?;
             fs::rename(new, file).map_err(failed)?;
         }
         if let Err(error) = identity.note_address(&saved) {

@@ -1,6 +1,7 @@
 //! SQLite.
 
 use std::fs::{self, File};
+use std::io::{self, BufReader, Read as _};
 use std::path::Path;
 use std::time::Duration;
 
@@ -65,9 +66,21 @@ impl database::Connection for Connection {
         // That of an earlier start, which has failed.
         let _ = fs::remove_file(&new);
         self.query("VACUUM INTO ?1", params![new])?;
-        let saved = File::open(&new).and_then(|file| file.sync_all()).and_then(|()| fs::rename(&new, &copy));
-        saved.map_err(|error| Failure(format!("cannot save its copy {copy}: {error}")))
+        let save = || {
+            File::open(&new)?.sync_all()?;
+            // A migration that fails at each start makes equal copies.
+            if fs::exists(&copy)? && !have_equal_content(&new, &copy)? {
+                gossip_node::keep_replaced(Path::new(&copy))?;
+            }
+            fs::rename(&new, &copy)
+        };
+        save().map_err(|error| Failure(format!("cannot save its copy {copy}: {error}")))
     }
+}
+
+fn have_equal_content(one: &str, other: &str) -> io::Result<bool> {
+    let bytes = |path| File::open(path).map(|file| BufReader::new(file).bytes().map_while(io::Result::ok));
+    Ok(bytes(one)?.eq(bytes(other)?))
 }
 
 impl From<rusqlite::Error> for Failure {

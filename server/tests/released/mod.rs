@@ -61,6 +61,7 @@ fn select(list: &Value, fields: &[&str]) -> Value {
 async fn the_data_of_5318529_opens_whole() {
     let data = tempfile::tempdir().unwrap();
     let stored_events = restore(data.path());
+    fs::write(data.path().join("hearsay.db.1"), "an earlier copy").unwrap();
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = Client { http: server.http(), token: String::new() }.log_in("sample", "sample-password-1").await;
     assert!(!data.path().join("first-password").exists());
@@ -85,6 +86,7 @@ async fn the_data_of_5318529_opens_whole() {
     }
     assert_eq!(client.exec(&["true"]).await, 4, "job numbers continue");
     assert!(data.path().join("hearsay.db.1").exists(), "the old schema stays as a copy");
+    assert_eq!(fs::read(data.path().join("hearsay.db.1.replaced-1")).unwrap(), b"an earlier copy");
     server.end().await;
 }
 
