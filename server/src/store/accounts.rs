@@ -241,7 +241,11 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
         }
         Change::RemoveAccount(name) => database.execute("DELETE FROM account WHERE name = ?1", params![name])?,
         Change::AddToken(token) | Change::LogIn { token, .. } => rows::write_token(database, token)?,
-        Change::RemoveToken(id) => database.execute("DELETE FROM token WHERE id = ?1", params![word(*id)])?,
+        Change::RemoveToken(id) => {
+            // An older release has not saved this number.
+            rows::advance_token_id(database, 0)?;
+            database.execute("DELETE FROM token WHERE id = ?1", params![word(*id)])?;
+        }
     }
     Ok(())
 }

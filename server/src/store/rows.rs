@@ -52,9 +52,9 @@ fn write_host(database: &Database, row: &Host) -> Result<()> {
 /// Deletes a host, but not the hash of its key: its agent may come back, and is told what happened. Its cluster tells who may see its jobs.
 fn remove_host(database: &Database, name: &str) -> Result<()> {
     let sql = "INSERT INTO token (hash, id, purpose, cluster, host, expires_at)
-               SELECT key_hash, (SELECT coalesce(max(id), 0) + 1 FROM token), 'removed', cluster, name, ?2 FROM host WHERE name = ?1
+               SELECT key_hash, ?3, 'removed', cluster, name, ?2 FROM host WHERE name = ?1
                ON CONFLICT (hash) DO NOTHING";
-    database.execute(sql, params![name, i64::MAX])?;
+    database.execute(sql, params![name, i64::MAX, advance_token_id(database, 1)?])?;
     database.execute("DELETE FROM host WHERE name = ?1", params![name])
 }
 
@@ -125,9 +125,20 @@ pub(super) fn write_token(database: &Database, token: &Token) -> Result<()> {
         Purpose::Removed => ("removed", None, None, None, None),
     };
     let sql = "INSERT INTO token (hash, id, purpose, account, cluster, host, uses_left, expires_at)
-               VALUES (?1, (SELECT coalesce(max(id), 0) + 1 FROM token), ?2, ?3, ?4, ?5, ?6, ?7)";
-    let values = params![token.hash, purpose, account, cluster, host, uses.map(word), word(token.expires_at.0)];
+               VALUES (?1, ?8, ?2, ?3, ?4, ?5, ?6, ?7)";
+    let id = advance_token_id(database, 1)?;
+    let values = params![token.hash, purpose, account, cluster, host, uses.map(word), word(token.expires_at.0), id];
     database.execute(sql, values)
+}
+
+/// Raises the highest number that any token has had, saves it and returns it. If a number were used again, a repeated
+/// revocation would hit another token.
+pub(super) fn advance_token_id(database: &Database, step: i64) -> Result<i64> {
+    let sql = "SELECT coalesce(max(id), 0) FROM token
+               UNION ALL SELECT CAST(value AS BIGINT) FROM meta WHERE name = 'last_token'";
+    let id = database.all(sql, &[], |row| row.get::<i64>(0))?.into_iter().max().unwrap_or(0) + step;
+    put(database, "meta", 1, "name, value", params!["last_token", id.to_string()])?;
+    Ok(id)
 }
 
 /// Writes a row, in place of the one with the same key. The key is in the first `keys` columns.

@@ -357,3 +357,17 @@ async fn the_document_names_the_methods_that_the_routes_have() {
     }
     world.server.end().await;
 }
+
+#[tokio::test]
+async fn a_repeated_revocation_hits_no_other_token() {
+    let world = World::new().await;
+    let add = async || assert_eq!(world.admin.send("POST", "/api/tokens", &[], &json!({})).await.0, 201);
+    add().await;
+    let tokens = world.admin.get("/api/tokens").await;
+    let last = tokens.as_array().unwrap().iter().filter_map(|token| token["id"].as_u64()).max().unwrap();
+    let revoke = async || world.admin.text("DELETE", &format!("/api/tokens/{last}"), &[], &Value::Null).await.0;
+    assert_eq!(revoke().await, 204);
+    add().await;
+    assert_eq!(revoke().await, 404);
+    world.server.end().await;
+}
