@@ -54,6 +54,10 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
     assert_eq!(fs::read_to_string(folder.join("out/a.h1.log")).unwrap(), "hello\n");
     until("work/ to be empty", || fs::read_dir(folder.join("work")).unwrap().next().is_none().then_some(())).await;
     assert!(folder.join("in/unmarked.json").exists() && !folder.join("out/a.h7.log").exists());
+    let site = site.restart(data, options(folder), || mark(folder, "a")).await;
+    until("the repeated marker to go", || (!folder.join("in/a.ready").exists()).then_some(())).await;
+    assert!(result(folder, "a").await["detail"].as_str().unwrap().ends_with("out/a.json.replaced-1"));
+    assert!(fs::read_to_string(folder.join("out/a.json.replaced-1")).unwrap().contains("SUCCESSFUL"));
     assert_eq!(site.jobs().await, 1);
     site.server.end().await;
 }
@@ -96,7 +100,16 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
     }
     assert!(matches!(session.receive().await.unwrap(), control::session::ToHost::Cancel(_)));
     assert_eq!((site.jobs().await, fs::read_to_string(target).unwrap()), (1, job("h1").to_string()));
+    assert!(folder.join("in/early.json").exists());
     let refusals = async |path| site.admin.get(path).await.to_string().matches("inbox.refused").count();
     assert_eq!((refusals("/api/events").await, refusals("/api/events?kinds=all").await), (0, 6));
     site.server.end().await;
+}
+
+#[tokio::test]
+async fn the_output_folder_of_another_program_is_refused() {
+    let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    fs::create_dir_all(folder.path().join("out/site.json")).unwrap();
+    let started = server::Server::start_with(crate::support::config(data.path()), options(folder.path())).await;
+    assert!(started.is_err_and(|error| error.to_string().contains("could replace the files")));
 }

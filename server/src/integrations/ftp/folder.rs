@@ -48,6 +48,12 @@ impl Folder {
         }
         let root = Self(PathBuf::from(path));
         fs::create_dir_all(path).map_err(|error| format!("cannot make the folder {path}: {error}"))?;
+        if !root.0.join("work").exists() && list(&root.0.join("out")).is_ok_and(|files| !files.is_empty()) {
+            return Err(format!(
+                "{path} is new as a drop folder, but results could replace the files in its out/: move those away, or \
+                 accept that with mkdir -m 2700 {path}/work"
+            ));
+        }
         for (name, mode) in [("in", 0o2770), ("out", 0o2770), ("work", 0o2700)] {
             let folder = root.0.join(name);
             let made = match DirBuilder::new().mode(0o700).create(&folder) {
@@ -104,6 +110,23 @@ impl Folder {
             file.strip_suffix(".log").is_some_and(|stem| stem.starts_with(&prefix) && !is_of_other(stem))
         });
         logs.into_iter().try_for_each(|file| remove(&out.join(file)))
+    }
+
+    /// Renames the result of a name, if there is one. Returns its new name.
+    pub(super) fn keep_result(&self, name: &str) -> io::Result<Option<String>> {
+        let result = self.0.join("out").join(format!("{name}.json"));
+        let kept = result.symlink_metadata().is_ok().then(|| gossip_node::keep_replaced(&result)).transpose()?;
+        Ok(kept.map(|path| path.file_name().unwrap_or_default().display().to_string()))
+    }
+
+    /// Moves a job back into `in/`, unless a newer upload has its name.
+    pub(super) fn give_back(&self, work: &Work) -> io::Result<()> {
+        let file = work.file();
+        let upload = self.0.join("in").join(&file[work.key.len() + 1..]);
+        if upload.symlink_metadata().is_ok() {
+            return Ok(());
+        }
+        unless_missing(fs::rename(self.0.join("work").join(file), upload))
     }
 
     /// Moves a job into `work/`, so that it cannot be taken again under another key.

@@ -118,9 +118,11 @@ fn claim(folder: &Folder, at: Time, random: [u8; 16], marked: Marked, is_open: b
     });
     let answered = match &work {
         // A marker of an open job was left by a crash, or uploaded twice.
-        Err(detail) if !is_open => {
-            folder.draft("refusal").and_then(|draft| draft.publish(&name, &refused(detail).to_string()))
-        }
+        Err(detail) if !is_open => folder.keep_result(&name).and_then(|kept| {
+            let earlier = kept.map(|file| format!(". If only the marker was repeated, the result is in out/{file}"));
+            let detail = format!("{detail}{}", earlier.unwrap_or_default());
+            folder.draft("refusal")?.publish(&name, &refused(&detail).to_string())
+        }),
         _ => Ok(()),
     };
     (work.ok(), answered.and(folder.unmark(&marker)))

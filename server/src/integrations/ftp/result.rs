@@ -29,7 +29,12 @@ pub(super) async fn write(inbox: &Arc<Inbox>, folder: &Folder, work: &Work, outc
             }
         },
         Outcome::Refused(problem) => json!(problem),
-        Outcome::Skipped => refused("the job was marked before the server first used this folder: upload it again"),
+        Outcome::Skipped => {
+            // It may have been meant for another program.
+            let work = work.clone();
+            blocking(folder, move |folder| folder.give_back(&work)).await?;
+            refused("the job was marked before the server first used this folder: upload its marker again")
+        }
     };
     let work = work.clone();
     blocking(folder, move |folder| draft.publish(&work.name, &result.to_string()).and_then(|()| folder.release(&work)))
