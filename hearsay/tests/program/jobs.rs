@@ -73,6 +73,9 @@ fn hosts_share_a_computation_and_get_files() {
     assert_eq!(failed.code, Some(1));
     let reason = format!("h1  FAILED  the check ended with exit code 4: {old} is as before\n");
     assert!(failed.out.ends_with(&reason), "{failed:?}");
+    let raced = demo.run(&[&put[..6], &[format!("echo theirs >>{old}; false").as_str()]].concat());
+    let kept = raced.out.lines().find_map(|line| line.split_once("during the check is in ")).unwrap().1;
+    assert_eq!([kept, &old].map(|file| fs::read_to_string(file).unwrap()), ["a\nB\ntheirs\n", "a\nb\n"]);
     demo.print(&put[..5]);
     assert_eq!(fs::read_to_string(&old).unwrap(), "a\nB\n");
 

@@ -4,6 +4,7 @@
 //! /etc/.motd.hearsay-lock         the lock, with the journal
 //! /etc/.motd.hearsay-RANDOM.new   the new file until it is complete
 //! /etc/.motd.hearsay-RANDOM.old   the old file until the check has succeeded
+//! /etc/.motd.hearsay-RANDOM.bak   what somebody wrote during a check that failed; it stays
 //! ```
 
 use std::fs::{self, File, Permissions};
@@ -96,18 +97,24 @@ impl<'a> Change<'a> {
     }
 
     /// Brings back what was there before `install`. After an error the journal stays for the next change.
-    pub(super) fn undo(self) -> Result<(), String> {
-        let Self { target, lock, journal: Some(journal), is_installed } = self else { return Ok(()) };
-        let undone = if is_installed { journal.restore(target) } else { Ok(()) };
-        undone
-            .and_then(|()| journal.discard(target))
-            .and_then(|()| lock.release())
-            .and_then(|()| target.sync())
-            .map_err(|error| {
-                let [_, kept] = journal.paths(target);
-                let from = if kept.exists() { format!(" from {}", kept.display()) } else { String::new() };
-                format!("cannot bring back {}{from}: {error}", target.path.display())
-            })
+    /// If somebody has written the file since, returns the place at which that content is kept.
+    pub(super) fn undo(self) -> Result<Option<PathBuf>, String> {
+        let Self { target, lock, journal: Some(journal), is_installed } = self else { return Ok(None) };
+        let undo = || {
+            let mut written = None;
+            if is_installed {
+                written = journal.keep_written(target)?;
+                journal.restore(target)?;
+            }
+            journal.discard(target)?;
+            lock.release()?;
+            target.sync().map(|()| written)
+        };
+        undo().map_err(|error| {
+            let [_, kept] = journal.paths(target);
+            let from = if kept.exists() { format!(" from {}", kept.display()) } else { String::new() };
+            format!("cannot bring back {}{from}: {error}", target.path.display())
+        })
     }
 }
 
@@ -158,6 +165,17 @@ impl Journal {
     /// Returns the temporary paths of the new and the old file.
     pub(super) fn paths(&self, target: &Target) -> [PathBuf; 2] {
         ["new", "old"].map(|end| target.beside(&format!("{}.{end}", self.id)))
+    }
+
+    /// Gives the target another name if it has neither the new nor the old content.
+    fn keep_written(&self, target: &Target) -> io::Result<Option<PathBuf>> {
+        let ([_, kept], now) = (self.paths(target), digest(&target.path).ok().flatten());
+        if now.is_none_or(|now| now == self.content) || now == digest(&kept).ok().flatten() {
+            return Ok(None);
+        }
+        let written = target.beside(&format!("{}.bak", self.id));
+        fs::hard_link(&target.path, &written).or_else(|_| fs::rename(&target.path, &written))?;
+        Ok(Some(written))
     }
 
     fn restore(&self, target: &Target) -> io::Result<()> {

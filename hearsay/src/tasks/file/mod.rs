@@ -162,7 +162,14 @@ fn replace(
     let mode = match installed.and_then(|mode| check(file, task).map(|()| mode)) {
         Ok(mode) => mode,
         Err(stop) => {
-            let end = change.undo().map_or_else(|error| error, |()| format!("{} is as before", file.to));
+            let end = match change.undo() {
+                Ok(None) => format!("{} is as before", file.to),
+                Ok(Some(kept)) => {
+                    task.warn(&format!("what was written during the check is in {}", kept.display()));
+                    format!("{} is as before", file.to)
+                }
+                Err(error) => error,
+            };
             return Err(Stop { reason: format!("{}: {end}", stop.reason), ..stop });
         }
     };

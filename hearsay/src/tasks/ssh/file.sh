@@ -21,8 +21,16 @@ run_check() {
     wait $!
 }
 
+# Gives the file another name if it has neither the new nor the old content.
+keep_written() {
+    [ -f "$path" ] && [ ! -e "$work.bak" ] && ! cmp -s "$path" "$dir/content" && ! cmp -s "$path" "$work/old" &&
+        { ln "$path" "$work.bak" 2>/dev/null || mv "$path" "$work.bak"; } &&
+        printf 'hearsay: warning: what was written during the check is in %s\n' "$work.bak"
+}
+
 # Brings back what was there, unless the new file is final.
 clean_up() {
+    [ -z "$unchecked" ] || keep_written
     if [ "$unchecked" ] && [ -e "$work/old" ]; then
         mv -f "$work/old" "$path" || fail "cannot bring back $to from $work/old"
     elif [ "$unchecked" ]; then
@@ -81,7 +89,7 @@ fi
 cat "$dir/content" >"$work/new" && adapt "$work/new" && sync "$work/new" || fail "cannot write $to"
 unchecked=$check
 mv -f "$work/new" "$path" || { unchecked=''; fail "cannot write $to"; }
-run_check || fail "the check ended with exit code $?: $to is as before"
+run_check || { code=$?; keep_written; fail "the check ended with exit code $code: $to is as before"; }
 unchecked=''
 sync "${path%/*}/" || fail "$to has the new content, but may lose it again"
 echo "changed (${created}mode $mode)"
