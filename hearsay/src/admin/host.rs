@@ -77,6 +77,7 @@ impl Command {
                 if let (Some(name), Some(destination)) = (&name, ssh) {
                     return output::print(commands_for_ssh(name, &destination, &token, &valid));
                 }
+                // Appending keeps a host's other settings. Of two assignments, systemd takes the later one.
                 // The machine may call itself otherwise, such as h4.example.org. The server has checked the name.
                 let variable =
                     name.as_ref().map(|name| format!("echo 'HEARSAY_NAME={name}' >> /etc/hearsay/host.env\n"));
@@ -84,7 +85,7 @@ impl Command {
                 let (variable, flag) = (variable.unwrap_or_default(), flag.unwrap_or_default());
                 output::print(format_args!(
                     "# On the new host, as root. It works for {valid}.\n\
-                     (umask 077; echo 'HEARSAY_SERVER={token}' > /etc/hearsay/host.env)\n\
+                     (umask 077; printf '\\n%s\\n' 'HEARSAY_SERVER={token}' >> /etc/hearsay/host.env)\n\
                      {variable}systemctl disable --now hearsay-agent\n\
                      systemctl enable hearsay-host && systemctl restart hearsay-host\n\
                      # Without systemd, paste the value of HEARSAY_SERVER into: hearsay agent --data DIR{flag} --server -"
@@ -102,7 +103,7 @@ fn commands_for_ssh(name: &str, destination: &str, token: &str, valid: &str) -> 
         "# As root on a machine that has hearsay, and a key for {destination}. It works for {valid}.\n\
          ssh -n -o BatchMode=yes -o StrictHostKeyChecking=yes '{destination}' true &&\n\
          (umask 077; mkdir -p /etc/hearsay/ssh &&\n\
-         printf '%s\\n' 'HEARSAY_SSH={destination}' 'HEARSAY_SERVER={token}' > /etc/hearsay/ssh/{name}.env) &&\n\
+         printf '%s\\n' '' 'HEARSAY_SSH={destination}' 'HEARSAY_SERVER={token}' >> /etc/hearsay/ssh/{name}.env) &&\n\
          systemctl enable hearsay-ssh@{name}.service && systemctl restart hearsay-ssh@{name}.service\n\
          # Without systemd, paste the value of HEARSAY_SERVER into:\n\
          # hearsay agent --ssh '{destination}' --name {name} --data DIR --server -"

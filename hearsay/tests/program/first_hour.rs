@@ -26,6 +26,7 @@ fn labels_are_merged_and_choose_hosts() {
     assert_eq!(demo.print(&["--json", "job", "ls"]), "");
     let commands = demo.print(&["host", "add", "h9"]);
     assert!(commands.contains("\necho 'HEARSAY_NAME=h9' >> /etc/hearsay/host.env\n"), "{commands}");
+    assert!(!commands.contains(" > "), "no settings are overwritten: {commands}");
 }
 
 #[test]
