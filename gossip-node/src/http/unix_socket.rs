@@ -1,7 +1,7 @@
 //! The Unix socket of the API.
 
 use std::io;
-use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, chown};
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use axum::serve::Listener;
@@ -16,6 +16,8 @@ const GROUP: &str = "hearsay";
 /// A Unix socket that removes its file at the end.
 pub(super) struct UnixSocket {
     path: PathBuf,
+    /// Another agent may have made a new file at this path.
+    inode: Option<u64>,
     listener: UnixListener,
 }
 
@@ -33,8 +35,12 @@ impl UnixSocket {
             }
         }
         let listener = listen(&path).map_err(|error| wrong(format!("cannot listen: {error}")))?;
-        Ok(Self { path, listener })
+        Ok(Self { inode: inode(&path), path, listener })
     }
+}
+
+fn inode(path: &Path) -> Option<u64> {
+    path.symlink_metadata().ok().map(|file| file.ino())
 }
 
 /// Binds and listens. The file has its rights before anybody can connect.
@@ -59,7 +65,9 @@ fn group_id(groups: &str) -> Option<u32> {
 
 impl Drop for UnixSocket {
     fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.path);
+        if inode(&self.path) == self.inode {
+            let _ = std::fs::remove_file(&self.path);
+        }
     }
 }
 

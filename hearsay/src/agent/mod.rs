@@ -288,7 +288,7 @@ impl Program {
         let mut reloaded = self.agent.reload(new.config.clone()).await.map_err(explain)?;
         self.log.set_filter(filter)?;
         self.handlers.set(&new.own.event_handlers, false).await?;
-        let resets_tags = !new.own.serf_config.is_empty() && new.config.serf.tags_file.is_none();
+        let resets_tags = !new.own.serf_config.is_empty();
         if resets_tags && self.restore_tags(&new.config.tags).await.map_err(explain)? {
             reloaded.changed.push("tags");
         }

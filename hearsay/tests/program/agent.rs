@@ -204,3 +204,12 @@ fn an_agent_that_started_before_the_network_follows_it() {
     }
     agent.terminate();
 }
+
+#[test]
+fn an_agent_removes_only_its_own_socket() {
+    let place = Place::new(76);
+    let [mut n1, n2, _n3] = place.three();
+    std::fs::rename(&n2.api, &n1.api).unwrap();
+    n1.process.terminate();
+    assert!(n1.print(&["info"]).contains("n2"));
+}

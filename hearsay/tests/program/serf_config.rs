@@ -72,7 +72,12 @@ fn tags_are_saved_before_they_change() {
     fs::create_dir(place.path("state")).unwrap();
     n1.print(&["tags", "kept=1"]);
     drop(n1);
-    assert_eq!(start(&place, 1, &config, &[]).print(&["tags"]), "kept=1\n");
+    let n1 = start(&place, 1, &config, &[]);
+    assert_eq!(n1.print(&["tags"]), "kept=1\n");
+    n1.print(&["tags", "kept=2"]);
+    place.write("state/tags", r#"{"kept":"1"}"#);
+    n1.print(&["reload"]);
+    assert_eq!(n1.print(&["tags"]), "kept=1\n", "a restored file applies");
 }
 
 #[test]
