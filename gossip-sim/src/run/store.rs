@@ -57,6 +57,10 @@ impl Store {
 
     /// Opens an unfinished result, and drops everything after its last saved run.
     pub(super) fn open(folder: &Path) -> io::Result<Self> {
+        if !folder.join(JOURNAL).exists() {
+            let remedy = "copy it too, or create an empty one to discard all finished runs";
+            return Err(io::Error::other(format!("{JOURNAL} is missing: {remedy}")));
+        }
         Self::with_journal(folder, lock(folder)?)
     }
 

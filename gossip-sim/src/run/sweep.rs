@@ -62,6 +62,9 @@ pub enum ResumeError {
     /// The runs failed.
     #[error(transparent)]
     Run(#[from] SimError),
+    /// The records of a finished result do not have its hash.
+    #[error("{}: its records were cut or changed after it was finished: run the plan again", .0.display())]
+    Damaged(PathBuf),
 }
 
 impl<'a> Sweep<'a> {
@@ -108,7 +111,10 @@ impl<'a> Sweep<'a> {
         if !differences.is_empty() {
             return Err(ResumeError::Foreign { folder, differences });
         }
-        if manifest.manifest.trace_hash.is_some() {
+        if let Some(hash) = &manifest.manifest.trace_hash {
+            if event_log::trace::hash_of(&folder.join(RECORDS)).map_err(unwritable(&folder))?.0 != *hash {
+                return Err(ResumeError::Damaged(folder));
+            }
             store::tidy(&folder).map_err(unwritable(&folder))?;
             return Ok(Finished { folder, manifest: manifest.manifest });
         }

@@ -66,6 +66,8 @@ fn killed_five_times_a_sweep_gives_the_records_of_an_undisturbed_one() {
     let finished = desk.read("cut/latest/records.jsonl");
     desk.run("run p.toml --resume cut/latest", 0);
     assert!(desk.read("cut/latest/records.jsonl") == finished);
+    desk.write("cut/latest/records.jsonl", finished.split_inclusive('\n').take(20).collect::<String>());
+    assert_contains(&desk.run("run --resume cut/latest", 1), "were cut or changed");
 }
 
 #[test]
@@ -101,6 +103,9 @@ fn a_failed_run_is_tried_once_more_and_another_sweep_is_refused_by_name() {
     desk.write("p.toml", plan.replace("count = 1", "count = 2"));
     assert_contains(&desk.run("run p.toml --resume latest", 1), "another plan (events.count = 1 instead of 2)");
     assert_contains(&desk.run("run --resume nowhere", 1), "--resume needs a result folder");
+    std::fs::remove_file(desk.path("latest/finished-runs.jsonl")).unwrap();
+    assert_contains(&desk.run("run --resume latest", 1), "finished-runs.jsonl is missing");
+    assert!(records(&desk, "latest") == first);
 }
 
 /// Runs all parts at once into the folder `out`.

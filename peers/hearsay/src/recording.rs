@@ -61,6 +61,9 @@ impl RecordingFile {
     pub fn observe(&mut self, at: Instant, step: &Step<'_>) {
         match step {
             Step::Start { config, setup, snapshot, .. } => {
+                if let Err(error) = self.file.set_len(0) {
+                    return self.give_up(error);
+                }
                 let snapshot = snapshot.map(|(bytes, ago)| (bytes.to_vec(), ago));
                 let labels = self.labels(setup.local);
                 let birth = Birth { labels, snapshot, ..Birth::new(at, config, setup) };
@@ -172,13 +175,19 @@ fn check_readable(path: &Path) -> Option<()> {
     Some(())
 }
 
-/// Replaces an earlier recording. An unreadable file is set aside.
+/// Opens the file. An earlier recording stays in it until the node has started. An unreadable file is set aside.
 fn create(path: &Path) -> io::Result<(File, PathBuf)> {
+    if File::open(path).is_ok_and(|file| matches!(file.try_lock(), Err(std::fs::TryLockError::WouldBlock))) {
+        return Err(io::Error::other("another node records into this file: name another one"));
+    }
     if path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) && check_readable(path).is_none() {
         let kept = gossip_node::set_aside(&path.canonicalize()?)?;
         warn!("{} is not a valid recording of this version: set aside as {}", path.display(), kept.display());
     }
-    Ok((options().create(true).truncate(true).open(path)?, path.to_owned()))
+    let file = options().create(true).truncate(false).open(path)?;
+    // Some shared file systems have no locks.
+    let _ = file.try_lock();
+    Ok((file, path.to_owned()))
 }
 
 fn create_numbered(folder: &Path, name: &str) -> io::Result<(File, PathBuf)> {

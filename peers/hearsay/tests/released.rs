@@ -140,3 +140,16 @@ fn gossip_node_prefers_flags_to_the_environment_and_that_to_its_file() {
     let removed = r#"--config node.toml --protocol {"strategy":"sqrt-tree"}"#;
     assert_contains(&run(DEPRECATED, &folder, removed, 2), "\"sqrt-tree\" was removed");
 }
+
+#[test]
+fn a_node_that_does_not_start_leaves_a_recording_whole() {
+    let copy = unpack("a4a1164/lab");
+    let path = copy.path().join("node/plain.rec");
+    let before = fs::read(&path).unwrap();
+    let arguments = format!("--bind {} --record node/plain.rec --keyring missing", address(51));
+    assert_contains(&run(PROGRAM, &copy, &arguments, 1), "missing");
+    let in_use = File::open(&path).unwrap();
+    in_use.lock().unwrap();
+    assert_contains(&run(PROGRAM, &copy, &arguments, 1), "another node records");
+    assert_eq!(fs::read(&path).unwrap(), before);
+}
