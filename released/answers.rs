@@ -17,7 +17,8 @@ pub(crate) fn load(dump: &str, database: &Path) -> Value {
     // One call moves both texts by the same amount.
     let both = times::move_to_present(&texts.join("\0"), WRITTEN_BEFORE);
     let (answers, dump) = both.split_once('\0').unwrap();
-    rusqlite::Connection::open(database).unwrap().execute_batch(dump).unwrap();
+    // A dump has its tables in alphabetical order.
+    rusqlite::Connection::open(database).unwrap().execute_batch(&format!("PRAGMA foreign_keys = OFF; {dump}")).unwrap();
     serde_json::from_str(answers).unwrap()
 }
 

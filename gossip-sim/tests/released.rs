@@ -63,7 +63,9 @@ fn a_result_of_a_removed_strategy_is_not_rerun_with_another_one() {
 
 #[test]
 fn recordings_are_listed_and_counted() {
-    for (lab, verdict) in LABS.into_iter().zip(["not replayed", "equal outputs", "equal outputs"]) {
+    for (lab, (network, verdict)) in
+        LABS.into_iter().zip([(128, "not replayed"), (128, "equal outputs"), (124, "equal outputs")])
+    {
         let copy = unpack(lab);
         let facts: serde_json::Value =
             serde_json::from_slice(&fs::read(copy.path().join("lab.json")).unwrap()).unwrap();
@@ -75,7 +77,7 @@ fn recordings_are_listed_and_counted() {
         }
         let members = |time| run(PROGRAM, &copy, &format!("inputs node/plain.rec --members {time}"), 0);
         for member in 2..=4 {
-            let line = format!("alive 127.128.0.{member}:7400 i0");
+            let line = format!("alive 127.{network}.0.{member}:7400 i0");
             assert_contains(&members("2s"), &line);
             assert!(!members("0s").contains(&line));
         }

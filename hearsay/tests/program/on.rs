@@ -180,7 +180,7 @@ fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
         let (api, log) = (place.path(&format!("{number}.sock")), place.path(&format!("{number}.log")));
         let mut command =
             hearsay(&["agent", "--name=db", "--bind", &place.address(number), "--join", &place.address(1)]);
-        command.arg(format!("--tags=twin={number}")).arg("--api").arg(&api).stderr(Stdio::null());
+        command.arg(format!("--tags=role=db,twin={number}")).arg("--api").arg(&api).stderr(Stdio::null());
         let agent = Agent { process: Process(command.spawn().unwrap()), api, log };
         let handler = on(&agent, &["query", "--", "tee", "-a", agent.log.to_str().unwrap()]);
         (agent, handler)
@@ -189,7 +189,7 @@ fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
         until("the tags of both", || agent.run(&["members"]).out.matches("twin=").count() == 2);
     }
     let ask_both =
-        |text| n1.run(&["query", "wipe", text, "--tag", "twin=2|3", "--timeout", "1s"]).out.lines().count() == 2;
+        |text| n1.run(&["query", "wipe", text, "--tag", "role=db", "--timeout", "1s"]).out.lines().count() == 2;
     until("both handlers", || ask_both("both"));
     assert_eq!(n1.print(&["query", "wipe", "address", "--to", &place.address(3)]), "db  address\n");
     assert_eq!(twins[0].0.print(&["query", "wipe", "itself", "--to", &place.address(2)]), "db  itself\n");

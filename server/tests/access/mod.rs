@@ -361,7 +361,7 @@ async fn the_document_names_the_methods_that_the_routes_have() {
 #[tokio::test]
 async fn a_repeated_revocation_hits_no_other_token() {
     let world = World::new().await;
-    let add = async || assert_eq!(world.admin.send("POST", "/api/tokens", &[], &json!({})).await.0, 201);
+    let add = async || assert_eq!(world.admin.send("POST", "/api/tokens", &[], &json!({ "valid": "1h" })).await.0, 201);
     add().await;
     let tokens = world.admin.get("/api/tokens").await;
     let last = tokens.as_array().unwrap().iter().filter_map(|token| token["id"].as_u64()).max().unwrap();
