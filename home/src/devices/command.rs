@@ -39,11 +39,13 @@ pub(super) struct Command {
     pub(super) after: Option<Publish>,
     /// Id of a point for brightness, which is set instead in order to turn this one on.
     pub(super) on_through: Option<String>,
+    /// Id of the lamp that the command also turns on.
+    pub(super) turns_on: Option<String>,
 }
 
 impl Command {
     pub(super) fn new(topic: String, encode: Encode) -> Self {
-        Self { topic, encode, template: None, before: None, after: None, on_through: None }
+        Self { topic, encode, template: None, before: None, after: None, on_through: None, turns_on: None }
     }
 
     pub(super) fn topics(&self) -> impl Iterator<Item = &str> {
@@ -80,7 +82,7 @@ impl Command {
         };
         let command = Publish { topic: topic.clone(), payload };
         let messages = self.before.iter().cloned().chain([command]).chain(self.after.clone()).collect();
-        Ok(Encoded { messages, expected })
+        Ok(Encoded { messages, expected, turns_on: self.turns_on.clone() })
     }
 
     /// Estimates the memory in bytes.

@@ -44,6 +44,8 @@ pub(crate) struct Encoded {
     pub(crate) messages: Vec<Publish>,
     /// The report that confirms the command: the wanted value after a round trip through the device's scale.
     pub(crate) expected: Value,
+    /// Id of a point of the same device that the messages also turn on. While it is off, nothing confirms them.
+    pub(crate) turns_on: Option<String>,
 }
 
 /// An effect of a message.
@@ -136,7 +138,7 @@ impl Devices {
             && let Some(command) = self.registry.spec(dimmer).and_then(|spec| spec.command.as_ref())
         {
             let level = Value::Number(self.registry.last_number(dimmer).unwrap_or(100.0));
-            return Ok(Encoded { messages: command.encode(&level)?.messages, expected: value.clone() });
+            return Ok(Encoded { messages: command.encode(&level)?.messages, expected: value.clone(), turns_on: None });
         }
         command.encode(value)
     }

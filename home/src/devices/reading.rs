@@ -16,6 +16,8 @@ pub(super) type Object = Map<String, Json>;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// Longest text that is tried as a number.
 const NUMBER_BYTES: usize = 64;
+/// Stands for an empty text in [`Extract::finds_empty`].
+const FILLER: &str = "filler";
 
 fn trim(payload: &[u8]) -> &[u8] {
     payload.strip_prefix(BYTE_ORDER_MARK).unwrap_or(payload).trim_ascii()
@@ -170,6 +172,21 @@ impl Extract {
         Some(part)
     }
 
+    /// Tells why the part is empty: true if the payload or a field is, and false if a template found nothing.
+    ///
+    /// A template prints both alike, so it runs again on a message in which no text is empty.
+    pub(super) fn finds_empty(&self, message: &Message<'_>, meter: &mut Meter) -> bool {
+        if self.template().is_none_or(|template| template.path().is_some()) {
+            return true;
+        }
+        meter.spend(message.payload.len());
+        let filled = match message.json(meter).cloned() {
+            Some(mut json) => fill(&mut json).then(|| json.to_string()),
+            None => message.payload.is_empty().then(|| FILLER.to_owned()),
+        };
+        filled.is_some_and(|it| self.apply(&Message::new(it.as_bytes()), meter).is_some_and(|part| !part.is_empty()))
+    }
+
     pub(super) fn template(&self) -> Option<&Template> {
         match self {
             Self::Template(template) | Self::TemplateWith(template, _) => Some(template),
@@ -187,6 +204,19 @@ impl Extract {
 /// Returns the events in a Shelly's notification.
 pub(super) fn events(notification: &Json) -> &[Json] {
     notification["params"]["events"].as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Replaces all empty texts. Returns whether there was one.
+fn fill(json: &mut Json) -> bool {
+    match json {
+        Json::String(text) if text.trim().is_empty() => {
+            FILLER.clone_into(text);
+            true
+        }
+        Json::Array(items) => items.iter_mut().fold(false, |found, item| found | fill(item)),
+        Json::Object(fields) => fields.values_mut().fold(false, |found, field| found | fill(field)),
+        _ => false,
+    }
 }
 
 fn follow<'j>(json: &'j Json, path: &[Step]) -> Option<&'j Json> {
@@ -270,9 +300,6 @@ impl Decode {
     /// Returns nothing if the point stays as it is, and `Some(None)` if its value becomes unknown.
     pub(super) fn apply(&self, part: &str, meter: &mut Meter) -> Option<Option<Value>> {
         let part = part.trim();
-        if part.is_empty() {
-            return None;
-        }
         let unknown = || (part == "None" || part.eq_ignore_ascii_case("nan")).then_some(None);
         let scaled = |scale: Scale, raw: f64| {
             if raw.is_finite() { scale.read(raw).map(|number| Some(Value::Number(number))) } else { Some(None) }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::limits::{self, Limit, Meter};
 use super::reading::{Decode, Message, Scale, same};
-use super::spec::{Found, Mode, Spec, cut};
+use super::spec::{Found, Mode, Signal, Spec, cut};
 use super::template::Template;
 use super::topics::{Listener, Topics};
 use super::{Change, Handle, Publish};
@@ -59,9 +59,23 @@ struct Delivery<'a, 'm> {
     changes: &'a mut Vec<Change>,
     /// Requests for state by topic, since the points of a device have the same.
     requests: BTreeMap<String, String>,
+    inputs: Vec<Listener>,
+    /// The points for which the message says offline.
+    offline: BTreeSet<Handle>,
 }
 
-impl Delivery<'_, '_> {
+impl<'a, 'm> Delivery<'a, 'm> {
+    fn new(
+        points: &'a mut [Option<Point>],
+        message: &'a Message<'m>,
+        fresh: bool,
+        changes: &'a mut Vec<Change>,
+    ) -> Self {
+        let (requests, inputs, offline) = Default::default();
+        Self { points, message, fresh, changes, requests, inputs, offline }
+    }
+
+    /// Applies a signal. A value waits until all signals have been applied.
     fn apply(&mut self, (handle, slot): Listener, meter: &mut Meter) {
         let Some(point) = &mut self.points[handle.0] else { return };
         let spec = &point.active.spec;
@@ -69,23 +83,8 @@ impl Delivery<'_, '_> {
         if meter.is_spent() {
             return;
         }
-        if let Some(input) = spec.inputs.get(slot) {
-            if (self.fresh || spec.description.kind != Kind::Event)
-                && let Some(part) = input.extract.apply(self.message, meter)
-            {
-                let Some(value) = spec.decode.apply(&part, meter) else {
-                    if spec.decode == Decode::Number(Scale::Same) && !part.trim().is_empty() {
-                        point.unreadable = Some(cut(&part, 40).into());
-                    }
-                    return;
-                };
-                point.unreadable = None;
-                if let Some(Value::Number(number)) = value {
-                    point.last_number = Some(number);
-                }
-                self.changes.push(Change::Report { point: handle, value, fresh: self.fresh });
-            }
-            return;
+        if slot < spec.inputs.len() {
+            return self.inputs.push((handle, slot));
         }
         let index = slot - spec.inputs.len();
         let signal = &spec.availability.signals[index];
@@ -97,6 +96,7 @@ impl Delivery<'_, '_> {
         if online && let Some(request) = &spec.availability.request {
             self.requests.insert(request.topic.clone(), request.payload.clone());
         }
+        self.offline.extend((!online).then_some(handle));
         let before = point.available;
         point.signal(index, online);
         if point.available != before {
@@ -104,7 +104,33 @@ impl Delivery<'_, '_> {
         }
     }
 
-    fn finish(self) {
+    fn read(&mut self, (handle, slot): Listener, meter: &mut Meter) {
+        let Some(point) = &mut self.points[handle.0] else { return };
+        let spec = &point.active.spec;
+        let is_placeholder = !point.available && self.offline.contains(&handle);
+        if is_placeholder || meter.is_spent() || (!self.fresh && spec.description.kind == Kind::Event) {
+            return;
+        }
+        let extract = &spec.inputs[slot].extract;
+        let Some(part) = extract.apply(self.message, meter) else { return };
+        if part.trim().is_empty() && !(spec.decode == Decode::Text && extract.finds_empty(self.message, meter)) {
+            return;
+        }
+        let Some(value) = spec.decode.apply(&part, meter) else {
+            if spec.decode == Decode::Number(Scale::Same) {
+                point.unreadable = Some(cut(&part, 40).into());
+            }
+            return;
+        };
+        point.unreadable = None;
+        if let Some(Value::Number(number)) = value {
+            point.last_number = Some(number);
+        }
+        self.changes.push(Change::Report { point: handle, value, fresh: self.fresh });
+    }
+
+    fn finish(mut self, meter: &mut Meter) {
+        std::mem::take(&mut self.inputs).into_iter().for_each(|listener| self.read(listener, meter));
         self.changes.extend(self.requests.into_iter().map(|(topic, payload)| Change::Ask(Publish { topic, payload })));
     }
 }
@@ -172,9 +198,9 @@ impl Registry {
         meter: &mut Meter,
         changes: &mut Vec<Change>,
     ) {
-        let mut delivery = Delivery { points: &mut self.points, message, fresh, changes, requests: BTreeMap::new() };
+        let mut delivery = Delivery::new(&mut self.points, message, fresh, changes);
         self.topics.publish(topic, message.readable(), meter, |listener, meter| delivery.apply(listener, meter));
-        delivery.finish();
+        delivery.finish(meter);
     }
 
     /// Drops the points for which there is no room once the `former` ones of the same description are gone.
@@ -275,7 +301,9 @@ impl Registry {
             return;
         }
         let values = old.inputs != new.inputs || old.decode != new.decode;
-        let signals = old.availability != new.availability;
+        // Only the signal in a message tells whether its value is a placeholder.
+        let has_values = |signal: &Signal| new.inputs.iter().any(|input| input.topic == signal.input.topic);
+        let signals = old.availability != new.availability || values && new.availability.signals.iter().any(has_values);
         for (slot, input) in old.slots().enumerate() {
             self.topics.unlisten(&input.topic, (handle, slot));
         }
@@ -340,12 +368,11 @@ impl Registry {
         let groups: Vec<_> = by_filter.into_values().collect();
         for (payload, indices) in messages.into_values() {
             let message = &Message::new(payload);
-            let points = &mut self.points;
-            let mut delivery = Delivery { points, message, fresh: false, changes, requests: BTreeMap::new() };
+            let mut delivery = Delivery::new(&mut self.points, message, false, changes);
             for &listener in indices.iter().flat_map(|&index| &groups[index]) {
                 delivery.apply(listener, meter);
             }
-            delivery.finish();
+            delivery.finish(meter);
         }
     }
 }

@@ -143,7 +143,8 @@ impl<'a> Tasmota<'a> {
             // With SetOption20, a new level does not turn the light on.
             let on = Publish { topic: format!("{}Power{n}", self.command), payload: self.words().0.to_owned() };
             let command = Command::new(format!("{}{key}", self.command), Encode::Number(scale));
-            let command = Command { after: self.has_option("20").then_some(on), ..command };
+            let turns_on = Some(format!("light.{n}"));
+            let command = Command { after: self.has_option("20").then_some(on), turns_on, ..command };
             let name = if lights == 1 { readable(title) } else { format!("{name} {title}") };
             let point = self.device.point(format!("light.{n}.{suffix}"), &name, Kind::Number);
             point.with_inputs(self.inputs(key, result), Decode::Number(scale)).with_command(Some(command))

@@ -4,7 +4,7 @@ use std::mem;
 
 use gossip_node::http::Problem;
 
-use super::{House, Outgoing};
+use super::{House, Outgoing, Point};
 use crate::devices::{Encoded, Handle};
 use crate::model::command::{Command, MAX_LIFETIME, OPEN_MAX, Order, State, too_many};
 use crate::model::point::Value;
@@ -24,6 +24,10 @@ pub(super) struct Open {
     reports: bool,
     /// Ticks at which it went to the outbox.
     published: Option<i64>,
+    /// True if the point's last report since then had the wanted value.
+    is_reached: bool,
+    /// True while the lamp that it also turns on is known to be off.
+    is_dark: bool,
 }
 
 impl House {
@@ -94,8 +98,11 @@ impl House {
         } else if self.open.len() >= OPEN_MAX {
             return Err(too_many());
         } else {
+            let lamp = encoded.turns_on.as_ref().and_then(|lamp| self.find(&command.device, lamp).ok());
+            let is_dark =
+                lamp.is_some_and(|(_, it)| it.description.reports && it.series.value == Some(Value::Bool(false)));
             self.unsaved.command(command.clone());
-            self.open.push(Open { command, deadline, encoded, reports, published: None });
+            self.open.push(Open { command, deadline, encoded, reports, published: None, is_reached: false, is_dark });
         }
         Ok(())
     }
@@ -153,14 +160,23 @@ impl House {
         self.open.iter().map(|open| now.until(open.deadline)).min()
     }
 
-    /// Confirms the commands that wanted a value which a point reported between their publication and deadline.
-    pub(super) fn confirm(&mut self, handle: Handle, value: &Value, now: Now) {
-        let Some(point) = self.point(handle).filter(|_| !self.open.is_empty()) else { return };
-        let (device, point) = (point.description.device.clone(), point.description.point.clone());
+    /// Compares a fresh report with the open commands.
+    pub(super) fn compare(&mut self, handle: Handle, value: &Value, now: Now) {
+        let Some(Some(Point { description, .. })) = self.points.get(handle.0) else { return };
+        for open in self.open.iter_mut().filter(|open| open.command.device == description.device) {
+            if open.command.point == description.point {
+                let is_published = open.published.is_some_and(|ticks| ticks <= now.ticks);
+                open.is_reached = is_published && open.encoded.expected.matches(value);
+            } else if open.encoded.turns_on.as_ref() == Some(&description.point) {
+                open.is_dark = *value == Value::Bool(false);
+            }
+        }
+    }
+
+    /// Confirms the commands that have had their effect in time. All reports of a message must be compared first.
+    pub(super) fn confirm(&mut self, now: Now) {
         self.finish_where(|open| {
-            let is_timely = open.published.is_some_and(|ticks| ticks <= now.ticks) && now.until(open.deadline) > 0;
-            let is_target = open.command.device == device && open.command.point == point;
-            (is_timely && is_target && open.encoded.expected.matches(value)).then_some((State::Confirmed, ""))
+            (open.is_reached && !open.is_dark && now.until(open.deadline) > 0).then_some((State::Confirmed, ""))
         });
     }
 }

@@ -61,6 +61,8 @@ pub(crate) struct House {
     open: Vec<Open>,
     /// Ticks at which each rule last ran.
     rule_runs: BTreeMap<String, i64>,
+    /// Rules whose conditions a replay has made true. The next fresh report decides whether they run.
+    armed: BTreeSet<String>,
     /// Differs at each start, and makes the ids of the rules' commands unique.
     boot: u64,
     rule_commands: u64,
@@ -88,6 +90,7 @@ impl House {
             boot,
             ..Self::default()
         };
+        house.arm_restored();
         for (topic, payload) in &descriptions {
             house.restore(topic, payload, now);
         }
@@ -114,7 +117,16 @@ impl House {
     pub(crate) fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool, now: Now) {
         let mut changes = Vec::new();
         self.translator.receive(topic, payload, fresh, &mut changes);
-        changes.into_iter().for_each(|change| self.apply(change, now));
+        for change in changes {
+            // The replays after a start show what happened while the module was down, which runs no rule.
+            if let Change::Report { point, value: Some(value), fresh: false } = &change
+                && (fresh || self.point(*point).is_some_and(|point| point.heard))
+            {
+                self.arm(*point, value);
+            }
+            self.apply(change, now);
+        }
+        self.confirm(now);
     }
 
     fn apply(&mut self, change: Change, now: Now) {
@@ -183,6 +195,9 @@ impl House {
             }
         }
         self.rule_runs.retain(|name, _| settings.rules.contains_key(name));
+        self.armed.retain(|name| {
+            settings.rules.get(name).map(|it| &it.when) == self.settings.rules.get(name).map(|it| &it.when)
+        });
         self.settings = Arc::new(settings);
     }
 

@@ -16,6 +16,8 @@ pub(super) struct Point {
     pub(super) series: Series,
     /// True if the series had a row when the point was described.
     restored: bool,
+    /// True if it has had a fresh report since the start.
+    pub(super) heard: bool,
     /// The state in the device's availability messages.
     online: bool,
     /// True if streams were last told that it is silent for too long.
@@ -104,17 +106,17 @@ impl House {
         let device = self.devices.entry(description.device.clone()).or_default();
         device.points.insert(description.point.clone(), handle);
         device.name = description.device_name.clone().or(device.name.take());
-        let (mut series, restored, online) = match self.points[handle.0].take() {
-            Some(old) => (old.series, old.restored, old.online),
+        let (mut series, restored, heard, online) = match self.points[handle.0].take() {
+            Some(old) => (old.series, old.restored, old.heard, old.online),
             None => {
                 let series = self.dormant.remove(&(description.device.clone(), description.point.clone()));
                 let restored = series.is_some();
-                (series.unwrap_or_default(), restored, false)
+                (series.unwrap_or_default(), restored, false, false)
             }
         };
         series.value = series.value.filter(|value| description.kind.admits(value));
         let changed = self.revision;
-        self.points[handle.0] = Some(Point { description, series, restored, online, silent: false, changed });
+        self.points[handle.0] = Some(Point { description, series, restored, heard, online, silent: false, changed });
     }
 
     pub(super) fn remove(&mut self, handle: Handle) {
@@ -165,11 +167,11 @@ impl House {
     /// Handles a fresh report.
     pub(super) fn report(&mut self, handle: Handle, value: Option<Value>, now: Now) {
         let Some(point) = self.change_series(handle) else { return };
-        point.silent = false;
+        (point.silent, point.heard) = (false, true);
         let reading = point.series.id.zip(point.record(value.as_ref(), now.wall));
         let previous = std::mem::replace(&mut point.series.value, value.clone());
         let Some(value) = value else { return };
-        self.confirm(handle, &value, now);
+        self.compare(handle, &value, now);
         self.run_rules(handle, previous.as_ref(), &value, now);
         if let Some((series, at)) = reading {
             self.unsaved.read(series, at, value);

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use gossip_node::http::Problem;
 
-use super::House;
+use super::{House, Series};
 use crate::devices::Handle;
 use crate::model::Now;
 use crate::model::command::{Order, State};
 use crate::model::point::{Description, Kind, Value};
-use crate::model::rule::{Action, Condition, Points};
+use crate::model::rule::{Action, Points, Rule};
 
 /// Shortest time between two runs of a rule, in milliseconds.
 const INTERVAL: i64 = 1000;
@@ -30,14 +30,34 @@ impl House {
         let Some(point) = self.point(handle).filter(|_| !self.settings.rules.is_empty()) else { return };
         let (description, settings) = (&point.description, Arc::clone(&self.settings));
         let previous = previous.filter(|_| description.kind != Kind::Event);
-        let is_triggered = |when: &Condition| {
-            (&when.point, &when.device) == (&description.point, &description.device)
-                && when.holds(value)
-                && !previous.is_some_and(|previous| when.holds(previous))
-        };
-        let triggered: Vec<_> = settings.rules.iter().filter(|(_, rule)| is_triggered(&rule.when)).collect();
-        for (name, rule) in triggered {
-            self.run_rule(name, rule.then.clone(), now);
+        let rules: Vec<_> = settings.rules.iter().filter(|(_, rule)| rule.when.tests(description)).collect();
+        for (name, Rule { when, then, .. }) in rules {
+            let is_armed = self.armed.remove(name);
+            if when.becomes_true(previous.filter(|_| !is_armed), value) {
+                self.run_rule(name, then.clone(), now);
+            }
+        }
+    }
+
+    /// Keeps the triggers that a replay of a value would use up.
+    pub(super) fn arm(&mut self, handle: Handle, value: &Value) {
+        let Some(Some(point)) = self.points.get(handle.0) else { return };
+        for (name, Rule { when, .. }) in &self.settings.rules {
+            if when.tests(&point.description) && when.becomes_true(point.series.value.as_ref(), value) {
+                self.armed.insert(name.clone());
+            }
+        }
+    }
+
+    /// Finds the triggers that the last process kept: a saved value meets the condition, but its last reading does not.
+    pub(super) fn arm_restored(&mut self) {
+        for (name, Rule { when, .. }) in &self.settings.rules {
+            if let Some(Series { value: Some(value), stored_value: Some(read), .. }) =
+                self.dormant.get(&(when.device.clone(), when.point.clone()))
+                && when.becomes_true(Some(read), value)
+            {
+                self.armed.insert(name.clone());
+            }
         }
     }
 

@@ -286,3 +286,19 @@ fn off_delay_counts_from_the_last_report_and_records_nothing_after_a_replay() {
     assert_eq!(world.readings, [(START.wall, Value::Bool(true)), (START.wall + 50_000, Value::Bool(false))]);
     assert_eq!(world.published, [(50_000, "PRESS".to_owned())]);
 }
+
+#[test]
+fn a_replay_uses_up_a_trigger_only_if_the_module_was_down() {
+    for (restart, runs) in [("never", 1), ("after the replay", 1), ("before the replay", 0)] {
+        let mut world = World::new();
+        world.rule(json!({"device": "d", "point": "sensor.t", "above": 5}));
+        world.receive(0, "t", "1", true);
+        (restart == "before the replay").then(|| world.restart());
+        world.receive(0, "t", "9", false);
+        (restart == "after the replay").then(|| world.restart());
+        assert_eq!(world.published, []);
+        world.receive(2000, "t", "9", true);
+        world.receive(2000, "t", "9", true);
+        assert_eq!(world.published.len(), runs, "{restart}");
+    }
+}

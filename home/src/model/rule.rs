@@ -49,7 +49,15 @@ impl Condition {
         }
     }
 
-    pub(crate) fn holds(&self, value: &Value) -> bool {
+    pub(crate) fn tests(&self, point: &Description) -> bool {
+        (&self.point, &self.device) == (&point.point, &point.device)
+    }
+
+    pub(crate) fn becomes_true(&self, previous: Option<&Value>, value: &Value) -> bool {
+        self.holds(value) && !previous.is_some_and(|previous| self.holds(previous))
+    }
+
+    fn holds(&self, value: &Value) -> bool {
         match (value, self.above, self.below) {
             (Value::Number(number), Some(above), _) => *number > above,
             (Value::Number(number), _, Some(below)) => *number < below,

@@ -31,9 +31,9 @@ macro_rules! cases {
 }
 
 cases! {
-    bug_large_message bug_late_command bug_many_descriptions bug_missing_field bug_nan bug_rename bug_retained_press
-    bug_sleeping_sensor discovery_device esphome_node shelly_relay tasmota_dimmer tasmota_plug zigbee_contact
-    zigbee_light zigbee_thermostat
+    bug_dark_lamp bug_dark_lamp_families bug_empty_text bug_large_message bug_late_command bug_many_descriptions
+    bug_missing_field bug_nan bug_placeholder bug_rename bug_retained_press bug_sample_hides_edge bug_sleeping_sensor
+    discovery_device esphome_node shelly_relay tasmota_dimmer tasmota_plug zigbee_contact zigbee_light zigbee_thermostat
 }
 
 #[test]

@@ -25,7 +25,8 @@ fn json(entity: &Entity<'_>, topic: &str) -> Points {
     let command = |encode| Some(Command::new(topic.to_owned(), encode));
     let level = |key, (point, scale): (Spec, Scale)| {
         let encode = Encode::Between(format!(r#"{{"state":"ON","{key}":"#), scale, "}");
-        point.with_inputs(input(key), Decode::Number(scale)).with_command(command(encode))
+        let command = Command { turns_on: Some(entity.id.clone()), ..Command::new(topic.to_owned(), encode) };
+        point.with_inputs(input(key), Decode::Number(scale)).with_command(Some(command))
     };
     let power = entity.point(Kind::Bool).with_inputs(input("state"), Decode::on_off("ON", "OFF"));
     let mut points = vec![power.with_command(command(Encode::on_off(r#"{"state":"ON"}"#, r#"{"state":"OFF"}"#)))];
@@ -56,10 +57,11 @@ fn basic(entity: &mut Entity<'_>, topic: &str) -> Points {
         let mut command = entity.command(&command_topic, Some(&template), Encode::Number(scale))?;
         if let Some(command) = &mut command {
             let turn_on = Some(Publish { topic: topic.to_owned(), payload: on.to_string() });
+            command.turns_on = Some(entity.id.clone());
             match &*order {
                 "first" => command.before = turn_on,
                 "brightness" if key == "brightness" => power.on_through = Some(point.description.point.clone()),
-                "brightness" => {}
+                "brightness" => command.turns_on = None,
                 _ => command.after = turn_on,
             }
         }

@@ -30,7 +30,9 @@ impl Component<'_> {
         let flag = || read(Kind::Bool, Decode::on_off("True", "False"));
         let level = |method, params: &str, scale, unit, (min, max)| {
             let point = read(Kind::Number, Decode::Number(scale)).with_unit(Some(unit)).with_range(min, max, 1.0);
-            point.with_command(self.command(Encode::Between(self.call(method) + params, scale, "}}")))
+            let command = self.command(Encode::Between(self.call(method) + params, scale, "}}"));
+            let turns_on = (field.role != Role::Position).then(|| format!("{}.{}", self.kind, self.n));
+            point.with_command(command.map(|command| Command { turns_on, ..command }))
         };
         vec![match field.role {
             Role::Number(unit) => read(Kind::Number, Decode::Number(Scale::Same)).with_unit(Some(unit)),

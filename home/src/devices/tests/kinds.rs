@@ -193,3 +193,33 @@ fn a_sensor_is_listed_as_skipped_while_its_reports_are_not_numbers() {
         assert_eq!(home.devices.skipped(), []);
     }
 }
+
+#[test]
+fn an_empty_field_clears_a_text_and_a_missing_one_does_not() {
+    let reads = ["value_json.e", "value_json.e | upper", "value_json.e | default('')", "value_json.get('e', '')"];
+    for read in reads {
+        let mut home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": format!("{{{{ {read} }}}}")}));
+        for payload in [json!({"e": "E4"}), json!({"other": ""}), json!("")] {
+            assert_eq!(home.after("s", payload, "sensor.x"), "E4", "{read}");
+        }
+        assert_eq!(home.after("s", json!({"e": ""}), "sensor.x"), "", "{read}");
+    }
+    for config in [json!({"stat_t": "s"}), json!({"stat_t": "s", "val_tpl": "{{ value | trim }}"})] {
+        let mut home = Home::with("sensor", config);
+        assert_eq!(["E4", ""].map(|text| home.after("s", text, "sensor.x")), ["E4", ""]);
+    }
+}
+
+#[test]
+fn neither_a_repeat_nor_a_new_description_takes_a_placeholder() {
+    let config = |default: u8| {
+        json!({"stat_t": "s", "unit_of_meas": "K", "val_tpl": format!("{{{{ value_json.t | default({default}) }}}}"),
+            "avty_t": "s", "avty_tpl": "{{ 'online' if value_json.t is defined else 'offline' }}"})
+    };
+    let mut home = Home::with("sensor", config(0));
+    for payload in [json!({"t": 21}), json!({}), json!({})] {
+        assert_eq!(home.after("s", payload, "sensor.x"), 21);
+    }
+    home.add("sensor", config(1));
+    assert_eq!((home.value("sensor.x"), home.point("sensor.x").available), (json!(21), false));
+}
