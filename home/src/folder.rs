@@ -1,7 +1,7 @@
 //! The secrets in the module's data folder.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use server_base::folder::{is_missing, write_secret};
 use server_base::identity::Identity;
@@ -51,6 +51,24 @@ pub(crate) fn refuse_other(data: &Path, database: &str, kind: &str) -> Result<()
         return Ok(());
     }
     Err(Error(format!("{} is the folder of a {kind}: name another with --data", data.display())))
+}
+
+/// Keeps a text that is about to be replaced as `NAME.replaced-N`, unless such a file has it. Returns the file.
+pub(crate) fn keep_replaced(data: &Path, name: &str, text: &str) -> Result<PathBuf, Error> {
+    let mut number = 0;
+    loop {
+        number += 1;
+        let path = data.join(format!("{name}.replaced-{number}"));
+        if is_missing(&path) {
+            write_secret(&path, text)?;
+            let synced = fs::File::open(data).and_then(|folder| folder.sync_all());
+            synced.map_err(|error| Error(format!("cannot write {}: {error}", path.display())))?;
+            return Ok(path);
+        }
+        if fs::read_to_string(&path).is_ok_and(|kept| kept == text) {
+            return Ok(path);
+        }
+    }
 }
 
 /// Returns 128 random bits in hexadecimal, which is safe in URLs, arguments and the forms of devices.

@@ -9,6 +9,7 @@ use gossip_node::http::{Body, Parameters, Problem, Segment};
 use super::web::{self, Later, Reply, created, deleted, json};
 use crate::model::command::Order;
 use crate::model::history::Query;
+use crate::model::reconcile::Replaced;
 use crate::model::rule::Rule;
 use crate::model::settings::{Key, Relabel, Role};
 use crate::module::{Caller, Home};
@@ -26,6 +27,7 @@ pub(crate) fn router(home: Home) -> Router {
         .route("/api/rules/{name}", put(put_rule).delete(delete_rule))
         .route("/api/keys", get(async |caller: Caller| json(caller.keys().await)).post(add_key))
         .route("/api/keys/{name}", delete(delete_key))
+        .route("/api/settings/replaced", get(async |caller: Caller| json(caller.replaced().await)).post(recover))
         .route("/health", get(health))
         .route("/metrics", get(metrics));
     let limits = home.limits.clone();
@@ -87,6 +89,11 @@ async fn add_key(caller: Caller, key: Later<Body<Key>>) -> Reply {
 
 async fn delete_key(caller: Caller, Segment(name): Segment) -> Reply {
     caller.delete_key(name).await.map(deleted)
+}
+
+async fn recover(caller: Caller, replaced: Later<Body<Replaced>>) -> Reply {
+    caller.key.require(Role::Owner)?;
+    caller.recover(replaced?.0).await.map(deleted)
 }
 
 async fn health(State(home): State<Home>) -> Reply {

@@ -3,6 +3,7 @@
 pub(crate) mod command;
 pub(crate) mod history;
 pub(crate) mod point;
+pub(crate) mod reconcile;
 pub(crate) mod rule;
 pub(crate) mod settings;
 pub(crate) mod view;

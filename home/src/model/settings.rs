@@ -9,7 +9,7 @@ use super::rule::{NamedRule, Rule};
 use super::{check_id, check_text, invalid, no_device};
 
 /// Name of the key that the data folder holds.
-const OWNER: &str = "owner";
+pub(super) const OWNER: &str = "owner";
 
 /// Largest size of the settings as JSON, in bytes.
 const SIZE_MAX: usize = 256 << 10;
@@ -20,7 +20,7 @@ const REVOKED_MAX: usize = 100;
 /// The settings of a home.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Settings {
-    /// Time of the last change. It always increases.
+    /// Time of the last edit. It always increases.
     pub(crate) version: i64,
     pub(crate) labels: BTreeMap<String, Label>,
     pub(crate) rules: BTreeMap<String, Rule>,
@@ -175,10 +175,13 @@ impl Settings {
     }
 
     /// Prepares these settings to replace others, whose revoked keys must not return.
-    pub(crate) fn keep_revoked(&mut self, replaced: &Self) {
+    pub(super) fn keep_revoked(&mut self, replaced: &Self) {
         let revoked: BTreeSet<_> = replaced.revoked.iter().collect();
-        if self.revoke(|hash, key| key.name != OWNER && revoked.contains(hash)) {
-            self.version = self.version.saturating_add(1);
+        self.revoke(|hash, key| key.name != OWNER && revoked.contains(hash));
+        for hash in replaced.revoked.iter().rev() {
+            if self.revoked.len() < REVOKED_MAX && !self.revoked.contains(hash) {
+                self.revoked.insert(0, hash.clone());
+            }
         }
     }
 
@@ -206,9 +209,28 @@ impl Settings {
         Ok(())
     }
 
-    /// Completes a change.
-    pub(crate) fn raise_version(&mut self, now: i64) {
-        self.version = now.max(self.version.saturating_add(1));
+    /// Returns whether there is nothing but the key `owner`, and no trace of an edit.
+    pub(crate) fn is_blank(&self) -> bool {
+        let has_keys = !self.revoked.is_empty() || self.keys.values().any(|key| key.name != OWNER);
+        self.labels.is_empty() && self.rules.is_empty() && !has_keys
+    }
+
+    /// Applies the owner's change. The version rises only if that makes a difference.
+    pub(crate) fn edit<T>(
+        &mut self,
+        now: i64,
+        change: impl FnOnce(&mut Self) -> Result<T, Problem>,
+    ) -> Result<T, Problem> {
+        let before = self.json().ok();
+        let result = change(self)?;
+        if before.is_none() || self.json().ok() != before {
+            self.version = now.max(self.version.saturating_add(1));
+            if self.is_blank() {
+                // The hash of no key tells emptied settings from unedited ones, in a field that every release keeps.
+                self.revoked.push("0".repeat(64));
+            }
+        }
+        Ok(result)
     }
 
     /// Returns the JSON to store.

@@ -314,8 +314,7 @@ impl Driver {
             return Err(Problem::new(409, "managed by the provider", detail));
         }
         let mut settings = Settings::clone(self.house.settings());
-        let result = change(&mut settings)?;
-        settings.raise_version(clock::now().wall);
+        let result = settings.edit(clock::now().wall, change)?;
         self.install(settings).map(|()| result)
     }
 
@@ -326,8 +325,8 @@ impl Driver {
         }
         let mut settings = Settings::clone(self.house.settings());
         settings.set_owner(hash);
-        // Changes at a provider that the module has missed, such as a revoked key, must keep the higher version.
-        settings.raise_version(if self.joined.is_some() { 0 } else { clock::now().wall });
+        // This is no edit. A provider gets the key when the two compare their settings.
+        settings.version = settings.version.max(1);
         self.install(settings)
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use gossip_node::http::Problem;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
@@ -11,6 +12,7 @@ use crate::clock;
 use crate::house::{House, Mirror};
 use crate::model::Now;
 use crate::model::command::Command;
+use crate::model::reconcile::reconcile;
 use crate::model::settings::Settings;
 use crate::store::Store;
 use crate::uplink::dial::Event;
@@ -23,12 +25,24 @@ const REPORTS_MAX: usize = 1000;
 /// Seconds by which the provider's time may differ. A message can take a good part of them.
 const CLOCK_TOLERANCE: u64 = 60;
 
+/// How far the settings agree with the provider's.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Agreement {
+    /// The module reports the version 0, so that the provider sends its settings.
+    Unknown,
+    /// The module may have edits that the provider lacks.
+    Compared,
+    /// On this connection, all further differences are edits at the provider.
+    Reached,
+}
+
 /// The state of a module that has a provider.
 pub(super) struct Joined {
     sender: Sender,
     link: Option<(String, mpsc::UnboundedSender<Up>)>,
     /// True if the provider has responded on this connection.
     is_heard: bool,
+    agreement: Agreement,
     mirror: Mirror,
     /// The latest state of each command that the provider has not been told about.
     reports: VecDeque<Command>,
@@ -38,7 +52,8 @@ impl Joined {
     pub(super) fn new(house: &House, store: &Store) -> rusqlite::Result<Self> {
         let (journal, position) = store.journal()?;
         let sender = Sender::new(house.boot(), journal, position);
-        Ok(Self { sender, link: None, is_heard: false, mirror: Mirror::default(), reports: VecDeque::new() })
+        let (mirror, reports) = Default::default();
+        Ok(Self { sender, link: None, is_heard: false, agreement: Agreement::Unknown, mirror, reports })
     }
 
     pub(super) fn is_heard(&self) -> bool {
@@ -62,10 +77,12 @@ impl Driver {
     /// Publishes what is due. Returns the ticks at which more is.
     pub(super) fn poll_uplink(&mut self, now: Now) -> i64 {
         let writable = self.writable().is_ok();
-        let Some(Joined { sender, link: Some((_, link)), mirror, reports, .. }) = &mut self.joined else {
+        let Some(Joined { sender, link: Some((_, link)), agreement, mirror, reports, .. }) = &mut self.joined else {
             return i64::MAX;
         };
-        let mut home = Home { house: &self.house, store: &self.store, mirror, reports, writable, now, failure: None };
+        let version = if *agreement == Agreement::Unknown { 0 } else { self.house.settings().version };
+        let status = Status { version, connected: self.house.is_connected(), writable };
+        let mut home = Home { house: &self.house, store: &self.store, mirror, reports, status, now, failure: None };
         for up in sender.poll(&mut home, now.ticks) {
             if matches!(up, Up::Readings(_)) && sender.is_stuck() {
                 self.limits.exceed("uplink", "the provider does not store readings. They wait here: tell its operator");
@@ -84,6 +101,8 @@ impl Driver {
             Event::Connected(url, link) => {
                 joined.link = Some((url, link));
                 joined.sender.connected();
+                // The provider may have been restored from a backup.
+                joined.agreement = joined.agreement.min(Agreement::Compared);
             }
             Event::Failed(reason, remedy) => {
                 joined.link = None;
@@ -109,27 +128,42 @@ impl Driver {
         }
     }
 
-    fn obey(&mut self, Down { settings, command, error, .. }: Down) {
+    fn obey(&mut self, Down { settings, seen, command, error, .. }: Down) {
         if let Some(error) = error {
             self.limits.exceed("provider", format_args!("the provider reports: {}", printable(&error)));
         }
-        if let Some(settings) = settings.filter(|settings| settings.version > self.house.settings().version) {
-            self.adopt(settings);
+        // After a failure, the provider sends them again with its next response.
+        let compared = settings.filter(|settings| self.adopt(settings).is_ok()).map(|settings| settings.version);
+        if let Some(Joined { agreement, .. }) = &mut self.joined
+            && let Some(theirs) = compared.or(seen.map(|seen| seen.version))
+            && (compared.is_some() || theirs == 0 || *agreement == Agreement::Compared)
+        {
+            let is_same = theirs == self.house.settings().version;
+            *agreement = (*agreement).max(if is_same { Agreement::Reached } else { Agreement::Compared });
         }
         if let Some(remote) = command {
             self.order_remote(remote);
         }
     }
 
-    /// Takes the provider's settings, except for the key `owner`, which is the one in the module's folder.
-    fn adopt(&mut self, mut settings: Settings) {
-        if let Some(owner) = self.house.settings().owner().filter(|&owner| Some(owner) != settings.owner()) {
-            settings.set_owner(owner.clone());
-            settings.version = settings.version.saturating_add(1);
+    /// Takes the provider's settings if they win. Entries that the provider may never have had are kept in a file.
+    fn adopt(&mut self, theirs: &Settings) -> Result<(), Problem> {
+        let own = self.house.settings();
+        let next = reconcile(own, theirs);
+        if next == **own {
+            return Ok(());
         }
-        settings.keep_revoked(self.house.settings());
-        // After a failure, the provider sends them again with its next response.
-        let _ = self.install(settings);
+        let is_edit =
+            self.joined.as_ref().is_some_and(|it| it.agreement == Agreement::Reached) && own.owner() == theirs.owner();
+        if let Some(lost) = own.lost_to(&next).filter(|_| !is_edit) {
+            let file = self.store.save_replaced(&lost).inspect_err(|error| self.limits.exceed("database", error))?;
+            warn!(
+                "the provider's later settings replace some of this module's ({lost}). \
+                To recover them, POST {} to the provider's /api/settings/replaced",
+                file.display()
+            );
+        }
+        self.install(next)
     }
 
     fn order_remote(&mut self, remote: Remote) {
@@ -155,14 +189,14 @@ struct Home<'a> {
     store: &'a Store,
     mirror: &'a mut Mirror,
     reports: &'a mut VecDeque<Command>,
-    writable: bool,
+    status: Status,
     now: Now,
     failure: Option<rusqlite::Error>,
 }
 
 impl Source for Home<'_> {
     fn status(&self) -> Status {
-        Status { version: self.house.settings().version, connected: self.house.is_connected(), writable: self.writable }
+        self.status
     }
 
     fn settings(&self) -> Settings {

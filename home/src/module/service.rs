@@ -14,6 +14,7 @@ use crate::api::key_hash;
 use crate::limits::Limits;
 use crate::model::command::{Command, Order, no_command};
 use crate::model::history::{History, Query};
+use crate::model::reconcile::Replaced;
 use crate::model::rule::{NamedRule, Rule};
 use crate::model::settings::{Key, NewKey, Relabel, Role};
 use crate::model::view::{Device, DeviceList, STREAMS_MAX, Session};
@@ -202,6 +203,14 @@ impl Caller {
 
     pub(crate) async fn delete_rule(&self, name: String) -> Result<(), Problem> {
         self.ask(Role::Owner, move |driver, _| driver.configure(|settings| settings.remove_rule(&name))).await
+    }
+
+    pub(crate) async fn replaced(&self) -> Result<Vec<Replaced>, Problem> {
+        self.ask(Role::Owner, |driver, _| driver.store.replaced().map_err(unreadable)).await
+    }
+
+    pub(crate) async fn recover(&self, replaced: Replaced) -> Result<(), Problem> {
+        self.ask(Role::Owner, |driver, _| driver.configure(|it| it.recover(replaced, clock::now().wall))).await
     }
 
     pub(crate) async fn keys(&self) -> Result<Vec<Key>, Problem> {

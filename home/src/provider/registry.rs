@@ -6,6 +6,7 @@ use axum::Router;
 use axum::routing::{delete, get, patch, put};
 use gossip_node::http::{Body, Problem, Segment};
 use server_base::secret;
+use tracing::warn;
 
 use super::bus::{Changed, Subject};
 use super::catalog::{Marker, Place};
@@ -15,6 +16,7 @@ use crate::api::web::{Later, Reply, created, deleted, json};
 use crate::clock;
 use crate::folder::random_text;
 use crate::model::no_device;
+use crate::model::reconcile::{Replaced, reconcile};
 use crate::model::rule::{NamedRule, Rule};
 use crate::model::settings::{Key, NewKey, Relabel, Role, Settings};
 use crate::uplink::{Down, Live, TIME_MAX};
@@ -34,6 +36,7 @@ pub(super) fn router(context: Arc<Context>) -> Router {
         .route("/api/rules/{name}", put(put_rule).delete(delete_rule))
         .route("/api/keys", get(keys).post(add_key))
         .route("/api/keys/{name}", delete(delete_key))
+        .route("/api/settings/replaced", get(replaced).post(recover))
         .with_state(context)
 }
 
@@ -42,15 +45,17 @@ async fn configure<T>(caller: &mut Caller, change: impl Fn(&mut Settings) -> Res
     let (context, end) = (Arc::clone(&caller.context), clock::now().ticks + CONFLICT_TIMEOUT);
     loop {
         caller.key.require(Role::Owner)?;
-        let result = change(&mut caller.settings)?;
-        caller.settings.raise_version(clock::now().wall);
+        let result = caller.settings.edit(clock::now().wall, &change)?;
         let (home, settings) = (&caller.home, &caller.settings);
-        match context.database.save_settings(home, settings, &settings.json()?).await {
+        match context.database.save_settings(home, settings, &settings.json()?, None).await {
             Ok(()) => {
                 let down = Down { settings: Some(settings.clone()), ..Down::default() };
                 context.bus.publish(Subject::Down, &home.name, &down).await;
                 context.bus.publish(Subject::Changed, &home.name, &Changed::default()).await;
                 return Ok(result);
+            }
+            Err(Failure::Taken) => {
+                return Err(Problem::new(409, "key taken", "another home has one of the keys: omit it"));
             }
             Err(Failure::Conflict) if clock::now().ticks < end => caller.renew().await?,
             Err(failure) => return Err(context.database.0.problem(failure)),
@@ -100,6 +105,17 @@ async fn delete_key(mut caller: Caller, Segment(name): Segment) -> Reply {
     configure(&mut caller, |settings| settings.remove_key(&name)).await.map(deleted)
 }
 
+async fn replaced(caller: Caller) -> Reply {
+    caller.key.require(Role::Owner)?;
+    json(caller.context.database.replaced(&caller.home).await)
+}
+
+async fn recover(mut caller: Caller, replaced: Later<Body<Replaced>>) -> Reply {
+    caller.key.require(Role::Owner)?;
+    let replaced = replaced?.0;
+    configure(&mut caller, |settings| settings.recover(replaced.clone(), clock::now().wall)).await.map(deleted)
+}
+
 /// Takes the settings and descriptions of a live message. Returns the reason if it refuses them.
 pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) -> Result<Option<String>, Problem> {
     let mut refusal = None;
@@ -123,16 +139,26 @@ pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) ->
     context.database.save_catalog(&home, &old, &new, &json).await.map(|()| refusal)
 }
 
-async fn take_settings(context: &Context, name: &str, mut settings: Settings) -> Result<Option<String>, Problem> {
-    let home = context.database.home(name).await?;
-    let Some(home) = home.filter(|home| home.version < settings.version) else { return Ok(None) };
-    settings.keep_revoked(&context.database.settings(name).await?.unwrap_or_default());
+async fn take_settings(context: &Context, name: &str, offered: Settings) -> Result<Option<String>, Problem> {
+    let Some(home) = context.database.home(name).await? else { return Ok(None) };
+    let own = context.database.settings(name).await?.unwrap_or_default();
+    if offered.version <= own.version && !own.yields_to(&offered) {
+        return Ok(None);
+    }
+    let settings = reconcile(&offered, &own);
     // Settings that cannot be read back would lock the home out.
     let json = settings.json().ok().filter(|json| serde_json::from_str::<Settings>(json).is_ok());
     let is_valid = settings.version < TIME_MAX && settings.keys.keys().all(|hash| hash.len() == 64);
     let Some(json) = json.filter(|_| is_valid) else { return Ok(Some("they are not valid".to_owned())) };
-    match context.database.save_settings(&home, &settings, &json).await {
+    let lost = own.lost_to(&settings);
+    match context.database.save_settings(&home, &settings, &json, lost.as_ref()).await {
         Ok(()) => {
+            if let Some(lost) = lost {
+                warn!(
+                    "the later settings of its module replaced some of the home {name} ({lost}). \
+                    Its owner can recover them at /api/settings/replaced"
+                );
+            }
             context.bus.publish(Subject::Changed, name, &Changed::default()).await;
             Ok(None)
         }

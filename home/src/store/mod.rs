@@ -5,6 +5,7 @@ mod commands;
 pub(crate) mod history;
 mod journal;
 mod prune;
+mod replaced;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

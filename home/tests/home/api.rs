@@ -168,7 +168,7 @@ fn at_most_32_streams_are_open() {
 
 const METHODS: [&str; 5] = ["DELETE", "GET", "PATCH", "POST", "PUT"];
 
-const ROUTES: [(&str, &[&str]); 15] = [
+const ROUTES: [(&str, &[&str]); 16] = [
     ("/api/asyncapi.json", &["GET"]),
     ("/api/commands", &["GET"]),
     ("/api/commands/*", &["GET", "PUT"]),
@@ -181,6 +181,7 @@ const ROUTES: [(&str, &[&str]); 15] = [
     ("/api/rules", &["GET"]),
     ("/api/rules/*", &["DELETE", "PUT"]),
     ("/api/session", &["GET"]),
+    ("/api/settings/replaced", &["GET", "POST"]),
     ("/api/stream", &["GET"]),
     ("/health", &["GET"]),
     ("/metrics", &["GET"]),

@@ -12,5 +12,6 @@ mod registry;
 mod rights;
 mod rules;
 mod samples;
+mod settings;
 mod support;
 mod uplink;

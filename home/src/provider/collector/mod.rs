@@ -118,7 +118,8 @@ impl Collector {
         let (Context { bus, database, .. }, mut down) = (&*self.context, Down::default());
         let mut live: Live = decode(payload).map_err(|reason| self.malformed(&home, &reason))?;
         live.check().map_err(|reason| self.malformed(&home, reason))?;
-        if live.changes_points() || live.settings.is_some() {
+        let has_settings = live.settings.is_some();
+        if live.changes_points() || has_settings {
             let (values, commands) = (mem::take(&mut live.values), mem::take(&mut live.commands));
             down.error = bus.request(Subject::Devices, &home.name, &live).await?;
             live = Live { values, commands, points: Vec::new(), settings: None, ..live };
@@ -128,6 +129,10 @@ impl Collector {
         down.resend = home.marker.place(&live, live.catalog) == Place::Gap;
         if home.version > live.version {
             down.settings = database.settings(&home.name).await?;
+        }
+        // A module of a4a1164 would take unedited settings for their date. The version 0 makes it offer its own first.
+        if live.version > 0 && !has_settings && down.settings.take_if(|settings| settings.is_blank()).is_some() {
+            home.version = 0;
         }
         let seen = Seen { boot: live.boot, n: live.n, version: home.version, now: Some(clock::now().wall) };
         Ok(Down { seen: Some(seen), ..down })

@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::catalog::{Catalog, Marker};
 use super::sql::{Failure, Row, Sql, Statement, cells};
+use crate::model::reconcile::{REPLACED_MAX, Replaced};
 use crate::model::settings::Settings;
 
 /// A home without its settings and points.
@@ -109,16 +110,33 @@ impl Database {
     }
 
     /// Replaces the settings of a home, unless they have changed since it was read or another home has one of the keys.
-    pub(super) async fn save_settings(&self, home: &Home, settings: &Settings, json: &str) -> Result<(), Failure> {
+    pub(super) async fn save_settings(
+        &self,
+        home: &Home,
+        settings: &Settings,
+        json: &str,
+        lost: Option<&Replaced>,
+    ) -> Result<(), Failure> {
         let update = "UPDATE home_homes SET version = ?4, settings = ?5
             WHERE name = ?1 AND id = ?2 AND version = ?3 RETURNING name";
         let keys = settings.keys.keys().map(|hash| cells![hash, &home.name]).collect();
-        let statements = vec![
+        let mut statements = vec![
             Statement::Required(update, cells![&home.name, &home.id, home.version, settings.version, json]),
             Statement::One("DELETE FROM home_keys WHERE home = ?1", cells![&home.name]),
             Statement::Many("INSERT INTO home_keys {rows}", keys),
         ];
+        if let Some(lost) = lost {
+            let earlier = self.replaced(home).await.map_err(|problem| Failure::Other(problem.detail))?;
+            let all: Vec<_> = std::iter::once(lost).chain(&earlier).take(REPLACED_MAX).collect();
+            statements.push(note(&replaced_of(home), &serde_json::json!(all).to_string()));
+        }
         self.0.try_write(statements).await.map(drop)
+    }
+
+    /// Returns the entries that the settings of a home's modules have replaced, newest first.
+    pub(super) async fn replaced(&self, home: &Home) -> Result<Vec<Replaced>, Problem> {
+        let rows = self.0.read("SELECT secret FROM home_secrets WHERE name = ?1", cells![&replaced_of(home)]).await?;
+        rows.first().map_or_else(|| Ok(Vec::new()), |row| self.parse(row, 0))
     }
 
     /// Replaces the catalog that has the marker `old`.
@@ -138,6 +156,16 @@ impl Database {
 /// Returns the name of the secret that has the id of a token's module.
 fn claim_of(home: &Home) -> String {
     format!("module/{}", home.password_hash)
+}
+
+fn replaced_of(home: &Home) -> String {
+    format!("replaced/{}", home.id)
+}
+
+/// Returns the statement that saves a text among the secrets.
+fn note(name: &str, text: &str) -> Statement {
+    let sql = "INSERT INTO home_secrets VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET secret = ?2";
+    Statement::One(sql, cells![name, text])
 }
 
 fn home(row: &Row) -> Home {

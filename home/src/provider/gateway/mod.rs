@@ -128,7 +128,7 @@ async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Res
     let role = match parts.uri.path().split('/').nth(2).unwrap_or_default() {
         "devices" if !parts.method.is_safe() => Role::Registry,
         "session" | "devices" | "commands" | "stream" => Role::Commander,
-        "homes" | "keys" | "rules" => Role::Registry,
+        "homes" | "keys" | "rules" | "settings" => Role::Registry,
         "history" => Role::Telemetry,
         _ => return Err(crate::api::web::no_route()),
     };

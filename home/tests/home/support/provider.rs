@@ -59,6 +59,17 @@ impl Provider {
         self.folder = folder;
     }
 
+    /// Kills the process, and starts another with these flags.
+    pub(crate) fn restart(&mut self, flags: &[&str]) {
+        self.process.end(Signal::KILL);
+        (self.process, self.ready, self.operator) = launch(self.folder.path(), &self.relay, flags);
+    }
+
+    #[track_caller]
+    pub(crate) fn await_log(&self, words: &str) {
+        until(words, || self.process.stderr(), |log| log.contains(words));
+    }
+
     /// Returns a client of the provider with the key of a module's owner.
     pub(crate) fn api(&self, module: &Module) -> Api {
         self.operator.with_key(module.api.key.as_deref())

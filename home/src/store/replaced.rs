@@ -1,0 +1,32 @@
+//! Settings that a provider's have replaced, as files in the module's folder. Nothing deletes them.
+
+use std::cmp::Reverse;
+use std::path::PathBuf;
+use std::{fs, io};
+
+use super::Store;
+use crate::model::reconcile::{REPLACED_MAX, Replaced};
+use crate::{Error, folder};
+
+impl Store {
+    /// Returns the file.
+    pub(crate) fn save_replaced(&self, replaced: &Replaced) -> Result<PathBuf, Error> {
+        folder::keep_replaced(&self.folder, "settings", &format!("{:#}\n", serde_json::json!(replaced)))
+    }
+
+    /// Returns the latest ones, newest first.
+    pub(crate) fn replaced(&self) -> io::Result<Vec<Replaced>> {
+        let mut files = Vec::new();
+        for entry in fs::read_dir(&self.folder)? {
+            let (name, path) = entry.map(|entry| (entry.file_name(), entry.path()))?;
+            let number = name.to_str().and_then(|name| name.strip_prefix("settings.replaced-")?.parse::<u32>().ok());
+            files.extend(number.map(|number| (Reverse(number), path)));
+        }
+        files.sort();
+        let read = |(_, path): &(_, PathBuf)| {
+            let parsed = fs::read(path).and_then(|json| Ok(serde_json::from_slice(&json)?));
+            parsed.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
+        };
+        files.iter().take(REPLACED_MAX).map(read).collect()
+    }
+}

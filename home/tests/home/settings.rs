@@ -1,0 +1,124 @@
+//! Whose settings win when a module connects, and the recovery of the others.
+
+use std::{fs, mem};
+
+use serde_json::{Value, json};
+
+use crate::support::house::{LEVEL, switch};
+use crate::support::http::Api;
+use crate::support::module::Module;
+use crate::support::provider::Provider;
+use crate::support::{becomes, column, until};
+
+const REPLACED: &str = "/api/settings/replaced";
+
+/// Sets a room, a rule and a member's key. Returns that key.
+fn furnish(api: &Api) -> Option<String> {
+    api.expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
+    let rule = json!({ "when": { "device": "a-meter", "point": LEVEL, "above": 5 }, "then": switch("a-lamp", true) });
+    api.expect(201, "PUT", "/api/rules/full", &rule);
+    api.create_key(&json!({ "name": "mia", "role": "member" })).key
+}
+
+/// Waits until the owner finds these rules and keys on both sides.
+#[track_caller]
+fn await_both(provider: &Provider, module: &Module, rules: &[&str], keys: &[&str]) {
+    for api in [&provider.api(module), &module.api] {
+        until("the owner's key", || api.status("GET", "/api/session"), |&status| status == 200);
+        becomes(&json!([rules, keys]), || json!(["/api/rules", "/api/keys"].map(|it| column(&api.get(it), "name"))));
+    }
+}
+
+/// Starts a stopped module with a new token of the home `a`.
+fn succeed(provider: &Provider, module: &mut Module) {
+    let renewed = provider.operator.expect(201, "POST", "/api/homes/a/token", &Value::Null);
+    module.flags = vec!["--provider".to_owned(), renewed["token"].as_str().unwrap().to_owned()];
+    module.resume();
+}
+
+#[test]
+fn a_replacement_that_has_run_alone_gets_the_settings_of_its_home() {
+    let provider = Provider::start();
+    let home = provider.join("a");
+    furnish(&provider.api(&home.module));
+    for is_dated in [false, true] {
+        let mut module = Module::start();
+        let now = module.api.now();
+        module.stop();
+        if is_dated {
+            // As a4a1164 leaves them.
+            let database = rusqlite::Connection::open(module.file("home.db")).unwrap();
+            database.execute("UPDATE settings SET json = json_set(json, '$.version', ?1)", [now]).unwrap();
+        }
+        succeed(&provider, &mut module);
+        await_both(&provider, &module, &["full"], &["mia", "owner"]);
+        assert_eq!([provider.api(&module).get(REPLACED), module.api.get(REPLACED)], [json!([]), json!([])]);
+    }
+}
+
+#[test]
+fn a_new_owner_key_reaches_the_provider_and_is_no_edit() {
+    let provider = Provider::start();
+    let mut module = provider.join("a").module;
+    for (rules, keys) in [(&[][..], &["owner"][..]), (&["full"], &["mia", "owner"])] {
+        let (former, flags) = (provider.api(&module), mem::take(&mut module.flags));
+        module.stop();
+        if !rules.is_empty() {
+            furnish(&former);
+        }
+        fs::remove_file(module.file("owner-key")).unwrap();
+        module.resume();
+        module.flags = flags;
+        module.restart();
+        await_both(&provider, &module, rules, keys);
+        assert_eq!(former.status("GET", "/api/session"), 401);
+    }
+}
+
+#[test]
+fn the_provider_logs_and_recovers_what_an_edited_replacement_displaces() {
+    let mut provider = Provider::start();
+    let home = provider.join("a");
+    let member = furnish(&provider.api(&home.module));
+    let mut module = Module::start();
+    module.api.create_key(&json!({ "name": "fitter", "role": "member" }));
+    module.stop();
+    succeed(&provider, &mut module);
+    await_both(&provider, &module, &[], &["fitter", "owner"]);
+    provider.await_log("the home a (names and rooms: 1, rules: 1, keys: 1)");
+
+    provider.restart(&[]);
+    let api = provider.api(&module);
+    let lost = api.get(REPLACED)[0].clone();
+    api.expect(204, "POST", REPLACED, &lost);
+    await_both(&provider, &module, &["full"], &["fitter", "mia", "owner"]);
+    for server in [&api, &module.api] {
+        assert_eq!(["GET", "POST"].map(|method| server.with_key(member.as_deref()).status(method, REPLACED)), [403; 2]);
+    }
+    api.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
+    api.expect(204, "POST", REPLACED, &lost);
+    await_both(&provider, &module, &["full"], &["fitter", "owner"]);
+}
+
+#[test]
+fn a_module_logs_and_keeps_the_edits_that_the_provider_displaces() {
+    let provider = Provider::start();
+    let mut module = provider.join("a").module;
+    let (api, flags) = (provider.api(&module), mem::take(&mut module.flags));
+    module.restart();
+    furnish(&module.api);
+    let edited = module.api.now();
+    until("a later time", || api.now(), |&now| now > edited + 3);
+    api.create_key(&json!({ "name": "late", "role": "member" }));
+    module.flags = flags;
+    module.restart();
+    await_both(&provider, &module, &[], &["late", "owner"]);
+    assert!(module.log().contains("settings.replaced-1"));
+
+    api.expect(204, "POST", REPLACED, &module.api.get(REPLACED)[0]);
+    await_both(&provider, &module, &["full"], &["late", "mia", "owner"]);
+    assert_eq!(api.get("/api/devices/a-lamp")["room"], "Hall");
+    api.expect(204, "DELETE", "/api/rules/full", &Value::Null);
+    await_both(&provider, &module, &[], &["late", "mia", "owner"]);
+    assert!(!module.file("settings.replaced-2").exists(), "an ordinary edit leaves a copy");
+}
