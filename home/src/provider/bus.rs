@@ -1,10 +1,10 @@
 //! Messages between roles: channels in one process, or NATS. Neither keeps a message, since modules repeat theirs.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_nats::connection::State;
-use async_nats::{Client, ConnectOptions, Event, Request, RequestErrorKind, ServerAddr};
+use async_nats::{Client, ConnectOptions, Event, HeaderMap, Request, RequestErrorKind, ServerAddr};
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, stream};
@@ -27,6 +27,9 @@ const REQUESTS_MAX: usize = 64;
 
 /// A failure is reported after this time, so that the success of another site comes first.
 const FAILURE_DELAY: Duration = Duration::from_millis(500);
+
+/// The header that names the provider of a message. Providers on one NATS have the same subjects.
+const MARK: &str = "Hearsay-Provider";
 
 /// The second word of `hearsay.SUBJECT.HOME`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,13 +95,13 @@ pub(super) struct Message {
 
 enum Reply {
     Channel(oneshot::Sender<Bytes>),
-    Nats(Client, async_nats::Subject),
+    Nats(Client, async_nats::Subject, HeaderMap),
 }
 
 pub(super) enum Bus {
     Channels(Mutex<Vec<(Subject, mpsc::Sender<Message>)>>),
-    /// With the last reason why it is not connected.
-    Nats(Client, Limits, Arc<Mutex<String>>),
+    /// With the last reason why it is not connected, and the provider's id.
+    Nats(Client, Limits, Arc<Mutex<String>>, OnceLock<String>),
 }
 
 impl Bus {
@@ -130,13 +133,24 @@ impl Bus {
             None => options,
         };
         let client = options.connect(servers.map_err(|error| error.to_string())?).await;
-        Ok(Self::Nats(client.map_err(|error| error.to_string())?, limits, trouble))
+        Ok(Self::Nats(client.map_err(|error| error.to_string())?, limits, trouble, OnceLock::new()))
+    }
+
+    /// Sets the provider's id, before any message or subscription.
+    pub(super) fn identify(&self, provider: String) {
+        if let Self::Nats(.., id) = self {
+            id.get_or_init(|| provider);
+        }
+    }
+
+    fn id(&self) -> &str {
+        if let Self::Nats(.., id) = self { id.get().map_or("", String::as_str) } else { "" }
     }
 
     /// Fails while NATS is not connected.
     pub(super) fn check(&self) -> Result<(), Problem> {
         match self {
-            Self::Nats(client, _, trouble) if client.connection_state() != State::Connected => {
+            Self::Nats(client, _, trouble, _) if client.connection_state() != State::Connected => {
                 Err(self.failure(lock(trouble)))
             }
             _ => Ok(()),
@@ -145,19 +159,20 @@ impl Bus {
 
     fn failure(&self, reason: impl std::fmt::Display) -> Problem {
         match self {
-            Self::Nats(_, limits, _) => unavailable(limits, "bus", "the message bus (NATS)", reason),
+            Self::Nats(_, limits, ..) => unavailable(limits, "bus", "the message bus (NATS)", reason),
             Self::Channels(_) => Problem::new(503, "stopping", reason),
         }
     }
 
-    /// Returns the messages of all homes. Of the subscribers in one group, only one gets each.
+    /// Returns the messages of all homes, without those of other providers.
+    /// Of the subscribers in one group, only one gets each.
     pub(super) async fn subscribe(
         &self,
         subject: Subject,
         group: Option<String>,
     ) -> Result<BoxStream<'static, Message>, Problem> {
-        let client = match self {
-            Self::Nats(client, ..) => client.clone(),
+        let (client, limits, id) = match self {
+            Self::Nats(client, limits, ..) => (client.clone(), limits.clone(), self.id().to_owned()),
             Self::Channels(subscribers) => {
                 let (sender, mut messages) = mpsc::channel(1024);
                 lock(subscribers).push((subject, sender));
@@ -165,15 +180,25 @@ impl Bus {
             }
         };
         let messages = match group {
-            Some(group) => client.queue_subscribe(subject.of("*"), group).await,
+            Some(group) => client.queue_subscribe(subject.of("*"), format!("{group}-{id}")).await,
             None => client.subscribe(subject.of("*")).await,
         };
-        let messages = messages.map_err(|error| self.failure(error))?.map(move |message| Message {
-            home: message.subject.rsplit('.').next().unwrap_or_default().to_owned(),
-            payload: message.payload,
-            reply: message.reply.map(|subject| Reply::Nats(client.clone(), subject)),
-        });
-        Ok(messages.boxed())
+        let take = move |message: async_nats::Message| {
+            if let Some(other) = sender(&message).filter(|other| *other != id) {
+                let remedy = "give each provider a NATS account of its own, or check --database";
+                limits.exceed(
+                    "other_provider",
+                    format_args!("ignored a message of another provider ({other:.32}) on NATS: {remedy}"),
+                );
+                return None;
+            }
+            Some(Message {
+                home: message.subject.rsplit('.').next().unwrap_or_default().to_owned(),
+                payload: message.payload,
+                reply: message.reply.map(|subject| Reply::Nats(client.clone(), subject, mark(&id))),
+            })
+        };
+        Ok(messages.map_err(|error| self.failure(error))?.map(take).filter_map(std::future::ready).boxed())
     }
 
     /// Sends a message that may be lost.
@@ -183,7 +208,8 @@ impl Bus {
             // The client would keep the message until the next connection.
             Self::Nats(..) if self.check().is_err() => {}
             Self::Nats(client, ..) => {
-                let _ = timeout(FAILURE_DELAY, client.publish(subject.of(home), encode(message))).await;
+                let sent = client.publish_with_headers(subject.of(home), mark(self.id()), encode(message));
+                let _ = timeout(FAILURE_DELAY, sent).await;
             }
         }
     }
@@ -208,12 +234,13 @@ impl Bus {
         let (role, limit) = subject.responder();
         let absent = |state: &str| Problem::new(503, "part unavailable", format!("{role} {state}: try again later"));
         let exchange = async {
-            let Self::Nats(client, limits, _) = self else {
+            let Self::Nats(client, limits, ..) = self else {
                 let (sender, response) = oneshot::channel();
                 self.deliver(subject, home, encode(message), Some(Reply::Channel(sender))).await;
                 return response.await.map_err(|_| absent("is not running"));
             };
-            let response = client.send_request(subject.of(home), Request::new().timeout(None).payload(encode(message)));
+            let request = Request::new().timeout(None).headers(mark(self.id())).payload(encode(message));
+            let response = client.send_request(subject.of(home), request);
             response.await.map(|response| response.payload).map_err(|error| match error.kind() {
                 RequestErrorKind::NoResponders => {
                     limits.exceed("replicas", format_args!("{role} is not running, or has another --nats"));
@@ -226,6 +253,16 @@ impl Bus {
         let Response { failure, refusal } = decode(&response).map_err(|error| self.failure(error))?;
         failure.map_or(Ok(refusal), |detail| Err(Problem::new(503, "part unavailable", detail)))
     }
+}
+
+fn mark(id: &str) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    headers.insert(MARK, id);
+    headers
+}
+
+fn sender(message: &async_nats::Message) -> Option<&str> {
+    Some(message.headers.as_ref()?.get(MARK)?.as_str())
 }
 
 /// The client reports a refused connection and a certificate that is not trusted alike.
@@ -256,14 +293,45 @@ where
             let response = Response { failure: result.clone().err(), refusal: result.unwrap_or_default() };
             match reply {
                 Some(Reply::Channel(sender)) => drop(sender.send(encode(&response))),
-                Some(Reply::Nats(client, subject)) => {
+                Some(Reply::Nats(client, subject, headers)) => {
                     if response.failure.is_some() {
                         sleep(FAILURE_DELAY).await;
                     }
-                    let _ = client.publish(subject, encode(&response)).await;
+                    let _ = client.publish_with_headers(subject, headers, encode(&response)).await;
                 }
                 None => {}
             }
         });
     }
+}
+
+#[tokio::test]
+async fn only_marks_of_other_providers_are_ignored() {
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+
+    let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let bus = Bus::nats(&format!("nats://{}", server.local_addr().unwrap()), Limits::new(&[])).await.unwrap();
+    bus.identify("ours".to_owned());
+    let messages = bus.subscribe(Subject::Down, Some("group".to_owned())).await.unwrap();
+    let (reader, mut writer) = server.accept().await.unwrap().0.into_split();
+    let mut lines = BufReader::new(reader).lines();
+    let mut expect = async |start: &str| loop {
+        let line = lines.next_line().await.unwrap().unwrap();
+        if line.starts_with(start) {
+            break line;
+        }
+    };
+    writer.write_all(b"INFO {\"headers\":true,\"max_payload\":9999}\r\n").await.unwrap();
+    expect("PING").await;
+    writer.write_all(b"PONG\r\n").await.unwrap();
+    assert_eq!(expect("SUB").await, "SUB hearsay.down.* group-ours 1");
+    for id in ["theirs", "ours"] {
+        let headers = format!("NATS/1.0\r\n{MARK}: {id}\r\n\r\n");
+        let message = format!("HMSG hearsay.down.{id} 1 {0} {0}\r\n{headers}\r\n", headers.len());
+        writer.write_all(message.as_bytes()).await.unwrap();
+    }
+    writer.write_all(b"MSG hearsay.down.unmarked 1 0\r\n\r\n").await.unwrap();
+    assert_eq!(messages.take(2).map(|message| message.home).collect::<Vec<_>>().await, ["ours", "unmarked"]);
+    bus.publish(Subject::Probe, "a", &Probe {}).await;
+    assert_eq!(expect(MARK).await, format!("{MARK}: ours"));
 }

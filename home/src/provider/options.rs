@@ -19,7 +19,7 @@ use crate::server::Apis;
 use crate::store::PROVIDER_FILE;
 use crate::{DEFAULT_DATA, usage_error};
 
-const LIMITS: [&str; 16] = [
+const LIMITS: [&str; 17] = [
     "body_size",
     "broker",
     "bus",
@@ -33,6 +33,7 @@ const LIMITS: [&str; 16] = [
     "mqtt_login",
     "mqtt_rights",
     "open_commands",
+    "other_provider",
     "replicas",
     "streams",
     "subscriber_queue",
