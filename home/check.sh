@@ -11,7 +11,8 @@ pictures=${HOME_PICTURES:+$(realpath -m "$HOME_PICTURES")}
 # shellcheck source=.ci/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../.ci/common.sh"
 
-steps=(mosquitto clients kills grpc limits openapi installed systemd browser roles secured messages sites kubernetes)
+steps=(mosquitto clients kills grpc limits openapi installed systemd browser)
+steps+=(roles deletion secured messages sites kubernetes)
 program=$work/hearsay-home
 mkdir "$work/bin"
 PATH=$work/bin:$PATH
@@ -186,6 +187,13 @@ step_roles() {
     need_mosquitto
     need_engines
     checks roles.py
+}
+
+step_deletion() {
+    step 'the deletion of homes, and two providers on the same engines'
+    from_conda valkey-server || { skip 'valkey-server needs micromamba'; return; }
+    need_engines
+    checks deletion.py
 }
 
 step_secured() {

@@ -110,6 +110,11 @@ class Valkey(Engine):
             connection.sendall(b"FLUSHALL\r\n")
             equal(connection.recv(100), b"+OK\r\n", "the response to FLUSHALL")
 
+    def size(self) -> int:
+        with socket.create_connection(("127.0.0.1", self.port), 30) as connection:
+            connection.sendall(b"DBSIZE\r\n")
+            return int(connection.recv(100)[1:])
+
 
 class Influx(Engine):
     name, scheme, path = "influx", "http://", "/home"

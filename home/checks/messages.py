@@ -9,7 +9,7 @@ from typing import Any
 import jsonschema  # type: ignore[import-untyped]
 import msgpack  # type: ignore[import-not-found]
 from harness import Scene, equal, main, until
-from roles import PATIENCE, Home, Provider
+from roles import PATIENCE, Home, Provider, is_healthy
 
 
 def capture(connection: socket.socket) -> Iterator[tuple[str, bytes]]:
@@ -40,6 +40,9 @@ def cause_traffic(provider: Provider) -> None:
     until(lambda: home.module.get("/api/devices/plug")["room"], "Hall", "the room at the module", PATIENCE)
     provider.valkey.flush()
     home.recovers()
+    provider.flags += ["--site", "far"]
+    provider.add("commander", "far")
+    is_healthy(provider.replicas["far"])
     provider.gateway.call("DELETE", "/api/homes/first", status=204)
 
 
@@ -57,7 +60,8 @@ def nats(scene: Scene) -> None:
     channels = {it["address"]: it for name, it in document["channels"].items() if name.startswith("nats")}
     seen = set()
     for subject, payload in captured.result():
-        address = None if subject.startswith("_INBOX.") else subject.replace(".first", ".{home}")
+        pattern = subject.replace(".first", ".{home}").replace(".far", ".{site}")
+        address = None if subject.startswith("_INBOX.") else pattern
         (name,) = channels[address]["messages"]
         schema = {**document["components"]["messages"][name]["payload"], "components": closed(document["components"])}
         jsonschema.Draft7Validator(schema).validate(msgpack.unpackb(payload))

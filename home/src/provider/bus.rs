@@ -39,6 +39,8 @@ pub(super) enum Subject {
     Down,
     Changed,
     Erase,
+    /// Its last word is a site.
+    Forget,
     Probe,
 }
 
@@ -72,6 +74,12 @@ pub(super) struct Changed {
 pub(super) struct Erase {
     pub(super) id: String,
     pub(super) region: String,
+}
+
+/// Asks a site to delete a home's values from its cache.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Forget {
+    pub(super) home: String,
 }
 
 /// Asks whether any collector is running.
@@ -230,6 +238,16 @@ impl Bus {
         home: &str,
         message: &(impl Serialize + Sync),
     ) -> Result<Option<String>, Problem> {
+        self.exchange(subject, home, message).await.map(|(refusal, _)| refusal)
+    }
+
+    /// Like [`Self::request`], and also returns whether the response is known to come from this provider.
+    pub(super) async fn exchange(
+        &self,
+        subject: Subject,
+        home: &str,
+        message: &(impl Serialize + Sync),
+    ) -> Result<(Option<String>, bool), Problem> {
         self.check()?;
         let (role, limit) = subject.responder();
         let absent = |state: &str| Problem::new(503, "part unavailable", format!("{role} {state}: try again later"));
@@ -237,11 +255,11 @@ impl Bus {
             let Self::Nats(client, limits, ..) = self else {
                 let (sender, response) = oneshot::channel();
                 self.deliver(subject, home, encode(message), Some(Reply::Channel(sender))).await;
-                return response.await.map_err(|_| absent("is not running"));
+                return response.await.map(|payload| (true, payload)).map_err(|_| absent("is not running"));
             };
             let request = Request::new().timeout(None).headers(mark(self.id())).payload(encode(message));
             let response = client.send_request(subject.of(home), request);
-            response.await.map(|response| response.payload).map_err(|error| match error.kind() {
+            response.await.map(|it| (sender(&it) == Some(self.id()), it.payload)).map_err(|error| match error.kind() {
                 RequestErrorKind::NoResponders => {
                     limits.exceed("replicas", format_args!("{role} is not running, or has another --nats"));
                     absent("is not running")
@@ -249,9 +267,9 @@ impl Bus {
                 _ => self.failure(error),
             })
         };
-        let response = timeout(limit, exchange).await.map_err(|_| absent("does not respond"))??;
+        let (is_ours, response) = timeout(limit, exchange).await.map_err(|_| absent("does not respond"))??;
         let Response { failure, refusal } = decode(&response).map_err(|error| self.failure(error))?;
-        failure.map_or(Ok(refusal), |detail| Err(Problem::new(503, "part unavailable", detail)))
+        failure.map_or(Ok((refusal, is_ours)), |detail| Err(Problem::new(503, "part unavailable", detail)))
     }
 }
 

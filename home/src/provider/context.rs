@@ -13,7 +13,7 @@ use super::bus::Bus;
 use super::cache::Cache;
 use super::database::{Database, Home};
 use super::secrets::OPERATOR_KEY;
-use super::series::Shard;
+use super::series::{Shard, Store};
 use crate::api::{key_hash, web};
 use crate::clock;
 use crate::limits::Limits;
@@ -26,6 +26,8 @@ pub(super) struct Context {
     pub(super) cache: Cache,
     /// By region.
     pub(super) shards: BTreeMap<String, Shard>,
+    /// The history in the database, if `--series` names another store for the default region.
+    pub(super) displaced: Option<Arc<dyn Store>>,
     pub(super) limits: Limits,
     pub(super) totals: Totals,
 }

@@ -9,6 +9,7 @@ mod collector;
 mod commander;
 mod context;
 mod database;
+mod deletion;
 mod gateway;
 mod health;
 mod operator;
@@ -20,10 +21,12 @@ mod sql;
 mod telemetry;
 
 use std::fmt::Display;
+use std::future::ready;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::any;
+use futures_util::StreamExt as _;
 use gossip_node::Agent;
 use gossip_node::http::Problem;
 use server_base::certificate::Certificate;
@@ -40,7 +43,7 @@ use crate::mqtt::url::BrokerUrl;
 use crate::server::{self, Endpoint};
 use crate::trust::Trust;
 use crate::{Error, folder, store};
-use bus::{Probe, Subject};
+use bus::{Bus, Probe, Subject};
 use collector::{Collector, embedded, external};
 use commander::Hub;
 use context::Context;
@@ -97,6 +100,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     folder::refuse_other(&options.data, store::FILE, "module")?;
     let identity = secrets::open(&options.data, &context.database, options.database.is_some()).await?;
     context.bus.identify(format!("{:.16}", secret::hash(&identity.public_pem())));
+    deletion::register(&context, &roles).await?;
     let (share, certificate) = (format!("{:.32}", secret::hash(&identity.pem)), identity.certificate);
     let mut process = Process { options, roles, context, certificate, share, tasks: JoinSet::new(), agent: None };
     process.start(broker).await?;
@@ -189,6 +193,12 @@ impl Process {
             let (hub, group) = (Arc::<Hub>::default(), format!("commanders-{}", self.context.site));
             routes = routes.merge(commander::router(context(), Arc::clone(&hub))).merge(health::commander(context()));
             self.tasks.spawn(hub.run(context(), bus.subscribe(Subject::Changed, None).await?));
+            if matches!(bus, Bus::Nats(..)) {
+                let (all, site) =
+                    (bus.subscribe(Subject::Forget, Some(group.clone())).await?, self.context.site.clone());
+                let (requests, shared) = (all.filter(move |it| ready(it.home == site)).boxed(), context());
+                self.tasks.spawn(bus::serve(requests, move |_, forget| deletion::forget(Arc::clone(&shared), forget)));
+            }
             let (requests, shared) = (bus.subscribe(Subject::Live, Some(group)).await?, context());
             self.tasks.spawn(bus::serve(requests, move |home, live| commander::take(Arc::clone(&shared), home, live)));
         }
@@ -196,7 +206,8 @@ impl Process {
             routes = routes.merge(telemetry::router(context()));
             self.tasks.spawn(telemetry::prune(context(), self.options.keep));
             let (requests, shared) = (bus.subscribe(Subject::Erase, Some("telemetry".to_owned())).await?, context());
-            self.tasks.spawn(bus::serve(requests, move |_, erase| telemetry::erase(Arc::clone(&shared), erase)));
+            self.tasks
+                .spawn(bus::serve(requests, move |home, erase| deletion::erase(Arc::clone(&shared), home, erase)));
         }
         Ok(routes)
     }

@@ -8,18 +8,18 @@ use axum::http::request::Parts;
 use axum::routing::{delete, get, post};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use gossip_node::http::{Body, Problem, Segment};
+use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use server_base::secret;
 use tracing::info;
 
-use super::DEFAULT_REGION;
-use super::bus::{Changed, Erase, Subject};
+use super::bus::Subject;
 use super::cache::Presence;
 use super::catalog::Marker;
 use super::context::Context;
 use super::database::Home;
+use super::{DEFAULT_REGION, deletion};
 use crate::api::web::{self, Reply, created, deleted};
 use crate::folder::random_text;
 use crate::model::{check_id, invalid};
@@ -42,6 +42,11 @@ pub(super) struct Operator {
 struct NewHome {
     name: String,
     region: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Removal {
+    retire: Option<String>,
 }
 
 impl FromRequestParts<Self> for Operator {
@@ -122,18 +127,26 @@ async fn renew(operator: Operator, Segment(name): Segment) -> Reply {
     Ok(created((operator.credentials(home, &password), true)))
 }
 
-/// The home stays listed until its history is gone, so that a failed deletion can be repeated.
-async fn remove(operator: Operator, Segment(name): Segment) -> Reply {
-    let (home, Context { bus, database, .. }) = (operator.home(&name).await?, &*operator.context);
-    operator.lock_out(&home, "").await?;
-    let erased = bus.request(Subject::Erase, &name, &Erase { id: home.id.clone(), region: home.region.clone() }).await;
-    erased.map_err(|problem| {
+async fn remove(operator: Operator, Segment(name): Segment, Parameters(query): Parameters<Removal>) -> Reply {
+    let context = &*operator.context;
+    let result = match operator.home(&name).await {
+        Ok(home) => {
+            if let Some(places) = query.retire {
+                deletion::retire(context, &places).await?;
+            }
+            operator.lock_out(&home, "").await?;
+            deletion::delete(context, &home).await
+        }
+        Err(problem) if problem.status != 404 => return Err(problem),
+        Err(_) if context.database.is_unfinished(&name).await? => context.database.finish_deletion(&name).await,
+        Err(_) if deletion::delete_stranger(context, &name).await? => Ok(()),
+        Err(missing) => return Err(missing),
+    };
+    result.map_err(|problem| {
         let detail =
-            format!("the home's token is void, but its history remains until you repeat this: {}", problem.detail);
+            format!("the home's token is void, but some data remain until you repeat this: {}", problem.detail);
         Problem::new(503, problem.title, detail)
     })?;
-    database.delete_home(&home).await?;
     info!("deleted the home {name}");
-    bus.publish(Subject::Changed, &name, &Changed { deleted: true, ..Changed::default() }).await;
     Ok(deleted(()))
 }

@@ -142,29 +142,26 @@ impl Options {
             Some(url) => valid("--database", Sql::postgres(url.trim(), "the database", limits.clone())),
             None => Sql::sqlite(&self.data.join(PROVIDER_FILE), "the database", limits.clone()),
         };
-        let mut shards = BTreeMap::new();
+        let (mut shards, mut displaced, database) = (BTreeMap::new(), None, Database(sql));
+        let own = || Arc::new(SqlStore::new(&database.0));
         for text in self.series.iter().map(|text| text.trim()).filter(|text| !text.is_empty()) {
             let (region, store) = valid("--series", store(text, &limits));
-            if shards.insert(region, Shard::start(store)).is_some() {
+            let url = text.split_once('=').map(|(_, url)| url);
+            if region == DEFAULT_REGION && url != self.database.as_deref().map(str::trim) {
+                displaced = Some(own() as Arc<dyn Store>);
+            }
+            if shards.insert(region, Shard::start(store, &database)).is_some() {
                 usage_error("invalid --series: a region is named twice");
             }
         }
-        shards.entry(DEFAULT_REGION.to_owned()).or_insert_with(|| Shard::start(Arc::new(SqlStore::new(&sql))));
+        shards.entry(DEFAULT_REGION.to_owned()).or_insert_with(|| Shard::start(own(), &database));
         let cache = self.cache.as_ref().map(|url| Box::new(valid("--cache", Valkey::new(url, limits.clone()))));
         let cache = cache.map_or_else(|| Cache::Memory(std::sync::Mutex::default()), Cache::Valkey);
         let bus = match &self.nats {
             Some(url) => valid("--nats", Bus::nats(url, limits.clone()).await),
             None => Bus::Channels(std::sync::Mutex::default()),
         };
-        Context {
-            site: self.site.clone(),
-            database: Database(sql),
-            bus,
-            cache,
-            shards,
-            limits,
-            totals: Totals::default(),
-        }
+        Context { site: self.site.clone(), database, bus, cache, shards, displaced, limits, totals: Totals::default() }
     }
 }
 

@@ -1,6 +1,6 @@
-//! Telemetry: queries of history, and its deletion.
+//! Telemetry: queries of history, and its deletion by age.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +9,11 @@ use axum::routing::get;
 use gossip_node::http::{Parameters, Problem};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
+use tracing::{info, warn};
 
-use super::bus::Erase;
+use super::DEFAULT_REGION;
 use super::context::{Caller, Context};
+use super::series::Store;
 use crate::api::web::{Later, json};
 use crate::clock;
 use crate::model::history::{History, Query};
@@ -46,23 +48,54 @@ async fn history(Caller { context, home, .. }: &Caller, query: Query) -> Result<
     Ok(if period.step.is_some() { History::buckets([]) } else { History::page(Vec::new()) })
 }
 
-pub(super) async fn erase(context: Arc<Context>, Erase { id, region }: Erase) -> Result<Option<String>, Problem> {
-    context.shard(&region)?.store.erase(&id).await.map(|()| None)
-}
-
 /// Deletes readings that are older than `keep` milliseconds, and old commands. Failures are logged where they occur.
 pub(super) async fn prune(context: Arc<Context>, keep: i64) {
     let interval = Duration::from_millis(keep.clamp(1000, 3_600_000) as u64);
     // The first pass comes early, since a process may not live for a whole interval.
     let mut pause = interval.min(Duration::from_secs(60));
+    let is_database = |region| region == DEFAULT_REGION && context.displaced.is_none();
+    let shards = context.shards.iter().map(|(region, shard)| (&*shard.store, is_database(region)));
+    let stores: Vec<_> = context.displaced.iter().map(|store| (&**store, true)).chain(shards).collect();
+    for &(store, is_database) in &stores {
+        let strangers = sweep(&context, store, is_database).await.unwrap_or_default();
+        if !strangers.is_empty() {
+            warn!(
+                "a store of --series has the history of {} homes that the database lacks, such as {:?}. --keep spares \
+                them, since they may be another provider's. To delete one: DELETE /api/homes/ID",
+                strangers.len(),
+                Vec::from_iter(strangers.iter().take(20))
+            );
+        }
+    }
     loop {
         sleep(std::mem::replace(&mut pause, interval)).await;
         let now = clock::now().wall;
-        for shard in context.shards.values() {
-            let _ = shard.store.prune(now.saturating_sub(keep)).await;
+        for &(store, is_database) in &stores {
+            if let Ok(strangers) = sweep(&context, store, is_database).await {
+                let _ = store.prune(now.saturating_sub(keep), &strangers).await;
+            }
         }
         for home in context.database.homes().await.unwrap_or_default() {
             let _ = context.database.prune_commands(&home.name, now).await;
         }
     }
+}
+
+/// Deletes what is certainly left of deleted homes. Returns the ids of the other homes that the database lacks.
+async fn sweep(context: &Context, store: &dyn Store, is_database: bool) -> Result<BTreeSet<String>, Problem> {
+    // Its failure must not stop the deletion by age.
+    let _ = store.sweep().await;
+    // In this order, a new home is not taken for a deleted one.
+    let mut strangers = store.homes().await?;
+    for home in context.database.homes().await? {
+        strangers.remove(&home.id);
+    }
+    if is_database && !strangers.is_empty() {
+        for id in std::mem::take(&mut strangers) {
+            store.erase(&id).await?;
+            info!("deleted the history that was left of the deleted home {id}");
+        }
+        context.database.0.scrub().await?;
+    }
+    Ok(strangers)
 }

@@ -5,6 +5,7 @@ mod backup;
 mod broker;
 mod cases;
 mod client;
+mod deletion;
 mod durability;
 mod history;
 mod provider;

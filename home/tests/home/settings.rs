@@ -98,6 +98,8 @@ fn the_provider_logs_and_recovers_what_an_edited_replacement_displaces() {
     api.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
     api.expect(204, "POST", REPLACED, &lost);
     await_both(&provider, &module, &["full"], &["fitter", "owner"]);
+    provider.operator.expect(204, "DELETE", "/api/homes/a", &Value::Null);
+    assert!(!provider.has_on_disk("a-lamp"));
 }
 
 #[test]

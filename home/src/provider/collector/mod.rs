@@ -107,7 +107,7 @@ impl Collector {
         batch.readings.retain(|(_, _, at, _)| (0..TIME_MAX).contains(at));
         let (count, after) = (batch.readings.len(), batch.after);
         let error = (count < sent).then(|| self.malformed(&home, "readings outside the years 1970 to 2250").detail);
-        let stored = shard.save(home.id, batch).await?;
+        let stored = shard.save(home, batch).await?;
         if stored.last > after {
             self.context.totals.readings.fetch_add(count as u64, Ordering::Relaxed);
         }

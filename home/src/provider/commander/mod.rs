@@ -134,6 +134,11 @@ async fn order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -
 pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Result<Option<String>, Problem> {
     let (Context { database, bus, cache, .. }, now) = (&*context, clock::now().wall);
     let applied = cache.apply(&home, &live).await;
+    // Only a full message creates an entry, and it may have been on its way while its home was deleted.
+    if live.full && database.active(&[&home]).await?.is_empty() {
+        cache.erase(&home).await?;
+        return Err(Problem::new(404, "no such home", "it has no such home"));
+    }
     if applied == Ok(false) {
         bus.publish(Subject::Down, &home, &Down::resend()).await;
     }

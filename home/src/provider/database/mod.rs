@@ -1,6 +1,7 @@
 //! The database that all processes of a provider share: secrets, homes and commands.
 
 mod commands;
+mod deletion;
 
 use gossip_node::http::Problem;
 use serde::de::DeserializeOwned;
@@ -102,11 +103,6 @@ impl Database {
         let sql = "UPDATE home_homes SET password_hash = ?3 WHERE name = ?1 AND id = ?2 RETURNING name";
         let release = Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![&claim_of(home)]);
         self.0.write(vec![Statement::Required(sql, cells![&home.name, &home.id, hash]), release]).await.map(drop)
-    }
-
-    pub(super) async fn delete_home(&self, home: &Home) -> Result<(), Problem> {
-        let sql = "DELETE FROM home_homes WHERE name = ?1 AND id = ?2";
-        self.0.write(vec![Statement::One(sql, cells![&home.name, &home.id])]).await.map(drop)
     }
 
     /// Replaces the settings of a home, unless they have changed since it was read or another home has one of the keys.

@@ -3,7 +3,7 @@
 //! A reading has the field `text`, or `number` and for a bool also `flag`. Tags and texts are percent-encoded, since
 //! the line protocol cannot carry every character. Cursors have the time 0, so that each replaces the one before.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
@@ -197,14 +197,21 @@ impl Store for Influx {
         self.query(&format!("DROP SERIES FROM cursors, readings WHERE home = '{}'", encode(home))).await.map(drop)
     }
 
+    async fn homes(&self) -> Result<BTreeSet<String>, Problem> {
+        let rows = self.query("SHOW TAG VALUES FROM cursors, readings WITH KEY = home").await?;
+        Ok(rows.iter().filter_map(|row| Some(row.get(1)?.as_str()?.to_owned())).collect())
+    }
+
     /// The day starts after the last deletion, so that a module whose clock is far behind does not hold up its region.
-    async fn prune(&self, before: i64) -> Result<(), Problem> {
+    async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {
+        let ours = spared.iter().map(|home| format!(" AND home != '{}'", encode(home))).collect::<Vec<_>>().concat();
         let earlier = self.query("SELECT until FROM pruned").await?.first().and_then(|row| row.get(1)?.as_i64());
         let (earlier, before) = (earlier.unwrap_or(0), before.max(0));
-        let due = format!("SELECT number, text FROM readings WHERE time >= {earlier}ms AND time < {before}ms LIMIT 1");
+        let due =
+            format!("SELECT number, text FROM readings WHERE time >= {earlier}ms AND time < {before}ms{ours} LIMIT 1");
         let oldest = self.query(&due).await?.first().and_then(|row| row.first()?.as_i64());
         let until = before.min(oldest.map_or(earlier, |oldest| oldest + DAY));
-        self.query(&format!("DELETE FROM readings WHERE time < {until}ms")).await?;
+        self.query(&format!("DELETE FROM readings WHERE time < {until}ms{ours}")).await?;
         self.write(format!("pruned until={until}i 0")).await
     }
 }

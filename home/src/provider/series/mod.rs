@@ -5,13 +5,14 @@ mod sql;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use gossip_node::http::Problem;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
 
+use super::database::{Database, Home};
 use crate::model::history::{History, Period};
 use crate::uplink::{Readings, Stored};
 pub(super) use influx::Influx;
@@ -39,10 +40,18 @@ pub(super) trait Store: Send + Sync {
     async fn history(&self, home: &str, device: &str, point: &str, period: Period) -> Result<Option<History>, Problem>;
     async fn erase(&self, home: &str) -> Result<(), Problem>;
     /// Deletes readings before a time, but at most a day of the oldest, in case the clock has jumped.
-    async fn prune(&self, before: i64) -> Result<(), Problem>;
+    async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem>;
+    /// Returns the homes that have anything here.
+    async fn homes(&self) -> Result<BTreeSet<String>, Problem>;
+    /// Deletes the rows that no home can reach.
+    async fn sweep(&self) -> Result<(), Problem> {
+        Ok(())
+    }
 }
 
 struct Job {
+    name: String,
+    /// The home's id.
     home: String,
     batch: Readings,
     done: oneshot::Sender<Result<Stored, Problem>>,
@@ -54,24 +63,35 @@ pub(super) struct Shard {
     /// Has a permit for each byte.
     pub(super) room: Semaphore,
     jobs: mpsc::Sender<Job>,
+    database: Database,
+    /// Held from the check of the homes until their batches are saved.
+    writing: Arc<Mutex<()>>,
 }
 
 impl Shard {
-    pub(super) fn start(store: Arc<dyn Store>) -> Self {
+    pub(super) fn start(store: Arc<dyn Store>, database: &Database) -> Self {
         let (jobs, queue) = mpsc::channel(GROUP_BATCHES);
-        tokio::spawn(write(Arc::clone(&store), queue));
-        Self { store, room: Semaphore::new(ROOM), jobs }
+        let writing = Arc::default();
+        tokio::spawn(write(Arc::clone(&store), database.clone(), Arc::clone(&writing), queue));
+        Self { store, room: Semaphore::new(ROOM), jobs, database: database.clone(), writing }
+    }
+
+    /// Deletes the history of a home whose token is void, after the batches that any process is saving for it.
+    pub(super) async fn erase(&self, id: &str) -> Result<(), Problem> {
+        drop(self.writing.lock().await);
+        self.database.0.await_sharers(id).await?;
+        self.store.erase(id).await
     }
 
     /// Saves a batch unless it is beyond the home's cursor.
-    pub(super) async fn save(&self, home: String, batch: Readings) -> Result<Stored, Problem> {
+    pub(super) async fn save(&self, home: Home, batch: Readings) -> Result<Stored, Problem> {
         let (done, result) = oneshot::channel();
-        let _ = self.jobs.send(Job { home, batch, done }).await;
+        let _ = self.jobs.send(Job { name: home.name, home: home.id, batch, done }).await;
         result.await.map_err(|_| Problem::new(503, "stopping", "the provider is stopping"))?
     }
 }
 
-async fn write(store: Arc<dyn Store>, mut queue: mpsc::Receiver<Job>) {
+async fn write(store: Arc<dyn Store>, database: Database, writing: Arc<Mutex<()>>, mut queue: mpsc::Receiver<Job>) {
     // The homes of a transaction that the store rejected. Each gets one of its own next, so that only the cause fails.
     let mut suspects = HashSet::new();
     while let Some(first) = queue.recv().await {
@@ -86,23 +106,36 @@ async fn write(store: Arc<dyn Store>, mut queue: mpsc::Receiver<Job>) {
         let (alone, together): (Vec<_>, Vec<_>) = group.into_iter().partition(|job| suspects.remove(&job.home));
         let groups = std::iter::once(together).chain(alone.into_iter().map(|job| vec![job]));
         for group in groups.filter(|group| !group.is_empty()) {
-            let result = write_group(&*store, &group, &mut suspects).await;
+            let _writing = writing.lock().await;
+            let ids: Vec<_> = group.iter().map(|job| job.home.as_str()).collect();
+            let result = database.0.sharing(&ids, write_group(&*store, &database, &group, &mut suspects)).await;
             for (index, job) in group.into_iter().enumerate() {
-                let _ = job.done.send(result.as_ref().map(|all| all[index].clone()).map_err(Problem::clone));
+                let _ = job.done.send(result.as_ref().map_err(Problem::clone).and_then(|all| all[index].clone()));
             }
         }
     }
 }
 
-async fn write_group(store: &dyn Store, group: &[Job], suspects: &mut HashSet<String>) -> Result<Vec<Stored>, Problem> {
+async fn write_group(
+    store: &dyn Store,
+    database: &Database,
+    group: &[Job],
+    suspects: &mut HashSet<String>,
+) -> Result<Vec<Result<Stored, Problem>>, Problem> {
+    let names: Vec<_> = group.iter().map(|job| job.name.as_str()).collect();
+    let active = database.active(&names).await?;
     let homes: Vec<_> = group.iter().map(|job| job.home.as_str()).collect();
     let (mut responses, mut batches) = (Vec::new(), Vec::new());
     for (Job { home, batch, .. }, cursor) in group.iter().zip(store.cursors(&homes).await?) {
+        if !active.contains(home) {
+            responses.push(Err(Problem::new(404, "no such home", "it has no such home")));
+            continue;
+        }
         let response = batch.response(cursor.as_ref());
         if response.last > batch.after {
             batches.push((home.as_str(), cursor, batch));
         }
-        responses.push(response);
+        responses.push(Ok(response));
     }
     if !batches.is_empty() {
         store.save(&batches).await.inspect_err(|_| suspects.extend(group.iter().map(|job| job.home.clone())))?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use gossip_node::http::Problem;
+use tracing::info;
 
 use super::{Cursor, Store};
 use crate::lock;
@@ -55,6 +56,15 @@ impl SqlStore {
         let rows = sql.read(query, cells).await;
         self.is_prepared.store(rows.is_ok(), Ordering::Relaxed);
         rows
+    }
+
+    async fn delete_series(&self, ids: &[Row]) -> Result<(), Problem> {
+        for chunk in ids.chunks(50) {
+            let deletions = ["DELETE FROM home_readings WHERE series = ?1", "DELETE FROM home_series WHERE id = ?1"];
+            let delete = |row: &Row| deletions.map(|delete| Statement::One(delete, cells![row.int(0)]));
+            self.sql.with_timeout(LONG_TIMEOUT).write(chunk.iter().flat_map(delete).collect()).await?;
+        }
+        Ok(())
     }
 
     /// Returns the ids of each batch's home. Missing series are created.
@@ -166,19 +176,49 @@ impl Store for SqlStore {
 
     /// The cursor goes first, so that a module refills what a failed attempt has deleted.
     async fn erase(&self, home: &str) -> Result<(), Problem> {
-        let series = self.read(&self.sql, "SELECT id FROM home_series WHERE home = ?1", cells![home]).await?;
-        let sql = self.sql.with_timeout(LONG_TIMEOUT);
-        sql.write(vec![Statement::One("DELETE FROM home_cursors WHERE home = ?1", cells![home])]).await?;
-        for chunk in series.chunks(50) {
-            let deletions = ["DELETE FROM home_readings WHERE series = ?1", "DELETE FROM home_series WHERE id = ?1"];
-            let delete = |row: &Row| deletions.map(|delete| Statement::One(delete, cells![row.int(0)]));
-            sql.write(chunk.iter().flat_map(delete).collect()).await?;
+        let (sql, select) = (self.sql.with_timeout(LONG_TIMEOUT), "SELECT id FROM home_series WHERE home = ?1");
+        let mut series = self.read(&self.sql, select, cells![home]).await?;
+        lock(&self.known).remove(home);
+        loop {
+            sql.write(vec![Statement::One("DELETE FROM home_cursors WHERE home = ?1", cells![home])]).await?;
+            self.delete_series(&series).await?;
+            // A statement that its collector gave up may have been committed meanwhile.
+            series = self.read(&self.sql, select, cells![home]).await?;
+            if series.is_empty() {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
-    async fn prune(&self, before: i64) -> Result<(), Problem> {
-        let select = "SELECT id, (SELECT min(at) FROM home_readings WHERE series = id) FROM home_series
+    async fn homes(&self) -> Result<BTreeSet<String>, Problem> {
+        let select = "SELECT DISTINCT home FROM home_series UNION SELECT home FROM home_cursors";
+        let rows = self.read(&self.sql.with_timeout(LONG_TIMEOUT), select, cells![]).await?;
+        Ok(rows.iter().map(|row| row.text(0)).collect())
+    }
+
+    /// A series is committed before its readings and its cursor, and its id is never used again.
+    async fn sweep(&self) -> Result<(), Problem> {
+        // This takes one step in the index for each series, instead of reading the whole table.
+        let orphans = "WITH RECURSIVE used (id) AS (
+                SELECT min(series) FROM home_readings UNION ALL
+                SELECT (SELECT min(series) FROM home_readings WHERE series > used.id) FROM used WHERE id IS NOT NULL
+            ) SELECT id FROM used
+            WHERE id IS NOT NULL AND NOT EXISTS (SELECT 1 FROM home_series WHERE home_series.id = used.id)";
+        let cursors = "DELETE FROM home_cursors
+            WHERE NOT EXISTS (SELECT 1 FROM home_series WHERE home_series.home = home_cursors.home)";
+        let sql = self.sql.with_timeout(LONG_TIMEOUT);
+        let orphans = self.read(&sql, orphans, cells![]).await?;
+        if orphans.is_empty() {
+            return Ok(());
+        }
+        sql.write(vec![Statement::One(cursors, cells![])]).await?;
+        self.delete_series(&orphans).await?;
+        info!("deleted the readings that were left of {} points of deleted homes", orphans.len());
+        sql.scrub().await
+    }
+
+    async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {
+        let select = "SELECT id, (SELECT min(at) FROM home_readings WHERE series = id), home FROM home_series
             WHERE id > ?1 ORDER BY id LIMIT 100";
         let mut after = 0;
         loop {
@@ -189,7 +229,8 @@ impl Store for SqlStore {
                 let end = before.min(row.maybe_int(1).filter(|&oldest| oldest < before)? + DAY);
                 Some(Statement::One("DELETE FROM home_readings WHERE series = ?1 AND at < ?2", cells![row.int(0), end]))
             };
-            self.sql.with_timeout(LONG_TIMEOUT).write(rows.iter().filter_map(delete).collect()).await?;
+            let ours = rows.iter().filter(|row| !spared.contains(&row.text(2)));
+            self.sql.with_timeout(LONG_TIMEOUT).write(ours.filter_map(delete).collect()).await?;
         }
     }
 }

@@ -166,8 +166,37 @@ impl Sql {
                 Engine::Postgres(pool) => pool.run(statements).await,
             }
         };
+        self.in_time(run).await
+    }
+
+    async fn in_time<T>(&self, run: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         let late = |_| Failure::Other(format!("no response within {} s", self.timeout.as_secs()));
         timeout(self.timeout, run).await.map_err(late)?
+    }
+
+    /// Runs `work` under shared locks on some names. SQLite has none, since only one process uses it.
+    pub(super) async fn sharing<T>(
+        &self,
+        names: &[&str],
+        work: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        let Engine::Postgres(pool) = &*self.engine else { return work.await };
+        let holder = self.in_time(pool.share(names)).await.map_err(|failure| self.problem(failure))?;
+        let result = work.await;
+        // After a failure the connection is closed, which releases the locks too.
+        let _ = self.in_time(pool.release(holder)).await;
+        result
+    }
+
+    /// Waits until no process is [`Self::sharing`] a name.
+    pub(super) async fn await_sharers(&self, name: &str) -> Result<(), Problem> {
+        if self.is_sqlite() { Ok(()) } else { self.write(postgres::await_sharers(name)).await.map(drop) }
+    }
+
+    /// Removes the remains of deleted rows from SQLite's files.
+    pub(super) async fn scrub(&self) -> Result<(), Problem> {
+        let Engine::Sqlite(pool) = &*self.engine else { return Ok(()) };
+        pool.scrub().await.map_err(|failure| self.problem(failure))
     }
 
     /// Counts and explains a failure.

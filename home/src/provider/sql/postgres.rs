@@ -10,7 +10,7 @@ use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 
-use super::{Cell, Failure, Row, Statement};
+use super::{Cell, Failure, Row, Statement, cells};
 use crate::lock;
 
 const CONNECTIONS_MAX: usize = 5;
@@ -45,11 +45,7 @@ impl Pool {
     /// A connection returns to the pool only after a success. Closing it rolls its transaction back.
     pub(super) async fn run(&self, statements: Vec<Statement>) -> Result<Vec<Row>, Failure> {
         let _permit = self.room.acquire().await;
-        let idle = std::iter::from_fn(|| lock(&self.idle).pop()).find(|client| !client.is_closed());
-        let client = match idle {
-            Some(client) => client,
-            None => self.target.connect().await.map_err(|failure| Failure::Other(failure.to_string()))?,
-        };
+        let client = self.connect().await?;
         let (is_transaction, mut found) = (statements.len() > 1, Vec::new());
         if is_transaction {
             client.batch_execute(BEGIN).await?;
@@ -63,6 +59,39 @@ impl Pool {
         lock(&self.idle).push(client);
         Ok(found)
     }
+
+    /// Returns a connection that holds shared locks. It takes no room, since its holder needs other connections.
+    pub(super) async fn share(&self, names: &[&str]) -> Result<Client, Failure> {
+        let client = self.connect().await?;
+        // The transaction is idle while its holder writes to a store, which has 50 s for each of three requests.
+        client.batch_execute(&format!("{BEGIN}; SET LOCAL idle_in_transaction_session_timeout = '180s'")).await?;
+        let share = "SELECT count(pg_advisory_xact_lock_shared(7490, hashtext(name)))
+            FROM json_array_elements_text(?1::json) AS name";
+        execute(&client, Statement::One(share, cells![&serde_json::json!(names).to_string()])).await?;
+        Ok(client)
+    }
+
+    pub(super) async fn release(&self, client: Client) -> Result<(), Failure> {
+        client.batch_execute("COMMIT").await?;
+        lock(&self.idle).push(client);
+        Ok(())
+    }
+
+    async fn connect(&self) -> Result<Client, Failure> {
+        let idle = std::iter::from_fn(|| lock(&self.idle).pop()).find(|client| !client.is_closed());
+        match idle {
+            Some(client) => Ok(client),
+            None => self.target.connect().await.map_err(|failure| Failure::Other(failure.to_string())),
+        }
+    }
+}
+
+/// Returns the transaction that waits for the locks of [`Pool::share`].
+pub(super) fn await_sharers(name: &str) -> Vec<Statement> {
+    vec![
+        Statement::One("SET LOCAL lock_timeout = '4s'", cells![]),
+        Statement::One("SELECT count(pg_advisory_xact_lock(7490, hashtext(?1)))", cells![name]),
+    ]
 }
 
 async fn execute(client: &Client, statement: Statement) -> Result<Vec<Row>, Failure> {

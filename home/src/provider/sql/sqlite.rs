@@ -13,6 +13,9 @@ use super::{Cell, Failure, Row, Statement, TIMEOUT};
 
 const READERS: usize = 4;
 
+/// Most bytes in use for which the file is rewritten after a deletion. All writes wait meanwhile.
+const REWRITE_MAX: i64 = 32 << 20;
+
 type Slot = Arc<Mutex<Option<Connection>>>;
 
 pub(super) struct Pool {
@@ -52,6 +55,27 @@ impl Pool {
         });
         work.await.map_err(|error| Failure::Other(error.to_string()))?
     }
+
+    pub(super) async fn scrub(&self) -> Result<(), Failure> {
+        let (writer, file) = (Arc::clone(&self.writer).lock_owned().await, self.file.clone());
+        let work = spawn_blocking(move || (scrub(&file), writer).0);
+        work.await.map_err(|error| Failure::Other(error.to_string()))?
+    }
+}
+
+/// `secure_delete` overwrites a row, but neither its copies in the log nor those that remain when rows change pages.
+fn scrub(file: &Path) -> Result<(), Failure> {
+    let connection = open(file, true)?;
+    connection.busy_timeout(TIMEOUT / 2)?;
+    let used = "SELECT (page_count - freelist_count) * page_size
+        FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
+    if connection.query_row(used, [], |row| row.get::<_, i64>(0))? <= REWRITE_MAX {
+        connection.execute_batch("VACUUM")?;
+    }
+    if connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))? {
+        return Err(Failure::Other("a backup or a long query still reads the deleted rows".to_owned()));
+    }
+    Ok(())
 }
 
 fn open(file: &Path, writes: bool) -> rusqlite::Result<Connection> {
@@ -61,7 +85,8 @@ fn open(file: &Path, writes: bool) -> rusqlite::Result<Connection> {
     if writes {
         connection.execute_batch(
             "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA foreign_keys = ON; PRAGMA cache_size = -32768;
-            PRAGMA wal_autocheckpoint = 8192; PRAGMA journal_size_limit = 67108864; PRAGMA temp_store = MEMORY;",
+            PRAGMA wal_autocheckpoint = 8192; PRAGMA journal_size_limit = 67108864; PRAGMA temp_store = MEMORY;
+            PRAGMA secure_delete = ON;",
         )?;
     }
     Ok(connection)

@@ -1,5 +1,6 @@
 //! A provider in one process. Modules reach it by TLS through a relay.
 
+use std::fs;
 use std::path::Path;
 
 use rustix::process::Signal;
@@ -68,6 +69,12 @@ impl Provider {
     #[track_caller]
     pub(crate) fn await_log(&self, words: &str) {
         until(words, || self.process.stderr(), |log| log.contains(words));
+    }
+
+    /// Returns whether any file in its folder has a text. Closing a file drops this process's locks of SQLite.
+    pub(crate) fn has_on_disk(&self, text: &str) -> bool {
+        let mut files = fs::read_dir(&self.folder).unwrap().map(|entry| fs::read(entry.unwrap().path()).unwrap());
+        files.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
     }
 
     /// Returns a client of the provider with the key of a module's owner.

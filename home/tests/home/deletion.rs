@@ -1,0 +1,94 @@
+//! After 204 nothing of a home remains. `home/check.sh deletion` has the engines.
+
+use rusqlite::Connection;
+use serde_json::{Value, json};
+
+use crate::support::house::{LEVEL, switch_on};
+use crate::support::provider::Provider;
+use crate::support::relay::{Relay, Route};
+use crate::support::{becomes, until};
+
+const HOME: &str = "/api/homes/smithers";
+
+/// Returns a provider with two readings of a home whose module is gone.
+fn used() -> Provider {
+    let provider = Provider::start();
+    let mut home = provider.join("smithers");
+    home.devices.levels("smithers-meter", [1, 2]);
+    let api = provider.api(&home.module);
+    switch_on(&api, "c1", "smithers-lamp");
+    becomes(&json!([1, 2]), || api.history("smithers-meter", LEVEL));
+    provider
+}
+
+fn database(provider: &Provider) -> Connection {
+    Connection::open(provider.folder.path().join("provider.db")).unwrap()
+}
+
+fn count(database: &Connection, table: &str) -> i64 {
+    database.query_row(&format!("SELECT count(*) FROM home_{table}"), [], |row| row.get(0)).unwrap()
+}
+
+#[track_caller]
+fn is_unfinished(provider: &Provider, words: &str) {
+    let problem = provider.operator.expect(503, "DELETE", HOME, &Value::Null);
+    assert!(problem.to_string().contains(words), "{problem}");
+}
+
+#[track_caller]
+fn finishes(provider: &Provider, query: &str) {
+    assert!(provider.has_on_disk("smithers"));
+    assert_eq!([0; 2].map(|_| provider.operator.status("DELETE", &format!("{HOME}{query}"))), [204, 404]);
+    assert!(!provider.has_on_disk("smithers"));
+}
+
+#[test]
+fn no_file_keeps_a_name() {
+    finishes(&used(), "");
+}
+
+#[test]
+fn a_reader_of_the_deleted_rows_leaves_it_unfinished() {
+    let mut provider = used();
+    let reader = database(&provider);
+    reader.execute_batch("BEGIN").unwrap();
+    assert_eq!(count(&reader, "homes"), 1);
+    is_unfinished(&provider, "still reads");
+    drop(reader);
+    provider.restart(&[]);
+    finishes(&provider, "");
+}
+
+#[test]
+fn an_unreachable_cache_leaves_it_unfinished() {
+    let (mut provider, closed) = (used(), Relay::start(Route::Close));
+    provider.restart(&[&format!("--cache=redis://{}", closed.address)]);
+    is_unfinished(&provider, "Valkey");
+    is_unfinished(&provider, "Valkey");
+    provider.restart(&[]);
+    finishes(&provider, "");
+}
+
+#[test]
+fn a_former_store_of_the_default_region_is_not_forgotten() {
+    let (mut provider, closed) = (used(), Relay::start(Route::Close));
+    provider.restart(&[&format!("--series=default=http://{}/home", closed.address), "--keep=1s"]);
+    provider.await_log("hides the readings in the database");
+    until("no readings", || count(&database(&provider), "readings"), |&count| count == 0);
+    provider.restart(&[]);
+    provider.await_log("the former --series");
+    is_unfinished(&provider, "?retire=series:default");
+    finishes(&provider, "?retire=series:default");
+}
+
+#[test]
+fn a_start_sweeps_what_earlier_deletions_left() {
+    let mut provider = used();
+    let orphans = "INSERT INTO home_series VALUES (70, 'gone.2', 'd', 'p');
+        INSERT INTO home_cursors VALUES ('gone.1', '1', 2), ('gone.2', '1', 1);
+        INSERT INTO home_readings (series, at, flag) VALUES (50, 1, 1), (60, 1, 1), (70, 1, 1)";
+    database(&provider).execute_batch(orphans).unwrap();
+    provider.restart(&[]);
+    becomes(&json!([2, 1, 1]), || json!(["readings", "series", "cursors"].map(|it| count(&database(&provider), it))));
+    until("no name", || provider.has_on_disk("gone."), |found| !found);
+}
