@@ -71,7 +71,8 @@ done
 for store in "${failed[@]}"; do echo "backup.sh: cannot dump $store" >&2; done
 [ "${#failed[@]}" = 0 ] || name+=-incomplete
 if [ -n "$(ls -A "$folder")" ]; then
-    rclone copy "$folder" "$remote$name"
+    # Another provider may have started in the same second.
+    rclone copy --immutable "$folder" "$remote$name"
     echo "$remote$name"
 fi
 [ "${#failed[@]}" = 0 ]

@@ -9,10 +9,11 @@ use std::path::{Path, PathBuf};
 
 use rusqlite::{Connection, OptionalExtension as _};
 use server_base::folder::{is_missing, lock, write_secret};
+use tracing::warn;
 
 use super::{FILE, PROVIDER_FILE, open_reader, version};
 use crate::Error;
-use crate::folder::SECRETS;
+use crate::folder::{SECRETS, keep_replaced};
 
 /// Writes a backup of a data folder, whether or not a server is running there.
 pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
@@ -73,8 +74,22 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
         copy.execute_batch("DROP TABLE files")
     };
     clean().map_err(|error| failed(&error))?;
-    secrets.iter().try_for_each(|(name, text)| write_secret(&data.join(name), text))?;
+    secrets.iter().try_for_each(|(name, text)| restore_secret(data, name, text))?;
     draft.publish(&database).map_err(|error| failed(&error))
+}
+
+/// A folder that has lost its database may have newer secrets than the backup, or those of another home.
+fn restore_secret(data: &Path, name: &str, text: &str) -> Result<(), Error> {
+    let path = data.join(name);
+    if !is_missing(&path) {
+        let unreadable = |error| Error(format!("cannot read {}: {error}. Move it away", path.display()));
+        let present = fs::read_to_string(&path).map_err(unreadable)?;
+        if present != text {
+            let kept = keep_replaced(data, name, &present)?;
+            warn!("the backup has another {name}: the folder's own is now {}", kept.display());
+        }
+    }
+    Ok(write_secret(&path, text)?)
 }
 
 type Secrets = Vec<(&'static str, String)>;
@@ -125,7 +140,9 @@ impl Draft {
 
     fn publish(self, target: &Path) -> io::Result<()> {
         File::open(&self.0)?.sync_all()?;
-        fs::rename(&self.0, target)?;
+        // Unlike a rename, a link never replaces a file that appeared meanwhile. Some file systems have no links.
+        fs::hard_link(&self.0, target)
+            .or_else(|error| if is_missing(target) { fs::rename(&self.0, target) } else { Err(error) })?;
         self.0.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
     }
 }

@@ -95,6 +95,21 @@ fn backup_and_restore_overwrite_nothing() {
 }
 
 #[test]
+fn restore_keeps_the_secrets_that_it_replaces() {
+    let (module, shelf, target) = (Module::start(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (file, path) = (shelf.path().join("backup"), |name: &str| target.path().join(name));
+    backup(&file, module.data()).success();
+    for password in ["newer", "newest"] {
+        fs::write(path("mqtt-password"), password).unwrap();
+        restore(&file, target.path()).success();
+        fs::remove_file(path("home.db")).unwrap();
+    }
+    let read = |end| fs::read_to_string(path(&format!("mqtt-password{end}"))).unwrap().trim().to_owned();
+    assert_eq!([".replaced-1", ".replaced-2", ""].map(read), ["newer", "newest", &module.mqtt_password()]);
+    assert!(!path("owner-key.replaced-1").exists());
+}
+
+#[test]
 fn restore_refuses_a_file_that_is_no_backup() {
     let (module, _devices) = house();
     let shelf = tempfile::tempdir().unwrap();
