@@ -40,7 +40,8 @@ from harness import (
 ROLES = ["gateway", "registry", "commander", "telemetry", "collector"]
 NOTE = "sensor.note"
 NUMBERS = [0, -1.5, 0.1, 1e-7, 123456789.125, -4e15, 7]
-TEXTS = ['say "hi"', "", "it's", "back\\slash", "end\\", "a,b=c d", "two\nlines", "nul\0byte", "100%41", "ü€😀", "true"]
+TEXTS = ['say "hi"', "it's", "back\\slash", "end\\", "a,b=c d", "two\nlines", "nul\0byte", "100%41", "ü€😀", "true"]
+TEXTS += [""]
 PAGE = 5000
 PATIENCE = 90
 # The history of a day has at most 5,000 buckets.

@@ -90,22 +90,29 @@ impl House {
             boot,
             ..Self::default()
         };
-        house.arm_restored();
         for (topic, payload) in &descriptions {
-            house.restore(topic, payload, now);
+            house.restore(topic, payload, true, now);
         }
         house.unsaved = Unsaved::default();
         for (topic, payload) in &retained {
-            house.restore(topic, payload, now);
+            house.restore(topic, payload, false, now);
         }
         house
     }
 
     /// Replays a stored message. A saved value is at least as new as the message, so it stays.
-    fn restore(&mut self, topic: &str, payload: &[u8], now: Now) {
+    fn restore(&mut self, topic: &str, payload: &[u8], is_description: bool, now: Now) {
         let mut changes = Vec::new();
         self.translator.receive(topic, payload, false, &mut changes);
         for change in changes {
+            // The sample in a description may still await the fresh report that runs its rules.
+            if let (true, Change::Report { point, value: Some(sample), .. }) = (is_description, &change)
+                && let Some(Series { value: Some(value), stored_value: Some(read), .. }) =
+                    self.point(*point).map(|it| it.series.clone())
+                && value == *sample
+            {
+                self.arm(*point, Some(&read), sample);
+            }
             match change {
                 Change::Report { point, .. } if self.point(point).is_some_and(Point::is_restored) => {}
                 change => self.apply(change, now),
@@ -120,9 +127,10 @@ impl House {
         for change in changes {
             // The replays after a start show what happened while the module was down, which runs no rule.
             if let Change::Report { point, value: Some(value), fresh: false } = &change
-                && (fresh || self.point(*point).is_some_and(|point| point.heard))
+                && let Some(previous) =
+                    self.point(*point).filter(|it| fresh || it.heard).map(|it| it.series.value.clone())
             {
-                self.arm(*point, value);
+                self.arm(*point, previous.as_ref(), value);
             }
             self.apply(change, now);
         }

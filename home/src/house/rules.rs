@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use gossip_node::http::Problem;
 
-use super::{House, Series};
+use super::House;
 use crate::devices::Handle;
 use crate::model::Now;
 use crate::model::command::{Order, State};
@@ -40,22 +40,10 @@ impl House {
     }
 
     /// Keeps the triggers that a replay of a value would use up.
-    pub(super) fn arm(&mut self, handle: Handle, value: &Value) {
+    pub(super) fn arm(&mut self, handle: Handle, previous: Option<&Value>, value: &Value) {
         let Some(Some(point)) = self.points.get(handle.0) else { return };
         for (name, Rule { when, .. }) in &self.settings.rules {
-            if when.tests(&point.description) && when.becomes_true(point.series.value.as_ref(), value) {
-                self.armed.insert(name.clone());
-            }
-        }
-    }
-
-    /// Finds the triggers that the last process kept: a saved value meets the condition, but its last reading does not.
-    pub(super) fn arm_restored(&mut self) {
-        for (name, Rule { when, .. }) in &self.settings.rules {
-            if let Some(Series { value: Some(value), stored_value: Some(read), .. }) =
-                self.dormant.get(&(when.device.clone(), when.point.clone()))
-                && when.becomes_true(Some(read), value)
-            {
+            if when.tests(&point.description) && when.becomes_true(previous, value) {
                 self.armed.insert(name.clone());
             }
         }

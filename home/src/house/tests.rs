@@ -288,8 +288,8 @@ fn off_delay_counts_from_the_last_report_and_records_nothing_after_a_replay() {
 }
 
 #[test]
-fn a_replay_uses_up_a_trigger_only_if_the_module_was_down() {
-    for (restart, runs) in [("never", 1), ("after the replay", 1), ("before the replay", 0)] {
+fn a_replay_uses_up_a_trigger_only_across_a_restart() {
+    for (restart, runs) in [("never", 1), ("after the replay", 0), ("before the replay", 0)] {
         let mut world = World::new();
         world.rule(json!({"device": "d", "point": "sensor.t", "above": 5}));
         world.receive(0, "t", "1", true);
