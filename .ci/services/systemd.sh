@@ -53,6 +53,36 @@ check_redis() {
     operate SUCCESSFUL rm cache
 }
 
+keys() { on "$1" "redis-cli -h $1 -p 16379 -a secret --no-auth-warning ${2:-dbsize}"; }
+
+check_restart() {
+    local storage=/var/lib/hearsay/agent/services/kept/primary/storage unit=hearsay-service-kept-primary
+    each run 'echo REDIS_PASSWORD=secret >/etc/hearsay/kept.env'
+    operate SUCCESSFUL add kept --stack redis --on all --set port=16379 --env-file /etc/hearsay/kept.env --soak 0s
+    # The agent also guards a unit that an earlier release has written.
+    run h1 "rm -rf /etc/systemd/system/$unit.service.d && systemctl daemon-reload && cp -a $storage /older"
+    is OK keys h1 'set a 1'
+    await 1 on h1 "systemctl show -P ExecStartPre $unit | grep -c guard"
+    run h1 "systemctl kill --signal KILL $unit"
+    await 1 on h1 "systemctl show -P NRestarts $unit"
+    await 1 keys h1
+    operate SUCCESSFUL start kept --soak 0s
+
+    run h1 "systemctl kill --signal KILL $unit; rm -r $storage/*"
+    await true status kept '.members[0].detail | contains("is lost")'
+    run h1 "cp -a /older/. $storage"
+    await true status kept '.members[0].detail | contains("would erase")'
+    operate FAILED start kept
+    is 1 keys h2
+    run h1 "rm -r $storage/*"
+    is OK keys h2 save
+    on h2 "cat ${storage/primary/replica}/dump.rdb" | docker exec -i "$name-h1" sh -c "umask 077; cat >$storage/dump.rdb"
+    operate SUCCESSFUL start kept --soak 0s
+    everywhere 1 keys
+    operate SUCCESSFUL rm kept
+    everywhere '' on 'ls /etc/systemd/system | grep kept'
+}
+
 kind=services
 need apt-ftparchive apt-utils
 start procps
@@ -63,4 +93,5 @@ echo "deb [trusted=yes] $url ./" >files/etc/apt/sources.list
 each enrol
 all_connected
 checks zookeeper 'a client loses no write; members run as their user, and return after a crash and a reboot' \
-    redis 'a primary and its replicas, with a password from a file, lose no write'
+    redis 'a primary and its replicas, with a password from a file, lose no write' \
+    restart 'systemd restarts a crashed primary, but none that is empty or older'

@@ -6,6 +6,7 @@ use super::hosts::ORDER_MAX;
 use super::{Answer, Change, Engine, Former, OPEN_TASKS_MAX, Problem, Refusal, Session, refuse};
 use crate::model::event::What;
 use crate::model::job::State;
+use crate::model::step::Step;
 use crate::model::text;
 use crate::model::time::Now;
 use crate::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
@@ -174,8 +175,9 @@ impl Engine {
                 task.reported_at = Some(now.wall);
                 task.exit_code = result.reason.is_empty().then_some(result.exit_code);
             });
+            let is_survey = self.jobs[&place.job].stages[place.stage].step.as_ref().is_some_and(Step::is_survey);
             let (state, reason) = match result.outcome {
-                Outcome::Successful => (State::Successful, None),
+                Outcome::Successful => (State::Successful, is_survey.then_some(end)),
                 Outcome::Failed => (State::Failed, Some(end)),
                 Outcome::Canceled => (State::Canceled, Some(end)),
                 Outcome::Refused => (State::Failed, Some(format!("{name} refused the order: {end}"))),

@@ -6,7 +6,9 @@ use super::{Change, Engine, Place, Timer};
 use crate::model::event::What;
 use crate::model::job::{NewStage, State, Task};
 use crate::model::options::Work;
+use crate::model::step::Step;
 use crate::model::time::{Now, Time};
+use crate::services::lineage;
 use crate::session::{Order, ToHost};
 
 /// Time by which an action may exceed its timeout, and a cancelled one live, before the server gives it up.
@@ -62,10 +64,16 @@ impl Engine {
         let stage = &job.stages[place.stage];
         let host = stage.tasks[place.task].host.clone();
         let variables = [("HEARSAY_INDEX", place.task), ("HEARSAY_COUNT", stage.tasks.len())];
+        let before = job.stages[..place.stage].last().filter(|it| it.step.as_ref().is_some_and(Step::is_survey));
+        let survey = before.and_then(|it| Some((lineage::VARIABLE.to_owned(), it.tasks.first()?.reason.clone()?)));
         let order = Order {
             number,
             action: Work::json(&stage.row.action, &job.options.stage(place.stage).host),
-            variables: variables.map(|(name, value)| (name.to_owned(), value.to_string())).into(),
+            variables: variables
+                .map(|(name, value)| (name.to_owned(), value.to_string()))
+                .into_iter()
+                .chain(survey)
+                .collect(),
             timeout_seconds: u32::try_from(stage.row.timeout.as_secs()).unwrap_or(u32::MAX),
             exclusive: job.row.exclusive,
         };

@@ -114,6 +114,13 @@ impl Step {
         matches!(self, Self::Prepare(..) | Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Service(_))
     }
 
+    /// Returns whether its success has a reason, which the next stage gets.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_survey(&self) -> bool {
+        matches!(self, Self::Service(step) if step.verb == service::Verb::Survey)
+    }
+
     /// Returns whether it runs to its end although it is cancelled: a package manager must not be interrupted.
     #[must_use]
     pub fn is_uninterruptible(&self) -> bool {

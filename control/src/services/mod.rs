@@ -8,6 +8,8 @@
 //! step does.
 
 pub mod draft;
+#[doc(hidden)]
+pub mod lineage;
 pub mod member;
 mod operation;
 mod report;

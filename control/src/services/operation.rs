@@ -117,6 +117,7 @@ impl Operation {
             config: self.target.config.clone(),
             stack: recipe.stack.artifact.clone(),
             package: recipe.package.clone(),
+            unasked: Vec::new(),
         }
     }
 

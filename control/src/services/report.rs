@@ -71,6 +71,9 @@ pub struct Report {
 pub struct Facts {
     /// The [`LEVEL`] that its agent implements.
     pub stacks: u64,
+    /// True if its agent compares the data of members.
+    #[doc(hidden)]
+    pub compares: bool,
     /// Its members.
     pub services: Vec<Report>,
 }

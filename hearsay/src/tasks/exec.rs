@@ -5,6 +5,7 @@ use std::fs;
 use control::model::action::Exec;
 use control::model::options::HostOptions;
 use control::model::step::Step;
+use control::session::Outcome;
 
 use super::account::Account;
 use super::command::Launch;
@@ -17,7 +18,13 @@ const SECRETS_MAX: u64 = 1 << 20;
 
 /// Runs the command of a step. If that fails, its last line is the reason.
 pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
+    let is_survey = step.is_survey();
     let code = launch(exec, Some(step), options, task)?;
+    if is_survey && code == 0 {
+        let reason = fs::read_to_string(task.folder.path().join(super::steps::members::SURVEY));
+        let reason = reason.map_err(|error| format!("cannot read the result of the step: {error}"))?;
+        return Err(Stop { outcome: Outcome::Successful, reason });
+    }
     let line = task.last_line();
     match line.strip_prefix("hearsay: ").filter(|_| code == 1) {
         Some(reason @ "cancelled") => task.check_cancel(reason).and(Err(reason.to_owned().into())),

@@ -37,7 +37,7 @@ pub(super) struct Task<'a> {
     bell: Option<File>,
 }
 
-/// The end of an order that did not succeed, and has no exit code.
+/// The end of an order that has a reason instead of an exit code.
 #[derive(Debug)]
 pub(super) struct Stop {
     pub(super) outcome: Outcome,

@@ -3,9 +3,11 @@
 //! An operation is one exclusive job, whose `stages` depend on its kind. If it fails, each member that was told to
 //! change owes a restore, and is part of rollback jobs until one succeeds there. `tests/services/` has the cases.
 
+mod comparison;
 mod requests;
 mod rollback;
 mod stages;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

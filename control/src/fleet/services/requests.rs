@@ -50,7 +50,9 @@ impl Fleet {
         };
         let members: Vec<&Member> = taking_part(&draft).filter(|it| !row.skipped.contains(&it.host)).collect();
         let is_stopped = self.services.rows.get(&key(&row)).is_some_and(|service| service.wanted == Wanted::Stopped);
-        let stages = stages::forward(&row, &members, is_stopped);
+        let mut stages = stages::forward(&row, &members, is_stopped);
+        self.add_comparison(&mut stages, &draft, &row, &members);
+        self.add_voters(&mut stages, &draft, &row);
         self.engine.check_room(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
         superseded.into_iter().for_each(|id| self.end_operation(now, id, update::State::Inconsistent));
         let name = format!("service {} {}", draft.kind.name(), draft.name);

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use crate::engine::StageHosts;
 use crate::fleet::requests::stage;
+use crate::model::action::{Action, Exec};
 use crate::model::step::Step;
-use crate::model::step::service::Verb;
+use crate::model::step::service::{ServiceStep, Verb};
 use crate::services::{Debt, Kind, Manner, Member, Operation};
 
 /// Most hosts that prepare at once. They all download from the server.
@@ -57,14 +58,38 @@ fn roles(operation: &Operation) -> impl Iterator<Item = &str> {
     operation.target.version.recipe.stack.manifest.roles.iter().map(|role| role.name.as_str())
 }
 
-fn work<'a>(operation: &Operation, verb: Verb, role: &str, hosts: impl Iterator<Item = &'a String>) -> StageHosts {
-    let Manner { ready, soak, timeout, .. } = operation.manner;
-    let (parallel, time) = match verb {
+pub(super) fn work<'a>(
+    operation: &Operation,
+    verb: Verb,
+    role: &str,
+    hosts: impl Iterator<Item = &'a String>,
+) -> StageHosts {
+    stage_of(operation.step(verb, role), hosts)
+}
+
+/// Returns a stage that agents of any version can run. Its script gets the service, the role, and further arguments.
+pub(super) fn script<'a>(
+    operation: &Operation,
+    script: &str,
+    role: &str,
+    arguments: &[&String],
+    hosts: impl Iterator<Item = &'a String>,
+) -> StageHosts {
+    let words = ["bash", "-c", script, "bash", &operation.service, role].map(str::to_owned);
+    let command = words.into_iter().chain(arguments.iter().copied().cloned()).collect();
+    let (mut stage, hosts) = work(operation, Verb::Init, role, hosts);
+    stage.action = Action::Exec(Exec { command, env_file: None });
+    (stage, hosts)
+}
+
+pub(super) fn stage_of<'a>(step: ServiceStep, hosts: impl Iterator<Item = &'a String>) -> StageHosts {
+    let Manner { ready, soak, timeout, .. } = step.manner;
+    let (parallel, time) = match step.verb {
         Verb::Prepare => (PREPARING_MAX, timeout * 2),
         Verb::Init => (0, timeout),
         Verb::Change | Verb::Undo => (1, ready * 2 + soak),
         _ => (0, ready * 2 + soak),
     };
-    let step = Step::Service(Box::new(operation.step(verb, role)));
+    let step = Step::Service(Box::new(step));
     stage(&step, parallel, time + MARGIN, hosts.cloned().collect::<BTreeSet<_>>().into_iter().collect())
 }

@@ -41,6 +41,10 @@ pub enum Verb {
     Stop,
     /// Stops the member, and deletes all but its storage.
     Remove,
+    /// Reports how far the data of a primary goes. It stops nothing.
+    Survey,
+    /// Fails if a replica has data that the surveyed primary lacks. With `force` it sets that aside.
+    Compare,
 }
 
 /// The limits within which an operation works.
@@ -102,6 +106,10 @@ pub struct ServiceStep {
     pub stack: Digest,
     /// The package.
     pub package: Option<Digest>,
+    /// For [`Verb::Survey`]: the hosts whose replicas can neither compare their data nor set it aside.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unasked: Vec<String>,
 }
 
 impl Verb {
@@ -140,6 +148,8 @@ impl fmt::Display for ServiceStep {
             Verb::Undo => "roll back",
             Verb::Stop => "stop",
             Verb::Remove => "remove",
+            Verb::Survey => "read the data of",
+            Verb::Compare => "compare the data of",
         };
         write!(f, "{work} {} {}", self.service, self.role)
     }

@@ -83,16 +83,25 @@ pub trait Site {
     /// # Errors
     /// The service cannot spare the member.
     fn safe(&mut self, release: &Release, next: &Release) -> Result<(), String>;
+
+    /// Looks whether the member may start again although its data was not compared with that of the others.
+    ///
+    /// # Errors
+    /// Data would be erased.
+    fn guard(&mut self, _release: &Release) -> Result<(), String> {
+        Ok(())
+    }
 }
 
 /// Runs a step. The caller holds the member's lock, and has the files for [`Verb::Prepare`] and [`Verb::Remove`].
+/// [`Verb::Survey`] and [`Verb::Compare`] are its work too.
 ///
 /// # Errors
 /// It failed, or is a rollback that the service cannot afford now.
 pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(), Failure> {
     let mut member = Member { site, record, step };
     match step.verb {
-        Verb::Prepare => Ok(()),
+        Verb::Prepare | Verb::Survey | Verb::Compare => Ok(()),
         Verb::Init => Ok(member.init()?),
         Verb::Start | Verb::Replace => Ok(member.start()?),
         Verb::Await => Ok(member.await_health().and_then(|()| member.soak())?),
@@ -101,6 +110,17 @@ pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(
         Verb::UndoFailed | Verb::Undo => member.undo(),
         Verb::Stop | Verb::Remove => Ok(member.stop()?),
     }
+}
+
+/// Refuses a start that no operation has prepared, as by a rollback or by systemd, if it could erase data.
+#[doc(hidden)]
+pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: &str) -> Result<(), String> {
+    if record.has_data && site.storage(release)?.1 { Err(lost(service)) } else { site.guard(release) }
+}
+
+fn lost(service: &str) -> String {
+    let remedy = format!("restore or mount it, or start empty with `hearsay service start {service} --force`");
+    format!("the storage of this member is lost: {remedy}")
 }
 
 /// Checks a member between steps. Returns the new verdict.
@@ -179,8 +199,7 @@ impl<S: Site> Member<'_, S> {
             return Err(format!("init.sh did not finish: inspect {folder} in the agent's folder, empty it, and retry"));
         }
         if is_empty && (self.record.has_data || !self.record.is_initialised) {
-            let remedy = format!("restore or mount it, or start empty with `hearsay service start {service} --force`");
-            return Err(format!("the storage of this member is lost: {remedy}"));
+            return Err(lost(service));
         }
         Ok(())
     }
@@ -359,6 +378,7 @@ impl<S: Site> Member<'_, S> {
                     return Err(Failure::Later);
                 }
             }
+            from.iter().try_for_each(|from| guard(self.site, &self.record, from, &self.step.service))?;
             self.site.say("rolling back");
             match &from {
                 Some(from) => self.switch(from)?,

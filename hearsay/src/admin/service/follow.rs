@@ -73,7 +73,11 @@ async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
             Frame::Job(job) if job.state == job::State::Pending => {
                 job.reason.into_iter().for_each(|reason| say(escape(&reason)));
             }
-            Frame::Stage(stage) => heading = Some(stage.command()),
+            Frame::Stage(stage) => {
+                // A stage that is no step has a whole script as its command.
+                let command = stage.command();
+                heading = Some(if command.starts_with("bash -c") { "protect the data".to_owned() } else { command });
+            }
             Frame::Output { host, data } => {
                 let rest = rests.entry(host.clone()).or_default();
                 rest.extend(data);

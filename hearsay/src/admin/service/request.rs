@@ -40,6 +40,7 @@ pub(super) struct Manner {
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     timeout: Option<Duration>,
     /// Ignore safe.sh, unhealthy dependencies and a waiting rollback. `start` also initialises empty storage again.
+    /// Redis replicas set aside the data that their primary lacks.
     #[arg(long)]
     force: bool,
     /// Leave out the hosts that are not connected.

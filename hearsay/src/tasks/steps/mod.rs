@@ -63,6 +63,7 @@ pub(crate) fn from_agent() -> Option<Result<ExitCode, Error>> {
         CHECK => tracker::check(&Component::at(body.into())),
         RECOVER => tracker::recover(&Component::at(body.into())),
         members::CHECK => members::check(Path::new(&body)),
+        members::GUARD => members::guard(Path::new(&body)),
         members::SUPERVISE => members::supervise(Path::new(&body)),
         DRAIN => {
             output::drain(std::io::stdin(), Path::new(&body));

@@ -2,6 +2,7 @@
 
 mod api;
 mod page;
+mod redis;
 
 use std::fs;
 
@@ -180,6 +181,25 @@ fn a_member_that_passes_a_check_and_exits_fails_its_start() {
         ended.code == Some(1) && ended.out.contains("did not stay healthy: run.sh exited with code 7"),
         "{ended:?}"
     );
+}
+
+#[test]
+fn voters_keep_a_copy_before_empty_ones_start() {
+    let cluster = Cluster::up();
+    let manifest = MANIFEST.replace("quorum", "zookeeper").replace("'1'", "'test'").replace("node", "server");
+    cluster.0.0.write("stack/stack.toml", &manifest);
+    fs::rename(cluster.path("stack/node"), cluster.path("stack/server")).unwrap();
+    cluster.0.print(&["stack", "add", &cluster.path("stack")]);
+    cluster.ends(&["add", "q", "--stack", "zookeeper", "--on", "all"], 0, "add q SUCCESSFUL");
+    cluster.kill("h2");
+    fs::remove_file(cluster.path("demo/h2/services/q/server/storage/data")).unwrap();
+    stop(&cluster.0, "h3");
+    until("h3 is absent", || cluster.each("detail")[2] == "not connected");
+    let ended = cluster.ends(&["start", "q", "--force", "--skip-absent"], 1, "start q FAILED");
+    assert!(ended.out.contains("--- protect the data\n") && ended.out.contains("could outvote h3"), "{ended:?}");
+    cluster.0.print(&["demo", "up", "3"]);
+    cluster.ends(&["start", "q", "--force"], 0, "start q SUCCESSFUL");
+    assert_eq!(cluster.read("demo/h3/services/q/server/set-aside-1/data"), "data");
 }
 
 #[test]

@@ -10,6 +10,7 @@
 //!     state/          only the agent's user may enter
 //!       record.json
 //!       health        the last verdict
+//!       mark          what Redis has reached since its start
 //!       lock          held by a step
 //!       environment   the variables of the unit
 //!       running       without systemd: held by the supervisor of run.sh, beside `exit` and `output.log`

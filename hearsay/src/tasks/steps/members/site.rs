@@ -4,9 +4,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use control::services::member::{self, Record, Release, Verdict};
+use control::services::member::{self, Record, Release, Site as _, Verdict};
 
 use super::folder::Folder;
+use super::redis::{self, Redis};
 use super::{detached, scripts, unit};
 use crate::tasks::machine::{self, Machine};
 use crate::tasks::steps::cannot;
@@ -64,6 +65,37 @@ impl Site {
         scripts::hand_over(&self.folder, new)
     }
 
+    /// Looks at the member's data, if it is Redis.
+    pub(super) fn redis(&mut self, release: &Release) -> Result<Option<Redis>, String> {
+        if !redis::is_redis(&self.folder, release) {
+            return Ok(None);
+        }
+        let is_running = self.exit()?.is_none();
+        Redis::read(&self.folder, is_running).map(Some)
+    }
+
+    /// Saves the position of a Redis that runs or has just stopped. Without it a comparison only refuses more.
+    fn note_position(&self, has_stopped: bool) {
+        let _ = Redis::read(&self.folder, true).and_then(|redis| redis.save(has_stopped));
+    }
+
+    /// Guards a unit that an earlier version of the agent has started.
+    pub(super) fn add_guard(&mut self) {
+        self.shell.allow(COMMAND_TIMEOUT);
+        if let Err(error) = unit::add_guard(&mut self.shell, &self.folder) {
+            self.say(&format!("warning: {error}"));
+        }
+    }
+
+    fn exit(&mut self) -> Result<Option<Exit>, String> {
+        self.shell.allow(CHECK_TIMEOUT);
+        if unit::is_available(&self.folder) {
+            unit::exit(&mut self.shell, &self.folder)
+        } else {
+            Ok(detached::exit(&self.folder))
+        }
+    }
+
     /// Runs a script as the role's user, and returns its output. One that the role does not have succeeds.
     fn run(&mut self, release: &Release, name: &str, limit: Duration, next: &Release) -> Result<String, String> {
         let Some(mut command) = scripts::command(&self.folder, release, name)? else { return Ok(String::new()) };
@@ -111,7 +143,7 @@ impl member::Site for Site {
         let storage = self.folder.storage();
         let names = list(&storage).map_err(cannot("read", &storage))?;
         // The storage may be a disk of its own.
-        let is_empty = names.iter().all(|name| name == "lost+found");
+        let is_empty = names.iter().all(|name| name == "lost+found" || name.starts_with(redis::NOTE));
         Ok((self.folder.scripts(release).join("init.sh").exists(), is_empty))
     }
 
@@ -122,8 +154,9 @@ impl member::Site for Site {
 
     fn start(&mut self, release: &Release) -> Result<(), String> {
         self.has_quoted = false;
-        self.shell.allow(COMMAND_TIMEOUT);
         scripts::hand_over(&self.folder, release)?;
+        self.redis(release)?.map_or(Ok(()), |redis| redis.before_start(self))?;
+        self.shell.allow(COMMAND_TIMEOUT);
         if unit::is_available(&self.folder) {
             unit::start(&mut self.shell, &self.folder, release)
         } else {
@@ -132,19 +165,23 @@ impl member::Site for Site {
     }
 
     fn stop(&mut self) -> Result<(), String> {
+        let is_redis = self.folder.record()?.current.is_some_and(|release| redis::is_redis(&self.folder, &release));
+        let runs_redis = is_redis && self.exit()?.is_none();
+        if runs_redis {
+            self.note_position(false);
+            Redis::read(&self.folder, true).map_or(Ok(()), |redis| redis.before_stop(self))?;
+        }
         self.shell.allow(super::STOP_TIMEOUT + COMMAND_TIMEOUT);
         unit::stop(&mut self.shell, &self.folder)?;
-        detached::stop(&self.folder)
+        detached::stop(&self.folder)?;
+        if runs_redis {
+            self.note_position(true);
+        }
+        Ok(())
     }
 
     fn process(&mut self) -> Result<(), String> {
-        self.shell.allow(CHECK_TIMEOUT);
-        let exit = if unit::is_available(&self.folder) {
-            unit::exit(&mut self.shell, &self.folder)?
-        } else {
-            detached::exit(&self.folder)
-        };
-        let Some(Exit { reason, output }) = exit else { return Ok(()) };
+        let Some(Exit { reason, output }) = self.exit()? else { return Ok(()) };
         let lines: Vec<String> = output.lines().map(one_line).filter(|line| !line.is_empty()).collect();
         let Some(last) = lines.last() else { return Err(reason) };
         if self.order.is_some() && !std::mem::replace(&mut self.has_quoted, true) {
@@ -155,11 +192,18 @@ impl member::Site for Site {
     }
 
     fn check(&mut self, release: &Release) -> Result<String, String> {
-        let output = self.run(release, "check.sh", CHECK_TIMEOUT, release)?;
-        Ok(one_line(output.lines().next().unwrap_or_default()))
+        let output = self.run(release, "check.sh", CHECK_TIMEOUT, release);
+        if redis::is_redis(&self.folder, release) {
+            self.note_position(false);
+        }
+        Ok(one_line(output?.lines().next().unwrap_or_default()))
     }
 
     fn safe(&mut self, release: &Release, next: &Release) -> Result<(), String> {
         self.run(release, "safe.sh", SAFE_TIMEOUT, next).map(drop)
+    }
+
+    fn guard(&mut self, release: &Release) -> Result<(), String> {
+        self.redis(release)?.map_or(Ok(()), |redis| redis.guard())
     }
 }

@@ -19,7 +19,7 @@ use crate::tasks::steps::tracker::spawn;
 /// Reads the facts from the agent's folder.
 pub(in crate::tasks) fn facts(data: &Path) -> Facts {
     let mut facts = Facts::default();
-    facts.stacks = LEVEL;
+    (facts.stacks, facts.compares) = (LEVEL, true);
     facts.services = Folder::all(data).iter().take(MEMBERS_PER_HOST_MAX).map(report).collect();
     facts
 }

@@ -10,12 +10,13 @@ use rustix::process::geteuid;
 
 use super::folder::Folder;
 use super::site::Exit;
-use super::{STOP_TIMEOUT, detached, scripts};
+use super::{GUARD, STOP_TIMEOUT, detached, scripts};
 use crate::tasks::steps::cannot;
-use crate::tasks::steps::component::delete;
+use crate::tasks::steps::component::{create_folder, delete};
 use crate::tasks::steps::shell::{Shell, tool};
 
 const UNITS: &str = "/etc/systemd/system";
+const GUARD_FILE: &str = "hearsay-guard.conf";
 
 /// The value of `ExecMainCode` after an exit that no signal caused.
 const EXITED: &str = "1";
@@ -48,8 +49,36 @@ pub(super) fn start(shell: &mut Shell, folder: &Folder, release: &Release) -> Re
     let lines = variables.iter().map(|(name, value)| format!("{name}={}\n", quote(&value.to_string_lossy())));
     write(&folder.state("environment"), 0o600, &lines.collect::<String>())?;
     write(&file(folder), 0o644, &describe(folder, scripts::user(folder, release)))?;
+    write_guard(folder)?;
     // Enabling loads the file.
     systemctl(shell, &["enable", "--now", &name(folder)]).map(drop)
+}
+
+fn drop_ins(folder: &Folder) -> PathBuf {
+    file(folder).with_added_extension("d")
+}
+
+/// Lets this program refuse a start. The member still starts if the program is gone, or too old to know the step.
+fn write_guard(folder: &Folder) -> Result<(), String> {
+    let program = std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
+    let [program, member] = [&*program, folder.path()].map(|path| {
+        let path = path.display().to_string().replace('\\', r"\\").replace('"', "\\\"");
+        path.trim_end_matches(" (deleted)").replace('%', "%%").replace('$', "$$")
+    });
+    // The role's variables are not for a process of root.
+    let script = format!(r#"/usr/bin/env -i PATH=/usr/bin:/bin "$$0" step {GUARD} "$$1"; [ $$? != 1 ]"#);
+    let content = format!("[Service]\nExecStartPre=+/bin/sh -c '{script}' \"{program}\" \"{member}\"\n");
+    create_folder(&drop_ins(folder), 0o755)?;
+    write(&drop_ins(folder).join(GUARD_FILE), 0o644, &content)
+}
+
+/// Adds the guard to a unit that has none.
+pub(super) fn add_guard(shell: &mut Shell, folder: &Folder) -> Result<(), String> {
+    if !is_available(folder) || !file(folder).exists() || drop_ins(folder).join(GUARD_FILE).exists() {
+        return Ok(());
+    }
+    write_guard(folder)?;
+    systemctl(shell, &["daemon-reload"]).map(drop)
 }
 
 /// Quotes a value of an `EnvironmentFile`.
@@ -97,13 +126,17 @@ pub(super) fn stop(shell: &mut Shell, folder: &Folder) -> Result<(), String> {
     // It fails unless the unit has.
     let _ = systemctl(shell, &["reset-failed", &name(folder)]);
     delete(&file(folder))?;
+    delete(&drop_ins(folder).join(GUARD_FILE))?;
+    // It stays if it has drop-ins of the administrator.
+    let _ = fs::remove_dir(drop_ins(folder));
     delete(&folder.state("environment"))?;
     systemctl(shell, &["daemon-reload"]).map(drop)
 }
 
 /// Returns why `run.sh` is not running, unless it is.
 pub(super) fn exit(shell: &mut Shell, folder: &Folder) -> Result<Option<Exit>, String> {
-    let (unit, properties) = (name(folder), "--property=ActiveState,SubState,ExecMainCode,ExecMainStatus,InvocationID");
+    let (unit, properties) =
+        (name(folder), "--property=ActiveState,SubState,ExecMainCode,ExecMainStatus,ExecStartPre,InvocationID");
     let shown = systemctl(shell, &["show", properties, &unit])?;
     let field = |key: &str| shown.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
     if field("ActiveState=") == "active" {
@@ -113,7 +146,11 @@ pub(super) fn exit(shell: &mut Shell, folder: &Folder) -> Result<Option<Exit>, S
         return Ok(Some(Exit { reason: format!("{unit} is {}", field("ActiveState=")), output: String::new() }));
     }
     let status = field("ExecMainStatus=").parse().unwrap_or_default();
-    let reason = detached::describe(if field("ExecMainCode=") == EXITED { Ok(status) } else { Err(status) });
+    let reason = if field("ExecStartPre=").contains("status=1") {
+        "its restart is refused".to_owned()
+    } else {
+        detached::describe(if field("ExecMainCode=") == EXITED { Ok(status) } else { Err(status) })
+    };
     let own = format!("_SYSTEMD_INVOCATION_ID={}", field("InvocationID="));
     let output = shell.ask("journalctl", &mut tool("journalctl", &["--quiet", "--output=cat", "--lines=10", &own]));
     Ok(Some(Exit { reason, output: output.unwrap_or_default() }))

@@ -1,0 +1,187 @@
+#!/usr/bin/env bash
+# Checks in a demo that no primary of Debian's Redis erases newer data: replicas.sh PROGRAM [CHECK...]
+# If HEARSAY_RELEASED names the program of the release a4a1164, that one adds each service.
+released=${HEARSAY_RELEASED:+$(realpath "$HEARSAY_RELEASED")}
+# shellcheck source=.ci/services/members.sh
+. "$(dirname "${BASH_SOURCE[0]}")/members.sh"
+
+remove_hosts() { [ ! -e demo ] || quietly hearsay demo down; }
+after_check() { remove_hosts && rm -rf saved; }
+
+export REDISCLI_AUTH="it's \"#1\" \\ \$x"
+add=(add c --stack redis --set port=16379 --env-file "$work/secrets")
+primary=demo/h1/services/c/primary/storage
+replica=demo/h2/services/c/replica/storage
+
+# Asks member N: cli N ARGUMENT...
+cli() { "${inside[@]}" redis-cli -p $((16378 + $1)) "${@:2}"; }
+# Sets 1,000 keys: fill N PREFIX VALUE
+fill() { seq -f "SET $2%g $3" 1000 | cli "$1" >/dev/null; }
+have() { for n in "${@:2}"; do await "$1" content "$n"; done; }
+content() { echo "$(cli "$1" dbsize) $(cli "$1" get k1000)"; }
+is_gone() { grep -qs . "/proc/$1/cmdline" || echo yes; }
+end() { kill "$1" "$2" && await yes is_gone "$2"; }
+crash() { end -9 "$(cli "$1" info | sed -n 's/^process_id:\([0-9]*\).*/\1/p')" && sleep 0.5; }
+end_agents() { for each in "$@"; do end -15 "$(cat "demo/$each/lock")"; done; }
+works() { operate SUCCESSFUL "$@" --soak 0s; }
+said() { grep -qE "$1" operation.log || fail "the operation did not say '$1'"; }
+refuses() { operate FAILED "${@:2}" --soak 0s && said "$1"; }
+# Replaces the content of a storage: restore STORAGE [FILE...]
+restore() { rm -rf "${1:?}"/* && { [ $# = 1 ] || cp -r "${@:2}" "$1"; }; }
+# A folder has the files of Redis with so many keys: holds FOLDER COUNT
+holds() {
+    cp -r "$1" trial
+    "${inside[@]}" redis/redis-server --dir trial --port 16387 --appendonly yes --requirepass "$REDISCLI_AUTH" >/dev/null &
+    await "$2" cli 9 dbsize
+    cli 9 shutdown nosave
+    wait $!
+    rm -r trial
+}
+
+as_released() { program=${released:-$program} "$@"; }
+upgrade() { [ -z "$released" ] || { end_agents "$@" && quietly hearsay demo up 3 && all_connected; }; }
+create() {
+    as_released quietly hearsay demo up 3
+    as_released works "${add[@]}" --on all
+    fill 1 k old
+    have '1000 old' 2 3
+}
+set_up() { create && upgrade server h1 h2 h3; }
+
+check_ordinary() {
+    create
+    works stop c
+    upgrade server h1 h2 h3
+    works start c
+    crash 1
+    works start c
+    works restart c --force
+    crash 3
+    fill 1 k new
+    cli 1 bgrewriteaof >/dev/null
+    works set c maxmemory=100mb
+    "${inside[@]}" redis-cli -p 16379 -r 100000 -i 0.002 incr counter >/dev/null 2>&1 &
+    sleep 7
+    crash 1
+    works start c
+    operate ROLLED_BACK set c maxmemory_policy=wrong
+    have '1001 new' 1 2 3
+    works rm c
+    works "${add[@]}" --on h1,h2
+    works grow c --role replica=h3
+    crash 2
+    cli 1 flushall >/dev/null
+    works stop c
+    works start c
+    have '0 ' 1 2 3
+    is '' find demo -name 'set-aside-*'
+}
+
+check_empty() {
+    set_up
+    crash 1
+    rm -r demo/h1/services
+    refuses 'replica on h[23] has data' start c
+    end_agents h3
+    await 2 connected
+    refuses 'replica on h3 may have' start c --force --skip-absent
+    have '1000 old' 2 3
+    quietly hearsay demo up 3
+    works start c --force
+    have '0 ' 1 2 3
+    cli 1 set k1000 new >/dev/null
+    works stop c
+    restore "$primary"
+    works start c --force
+    holds "$replica/set-aside-1" 1000
+    holds "$replica/set-aside-2" 1
+}
+
+promote() { crash 1 && cli 2 replicaof no one >/dev/null && fill 2 more new; }
+
+check_promoted() {
+    set_up
+    promote
+    refuses 'replica on h2 has newer' set c maxmemory=200mb
+    refuses 'replica on h2 has newer' restart c
+    crash 2
+    refuses 'replica on h2 has newer' start c
+    works stop c
+    restore "$primary" "$replica"/*
+    works start c
+    have '2000 old' 1 2 3
+    promote
+    works set c maxmemory=200mb --force
+    holds "$replica/set-aside-1" 2000
+}
+
+check_older() {
+    set_up
+    cp -r "$primary" saved
+    fill 1 k new
+    crash 1
+    restore "$primary" saved/*
+    refuses 'replica on h[23] has newer' start c
+    have '1000 new' 2 3
+    works stop c
+    refuses 'replica on h[23] has newer' start c
+    works start c --force
+    have '1000 old' 1 2 3
+}
+
+check_roles() {
+    set_up
+    works rm c
+    refuses 'former replica on h2 has data' "${add[@]}" --role primary=h2 --role replica=h1,h3
+    restore demo/h2/services/c/primary/storage "$replica"/*
+    works "${add[@]}" --role primary=h2 --role replica=h1,h3
+    have '1000 old' 1 2 3
+}
+
+check_snapshot() {
+    set_up
+    cli 1 save >/dev/null
+    cp "$primary/dump.rdb" .
+    fill 1 more new
+    works stop c
+    cp dump.rdb "$primary"
+    refuses 'would ignore' start c
+    restore "$primary" dump.rdb
+    refuses 'replica on h[23] has newer' start c
+    works start c --force
+    works restart c
+    have '1000 old' 1 2 3
+    holds "$replica/set-aside-1" 2000
+    works stop c
+    rm -r "$primary/appendonlydir"
+    works start c
+    have '1000 old' 1 2 3
+}
+
+check_old_agents() {
+    create
+    upgrade server
+    works restart c
+    promote
+    refuses 'h2: this replica was promoted' set c maxmemory=200mb
+    restore "$primary" "$replica/dump.rdb"
+    refuses 'would ignore' start c
+    restore "$primary"
+    works stop c
+    works start c --force
+    holds "$replica/set-aside-2" 2000
+}
+
+need jq jq
+need redis-cli redis-tools
+isolate
+cp "$original" "$program"
+mkdir redis && ln -s "$(command -v redis-check-rdb)" redis/redis-server
+printf 'PATH=%s\nREDIS_PASSWORD=%s\n' "$work/redis:$PATH" "$REDISCLI_AUTH" >secrets
+checks ordinary 'crashes, lagging replicas, a rollback and FLUSHALL cause no refusal' \
+    empty 'an empty primary is refused, and each --force sets the data aside' \
+    promoted 'the writes of a promoted replica stay' \
+    older 'a primary with as many keys, but older ones, is refused' \
+    roles 'a service that is added again with other roles keeps its data' \
+    snapshot 'a restored snapshot is loaded or refused' \
+    ${released:+old_agents 'agents of the release lose no data either'}

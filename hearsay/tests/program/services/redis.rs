@@ -1,0 +1,114 @@
+//! The built-in stack `redis`, with a stand-in that has the files of Redis and copies its primary's as it starts.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+
+use super::{Cluster, Demo, stop, until};
+
+const SERVER: &str = r#"#!/bin/sh
+cd "$HEARSAY_STORAGE"
+touch appendonly.aof
+[ "$HEARSAY_ROLE" = primary ] || cp "$AT/primary/appendonly.aof" .
+[ "$HEARSAY_ROLE" = replica ] || ln -sfn "$PWD" "$AT/primary"
+echo $$ >"$AT/$HEARSAY_HOST.pid"
+exec sleep 1000
+"#;
+
+const CLIENT: &str = r#"#!/bin/sh
+kill -0 "$(cat "$AT/$HEARSAY_HOST.pid")" && printf '%s\n' role:master "config_file:$HEARSAY_ROOT/redis.conf" loading:0 \
+    aof_enabled:1 aof_last_write_status:ok master_link_status:up
+"#;
+
+const PRIMARY: &str = "demo/h1/services/q/primary/storage";
+const REPLICA: &str = "demo/h2/services/q/replica/storage";
+
+fn set(value: char) -> String {
+    format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\n{value}\r\n")
+}
+
+impl Cluster {
+    fn with_redis() -> Self {
+        let cluster = Self(Demo::up("2"));
+        for (name, script) in [("redis-server", SERVER), ("redis-cli", CLIENT)] {
+            fs::set_permissions(cluster.0.0.write(name, script), Permissions::from_mode(0o755)).unwrap();
+        }
+        cluster.0.0.write("secrets", &format!("AT={0}\nPATH={0}:/usr/bin:/bin\n", cluster.path("")));
+        cluster.add_redis(["primary=h1", "replica=h2"], 0);
+        [PRIMARY, REPLICA].into_iter().for_each(|storage| cluster.log(storage, "a"));
+        cluster
+    }
+
+    fn add_redis(&self, [primary, replica]: [&str; 2], code: i32) -> String {
+        // No server has these ports.
+        let add = ["add", "q", "--stack", "redis=1", "--set", "port=70000", "--env-file", &self.path("secrets")];
+        self.ends(&[&add[..], &["--role", primary, "--role", replica]].concat(), code, "add q").out
+    }
+
+    fn log(&self, storage: &str, values: &str) {
+        self.0.0.write(&format!("{storage}/appendonly.aof"), &values.chars().map(set).collect::<String>());
+    }
+
+    fn value(&self, storage: &str) -> Option<char> {
+        self.read(&format!("{storage}/appendonly.aof")).pop()
+    }
+
+    fn empty(&self, storage: &str) {
+        fs::remove_dir_all(self.path(storage)).and_then(|()| fs::create_dir(self.path(storage))).unwrap();
+    }
+
+    fn refuses(&self, arguments: &[&str], text: &str) {
+        let ended = self.ends(arguments, 1, &format!("{} q FAILED", arguments[0]));
+        assert!(ended.out.contains(text), "{ended:?}");
+    }
+}
+
+#[test]
+fn an_empty_primary_needs_force_which_sets_the_data_aside() {
+    let cluster = Cluster::with_redis();
+    for value in ["a", "b"] {
+        cluster.log(REPLICA, value);
+        cluster.ends(&["stop", "q"], 0, "stop q SUCCESSFUL");
+        cluster.empty(PRIMARY);
+        cluster.refuses(&["start", "q"], "the replica on h2 has data");
+        cluster.ends(&["start", "q", "--force"], 0, "start q SUCCESSFUL");
+    }
+    let values = ["", "/set-aside-1", "/set-aside-2"].map(|folder| cluster.value(&format!("{REPLICA}{folder}")));
+    assert_eq!(values, [None, Some('a'), Some('b')]);
+
+    cluster.kill("h1");
+    cluster.empty(PRIMARY);
+    // This is what systemd runs before a restart.
+    let guard = cluster.0.run(&["step", "guard-member", &cluster.path("demo/h1/services/q/primary")]);
+    assert!(guard.code == Some(1) && guard.error.contains("is lost"), "{guard:?}");
+    stop(&cluster.0, "h2");
+    until("h2 is absent", || cluster.each("detail")[1] == "not connected");
+    cluster.refuses(&["start", "q", "--force", "--skip-absent"], "the replica on h2 may have newer data");
+}
+
+#[test]
+fn neither_an_older_primary_nor_new_roles_erase_a_replica() {
+    let cluster = Cluster::with_redis();
+    cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
+    cluster.kill("h1");
+    cluster.log(REPLICA, "ab");
+    for arguments in [&["set", "q", "maxmemory=200mb"][..], &["restart", "q"], &["start", "q"]] {
+        cluster.refuses(arguments, "the replica on h2 has newer");
+    }
+    cluster.ends(&["rm", "q"], 0, "remove q SUCCESSFUL");
+    assert!(cluster.add_redis(["primary=h2", "replica=h1"], 1).contains("the former replica on h2 has data"));
+    assert_eq!(cluster.value(REPLICA), Some('b'));
+}
+
+#[test]
+fn a_restored_snapshot_is_loaded_or_refused() {
+    let cluster = Cluster::with_redis();
+    let restore = || cluster.0.0.write(&format!("{PRIMARY}/dump.rdb"), "REDIS0010 s");
+    cluster.ends(&["stop", "q"], 0, "stop q SUCCESSFUL");
+    restore();
+    cluster.refuses(&["start", "q", "--force"], "would ignore and overwrite dump.rdb");
+    cluster.empty(PRIMARY);
+    restore();
+    cluster.refuses(&["start", "q"], "the replica on h2 has newer");
+    cluster.ends(&["start", "q", "--force"], 0, "start q SUCCESSFUL");
+    assert_eq!([PRIMARY, REPLICA].map(|storage| cluster.value(storage)), [Some('s'); 2]);
+}
