@@ -1,5 +1,7 @@
 #!/usr/bin/env bash
 # Checks `hearsay update --apt` on three containers with systemd: apt.sh PROGRAM [CHECK...]
+# If HEARSAY_RELEASED names the program of the release a4a1164, the check `own` begins with that agent.
+released=${HEARSAY_RELEASED:+$(realpath "$HEARSAY_RELEASED")}
 # shellcheck source=.ci/updates/packages.sh
 . "$(dirname "${BASH_SOURCE[0]}")/packages.sh"
 
@@ -7,6 +9,7 @@ kind=apt
 refresh='apt-get clean && rm -rf /var/lib/apt/lists/* && apt-get update --error-on=any'
 install='apt-get install -y'
 install_file='dpkg -i'
+audit='apt-get check'
 equals='='
 
 file_of() { echo "built/$1_$2.0-1_all.deb"; }
@@ -40,6 +43,80 @@ check_held() {
     all_run 1
 }
 
+# Fills the current folder with Debian's packages that a host lacks, and a perl-base that is older than theirs.
+download() {
+    mkdir partial
+    tar -xOf "$cache/$kind/root.tar" var/lib/dpkg/status >"$work/status"
+    quietly apt-get update || true
+    quietly apt-get -o "Dir::State::status=$work/status" -o "Dir::Cache::archives=$PWD" -o Debug::NoLocking=1 \
+        install -y --download-only --no-install-recommends --reinstall postgresql-client gawk liberror-perl perl-base
+    dpkg-deb --raw-extract perl-base_*.deb older
+    sed -i 's/^Version: .*/&~/' older/DEBIAN/control
+    quietly dpkg-deb -Zgzip --build older older.deb
+}
+
+check_debian() {
+    local client later
+    cached debian-packages download
+    publish "$cache"/debian-packages/*.deb
+    client=$(dpkg-deb --show public/postgresql-client-[0-9]*.deb | tr '\t' =)
+    run h1 "$install --allow-downgrades perl-base=$(dpkg-deb --field public/older.deb Version)"
+    for later in gawk liberror-perl; do
+        succeeds "$client" --apt --on h1 --soak 0s
+        run h1 "$install $later"
+        roll_back "$id"
+        run h1 "$audit && gawk 'BEGIN {}'"
+        is absent on h1 "installed ${client%=*}"
+    done
+    run h1 'perl -MError -e 1'
+}
+
+# Packs Hearsay's scripts with a program: pack_own VERSION PROGRAM
+pack_own() {
+    rm -rf tree
+    install -D "$2" tree/usr/bin/hearsay
+    install -D "$repository"/packaging/debian/* -t tree/DEBIAN
+    install -Dm 644 "$repository"/packaging/*.service -t tree/usr/lib/systemd/system
+    printf '%s\n' 'Package: hearsay' "Version: $1" 'Architecture: all' 'Maintainer: Hearsay <root@localhost>' \
+        'Description: package for a test' >tree/DEBIAN/control
+    quietly dpkg-deb --root-owner-group -Znone --build tree "own-$1.deb"
+}
+
+# An update of h1 to a bad version says a text, and ends with another version: recovers BAD TEXT GOOD
+recovers() {
+    begin "hearsay=$1" --apt --file "own-$1.deb" --previous "own-$3.deb" --on h1 --ready 4s --soak 1s
+    await ROLLED_BACK eval 'grep -o "ROLLED_BACK" update.out | tail -n 1'
+    ends 1 ROLLED_BACK
+    says "$2"
+    is "$3" on h1 'installed hearsay'
+    all_connected
+}
+
+check_own() {
+    strip -o first "${released:-$program}"
+    pack_own 1 first
+    pack_own 2 /bin/false
+    pack_own 3 "$program"
+    printf '%s\n' '#!/bin/sh' 'systemd-notify --ready' 'exec sleep 600' >deaf
+    pack_own 4 deaf
+    docker cp --quiet own-1.deb "$name-h1:/root"
+    run h1 "$install_file /root/own-1.deb"
+    all_connected
+    recovers 2 failed 1
+    succeeds hearsay=3 --apt --file own-3.deb --previous own-1.deb --on h1 --soak 1s
+    recovers 2 hearsay-host 3
+    recovers 4 'does not connect' 3
+    succeeds hearsay=3 --apt --file own-3.deb --on h1 --soak 1s --force
+
+    local data=/var/lib/hearsay/agent/services/db/main/storage/data
+    add_host spare
+    wait_for_host spare
+    docker cp --quiet own-2.deb "$name-spare:/root"
+    run spare "dpkg --unpack /root/own-2.deb && mkdir -p ${data%/*} && touch $data /var/lib/hearsay/agent/key"
+    run spare 'dpkg --purge hearsay'
+    is "$data" on spare 'find /var/lib/hearsay -type f'
+}
+
 need apt-ftparchive apt-utils
 start procps
 mkdir -p files/etc/apt
@@ -57,4 +134,6 @@ cat >files/usr/local/bin/changed <<'END'
 dpkg --verify "$1" | sed 's/.* //'
 dpkg --audit
 END
-package_checks held 'a held package is refused before anything stops'
+package_checks held 'a held package is refused before anything stops' \
+    debian "rolling back Debian's PostgreSQL client breaks neither gawk nor a Perl module" \
+    own 'a Hearsay that cannot start or connect is rolled back; a purge keeps the data of services'

@@ -185,6 +185,16 @@ check_refused() {
     is "$before" inspect "$format"
 }
 
+check_copied() {
+    publish 1
+    request 1
+    succeeds "${request[@]}" "${options[@]}"
+    quietly engine h1 commit "$app" copy
+    quietly engine h1 create --name mine --network none copy
+    roll_back "$id"
+    is mine engine h1 ps --all --format '{{.Names}}'
+}
+
 check_missing() {
     local before format='{{.Id}} {{.State.Pid}}'
     publish 1
@@ -220,4 +230,5 @@ checks \
     file 'saved images are installed from --file, and --check decides' \
     first 'a failed first container is removed' \
     refused 'a container with --rm is refused before anything stops' \
+    copied 'a rollback leaves a container alone that was made from a copy of the new one' \
     missing 'an image that the registry lacks is refused before anything stops'

@@ -8,6 +8,7 @@ kind=dnf
 refresh='dnf clean all && dnf makecache'
 install='dnf install -y'
 install_file='rpm -i'
+audit='dnf check'
 equals=-
 
 file_of() { echo "built/$1-$2.0-1.noarch.rpm"; }

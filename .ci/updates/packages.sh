@@ -4,6 +4,7 @@
 #     file_of NAME N                      prints the path of such a package
 #     index                               makes the folder `public` a repository
 #     $refresh, $install, $install_file   commands for a host, and optionally $set_up
+#     $audit                              fails on a host with unmet dependencies
 #     $equals                             stands between a name and a version for $install
 # and on each host the commands `installed NAME`, which prints the version, and `changed NAME`, which prints files.
 # Version N is called N.0-1.
@@ -11,16 +12,16 @@
 . "$(dirname "${BASH_SOURCE[0]}")/library.sh"
 # shellcheck source=.ci/updates/containers.sh
 . "$repository/.ci/updates/containers.sh"
-declare refresh install install_file equals
+declare audit refresh install install_file equals
 
 # ---- packages ----
 
-# Builds version N of a library: library NAME N
+# Builds version N of a library: library NAME N [DEPENDENCY...]
 library() {
     rm -rf tree after
     mkdir -p "tree/usr/share/$1"
     echo "$2" >"tree/usr/share/$1/version"
-    pack "$1" "$2.0"
+    pack "$1" "$2.0" "${@:3}"
 }
 
 # Builds version N of the service $app. Version 3 is unhealthy on h3. The line runs after the files are installed:
@@ -116,6 +117,37 @@ check_versions() {
     roll_back "$first"
     all_run 1
     everywhere '1.0-1, absent' on "$libraries"
+}
+
+check_needed() {
+    local update versions="echo \$(installed $app-lib), \$(installed $app-extra), \$(installed $app-spare)"
+    library "$app-lib" 1
+    service 1 '' "$app-lib 1.0"
+    publish_all
+    install_first
+    library "$app-lib" 2
+    library "$app-extra" 1 "$app-lib 2.0"
+    library "$app-spare" 1
+    library "$app-user" 1 "$app-extra 1.0"
+    library "$app-plugin" 1 "$app 2.0"
+    service 2 '' "$app-extra 1.0" "$app-spare 1.0"
+    publish_all
+    request 2
+    succeeds "${request[@]}"
+    update=$id
+    run h1 "$install $app-user"
+    run h2 "$install $app-plugin"
+    begin rollback "$update"
+    ends 1 INCONSISTENT
+    says "$app-plugin"
+    is '2.0-1 active' on h2 "echo \$(installed $app) \$(systemctl is-active $app)"
+    each run "$audit"
+    run h2 "${install/install/remove} $app-plugin"
+    roll_back "$update"
+    all_run 1
+    is '2.0-1, 1.0-1, absent' on h1 "$versions"
+    is '1.0-1, absent, absent' on h2 "$versions"
+    each run "$audit"
 }
 
 check_dropped() {
@@ -274,6 +306,7 @@ package_checks() {
     all_connected
     checks \
         versions '1 to 2 succeeds, 3 fails on h3 and all return to 2, rollback brings back 1; dependencies follow' \
+        needed 'a rollback keeps what later packages need, or refuses before any change' \
         dropped 'without the old package nothing stops, and --previous supplies it' \
         file 'packages from --file are installed and restored' \
         first 'a failed first installation is removed with its dependency' \

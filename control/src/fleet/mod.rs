@@ -8,6 +8,7 @@
 
 mod api;
 pub mod batches;
+mod compat;
 mod components;
 mod requests;
 mod restores;

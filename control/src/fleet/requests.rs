@@ -102,9 +102,11 @@ impl Fleet {
             let hosts = hosts.iter().filter(|row| row.state != HostState::Skipped && fits(row));
             hosts.map(|row| row.host.clone()).collect()
         };
+        // A new version of Hearsay has that time again to connect.
+        let ready = release.ready * (1 + u32::from(release.is_hearsay()));
         // An install may wait for the host's lock, install, and restore.
-        let install_time = release.timeout * 2 + release.ready + release.soak + restore_time(&release);
-        let prepare = Step::Prepare(ticket.clone(), Box::new(release.clone()));
+        let install_time = release.timeout * 2 + ready + release.soak + restore_time(&release);
+        let prepare = Step::Prepare(ticket.clone(), Box::new(super::compat::for_hosts(&release)));
         let stages = [
             stage(&prepare, PREPARING_MAX, release.timeout + MARGIN, names(|_| true)),
             stage(&Step::Install(target.clone()), parallel, install_time, names(|row| row.canary)),

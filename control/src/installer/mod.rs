@@ -208,6 +208,7 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
             host.say(&restored(&record));
             return Ok(());
         }
+        Phase::Installed => host.confirm_harmless(&record).await?,
         _ => {}
     }
     for repetition in repetitions {

@@ -58,6 +58,11 @@ pub trait Surroundings {
     /// Makes the new version durable, after its health check has passed.
     async fn commit(&mut self, record: &Record) -> Result<(), String>;
 
+    /// Fails if undoing a finished installation would break other software. It changes nothing.
+    async fn confirm_harmless(&mut self, _record: &Record) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Brings back the old version or its absence, durably and within the release's `timeout`. It may find any part of
     /// an installation or of an earlier restore.
     async fn restore(&mut self, record: &Record) -> Result<(), String>;

@@ -104,6 +104,13 @@ pub struct Release {
 }
 
 impl Release {
+    /// Returns whether it is the package of Hearsay itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_hearsay(&self) -> bool {
+        self.name == "hearsay" && matches!(self.kind, Kind::Apt | Kind::Dnf)
+    }
+
     /// Returns a release with the default times and nothing else.
     #[must_use]
     pub fn new(name: &str, version: &str, kind: Kind) -> Self {

@@ -26,6 +26,7 @@ struct Details {
 
 impl Kind for Archive {
     fn prepare(&self, at: &mut Bench, _: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String> {
+        require_link(at)?;
         let stored = folder(at, new)?;
         if stored.exists() && hooks::check(&stored).is_ok() {
             at.shell.say("the archive is stored already");
@@ -117,8 +118,18 @@ fn read_link(at: &Bench) -> Option<PathBuf> {
     fs::read_link(at.component.root().join("current")).ok()
 }
 
+/// Fails if somebody has put a file or folder in the place of `current`.
+fn require_link(at: &Bench) -> Result<(), String> {
+    let link = at.component.root().join("current");
+    if link.exists() && !link.is_symlink() {
+        return Err(format!("{} is no link, and would be deleted: move it away", link.display()));
+    }
+    Ok(())
+}
+
 /// Points `current` at a release, or deletes it.
 fn switch(at: &Bench, release: Option<&Release>) -> Result<(), String> {
+    require_link(at)?;
     // A hook may have deleted the folder.
     create_folder(&at.component.root(), 0o755)?;
     let (link, new) = (at.component.root().join("current"), at.component.root().join(".current"));

@@ -88,8 +88,12 @@ impl Kind for Containers {
     }
 
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (name, Details { old, .. }) = (&record.release.name, details(record)?);
+        let (name, Details { old, image }) = (&record.release.name, details(record)?);
         for id in labelled(at, &record.ticket)? {
+            // `docker commit` passes the label on to an image, and so to other people's containers.
+            if Container::find(&mut at.shell, &id)?.is_none_or(|found| found.image != image) {
+                continue;
+            }
             at.shell.say("removing the new container, whose last output was:");
             let _ = at.shell.run("docker logs", &mut docker(&["logs", "--tail=20", &id]));
             let _ = ask(&mut at.shell, &mut docker(&["stop", &id]));
@@ -150,8 +154,10 @@ fn inspect_image(at: &mut Bench, image: &str, format: &str) -> Result<String, St
 }
 
 fn labelled(at: &mut Bench, ticket: &Ticket) -> Result<Vec<String>, String> {
-    let ids =
-        ask(&mut at.shell, &mut docker(&["ps", "--all", "--quiet", &format!("--filter=label={LABEL}={ticket}")]))?;
+    let ids = ask(
+        &mut at.shell,
+        &mut docker(&["ps", "--all", "--quiet", "--no-trunc", &format!("--filter=label={LABEL}={ticket}")]),
+    )?;
     Ok(ids.lines().map(str::to_owned).collect())
 }
 

@@ -55,6 +55,19 @@ impl Files {
         Self { name, new: store.join("new.ko"), old: store.join("old.ko"), target }
     }
 
+    /// Sets a module aside that somebody else has put at the target since the update was prepared.
+    fn keep_foreign(&self, say: &mut dyn FnMut(&str)) -> Result<(), String> {
+        let Self { new, old, target, .. } = self;
+        if !target.exists() || is_same(new, target) || is_same(old, target) {
+            return Ok(());
+        }
+        let mut names = (1..u32::MAX).map(|number| target.with_extension(format!("set-aside-{number}")));
+        let kept = names.find(|name| !name.exists()).unwrap_or_default();
+        fs::rename(target, &kept).map_err(cannot("set aside", target))?;
+        say(&format!("warning: another module was at {}, and is kept as {}", target.display(), kept.display()));
+        Ok(())
+    }
+
     fn of(at: &Bench, record: &Record) -> Result<(Self, Details), String> {
         let details: Details = details(record)?;
         Ok((Self::new(at, &record.ticket, &record.release, &details.kernel), details))
@@ -120,7 +133,9 @@ impl Kind for Driver {
     }
 
     fn commit(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (Files { name, new, target, .. }, details) = Files::of(at, record)?;
+        let (files, details) = Files::of(at, record)?;
+        files.keep_foreign(&mut |line| at.shell.say(line))?;
+        let Files { name, new, target, .. } = files;
         at.shell.say(&format!("writing {}", target.display()));
         place(&new, &target)?;
         at.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
@@ -132,7 +147,9 @@ impl Kind for Driver {
     }
 
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (Files { name, old, target, .. }, details) = Files::of(at, record)?;
+        let (files, details) = Files::of(at, record)?;
+        files.keep_foreign(&mut |line| at.shell.say(line))?;
+        let Files { name, old, target, .. } = files;
         match old.exists() {
             true if is_same(&old, &target) => {}
             true => place(&old, &target)?,
@@ -164,7 +181,7 @@ fn name(release: &Release) -> String {
 }
 
 /// Opens a connection to the server.
-fn reach(data: &Path) -> Result<(), String> {
+pub(super) fn reach(data: &Path) -> Result<(), String> {
     let runtime = Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
     let connected = runtime.block_on(async { timeout(REACH_TIME, transfer::connect(data)).await });
     // A name server that does not answer must not delay the restore.
@@ -224,6 +241,20 @@ fn place(source: &Path, target: &Path) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_module_of_somebody_else_is_set_aside() {
+        let folder = tempfile::tempdir().unwrap();
+        let [new, old, target] = ["new.ko", "old.ko", "a.ko"].map(|name| folder.path().join(name));
+        let files = Files { name: "a".to_owned(), new, old, target };
+        fs::write(&files.new, "new").unwrap();
+        for content in ["new", "one", "two"] {
+            fs::write(&files.target, content).unwrap();
+            files.keep_foreign(&mut |_| {}).unwrap();
+        }
+        let kept = [1, 2].map(|number| fs::read_to_string(folder.path().join(format!("a.set-aside-{number}"))));
+        assert_eq!(kept.map(Result::unwrap), ["one", "two"]);
+    }
 
     #[test]
     fn a_module_gets_all_its_configured_options() {

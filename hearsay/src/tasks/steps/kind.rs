@@ -50,6 +50,11 @@ pub(super) trait Kind {
         Ok(())
     }
 
+    /// Fails if a restore would break other software.
+    fn confirm_harmless(&self, _at: &mut Bench, _record: &Record) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Brings back the old version or its absence, from any part of an installation or of an earlier restore.
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String>;
 

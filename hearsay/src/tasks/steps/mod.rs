@@ -4,6 +4,7 @@
 //! - The kinds are `archive` with its `hooks`, `packages`, `container` with `docker`, and `driver` with `module`.
 //! - `component` is the folder with the records, which are `reserved` files, and its `lock`s.
 //! - `shell` runs commands, and `output` takes what they and their daemons write.
+//! - `own` adds the checks for an update of Hearsay itself.
 //! - `members` has the steps and checks of services.
 //! - In the agent, `report` reads the facts, and `tracker` starts health checks and recoveries.
 
@@ -18,6 +19,7 @@ mod lock;
 pub(super) mod members;
 mod module;
 mod output;
+mod own;
 mod packages;
 pub(super) mod report;
 mod reserved;
@@ -90,7 +92,10 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
     let data = order.ancestors().nth(2).ok_or_else(|| format!("{MARK} is not the folder of an order"))?;
     let site = |name: &str| Site::new(Component::new(data, name), Some(order));
     match step {
-        Step::Prepare(ticket, release) => finish(installer::prepare(&mut site(&release.name)?, ticket, release)),
+        Step::Prepare(ticket, release) => {
+            let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+            finish(installer::prepare(&mut site(&release.name)?, ticket, &own::complete(release, &groups)))
+        }
         Step::Install(target) => finish(installer::install(&mut site(&target.name)?, &target.ticket)),
         Step::Verify(target) => finish(installer::verify(&mut site(&target.name)?, &target.ticket)),
         Step::Restore(target) => finish(installer::restore(&mut site(&target.name)?, &target.ticket)),

@@ -21,7 +21,7 @@ use super::kind::{self, Bench, details, short};
 use super::output::Output;
 use super::services::Restarts;
 use super::shell::{self, Shell};
-use super::{cannot, lock, report, services};
+use super::{cannot, lock, own, report, services};
 use crate::tasks::machine::{Folder, Machine};
 use crate::tasks::processes;
 
@@ -71,8 +71,22 @@ impl Site {
 
     fn change(&mut self, record: &Record) -> Result<(), String> {
         services::stop(&mut self.at.shell, &record.release.services)?;
-        kind::of(&record.release)?.install(&mut self.at, record)?;
+        let installed = kind::of(&record.release)?.install(&mut self.at, record);
+        if installed.is_err() && record.release.no_rollback {
+            self.revive_agent(record);
+        }
+        installed?;
         services::start(&mut self.at.shell, &record.release.services)
+    }
+
+    /// Starts the agent after a failure that would leave it stopped. Nobody could repair this host without it.
+    fn revive_agent(&mut self, record: &Record) {
+        self.at.shell.allow(CHECK_TIME);
+        if record.release.services.iter().any(|name| own::is_unit(name))
+            && let Err(error) = services::start(&mut self.at.shell, &[own::UNIT.to_owned()])
+        {
+            self.say(&format!("warning: {error}"));
+        }
     }
 
     /// Makes the changes of commands durable.
@@ -201,9 +215,17 @@ impl Surroundings for Site {
     }
 
     async fn commit(&mut self, record: &Record) -> Result<(), String> {
+        if record.release.is_hearsay() {
+            own::await_connection(self.at.component.data(), record.release.ready)?;
+        }
         self.at.shell.allow(record.release.timeout);
         kind::of(&record.release)?.commit(&mut self.at, record)?;
         self.sync()
+    }
+
+    async fn confirm_harmless(&mut self, record: &Record) -> Result<(), String> {
+        self.at.shell.allow(record.release.timeout);
+        kind::of(&record.release)?.confirm_harmless(&mut self.at, record)
     }
 
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
@@ -216,7 +238,7 @@ impl Surroundings for Site {
         if let Err(error) = services::stop(&mut self.at.shell, names) {
             self.say(&format!("warning: {error}"));
         }
-        kind.restore(&mut self.at, record)?;
+        kind.restore(&mut self.at, record).inspect_err(|_| self.revive_agent(record))?;
         self.at.guard = None;
         // The scripts of a package start its services.
         let stopped: Vec<String> = names.iter().filter(|name| !running.contains(name)).cloned().collect();

@@ -113,3 +113,12 @@ fn time_limits_end_all_that_a_hook_started() {
     host.install(&hanging);
     assert!(!is_alive(&host.await_file("root/pid2")) && is_alive(&host.await_file("root/daemon")));
 }
+
+#[test]
+fn a_folder_in_the_place_of_the_link_stays() {
+    let host = Host::up();
+    let update = host.update(1, ["rm current; mkdir current; echo mine >current/data", "", ""]);
+    host.install(&update);
+    assert!(host.fail(&update.restore()).contains("current is no link"));
+    assert_eq!(host.read("root/current/data"), "mine\n");
+}

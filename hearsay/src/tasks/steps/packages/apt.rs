@@ -1,5 +1,6 @@
 //! Debian packages, with apt and dpkg.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,7 +8,8 @@ use std::process::Command;
 use control::model::release::Release;
 use rustix::fs::statvfs;
 
-use super::{Installed, Manager, Package, would_remove};
+use super::relations::{self, Entry};
+use super::{Change, Installed, Manager, Need, Package, would_remove};
 use crate::tasks::steps::kind::Bench;
 use crate::tasks::steps::lock;
 use crate::tasks::steps::shell::{Mode, tool};
@@ -114,6 +116,32 @@ impl Manager for Apt {
         {
             at.shell.say(&format!("warning: {error}"));
         }
+    }
+
+    fn requested(&self, at: &mut Bench) -> Vec<String> {
+        let names = at.shell.ask("apt-mark", &mut tool("apt-mark", &["showmanual"])).unwrap_or_default();
+        names.lines().map(str::to_owned).collect()
+    }
+
+    fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
+        let format = format!("--showformat=${{db:Status-Status}} {}", relations::FORMAT);
+        let all = at.shell.ask("dpkg-query", &mut tool("dpkg-query", &["--show", &format]))?;
+        let all = all.lines().filter_map(|line| line.split_once(' '));
+        let installed = all.filter(|(state, _)| !matches!(*state, "not-installed" | "config-files"));
+        let (going, staying): (Vec<_>, Vec<_>) = installed.filter_map(|(_, line)| Entry::parse(line)).partition(|it| {
+            let package =
+                Package { name: it.name.into(), version: String::new(), architecture: it.architecture.into() };
+            changes.iter().any(|change| change.new.is_same(&package))
+        });
+        let old = old.iter().map(|file| show(at, file, relations::FORMAT)).collect::<Result<String, _>>()?;
+        let coming: Vec<_> = old.lines().filter_map(Entry::parse).collect();
+        let mut answers = BTreeMap::new();
+        let needs = relations::needs([&staying, &going, &coming], &mut |words| {
+            let mut compare = tool("dpkg", &["--compare-versions"]);
+            let ask = || at.shell.execute("dpkg", compare.args(words), Mode::Asked).map(|ended| ended.status.success());
+            *answers.entry(words.join(" ")).or_insert_with(ask) == Ok(true)
+        });
+        answers.into_values().find_map(Result::err).map_or(Ok(needs), Err)
     }
 
     fn remove(&self, at: &mut Bench, packages: &[&Package], force: bool) -> Result<(), String> {

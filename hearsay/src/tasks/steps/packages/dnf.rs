@@ -7,7 +7,7 @@ use std::process::Command;
 use control::model::release::Release;
 
 use super::store::adopt;
-use super::{Installed, Manager, Package, would_remove};
+use super::{Change, Installed, Manager, Need, Package, would_remove};
 use crate::tasks::steps::component::{create_folder, delete, list};
 use crate::tasks::steps::kind::Bench;
 use crate::tasks::steps::shell::{Mode, has, tool};
@@ -117,6 +117,34 @@ impl Manager for Dnf {
         run_rpm(at, tool("rpm", &UPGRADE).args(files).env_remove("LC_ALL"))
     }
 
+    /// rpm cannot try removals and downgrades in one transaction, so their complaints about each other do not count.
+    fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
+        let added: Vec<&str> = changes.iter().filter(|it| it.old.is_none()).map(|it| &*it.new.name).collect();
+        let added = if added.is_empty() { Vec::new() } else { self.installed(at, &added)? };
+        let (mut erase, mut downgrade) = (tool("rpm", &["--erase", "--test", "--"]), tool("rpm", &UPGRADE));
+        let mut errors = String::new();
+        for trial in [erase.args(added.iter().map(|it| label(&it.package))), downgrade.arg("--test").args(old)] {
+            errors += &at.shell.execute("rpm", trial, Mode::Asked)?.error;
+        }
+        let (mut needs, is_undone) = (Vec::new(), |name: &str| changes.iter().any(|change| change.new.name == name));
+        for (capability, user, is_installed, reason) in errors.lines().filter_map(parse_problem) {
+            let mut query = tool("rpm", &["--query", "--whatprovides", FORMAT, "--"]);
+            let words = capability
+                .split(' ')
+                .map(|it| if capability.starts_with('(') { it.trim_matches(['(', ')']) } else { it });
+            let providers = at.shell.execute("rpm", query.args(words), Mode::Asked)?.out;
+            let providers: Vec<_> =
+                providers.lines().filter_map(parse).map(|it| it.name).filter(|it| is_undone(it)).collect();
+            let kept = match is_installed {
+                true if !is_undone(user) => providers,
+                false if providers.is_empty() => vec![user.to_owned()],
+                _ => continue,
+            };
+            needs.extend(kept.into_iter().map(|package| Need { package, reason: reason.to_owned() }));
+        }
+        Ok(needs)
+    }
+
     fn remove(&self, at: &mut Bench, packages: &[&Package], force: bool) -> Result<(), String> {
         self.acquire(at)?;
         let mut erase = tool("rpm", &["--erase", "--verbose"]);
@@ -178,6 +206,17 @@ fn obsoleted<'a>(output: &'a str, new: &[Package]) -> Option<&'a str> {
         new.iter().any(|package| package.name == name || name.rsplit_once('.').is_some_and(|it| it.0 == package.name))
     };
     replaced.into_iter().find(|name| !is_new(name))
+}
+
+/// Reads `lib >= 2 is needed by (installed) web-1.0-1.noarch`. Returns the capability, the package's name, whether that
+/// is installed, and the whole text.
+fn parse_problem(line: &str) -> Option<(&str, &str, bool, &str)> {
+    let line = line.trim();
+    let verbs = [" is needed by ", " conflicts with ", " is obsoleted by "];
+    let (capability, user) = verbs.into_iter().find_map(|verb| line.split_once(verb))?;
+    let installed = user.strip_prefix("(installed) ");
+    let label = Some(installed.unwrap_or(user)).filter(|label| !label.contains(' '))?;
+    Some((capability, label.rsplitn(3, '-').nth(2)?, installed.is_some(), line))
 }
 
 fn label(Package { name, version, architecture }: &Package) -> String {

@@ -5,6 +5,8 @@
 
 mod apt;
 mod dnf;
+mod needs;
+mod relations;
 mod store;
 
 use std::path::{Path, PathBuf};
@@ -16,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::kind::{Bench, Kind, changed, details, findings, require};
 use super::module;
+use needs::Need;
 use store::Store;
 
 pub(super) const APT: Packages = Packages(&apt::Apt);
@@ -42,7 +45,7 @@ struct Installed {
     replaces: bool,
 }
 
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Change {
     old: Option<Package>,
     new: Package,
@@ -97,6 +100,14 @@ trait Manager {
     /// Notes that packages were only installed as dependencies.
     fn mark_dependencies(&self, _at: &mut Bench, _packages: &[&Package]) {}
 
+    /// Returns the names of the packages that somebody has asked for, if it keeps track of them.
+    fn requested(&self, _at: &mut Bench) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns what would break if these changes were undone with the `old` files.
+    fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String>;
+
     /// Removes packages, but not their configuration. With `force` it ignores the packages that need them.
     fn remove(&self, at: &mut Bench, packages: &[&Package], force: bool) -> Result<(), String>;
 }
@@ -144,11 +155,40 @@ impl Packages {
         if added.is_empty() { Ok(()) } else { self.0.remove(at, &added, force) }
     }
 
-    fn old_files(&self, at: &Bench, record: &Record, changes: &[Change]) -> Vec<PathBuf> {
+    fn old_files<'a>(
+        &self,
+        at: &Bench,
+        record: &Record,
+        changes: impl IntoIterator<Item = &'a Change>,
+    ) -> Vec<PathBuf> {
         let store = Store::new(self.0, at, &record.ticket);
-        changes.iter().filter_map(|change| Some(store.file(Side::Old, change.old.as_ref()?))).collect()
+        changes.into_iter().filter_map(|change| Some(store.file(Side::Old, change.old.as_ref()?))).collect()
     }
 
+    /// Returns the changes that a restore undoes, and why it leaves the others.
+    fn plan_restore(&self, at: &mut Bench, record: &Record) -> Result<(Vec<Change>, Vec<Need>), String> {
+        let (Details { changes, .. }, name) = (details(record)?, &record.release.name);
+        let installed = self.installed(at, &changes)?;
+        // Dependencies are marked as such only at the end of an installation.
+        let is_complete = changes.iter().all(|change| change.found(&installed).iter().any(|it| it.is_complete));
+        let is_marked = is_complete && !changes.iter().any(|change| change.is_at(Side::Old, &installed));
+        let requested = if is_marked { self.0.requested(at) } else { Vec::new() };
+        let is_taken_over = |change: &&Change| {
+            let is_other = |it: &&Installed| it.package != change.new && Some(&it.package) != change.old.as_ref();
+            let is_changed = change.found(&installed).iter().any(|it| it.is_complete && (it.is_held || is_other(it)));
+            change.new.name != *name && (is_changed || change.old.is_none() && requested.contains(&change.new.name))
+        };
+        let (foreign, own): (Vec<&Change>, _) = changes.iter().partition(is_taken_over);
+        let (undone, mut kept) = needs::choose(name, own, |undone| {
+            let old = self.old_files(at, record, undone.iter().copied());
+            self.0.needs(at, undone, &old)
+        })?;
+        let reason = "somebody has installed, changed or held it after the update";
+        kept.extend(foreign.iter().map(|it| Need { package: it.new.name.clone(), reason: reason.to_owned() }));
+        Ok((undone.into_iter().cloned().collect(), kept))
+    }
+
+    /// Undoes changes that no other package needs, so a forced removal breaks only what is replaced next.
     fn restore_packages(&self, at: &mut Bench, record: &Record, changes: &[Change]) -> Result<(), String> {
         // The database of a killed rpm does not show which files it has replaced, so all are installed again.
         let old = self.old_files(at, record, changes);
@@ -233,8 +273,14 @@ impl Kind for Packages {
         Err("the old packages are not stored: install them with another update".to_owned())
     }
 
+    fn confirm_harmless(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        self.confirm_way_back(at, record)?;
+        self.plan_restore(at, record).map(drop)
+    }
+
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let Details { changes, module } = details(record)?;
+        let (Details { module, .. }, (changes, kept)) = (details(record)?, self.plan_restore(at, record)?);
+        kept.iter().for_each(|Need { package, reason }| at.shell.say(&format!("{package} stays, since {reason}")));
         self.restore_packages(at, record, &changes)?;
         record.release.module.as_ref().map_or(Ok(()), |name| module::restore(&mut at.shell, name, module.as_ref()))
     }

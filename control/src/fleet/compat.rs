@@ -1,0 +1,27 @@
+//! Updates on agents of the release `a4a1164`.
+
+use crate::model::release::Release;
+
+/// The package restarts the agent's unit, but ignores a failure.
+const AGENT_RUNS: &str = "if grep -qs '/hearsay-host.service$' /proc/self/cgroup && \
+                          ! systemctl --quiet is-active hearsay-host; then echo the agent does not run; exit 1; fi";
+
+/// Adds a check of the agent to an update of Hearsay itself. Later agents also check that by themselves.
+pub(super) fn for_hosts(release: &Release) -> Release {
+    let check = format!("{AGENT_RUNS}; {}", release.check.as_deref().unwrap_or("true"));
+    let checked = Release { check: Some(check), ..release.clone() };
+    if release.is_hearsay() && checked.check().is_ok() { checked } else { release.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::release::Kind;
+
+    #[test]
+    fn only_an_update_of_hearsay_checks_the_agent() {
+        let check =
+            |name| for_hosts(&Release { check: Some("mine".into()), ..Release::new(name, "2", Kind::Apt) }).check;
+        assert_eq!([check("hearsay"), check("web")], [Some(format!("{AGENT_RUNS}; mine")), Some("mine".into())]);
+    }
+}

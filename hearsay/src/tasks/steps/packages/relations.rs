@@ -1,0 +1,131 @@
+//! The relations between Debian packages. dpkg does not check those of other packages when it downgrades one.
+
+use super::needs::Need;
+
+/// The format in which dpkg prints an [`Entry`].
+pub(super) const FORMAT: &str = "${Package}\t${Version}\t${Architecture}\t${Multi-Arch}\t${Provides}\t\
+                                 ${Pre-Depends},${Depends}\t${Breaks},${Conflicts}\n";
+
+/// Compares two versions by an operator such as `>=`.
+pub(super) type Compare<'a> = dyn FnMut([&str; 3]) -> bool + 'a;
+
+/// A package with its relations.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Entry<'a> {
+    pub(super) name: &'a str,
+    version: &'a str,
+    pub(super) architecture: &'a str,
+    multi_arch: &'a str,
+    provides: &'a str,
+    depends: &'a str,
+    breaks: &'a str,
+}
+
+fn clauses(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|clause| !clause.is_empty())
+}
+
+/// Splits `perl:any (>= 5.36)` into the name, and the operator with the version.
+fn split(relation: &str) -> (&str, Option<(&str, &str)>) {
+    let (name, limit) = relation.trim().split_once(" (").unwrap_or((relation.trim(), ""));
+    (name.split(':').next().unwrap_or(name), limit.trim_end_matches(')').split_once(' '))
+}
+
+impl<'a> Entry<'a> {
+    pub(super) fn parse(line: &'a str) -> Option<Self> {
+        let [name, version, architecture, multi_arch, provides, depends, breaks] =
+            line.split('\t').collect::<Vec<_>>().try_into().ok()?;
+        Some(Self { name, version, architecture, multi_arch, provides, depends, breaks })
+    }
+
+    /// Returns whether it is or provides one of a clause's alternatives.
+    fn matches(&self, clause: &str, compare: &mut Compare<'_>) -> bool {
+        clause.split('|').map(split).any(|(wanted, limit)| {
+            let provided = clauses(self.provides).map(split).map(|(name, exact)| (name, exact.map(|it| it.1)));
+            let mut versions = provided.chain([(self.name, Some(self.version))]).filter(|(name, _)| *name == wanted);
+            versions.any(|(_, own)| limit.is_none_or(|(is, other)| own.is_some_and(|own| compare([own, is, other]))))
+        })
+    }
+
+    fn serves(&self, user: &Self, clause: &str, compare: &mut Compare<'_>) -> bool {
+        let fits = [user.architecture, "all"].contains(&self.architecture) || user.architecture == "all";
+        (fits || matches!(self.multi_arch, "foreign" | "allowed")) && self.matches(clause, compare)
+    }
+
+    fn excludes(&self, other: &Self, compare: &mut Compare<'_>) -> bool {
+        // All architectures of a package have one version.
+        if self.name == other.name {
+            return self.version != other.version;
+        }
+        clauses(self.breaks).any(|clause| other.matches(clause, compare))
+    }
+}
+
+/// Returns what would break if the packages `going` were replaced by `coming`.
+pub(super) fn needs([staying, going, coming]: [&[Entry<'_>]; 3], compare: &mut Compare<'_>) -> Vec<Need> {
+    let mut needs = Vec::new();
+    let mut keep = |entry: &Entry<'_>, reason| needs.push(Need { package: entry.name.to_owned(), reason });
+    let after = || coming.iter().chain(staying);
+    for user in staying {
+        for clause in clauses(user.depends) {
+            if let Some(needed) = going.iter().find(|it| it.serves(user, clause, compare))
+                && !after().any(|it| it.serves(user, clause, compare))
+            {
+                keep(needed, format!("{} needs {clause}", user.name));
+            }
+        }
+    }
+    for old in coming {
+        for clause in clauses(old.depends).filter(|clause| !after().any(|it| it.serves(old, clause, compare))) {
+            keep(old, format!("{} {} needs {clause}", old.name, old.version));
+        }
+        for other in staying.iter().filter(|it| it.excludes(old, compare) || old.excludes(it, compare)) {
+            keep(old, format!("{} conflicts with {} {}", other.name, old.name, old.version));
+        }
+    }
+    needs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::needs::choose;
+    use super::super::{Change, Package};
+    use super::*;
+
+    fn entry<'a>(name: &'a str, version: &'a str, depends: &'a str) -> Entry<'a> {
+        Entry { name, version, architecture: "amd64", multi_arch: "", provides: "", depends, breaks: "" }
+    }
+
+    /// Returns the packages that a rollback of `client` undoes after another package was installed.
+    fn undone(later: Entry<'_>) -> Result<String, String> {
+        let new = [
+            entry("client", "2", "readline, perl"),
+            entry("readline", "2", "common"),
+            entry("common", "2", ""),
+            Entry { provides: "digest (= 6)", ..entry("perl", "2", "base (= 2)") },
+            entry("base", "2", ""),
+        ];
+        let old = [entry("base", "1", "")];
+        let package = |it: Entry<'_>| Package { name: it.name.into(), version: "2".into(), architecture: "all".into() };
+        let changes = new.map(|it| Change { old: None, new: package(it), round: 0 });
+        let (undone, _) = choose("client", changes.iter().collect(), |undone| {
+            let is_undone = |it: &Entry<'_>| undone.iter().any(|change| change.new.name == it.name);
+            let (going, staying): (Vec<_>, Vec<_>) = new.into_iter().chain([later]).partition(is_undone);
+            let coming: Vec<_> = old.into_iter().filter(is_undone).collect();
+            Ok(needs([&staying, &going, &coming], &mut |[a, is, b]| if is == "<<" { a < b } else { a >= b }))
+        })?;
+        Ok(undone.iter().map(|change| &*change.new.name).collect::<Vec<_>>().join(" "))
+    }
+
+    #[test]
+    fn a_rollback_keeps_what_later_packages_need() {
+        let needing = |depends| undone(entry("later", "1", depends));
+        assert_eq!(needing("readline | base, missing").unwrap(), "client readline common perl base");
+        assert_eq!(needing(",readline (>= 2)").unwrap(), "client perl base");
+        assert_eq!(needing("perl:any").unwrap(), "client readline common");
+        assert_eq!(needing("digest (>= 5)").unwrap(), "client readline common");
+        let breaking = Entry { breaks: "base (<< 2),", ..entry("later", "1", "") };
+        assert_eq!(undone(breaking).unwrap(), "client readline common perl");
+        assert!(needing("client").unwrap_err().contains("since later needs client"));
+    }
+}
