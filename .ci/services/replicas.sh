@@ -31,7 +31,8 @@ restore() { rm -rf "${1:?}"/* && { [ $# = 1 ] || cp -r "${@:2}" "$1"; }; }
 # A folder has the files of Redis with so many keys: holds FOLDER COUNT
 holds() {
     cp -r "$1" trial
-    "${inside[@]}" redis/redis-server --dir trial --port 16387 --appendonly yes --requirepass "$REDISCLI_AUTH" >/dev/null &
+    "${inside[@]}" redis/redis-server --dir trial --port 16387 --appendonly yes \
+        --requirepass "$REDISCLI_AUTH" >/dev/null &
     await "$2" cli 9 dbsize
     cli 9 shutdown nosave
     wait $!

@@ -76,7 +76,8 @@ check_restart() {
     is 1 keys h2
     run h1 "rm -r $storage/*"
     is OK keys h2 save
-    on h2 "cat ${storage/primary/replica}/dump.rdb" | docker exec -i "$name-h1" sh -c "umask 077; cat >$storage/dump.rdb"
+    on h2 "cat ${storage/primary/replica}/dump.rdb" |
+        docker exec -i "$name-h1" sh -c "umask 077; cat >$storage/dump.rdb"
     operate SUCCESSFUL start kept --soak 0s
     everywhere 1 keys
     operate SUCCESSFUL rm kept

@@ -10,7 +10,7 @@ use rustix::process::geteuid;
 
 use super::folder::Folder;
 use super::site::Exit;
-use super::{GUARD, STOP_TIMEOUT, detached, scripts};
+use super::{GUARD, STOP_TIMEOUT, detached, redis, scripts};
 use crate::tasks::steps::cannot;
 use crate::tasks::steps::component::{create_folder, delete};
 use crate::tasks::steps::shell::{Shell, tool};
@@ -49,13 +49,20 @@ pub(super) fn start(shell: &mut Shell, folder: &Folder, release: &Release) -> Re
     let lines = variables.iter().map(|(name, value)| format!("{name}={}\n", quote(&value.to_string_lossy())));
     write(&folder.state("environment"), 0o600, &lines.collect::<String>())?;
     write(&file(folder), 0o644, &describe(folder, scripts::user(folder, release)))?;
-    write_guard(folder)?;
+    if needs_guard(folder, release) {
+        write_guard(folder)?;
+    }
     // Enabling loads the file.
     systemctl(shell, &["enable", "--now", &name(folder)]).map(drop)
 }
 
 fn drop_ins(folder: &Folder) -> PathBuf {
     file(folder).with_added_extension("d")
+}
+
+/// Redis and ZooKeeper start empty, and then erase other members. Other software may have storage that is meant to go.
+fn needs_guard(folder: &Folder, release: &Release) -> bool {
+    redis::is_redis(folder, release) || folder.config(release).join("zoo.cfg").exists()
 }
 
 /// Lets this program refuse a start. The member still starts if the program is gone, or too old to know the step.
@@ -74,7 +81,8 @@ fn write_guard(folder: &Folder) -> Result<(), String> {
 
 /// Adds the guard to a unit that has none.
 pub(super) fn add_guard(shell: &mut Shell, folder: &Folder) -> Result<(), String> {
-    if !is_available(folder) || !file(folder).exists() || drop_ins(folder).join(GUARD_FILE).exists() {
+    let is_needed = folder.record()?.current.is_some_and(|release| needs_guard(folder, &release));
+    if !is_needed || !is_available(folder) || !file(folder).exists() || drop_ins(folder).join(GUARD_FILE).exists() {
         return Ok(());
     }
     write_guard(folder)?;
