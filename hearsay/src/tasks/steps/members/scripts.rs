@@ -10,7 +10,7 @@ use rustix::process::geteuid;
 
 use super::folder::Folder;
 use crate::tasks::account::Account;
-use crate::tasks::env_file::{self, Note};
+use crate::tasks::env_file::{self, EnvFile, Note};
 use crate::tasks::steps::{cannot, hooks};
 
 /// Longest file with secrets, in bytes.
@@ -46,18 +46,24 @@ pub(super) fn variables(folder: &Folder, release: &Release) -> Result<Variables,
         ("DEMO", if folder.is_in_demo() { "1" } else { "" }.into()),
     ];
     let secrets = release.env_file.as_deref().map(read_secrets).transpose()?.unwrap_or_default();
-    let secrets = secrets.into_iter().map(|(name, value)| (name, value.into()));
+    let secrets = secrets.variables.into_iter().map(|(name, value)| (name, value.into()));
     Ok(secrets.chain(own.map(|(name, value)| (format!("HEARSAY_{name}"), value))).collect())
 }
 
-fn read_secrets(path: &str) -> Result<Vec<(String, String)>, String> {
+/// Checks the file of secrets, and returns its warnings.
+pub(super) fn check_secrets(release: &Release) -> Result<Vec<String>, String> {
+    let Some(path) = &release.env_file else { return Ok(Vec::new()) };
+    Ok(read_secrets(path)?.warnings.iter().map(|Note { line, text }| format!("{path}:{line}: {text}")).collect())
+}
+
+fn read_secrets(path: &str) -> Result<EnvFile, String> {
     let unreadable = |error| format!("cannot read the secrets in {path}: {error}");
     let found = fs::metadata(path).map_err(unreadable)?;
     if !found.is_file() || found.len() > SECRETS_MAX {
         return Err(format!("{path} is no regular file, or has more than {SECRETS_MAX} bytes: name another one"));
     }
     let file = env_file::parse(&fs::read(path).map_err(unreadable)?);
-    file.map(|file| file.variables).map_err(|Note { line, text }| format!("{path}:{line}: {text}"))
+    file.map_err(|Note { line, text }| format!("{path}:{line}: {text}"))
 }
 
 /// Returns the command of a script, if the role has it.

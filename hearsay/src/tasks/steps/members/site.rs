@@ -55,7 +55,9 @@ impl Site {
     /// Runs `install.sh`, if the role has it.
     pub(super) fn install(&mut self, new: &Release, old: Option<&Release>, limit: Duration) -> Result<(), String> {
         // A missing file of secrets must fail here, before anything stops.
-        scripts::variables(&self.folder, new)?;
+        for warning in scripts::check_secrets(new)? {
+            self.say(&format!("warning: {warning}"));
+        }
         if let Some(mut command) = scripts::command(&self.folder, new, "install.sh")? {
             command.env("HEARSAY_PREVIOUS", old.map(|old| self.folder.scripts(old)).unwrap_or_default());
             command.env("HEARSAY_PREVIOUS_VERSION", old.map_or("", |old| &old.stack_version));
