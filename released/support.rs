@@ -68,7 +68,7 @@ pub(crate) fn assert_surface(program: &str, removed: &[&str]) {
     missing.retain(|line| {
         let (command, flag) = line.split_at(line.find("--").unwrap_or(line.len()));
         let command = command.trim();
-        if removed.contains(&command) {
+        if command.split(' ').next().is_some_and(|first| removed.contains(&first)) {
             return false;
         }
         let help = helps.entry(command.to_owned()).or_insert_with(|| run(program, ".", &format!("{command} -h"), 0));

@@ -14,7 +14,9 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-sim");
 
 #[test]
 fn commands_and_flags_are_still_offered() {
-    released::assert_surface(PROGRAM, &["scale"]);
+    let absent: &[&str] =
+        if cfg!(feature = "control") { &["scale"] } else { &["scale", "batches", "control", "updates"] };
+    released::assert_surface(PROGRAM, absent);
     assert_contains(&run(PROGRAM, ".", "scale --nodes 1000", 1), "docs/compatibility.md");
 }
 
