@@ -145,3 +145,11 @@ fn the_provider_of_a4a1164_opens_whole() {
 fn commands_flags_and_variables_are_still_offered() {
     released::assert_surface(env!("CARGO_BIN_EXE_hearsay-home"), &[]);
 }
+
+#[test]
+fn stored_replaced_settings_are_listed_whole() {
+    let (folder, sample) = (tempfile::tempdir().unwrap(), include_str!("../samples/settings.replaced-1"));
+    fs::write(folder.path().join("settings.replaced-1"), sample).unwrap();
+    let listed = Module::open(folder, &[]).api.get("/api/settings/replaced");
+    assert_fits(&listed[0], &serde_json::from_str(sample).unwrap());
+}

@@ -30,9 +30,11 @@ impl Fleet {
         let replicas = members.iter().filter(|member| member.role == "replica");
 
         let is_unasked = |it: &&Member| host(it).is_some() && !compares(it) && !(is_present(it) && row.manner.force);
+        // After a refused `add`, a member that was never initialised may hold the storage of a removed service.
+        let may_have_data = |it: &&Member| it.initialised || row.kind != Kind::Add && !is_present(it);
         let mut survey = row.step(Verb::Survey, "primary");
         survey.unasked =
-            draft.members.iter().filter(|it| it.initialised).filter(is_unasked).map(|it| it.host.clone()).collect();
+            draft.members.iter().filter(may_have_data).filter(is_unasked).map(|it| it.host.clone()).collect();
         let primary_host = || primary.into_iter().map(|member| &member.host);
         let compare = work(row, Verb::Compare, "replica", replicas.filter(|it| compares(it)).map(|it| &it.host));
 

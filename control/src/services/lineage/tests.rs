@@ -54,3 +54,10 @@ fn the_longest_extent_fits_into_a_result() {
     let json = serde_json::to_string(&Extent { has_data: false, history, writes }).unwrap();
     assert_eq!(crate::host::without_code(1, crate::session::Outcome::Successful, &json, 0).reason, json);
 }
+
+/// An agent wrote the sample for Redis 7.0. Never regenerate it.
+#[test]
+fn a_stored_note_of_format_1_opens_whole() {
+    let stored: serde_json::Value = serde_json::from_str(include_str!("note-1.json")).unwrap();
+    assert_eq!(serde_json::json!(Note::deserialize(&stored).unwrap()), stored);
+}

@@ -100,6 +100,17 @@ fn neither_an_older_primary_nor_new_roles_erase_a_replica() {
 }
 
 #[test]
+fn after_a_refused_add_an_empty_primary_waits_for_an_absent_replica() {
+    let cluster = Cluster::with_redis();
+    cluster.ends(&["rm", "q"], 0, "remove q SUCCESSFUL");
+    cluster.empty(PRIMARY);
+    assert!(cluster.add_redis(["primary=h1", "replica=h2"], 1).contains("move the primary's files to a safe place"));
+    stop(&cluster.0, "h2");
+    until("h2 is absent", || cluster.0.print(&["--json", "host", "ls"]).contains(r#""connected":false"#));
+    cluster.refuses(&["start", "q", "--skip-absent"], "the replica on h2 may have newer data");
+}
+
+#[test]
 fn a_restored_snapshot_is_loaded_or_refused() {
     let cluster = Cluster::with_redis();
     let restore = || cluster.0.0.write(&format!("{PRIMARY}/dump.rdb"), "REDIS0010 s");

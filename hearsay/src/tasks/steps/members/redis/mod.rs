@@ -121,8 +121,9 @@ impl Redis {
             return Ok(());
         }
         Err(format!(
-            "Redis would ignore and overwrite dump.rdb in {}: move it away. To load it, stop the service, and then \
-             make it the only file there",
+            "Redis would ignore and overwrite dump.rdb in {}, which is the newest data if appendonly was switched \
+             off. To load it, stop the service, and move all other files there to a safe place. To go on without it, \
+             move it away",
             storage.display()
         ))
     }
@@ -153,15 +154,18 @@ impl Redis {
         let is_follower = record.current.is_some() && !self.mark.after(&self.look).is_promoted;
         let problem = match primary {
             Some(primary) if primary.covers(&own) => return Ok(()),
-            Some(Extent { has_data: true, .. }) => "has newer or other data than the primary, which would erase it",
+            Some(Extent { has_data: true, .. }) => {
+                "has newer data than the primary, or data of unknown age, which the primary would erase"
+            }
             Some(_) => "has data, which the empty primary would erase",
             None if is_follower || !own.has_data => return Ok(()),
             None => "has data of its own, and the primary's agent is absent or too old to compare it",
         };
         if !step.manner.force {
             return Err(format!(
-                "the replica on {} {problem}. To keep it, stop the service, and replace the content of the primary's \
-                 storage by that of {}. --force sets these files aside instead",
+                "the replica on {} {problem}. --force sets its files aside and uses the primary's. To use the \
+                 replica's instead, stop the service, move the primary's files to a safe place (they may have writes \
+                 of their own), and copy in those of {}",
                 host(),
                 self.folder.storage().display()
             ));
@@ -189,7 +193,9 @@ impl Redis {
             site.say(&format!("{found}. It stays there"));
             return Ok(());
         }
-        Err(format!("{found}: copy it into the primary's storage, or go on without it with --force"))
+        Err(format!(
+            "{found}: move the primary's files to a safe place and copy these in, or go on without them with --force"
+        ))
     }
 
     fn set_aside(&self, site: &mut Site, names: &[&str]) -> Result<(), String> {
