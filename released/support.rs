@@ -60,7 +60,7 @@ pub(crate) fn surface(first_word: &str) -> Vec<String> {
     lines
 }
 
-/// Checks that the help of a program offers each released command, flag and variable, apart from the `removed` commands.
+/// Checks that the help of a program offers each released command, flag and variable, except the `removed` commands.
 pub(crate) fn assert_surface(program: &str, removed: &[&str]) {
     let name = Path::new(program).file_name().unwrap().to_str().unwrap();
     let mut helps = BTreeMap::new();

@@ -103,7 +103,7 @@ pub(super) struct Message {
 
 enum Reply {
     Channel(oneshot::Sender<Bytes>),
-    Nats(Client, async_nats::Subject, HeaderMap),
+    Nats(Box<Client>, async_nats::Subject, HeaderMap),
 }
 
 pub(super) enum Bus {
@@ -203,7 +203,7 @@ impl Bus {
             Some(Message {
                 home: message.subject.rsplit('.').next().unwrap_or_default().to_owned(),
                 payload: message.payload,
-                reply: message.reply.map(|subject| Reply::Nats(client.clone(), subject, mark(&id))),
+                reply: message.reply.map(|subject| Reply::Nats(Box::new(client.clone()), subject, mark(&id))),
             })
         };
         Ok(messages.map_err(|error| self.failure(error))?.map(take).filter_map(std::future::ready).boxed())
