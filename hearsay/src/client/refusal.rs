@@ -45,7 +45,7 @@ pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, 
         (_, 404, Some(reason)) if reason.contains("/api/openapi.json") => {
             Error::Outdated(format!("{client} runs an older release: upgrade it ({request} is unknown there)"))
         }
-        (_, 400, Some(reason)) if reason.starts_with("unknown field") => {
+        (_, 400, Some(reason)) if reason.contains("unknown field `") => {
             Error::Outdated(format!("{client} runs an older release: upgrade it ({reason})"))
         }
         (_, _, reason) => Error::Failed(reason.unwrap_or_else(foreign)),
