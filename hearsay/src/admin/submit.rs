@@ -31,7 +31,7 @@ pub(crate) struct Submit {
     /// Print the job's number, and do not wait. `hearsay job follow` waits for it later.
     #[arg(long, conflicts_with_all = ["group", "quiet"])]
     detach: bool,
-    /// When standard output is closed, as by `| grep -q`, cancel the job, even a rollout, and exit with 0.
+    /// Cancel the job, even a rollout, and exit with 0 if standard output is closed, as by `| grep -q`.
     #[arg(long, conflicts_with = "detach")]
     cancel_on_close: bool,
     #[command(flatten)]

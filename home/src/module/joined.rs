@@ -25,7 +25,7 @@ const REPORTS_MAX: usize = 1000;
 /// Seconds by which the provider's time may differ. A message can take a good part of them.
 const CLOCK_TOLERANCE: u64 = 60;
 
-/// How far the settings agree with the provider's.
+/// The progress of reconciling the module's settings with the provider's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Agreement {
     /// The module reports the version 0, so that the provider sends its settings.

@@ -1,4 +1,4 @@
-//! Whose settings win when a module connects, and the recovery of the others.
+//! The choice between a module's and a provider's settings, and the recovery of the replaced ones.
 
 use std::{fs, mem};
 

@@ -1,4 +1,4 @@
-//! Whether the primary of a Redis service has all that a replica has. A replica drops its data for the primary's.
+//! Checks that a Redis primary has all the data of a replica, which a full resynchronisation would erase.
 //!
 //! Redis names each replication stream by an id, and a place in it by an offset. Its append-only file has neither, so
 //! the agent keeps them in a [`Note`] within the storage, where they follow each copy and restore of the files.
@@ -72,7 +72,7 @@ pub struct Look {
     pub live: Option<Live>,
 }
 
-/// What may have changed the files since a [`Note`].
+/// The writes that may have changed the files after a [`Note`] was saved.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Since {
@@ -98,7 +98,7 @@ pub struct Note {
     pub since: Since,
 }
 
-/// How far a member's data goes.
+/// The replication offsets and last writes of a member's data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extent {
     pub has_data: bool,
@@ -106,7 +106,7 @@ pub struct Extent {
     pub writes: Vec<u32>,
 }
 
-/// What a member has reached since an operation started it. It is kept outside the storage, so no restore changes it.
+/// A member's high-water mark since an operation started it. It is kept outside the storage, so no restore changes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {
     pub log: Option<Log>,

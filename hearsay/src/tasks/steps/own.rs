@@ -12,10 +12,10 @@ use crate::tasks::identity;
 pub(super) const UNIT: &str = "hearsay-host.service";
 
 /// A connection counts when it has lasted so long. One that the server refuses ends sooner.
-const LASTING: Duration = Duration::from_secs(2);
+const CONNECTION_AGE_MIN: Duration = Duration::from_secs(2);
 
 /// Least time for connecting. An agent pauses between its attempts.
-const PATIENCE: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(15);
 
 /// The state of a connection in `/proc/net/tcp`.
 const ESTABLISHED: &str = "01";
@@ -39,10 +39,10 @@ pub(super) fn await_connection(data: &Path, ready: Duration) -> Result<(), Strin
     let (token, _) = identity::credentials(data)?;
     let port = token.server.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or_default();
     let find = || connections(fs::read_to_string(data.join("lock")).unwrap_or_default().trim(), port);
-    let end = Instant::now() + ready.max(PATIENCE);
+    let end = Instant::now() + ready.max(CONNECT_TIMEOUT_MIN);
     loop {
         let before = find();
-        std::thread::sleep(LASTING);
+        std::thread::sleep(CONNECTION_AGE_MIN);
         let connected = match reach(data) {
             Ok(()) if find().iter().any(|socket| before.contains(socket)) => Ok(()),
             Ok(()) => Err("the new agent does not connect to the server".to_owned()),

@@ -119,7 +119,7 @@ fn claim(folder: &Folder, at: Time, random: [u8; 16], marked: Marked, is_open: b
     let answered = match &work {
         // A marker of an open job was left by a crash, or uploaded twice.
         Err(detail) if !is_open => folder.keep_result(&name).and_then(|kept| {
-            let earlier = kept.map(|file| format!(". If only the marker was repeated, the result is in out/{file}"));
+            let earlier = kept.map(|file| format!(". Earlier results of this name are kept, up to out/{file}"));
             let detail = format!("{detail}{}", earlier.unwrap_or_default());
             folder.draft("refusal")?.publish(&name, &refused(&detail).to_string())
         }),

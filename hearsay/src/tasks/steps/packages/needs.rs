@@ -1,4 +1,4 @@
-//! Which changes of an update can be undone without breaking a package that was installed since.
+//! Chooses the changes of an update that can be undone without breaking a package that was installed since.
 
 use super::Change;
 
