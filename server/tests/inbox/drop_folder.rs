@@ -56,7 +56,10 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
     assert!(folder.join("in/unmarked.json").exists() && !folder.join("out/a.h7.log").exists());
     let site = site.restart(data, options(folder), || mark(folder, "a")).await;
     until("the repeated marker to go", || (!folder.join("in/a.ready").exists()).then_some(())).await;
+    mark(folder, "a");
+    until("the third marker to go", || (!folder.join("in/a.ready").exists()).then_some(())).await;
     assert!(result(folder, "a").await["detail"].as_str().unwrap().ends_with("out/a.json.replaced-1"));
+    assert!(!folder.join("out/a.json.replaced-2").exists());
     assert!(fs::read_to_string(folder.join("out/a.json.replaced-1")).unwrap().contains("SUCCESSFUL"));
     assert_eq!(site.jobs().await, 1);
     site.server.end().await;

@@ -1,7 +1,7 @@
 //! The files of a drop folder. All functions block.
 //!
-//! Uploaders can put anything into `in/` and `out/`. So files there are only listed, renamed and deleted, which follows
-//! no link. They are read and written in `work/`.
+//! Uploaders can put anything into `in/` and `out/`. So no link there is followed, and jobs are read and results
+//! written in `work/`.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -34,6 +34,13 @@ fn remove(path: &Path) -> io::Result<()> {
 fn list(folder: &Path) -> io::Result<Vec<String>> {
     let names = fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().into_string().ok()));
     names.filter_map(Result::transpose).collect()
+}
+
+/// Reads at most one byte more than a job may have. It follows no link and waits for no pipe.
+fn read_plain(path: &Path) -> io::Result<Vec<u8>> {
+    let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
+    let (file, mut bytes) = (OpenOptions::new().read(true).custom_flags(flags).open(path)?, Vec::new());
+    file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
 }
 
 fn sync(path: &Path) -> io::Result<()> {
@@ -112,11 +119,13 @@ impl Folder {
         logs.into_iter().try_for_each(|file| remove(&out.join(file)))
     }
 
-    /// Renames the result of a name, if there is one. Returns its new name.
-    pub(super) fn keep_result(&self, name: &str) -> io::Result<Option<String>> {
+    /// Renames the result of a name, unless it is a refusal. Returns whether the name has renamed results.
+    pub(super) fn keep_result(&self, name: &str) -> io::Result<bool> {
         let result = self.0.join("out").join(format!("{name}.json"));
-        let kept = result.symlink_metadata().is_ok().then(|| gossip_node::keep_replaced(&result)).transpose()?;
-        Ok(kept.map(|path| path.file_name().unwrap_or_default().display().to_string()))
+        if result.symlink_metadata().is_ok() && !read_plain(&result).is_ok_and(|bytes| super::is_refusal(&bytes)) {
+            gossip_node::keep_replaced(&result)?;
+        }
+        Ok(result.with_added_extension("replaced-1").symlink_metadata().is_ok())
     }
 
     /// Moves a job back into `in/`, unless a newer upload has its name.
@@ -147,10 +156,7 @@ impl Folder {
             if !kind.is_file() || kind.nlink() > 1 {
                 return Ok(Content::wrong("the job is a link, a folder or a device: upload a plain file".to_owned()));
             }
-            let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
-            let (file, mut bytes) = (OpenOptions::new().read(true).custom_flags(flags).open(&path)?, Vec::new());
-            file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-            Ok(Content::read(&bytes, work.format))
+            Ok(Content::read(&read_plain(&path)?, work.format))
         };
         read().unwrap_or_else(|error: io::Error| {
             let remedy = "uploads must be readable by the server's group, as with the umask 007";

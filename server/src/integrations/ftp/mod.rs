@@ -119,7 +119,7 @@ fn claim(folder: &Folder, at: Time, random: [u8; 16], marked: Marked, is_open: b
     let answered = match &work {
         // A marker of an open job was left by a crash, or uploaded twice.
         Err(detail) if !is_open => folder.keep_result(&name).and_then(|kept| {
-            let earlier = kept.map(|file| format!(". Earlier results of this name are kept, up to out/{file}"));
+            let earlier = kept.then(|| format!(". Earlier results of this name start at out/{name}.json.replaced-1"));
             let detail = format!("{detail}{}", earlier.unwrap_or_default());
             folder.draft("refusal")?.publish(&name, &refused(&detail).to_string())
         }),
@@ -130,6 +130,11 @@ fn claim(folder: &Folder, at: Time, random: [u8; 16], marked: Marked, is_open: b
 
 fn refused(detail: &str) -> Value {
     json!(Problem::new(400, "refused", detail))
+}
+
+fn is_refusal(result: &[u8]) -> bool {
+    let result: Value = serde_json::from_slice(result).unwrap_or_default();
+    result["detail"].as_str().is_some_and(|detail| result == refused(detail))
 }
 
 /// Works with files on another thread.
