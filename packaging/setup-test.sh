@@ -103,6 +103,16 @@ test_hosts() {
     refuses 'was removed' setup h2 host <used
     token h2 | says 'is connected' setup h2 host
     works h2
+
+    step 'host: a failure after the enrolment keeps the token that belongs to the new key'
+    ssh h1 'hearsay host rm h2'
+    token h2 >used
+    # The refusal of the old key stays visible, and the session does not.
+    ssh h2 'echo HEARSAY_LOG=warn >>/etc/hearsay/host.env'
+    refuses 'is now enrolled' setup h2 host --wait 8 <used
+    works h2
+    ssh h2 'sed -i /HEARSAY_LOG/d /etc/hearsay/host.env'
+    says 'is connected' setup h2 host </dev/null
 }
 
 test_upgrade() {

@@ -22,11 +22,28 @@ set_up_host() {
         fail_with_log hearsay-host 'this host is enrolled, but gets no session with its server'
     else
         set_setting hearsay-host HEARSAY_NAME "$name"
-        connect "$token" || fail_with_log hearsay-host "this host cannot join the server at $(address_of "$token")"
+        enrol
     fi
     systemctl --quiet disable hearsay-agent
     keep hearsay-host
     echo "This host is connected to the server at $(address_of "$(setting hearsay-host HEARSAY_SERVER)")."
+}
+
+enrolment() { sha256sum /var/lib/hearsay/agent/server 2>/dev/null || true; }
+
+enrol() {
+    local before
+    before=$(enrolment)
+    connect "$token" && return
+    # A stopped agent cannot enrol after the comparison.
+    systemctl stop hearsay-host
+    [ "$(enrolment)" != "$before" ] ||
+        fail_with_log hearsay-host "this host cannot join the server at $(address_of "$token")"
+    # The former key is gone, so the former settings would work with no server.
+    systemctl --quiet disable hearsay-agent
+    keep hearsay-host
+    systemctl --no-block start hearsay-host
+    fail_with_log hearsay-host "this host is now enrolled at $(address_of "$token"), but its log shows no session"
 }
 
 # Sets `token`, and `name` if the input has one. The input is searched, never run.
