@@ -90,6 +90,67 @@ def moved(scene: Scene) -> None:
     equal([rows(postgres.url), rows(store)], [0, 0], "the rows in both stores")
 
 
+def restart(provider: Single, old: str, new: str) -> None:
+    provider.process.stop()
+    provider.command_line = [str(word).replace(old, new) for word in provider.command_line]
+    provider.start()
+
+
+def remedy(provider: Single, name: str, words: str) -> str:
+    """Returns the request that an unfinished deletion suggests."""
+    detail = provider.call("DELETE", f"/api/homes/{name}", status=503)["detail"]
+    expect(words in detail, f"{words!r} is missing in {detail!r}")
+    return f"/api/homes/{name}{detail.split()[-1]}"
+
+
+def replaced_stores(scene: Scene) -> None:
+    """a deletion is unfinished until a region's former store is named again or retired"""
+    postgres, influx = Postgres(scene), Influx(scene)
+    provider = Single(scene, "--series", f"eu={influx.url}")
+    homes = [Home(provider, name, "eu") for name in ("first", "second")]
+    for home in homes:
+        home.equal_history(POWER)
+    restart(provider, influx.url, postgres.url)
+    for home in homes:
+        home.recovers()
+    remedy(provider, "first", f"{influx.port}/home")
+    # The same store in other words is no further place.
+    restart(provider, postgres.url, f"{postgres.url}?sslmode=disable old={influx.url}")
+    provider.call("DELETE", "/api/homes/first", status=204)
+    equal([f"home={home.name}" in influx.series() for home in homes], [False, True], "the homes in the former store")
+    restart(provider, f" old={influx.url}", "")
+    provider.call("DELETE", remedy(provider, "second", "the former --series eu"), status=204)
+    equal(rows(postgres.url), 0, "the rows in the new store")
+
+
+def replaced_caches(scene: Scene) -> None:
+    """a deletion is unfinished until the former cache of each site is retired"""
+    postgres, nats, valkeys = Postgres(scene), Nats(scene), {"a": Valkey(scene), "b": Valkey(scene)}
+    shared = ["--database", postgres.url, "--nats", nats.url]
+    sites = {site: Single(scene, *shared, "--cache", it.url, "--site", site, name=site) for site, it in valkeys.items()}
+    for site, valkey in valkeys.items():
+        Home(sites["a"], f"home-{site}", "default")
+        until(valkey.size, 1, "the homes in the cache")
+        restart(sites[site], valkey.url, f"{valkey.url}/1")
+        request = remedy(sites["a"], f"home-{site}", f"{valkey.port}/0")
+        equal(valkey.size(), 1, "the homes in the former cache")
+        sites["a"].call("DELETE", request, status=204)
+
+
+def guest(scene: Scene) -> None:
+    """a provider spares the history of another whose --series is its database"""
+    postgres = Postgres(scene)
+    theirs = Home(Single(scene, "--series", f"eu={postgres.url}", name="guest"), "theirs", "eu")
+    theirs.equal_history(POWER)
+    theirs.module.process.stop()
+    host = Single(scene, "--database", postgres.url, "--keep", "5s", name="host")
+    ours = Home(host, "ours", "default")
+    ours.equal_history(POWER)
+    until(partial(readings, ours), 0, "the readings of the host", PATIENCE)
+    equal(readings(theirs), 1, "the readings of the guest")
+    logs(host, "theirs.")
+
+
 def one_bus(scene: Scene) -> None:
     """two providers on one NATS ignore each other, and accept a message without a mark"""
     postgres, nats = Postgres(scene), Nats(scene)
@@ -140,4 +201,4 @@ def one_store(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(uploads, caches, moved, one_bus, one_store)
+    main(uploads, caches, moved, replaced_stores, replaced_caches, guest, one_bus, one_store)

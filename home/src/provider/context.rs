@@ -12,6 +12,7 @@ use server_base::secret;
 use super::bus::Bus;
 use super::cache::Cache;
 use super::database::{Database, Home};
+use super::place::Place;
 use super::secrets::OPERATOR_KEY;
 use super::series::{Shard, Store};
 use crate::api::{key_hash, web};
@@ -24,6 +25,8 @@ pub(super) struct Context {
     pub(super) database: Database,
     pub(super) bus: Bus,
     pub(super) cache: Cache,
+    /// Absent if the cache is in memory.
+    pub(super) cache_place: Option<Place>,
     /// By region.
     pub(super) shards: BTreeMap<String, Shard>,
     /// The history in the database, if `--series` names another store for the default region.

@@ -5,42 +5,46 @@ use std::sync::Arc;
 use gossip_node::http::Problem;
 use tracing::{info, warn};
 
+use super::Role;
 use super::bus::{Bus, Changed, Erase, Forget, Subject};
 use super::context::Context;
 use super::database::Home;
-use super::{DEFAULT_REGION, Role};
+use super::place::{Place, Use};
+use super::series::{Shard, SqlStore, Store as _};
+use super::sql::Rewrite;
 
-/// The place for a store that `--series` names for the default region.
-const OUTSIDE: &str = "series:default";
+const REMEDY: &str = "name it again, if need be as another region";
 
-/// Starts the place for the cache of a site.
-const SITE: &str = "site:";
-
-/// Records where a starting process will put data, and warns about history that its flags hide.
+/// Records the site of a starting process, and warns about history that its flags hide.
 pub(super) async fn register(context: &Context, roles: &[Role]) -> Result<(), Problem> {
     let Context { database, displaced, bus, site, .. } = context;
     if roles.contains(&Role::Commander) && matches!(bus, Bus::Nats(..)) {
-        database.add_place(&format!("{SITE}{site}")).await?;
+        Place::new(Use::Site(site), String::new()).record(database).await?;
     }
     if !roles.contains(&Role::Collector) && !roles.contains(&Role::Telemetry) {
         return Ok(());
     }
-    if let Some(store) = displaced {
-        database.add_place(OUTSIDE).await?;
-        if !store.homes().await?.is_empty() {
-            warn!(
-                "--series default=URL hides the readings in the database: omit it to show them. They are still pruned \
-                and deleted, and modules refill the new store with those that they have"
-            );
+    if let Some(store) = displaced
+        && !store.homes().await?.is_empty()
+    {
+        warn!(
+            "--series default=URL hides the readings in the database: omit it to show them. They are still pruned and \
+            deleted, and modules refill the new store with those that they have"
+        );
+    }
+    for place in database.places().await? {
+        if let Some(Use::Series(region)) = place.usage()
+            && shard_at(context, &place).is_none()
+            && !is_database(context, &place)
+        {
+            warn!("the former --series {region} at {} is not shown, pruned or deleted: {REMEDY}", place.address);
         }
-    } else if database.places().await?.iter().any(|place| place == OUTSIDE) {
-        warn!("the readings in the former --series default=URL are not shown, pruned or deleted: name it again");
     }
     Ok(())
 }
 
 /// Deletes a home whose token is void. Its row goes last, so that it stays listed after a failure.
-pub(super) async fn delete(context: &Context, home: &Home) -> Result<(), Problem> {
+pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> Result<(), Problem> {
     let Context { bus, cache, database, site, .. } = context;
     let request = Erase { id: home.id.clone(), region: home.region.clone() };
     // A response without a mark may be another provider's.
@@ -48,15 +52,24 @@ pub(super) async fn delete(context: &Context, home: &Home) -> Result<(), Problem
         erase_history(context, &request).await?;
     }
     cache.erase(&home.name).await?;
-    for place in database.places().await? {
-        if let Some(other) = place.strip_prefix(SITE).filter(|other| other != site) {
-            let forgotten = bus.request(Subject::Forget, other, &Forget { home: home.name.clone() }).await;
-            forgotten.map_err(|problem| out_of_reach(&place, &format!("at the site {other}, {}", problem.detail)))?;
+    let places = database.places().await?;
+    let is_remote = |other: &str| other != site && places.iter().any(|place| place.usage() == Some(Use::Site(other)));
+    for place in &places {
+        match place.usage() {
+            Some(Use::Cache(user)) if !is_remote(user) => require_cache(context, place)?,
+            Some(Use::Site(other)) if other != site => {
+                let forgotten = bus.request(Subject::Forget, other, &Forget { home: home.name.clone() }).await;
+                let silent = |it: Problem| out_of_reach(place, &format!("at the site {other}, {}", it.detail));
+                if let Some(reason) = forgotten.map_err(silent)? {
+                    return Err(Problem::new(503, "part unavailable", reason));
+                }
+            }
+            _ => {}
         }
     }
     database.delete_home(home).await?;
     bus.publish(Subject::Changed, &home.name, &Changed { deleted: true, ..Changed::default() }).await;
-    database.finish_deletion(&home.name).await
+    database.finish_deletion(&home.name, rewrite).await
 }
 
 /// Deletes the history with an id that no home has. Returns whether there was one.
@@ -72,15 +85,23 @@ pub(super) async fn delete_stranger(context: &Context, id: &str) -> Result<bool,
             is_found = true;
         }
     }
+    if let Some(store) = &context.displaced
+        && store.homes().await?.contains(id)
+    {
+        store.erase(id).await?;
+        is_found = true;
+    }
     Ok(is_found)
 }
 
-/// Makes deletions go on without some places, which are separated by commas.
-pub(super) async fn retire(context: &Context, places: &str) -> Result<(), Problem> {
+/// Makes deletions go on without some places, which are separated by commas. A site includes its caches.
+pub(super) async fn retire(context: &Context, names: &str) -> Result<(), Problem> {
     for place in context.database.places().await? {
-        if places.split(',').any(|named| named == place) {
-            context.database.retire_place(&place).await?;
-            info!("deletions no longer wait for {place}");
+        let is_its_site =
+            |name: &str| name.strip_prefix("site:").is_some_and(|it| place.usage() == Some(Use::Cache(it)));
+        if names.split(',').any(|name| name == place.name || is_its_site(name)) {
+            context.database.retire_place(&place.name).await?;
+            info!("deletions no longer wait for {}", place.name);
         }
     }
     Ok(())
@@ -97,9 +118,12 @@ pub(super) async fn erase(context: Arc<Context>, name: String, request: Erase) -
     erase_history(&context, &request).await.map(|()| None)
 }
 
-/// Handles a commander's part.
+/// Handles a commander's part. Returns the reason if its site has had another cache.
 pub(super) async fn forget(context: Arc<Context>, Forget { home }: Forget) -> Result<Option<String>, Problem> {
-    context.cache.erase(&home).await.map(|()| None)
+    context.cache.erase(&home).await?;
+    let places = context.database.places().await?;
+    let mut caches = places.iter().filter(|place| place.usage() == Some(Use::Cache(&context.site)));
+    Ok(caches.find_map(|place| require_cache(&context, place).err()).map(|problem| problem.detail))
 }
 
 async fn is_known(context: &Context, name: &str, id: &str) -> Result<bool, Problem> {
@@ -110,12 +134,43 @@ async fn erase_history(context: &Context, Erase { id, region }: &Erase) -> Resul
     context.shard(region)?.erase(id).await?;
     if let Some(store) = &context.displaced {
         store.erase(id).await?;
-    } else if region == DEFAULT_REGION && context.database.places().await?.iter().any(|place| place == OUTSIDE) {
-        return Err(out_of_reach(OUTSIDE, "the former --series default=URL may have its history: name it again"));
+    }
+    for place in context.database.places().await?.iter().filter(|place| place.usage() == Some(Use::Series(region))) {
+        if is_at(context.shard(region)?, place) {
+            continue;
+        }
+        if let Some(shard) = shard_at(context, place) {
+            shard.erase(id).await?;
+        } else if is_database(context, place) {
+            SqlStore::new(&context.database.0).erase(id).await?;
+        } else {
+            let reason = format!("the former --series {region} at {} may have its history: {REMEDY}", place.address);
+            return Err(out_of_reach(place, &reason));
+        }
     }
     Ok(())
 }
 
-fn out_of_reach(place: &str, reason: &str) -> Problem {
-    Problem::new(503, "part unavailable", format!("{reason}. If it is gone for good, add ?retire={place}"))
+fn is_at(shard: &Shard, place: &Place) -> bool {
+    shard.place.as_ref().is_some_and(|own| own.address == place.address)
+}
+
+fn shard_at<'a>(context: &'a Context, place: &Place) -> Option<&'a Shard> {
+    context.shards.values().find(|shard| is_at(shard, place))
+}
+
+fn is_database(context: &Context, place: &Place) -> bool {
+    context.database.0.location().is_some_and(|address| address == place.address)
+}
+
+fn require_cache(context: &Context, place: &Place) -> Result<(), Problem> {
+    if context.cache_place.as_ref().is_some_and(|own| own.address == place.address) {
+        return Ok(());
+    }
+    Err(out_of_reach(place, &format!("the former --cache at {} may have its values: empty it", place.address)))
+}
+
+fn out_of_reach(place: &Place, reason: &str) -> Problem {
+    let detail = format!("{reason}. If it is empty, gone for good or only renamed, add ?retire={}", place.name);
+    Problem::new(503, "part unavailable", detail)
 }

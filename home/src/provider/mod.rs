@@ -14,6 +14,7 @@ mod gateway;
 mod health;
 mod operator;
 mod options;
+mod place;
 mod registry;
 mod secrets;
 mod series;

@@ -19,6 +19,7 @@ use super::cache::Presence;
 use super::catalog::Marker;
 use super::context::Context;
 use super::database::Home;
+use super::sql::Rewrite;
 use super::{DEFAULT_REGION, deletion};
 use crate::api::web::{self, Reply, created, deleted};
 use crate::folder::random_text;
@@ -47,6 +48,8 @@ struct NewHome {
 #[derive(Deserialize)]
 struct Removal {
     retire: Option<String>,
+    #[serde(default)]
+    rewrite: bool,
 }
 
 impl FromRequestParts<Self> for Operator {
@@ -129,16 +132,19 @@ async fn renew(operator: Operator, Segment(name): Segment) -> Reply {
 
 async fn remove(operator: Operator, Segment(name): Segment, Parameters(query): Parameters<Removal>) -> Reply {
     let context = &*operator.context;
+    let rewrite = if query.rewrite { Rewrite::Always } else { Rewrite::IfSmall };
     let result = match operator.home(&name).await {
         Ok(home) => {
             if let Some(places) = query.retire {
                 deletion::retire(context, &places).await?;
             }
             operator.lock_out(&home, "").await?;
-            deletion::delete(context, &home).await
+            deletion::delete(context, &home, rewrite).await
         }
         Err(problem) if problem.status != 404 => return Err(problem),
-        Err(_) if context.database.is_unfinished(&name).await? => context.database.finish_deletion(&name).await,
+        Err(_) if context.database.is_unfinished(&name, rewrite).await? => {
+            context.database.finish_deletion(&name, rewrite).await
+        }
         Err(_) if deletion::delete_stranger(context, &name).await? => Ok(()),
         Err(missing) => return Err(missing),
     };

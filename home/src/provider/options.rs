@@ -9,6 +9,7 @@ use super::bus::Bus;
 use super::cache::{Cache, Valkey};
 use super::context::{Context, Totals};
 use super::database::Database;
+use super::place::{Place, Use};
 use super::series::{Influx, Shard, SqlStore, Store};
 use super::sql::Sql;
 use super::{DEFAULT_REGION, Role};
@@ -145,32 +146,40 @@ impl Options {
         let (mut shards, mut displaced, database) = (BTreeMap::new(), None, Database(sql));
         let own = || Arc::new(SqlStore::new(&database.0));
         for text in self.series.iter().map(|text| text.trim()).filter(|text| !text.is_empty()) {
-            let (region, store) = valid("--series", store(text, &limits));
+            let (region, store, address) = valid("--series", store(text, &limits));
             let url = text.split_once('=').map(|(_, url)| url);
-            if region == DEFAULT_REGION && url != self.database.as_deref().map(str::trim) {
+            let is_database = region == DEFAULT_REGION && url == self.database.as_deref().map(str::trim);
+            let place = (!is_database).then(|| Place::new(Use::Series(&region), address));
+            if region == DEFAULT_REGION && !is_database {
                 displaced = Some(own() as Arc<dyn Store>);
             }
-            if shards.insert(region, Shard::start(store, &database)).is_some() {
+            if shards.insert(region, Shard::start(store, place, &database)).is_some() {
                 usage_error("invalid --series: a region is named twice");
             }
         }
-        shards.entry(DEFAULT_REGION.to_owned()).or_insert_with(|| Shard::start(own(), &database));
+        shards.entry(DEFAULT_REGION.to_owned()).or_insert_with(|| Shard::start(own(), None, &database));
         let cache = self.cache.as_ref().map(|url| Box::new(valid("--cache", Valkey::new(url, limits.clone()))));
+        let cache_place = cache.as_ref().map(|valkey| Place::new(Use::Cache(&self.site), valkey.location()));
         let cache = cache.map_or_else(|| Cache::Memory(std::sync::Mutex::default()), Cache::Valkey);
         let bus = match &self.nats {
             Some(url) => valid("--nats", Bus::nats(url, limits.clone()).await),
             None => Bus::Channels(std::sync::Mutex::default()),
         };
-        Context { site: self.site.clone(), database, bus, cache, shards, displaced, limits, totals: Totals::default() }
+        let (site, totals) = (self.site.clone(), Totals::default());
+        Context { site, database, bus, cache, cache_place, shards, displaced, limits, totals }
     }
 }
 
-fn store(text: &str, limits: &Limits) -> Result<(String, Arc<dyn Store>), String> {
+/// Returns the region, its store, and the address of that.
+fn store(text: &str, limits: &Limits) -> Result<(String, Arc<dyn Store>, String), String> {
     let parts = text.split_once('=').and_then(|(region, url)| Some((name(region).ok()?, url)));
     let (region, url) = parts.ok_or("write REGION=URL, with a region of the characters a-z, 0-9, _ and -")?;
     let name = format!("the history store of the region {region}");
     if url.to_lowercase().starts_with("http") {
-        return Ok((region, Arc::new(Influx::new(url, &name, limits.clone())?)));
+        let influx = Influx::new(url, &name, limits.clone())?;
+        let address = influx.location();
+        return Ok((region, Arc::new(influx), address));
     }
-    Ok((region, Arc::new(SqlStore::new(&Sql::postgres(url, &name, limits.clone())?))))
+    let sql = Sql::postgres(url, &name, limits.clone())?;
+    Ok((region, Arc::new(SqlStore::new(&sql)), sql.location().unwrap_or_default()))
 }

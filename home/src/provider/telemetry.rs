@@ -11,9 +11,10 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::DEFAULT_REGION;
 use super::context::{Caller, Context};
+use super::place::Place;
 use super::series::Store;
+use super::sql::Rewrite;
 use crate::api::web::{Later, json};
 use crate::clock;
 use crate::model::history::{History, Query};
@@ -53,14 +54,13 @@ pub(super) async fn prune(context: Arc<Context>, keep: i64) {
     let interval = Duration::from_millis(keep.clamp(1000, 3_600_000) as u64);
     // The first pass comes early, since a process may not live for a whole interval.
     let mut pause = interval.min(Duration::from_secs(60));
-    let is_database = |region| region == DEFAULT_REGION && context.displaced.is_none();
-    let shards = context.shards.iter().map(|(region, shard)| (&*shard.store, is_database(region)));
-    let stores: Vec<_> = context.displaced.iter().map(|store| (&**store, true)).chain(shards).collect();
-    for &(store, is_database) in &stores {
-        let strangers = sweep(&context, store, is_database).await.unwrap_or_default();
+    let shards = context.shards.values().map(|shard| (&*shard.store, shard.place.as_deref()));
+    let stores: Vec<_> = context.displaced.iter().map(|store| (&**store, None)).chain(shards).collect();
+    for &(store, place) in &stores {
+        let strangers = sweep(&context, store, place).await.unwrap_or_default();
         if !strangers.is_empty() {
             warn!(
-                "a store of --series has the history of {} homes that the database lacks, such as {:?}. --keep spares \
+                "a store has the history of {} homes that the database lacks, such as {:?}. --keep spares \
                 them, since they may be another provider's. To delete one: DELETE /api/homes/ID",
                 strangers.len(),
                 Vec::from_iter(strangers.iter().take(20))
@@ -70,8 +70,8 @@ pub(super) async fn prune(context: Arc<Context>, keep: i64) {
     loop {
         sleep(std::mem::replace(&mut pause, interval)).await;
         let now = clock::now().wall;
-        for &(store, is_database) in &stores {
-            if let Ok(strangers) = sweep(&context, store, is_database).await {
+        for &(store, place) in &stores {
+            if let Ok(strangers) = sweep(&context, store, place).await {
                 let _ = store.prune(now.saturating_sub(keep), &strangers).await;
             }
         }
@@ -82,20 +82,26 @@ pub(super) async fn prune(context: Arc<Context>, keep: i64) {
 }
 
 /// Deletes what is certainly left of deleted homes. Returns the ids of the other homes that the database lacks.
-async fn sweep(context: &Context, store: &dyn Store, is_database: bool) -> Result<BTreeSet<String>, Problem> {
+async fn sweep(context: &Context, store: &dyn Store, place: Option<&Place>) -> Result<BTreeSet<String>, Problem> {
     // Its failure must not stop the deletion by age.
     let _ = store.sweep().await;
     // In this order, a new home is not taken for a deleted one.
     let mut strangers = store.homes().await?;
+    let all = strangers.len();
     for home in context.database.homes().await? {
         strangers.remove(&home.id);
     }
-    if is_database && !strangers.is_empty() {
+    // An earlier release may have filled the store.
+    if let Some(place) = place.filter(|_| strangers.len() < all) {
+        place.record(&context.database).await?;
+    }
+    // A database in PostgreSQL may also be another provider's --series.
+    if place.is_none() && context.database.0.is_sqlite() && !strangers.is_empty() {
         for id in std::mem::take(&mut strangers) {
             store.erase(&id).await?;
             info!("deleted the history that was left of the deleted home {id}");
         }
-        context.database.0.scrub().await?;
+        context.database.0.scrub(Rewrite::IfSmall).await?;
     }
     Ok(strangers)
 }

@@ -70,15 +70,39 @@ fn an_unreachable_cache_leaves_it_unfinished() {
 }
 
 #[test]
-fn a_former_store_of_the_default_region_is_not_forgotten() {
+fn hidden_readings_are_pruned_and_a_store_that_never_responded_does_not_count() {
     let (mut provider, closed) = (used(), Relay::start(Route::Close));
     provider.restart(&[&format!("--series=default=http://{}/home", closed.address), "--keep=1s"]);
     provider.await_log("hides the readings in the database");
     until("no readings", || count(&database(&provider), "readings"), |&count| count == 0);
     provider.restart(&[]);
-    provider.await_log("the former --series");
-    is_unfinished(&provider, "?retire=series:default");
-    finishes(&provider, "?retire=series:default");
+    finishes(&provider, "");
+}
+
+#[test]
+fn former_stores_and_caches_leave_it_unfinished_until_they_are_retired() {
+    let mut provider = used();
+    let places = "INSERT INTO home_secrets VALUES ('place/series:default:01', 'db:5432/old'),
+        ('place/series:eu:02', 'db:5432/eu'), ('place/cache:renamed:03', 'valkey:6379/0')";
+    database(&provider).execute_batch(places).unwrap();
+    provider.restart(&[]);
+    provider.await_log("the former --series default at db:5432/old");
+    is_unfinished(&provider, "?retire=series:default:01");
+    assert_eq!(provider.operator.status("DELETE", &format!("{HOME}?retire=series:default:01")), 503);
+    is_unfinished(&provider, "the former --cache at valkey:6379/0");
+    finishes(&provider, "?retire=cache:renamed:03");
+}
+
+#[test]
+fn a_large_file_is_rewritten_on_request() {
+    let provider = used();
+    let fragment = "PRAGMA secure_delete = OFF; CREATE TABLE large AS SELECT zeroblob(34000000);
+        CREATE TABLE small (name); INSERT INTO small VALUES ('a fragment of smithers'), ('stays');
+        DELETE FROM small WHERE rowid = 1";
+    database(&provider).execute_batch(fragment).unwrap();
+    assert_eq!([0; 2].map(|_| provider.operator.status("DELETE", HOME)), [204, 404]);
+    provider.await_log("may keep fragments of smithers");
+    finishes(&provider, "?rewrite=true");
 }
 
 #[test]

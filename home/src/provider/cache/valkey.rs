@@ -45,6 +45,10 @@ impl Valkey {
         Ok(Self { server: server.clone(), tls: tls::config(&address)?, login, connection: Mutex::default(), limits })
     }
 
+    pub(in crate::provider) fn location(&self) -> String {
+        format!("{}/{}", self.server.to_lowercase(), self.login.db())
+    }
+
     pub(super) async fn apply(&self, home: &str, live: &Live) -> Result<bool, Problem> {
         let mut script = redis::pipe();
         let status = encode(&(live.ticks, live.connected, live.writable));

@@ -133,7 +133,7 @@ async fn order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -
 /// Takes the values and commands of a live message. Results of commands are saved even without a cache.
 pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Result<Option<String>, Problem> {
     let (Context { database, bus, cache, .. }, now) = (&*context, clock::now().wall);
-    let applied = cache.apply(&home, &live).await;
+    let applied = cache_values(&context, &home, &live).await;
     // Only a full message creates an entry, and it may have been on its way while its home was deleted.
     if live.full && database.active(&[&home]).await?.is_empty() {
         cache.erase(&home).await?;
@@ -153,4 +153,13 @@ pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Res
         }
     }
     applied.map(|_| None)
+}
+
+/// Returns false if earlier messages are missing.
+async fn cache_values(context: &Context, home: &str, live: &Live) -> Result<bool, Problem> {
+    if let Some(place) = context.cache_place.as_ref().filter(|place| !place.is_recorded()) {
+        context.cache.presence(home).await?;
+        place.record(&context.database).await?;
+    }
+    context.cache.apply(home, live).await
 }

@@ -4,9 +4,14 @@ use std::collections::HashSet;
 
 use gossip_node::http::Problem;
 use server_base::secret;
+use tracing::warn;
 
 use super::{Database, Home, note, replaced_of};
-use crate::provider::sql::{Statement, cells};
+use crate::provider::place::Place;
+use crate::provider::sql::{Rewrite, Statement, cells};
+
+/// Marks a deletion that lacks only the rewrite of a large file.
+const FRAGMENTS: &str = "fragments";
 
 impl Database {
     /// Returns the ids of those of some homes that exist and are not being deleted.
@@ -28,23 +33,27 @@ impl Database {
         self.0.write(vec![delete, remove(&replaced_of(home)), note(&unfinished(&home.name), "")]).await.map(drop)
     }
 
-    pub(in crate::provider) async fn is_unfinished(&self, name: &str) -> Result<bool, Problem> {
-        Ok(self.secret(&unfinished(name)).await?.is_some())
+    pub(in crate::provider) async fn is_unfinished(&self, name: &str, rewrite: Rewrite) -> Result<bool, Problem> {
+        Ok(self.secret(&unfinished(name)).await?.is_some_and(|mark| mark != FRAGMENTS || rewrite == Rewrite::Always))
     }
 
-    pub(in crate::provider) async fn finish_deletion(&self, name: &str) -> Result<(), Problem> {
-        self.0.scrub().await?;
-        self.0.write(vec![remove(&unfinished(name))]).await.map(drop)
+    pub(in crate::provider) async fn finish_deletion(&self, name: &str, rewrite: Rewrite) -> Result<(), Problem> {
+        let last = if self.0.scrub(rewrite).await? {
+            remove(&unfinished(name))
+        } else {
+            warn!("unused space in SQLite's file may keep fragments of {name}: repeat its deletion with ?rewrite=true");
+            note(&unfinished(name), FRAGMENTS)
+        };
+        self.0.write(vec![last]).await.map(drop)
     }
 
-    /// Returns the places outside of the database that have had data of homes.
-    pub(in crate::provider) async fn places(&self) -> Result<Vec<String>, Problem> {
-        let rows = self.0.read("SELECT secret FROM home_secrets WHERE name LIKE 'place/%'", cells![]).await?;
-        Ok(rows.iter().map(|row| row.text(0)).collect())
+    pub(in crate::provider) async fn places(&self) -> Result<Vec<Place>, Problem> {
+        let sql = "SELECT substr(name, 7), secret FROM home_secrets WHERE name LIKE 'place/%' ORDER BY name";
+        Ok(self.0.read(sql, cells![]).await?.iter().map(|row| Place::named(row.text(0), row.text(1))).collect())
     }
 
-    pub(in crate::provider) async fn add_place(&self, place: &str) -> Result<(), Problem> {
-        self.0.write(vec![note(&format!("place/{place}"), place)]).await.map(drop)
+    pub(in crate::provider) async fn add_place(&self, place: &Place) -> Result<(), Problem> {
+        self.0.write(vec![note(&format!("place/{}", place.name), &place.address)]).await.map(drop)
     }
 
     pub(in crate::provider) async fn retire_place(&self, place: &str) -> Result<(), Problem> {

@@ -75,6 +75,10 @@ impl Influx {
         Ok(Self { http, origin, database, authorization, name: format!("{name} (InfluxDB)"), limits })
     }
 
+    pub(in crate::provider) fn location(&self) -> String {
+        format!("{}/{}", self.origin.rsplit('/').next().unwrap_or_default().to_lowercase(), self.database)
+    }
+
     async fn post(&self, path: &str, body: String) -> Result<bytes::Bytes, String> {
         let mut request = Request::post(format!("{}/{path}&db={}", self.origin, self.database));
         if path.starts_with("query") {

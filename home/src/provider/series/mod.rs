@@ -13,6 +13,7 @@ use gossip_node::http::Problem;
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
 
 use super::database::{Database, Home};
+use super::place::Place;
 use crate::model::history::{History, Period};
 use crate::uplink::{Readings, Stored};
 pub(super) use influx::Influx;
@@ -60,6 +61,8 @@ struct Job {
 /// A store, with the task that saves the batches of many homes in one transaction.
 pub(super) struct Shard {
     pub(super) store: Arc<dyn Store>,
+    /// Absent if the store is the database.
+    pub(super) place: Option<Arc<Place>>,
     /// Has a permit for each byte.
     pub(super) room: Semaphore,
     jobs: mpsc::Sender<Job>,
@@ -69,11 +72,11 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    pub(super) fn start(store: Arc<dyn Store>, database: &Database) -> Self {
+    pub(super) fn start(store: Arc<dyn Store>, place: Option<Place>, database: &Database) -> Self {
         let (jobs, queue) = mpsc::channel(GROUP_BATCHES);
-        let writing = Arc::default();
-        tokio::spawn(write(Arc::clone(&store), database.clone(), Arc::clone(&writing), queue));
-        Self { store, room: Semaphore::new(ROOM), jobs, database: database.clone(), writing }
+        let (writing, place) = (Arc::default(), place.map(Arc::new));
+        tokio::spawn(write(Arc::clone(&store), place.clone(), database.clone(), Arc::clone(&writing), queue));
+        Self { store, place, room: Semaphore::new(ROOM), jobs, database: database.clone(), writing }
     }
 
     /// Deletes the history of a home whose token is void, after the batches that any process is saving for it.
@@ -91,7 +94,13 @@ impl Shard {
     }
 }
 
-async fn write(store: Arc<dyn Store>, database: Database, writing: Arc<Mutex<()>>, mut queue: mpsc::Receiver<Job>) {
+async fn write(
+    store: Arc<dyn Store>,
+    place: Option<Arc<Place>>,
+    database: Database,
+    writing: Arc<Mutex<()>>,
+    mut queue: mpsc::Receiver<Job>,
+) {
     // The homes of a transaction that the store rejected. Each gets one of its own next, so that only the cause fails.
     let mut suspects = HashSet::new();
     while let Some(first) = queue.recv().await {
@@ -108,7 +117,8 @@ async fn write(store: Arc<dyn Store>, database: Database, writing: Arc<Mutex<()>
         for group in groups.filter(|group| !group.is_empty()) {
             let _writing = writing.lock().await;
             let ids: Vec<_> = group.iter().map(|job| job.home.as_str()).collect();
-            let result = database.0.sharing(&ids, write_group(&*store, &database, &group, &mut suspects)).await;
+            let work = write_group(&*store, place.as_deref(), &database, &group, &mut suspects);
+            let result = database.0.sharing(&ids, work).await;
             for (index, job) in group.into_iter().enumerate() {
                 let _ = job.done.send(result.as_ref().map_err(Problem::clone).and_then(|all| all[index].clone()));
             }
@@ -118,6 +128,7 @@ async fn write(store: Arc<dyn Store>, database: Database, writing: Arc<Mutex<()>
 
 async fn write_group(
     store: &dyn Store,
+    place: Option<&Place>,
     database: &Database,
     group: &[Job],
     suspects: &mut HashSet<String>,
@@ -138,6 +149,9 @@ async fn write_group(
         responses.push(Ok(response));
     }
     if !batches.is_empty() {
+        if let Some(place) = place {
+            place.record(database).await?;
+        }
         store.save(&batches).await.inspect_err(|_| suspects.extend(group.iter().map(|job| job.home.clone())))?;
     }
     Ok(responses)

@@ -14,7 +14,7 @@ use crate::lock;
 use crate::model::DAY;
 use crate::model::history::{History, PAGE_MAX, Period};
 use crate::model::point::Value;
-use crate::provider::sql::{Cell, Failure, Row, Sql, Statement, cells};
+use crate::provider::sql::{Cell, Failure, Rewrite, Row, Sql, Statement, cells};
 use crate::uplink::Readings;
 
 const LONG_TIMEOUT: Duration = Duration::from_secs(50);
@@ -214,7 +214,7 @@ impl Store for SqlStore {
         sql.write(vec![Statement::One(cursors, cells![])]).await?;
         self.delete_series(&orphans).await?;
         info!("deleted the readings that were left of {} points of deleted homes", orphans.len());
-        sql.scrub().await
+        sql.scrub(Rewrite::IfSmall).await.map(drop)
     }
 
     async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {

@@ -17,7 +17,7 @@ async fn open(folder: &tempfile::TempDir) -> (Sql, Shard) {
     for name in ["first", "a", "b", "c", "bad"] {
         database.add_home(&home(name)).await.unwrap();
     }
-    (sql.clone(), Shard::start(Arc::new(SqlStore::new(&sql)), &database))
+    (sql.clone(), Shard::start(Arc::new(SqlStore::new(&sql)), None, &database))
 }
 
 fn home(name: &str) -> Home {

@@ -108,6 +108,13 @@ pub(super) enum Failure {
     Other(String),
 }
 
+/// When SQLite's file is rewritten after a deletion. All writes wait meanwhile.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rewrite {
+    IfSmall,
+    Always,
+}
+
 enum Engine {
     Sqlite(sqlite::Pool),
     Postgres(Box<postgres::Pool>),
@@ -136,6 +143,11 @@ impl Sql {
 
     pub(super) fn is_sqlite(&self) -> bool {
         matches!(*self.engine, Engine::Sqlite(_))
+    }
+
+    /// Names the servers and the database of PostgreSQL.
+    pub(super) fn location(&self) -> Option<String> {
+        if let Engine::Postgres(pool) = &*self.engine { Some(pool.target.location()) } else { None }
     }
 
     /// Returns the same database for long statements.
@@ -193,10 +205,10 @@ impl Sql {
         if self.is_sqlite() { Ok(()) } else { self.write(postgres::await_sharers(name)).await.map(drop) }
     }
 
-    /// Removes the remains of deleted rows from SQLite's files.
-    pub(super) async fn scrub(&self) -> Result<(), Problem> {
-        let Engine::Sqlite(pool) = &*self.engine else { return Ok(()) };
-        pool.scrub().await.map_err(|failure| self.problem(failure))
+    /// Removes the remains of deleted rows from SQLite's files. Returns false if fragments may be left.
+    pub(super) async fn scrub(&self, rewrite: Rewrite) -> Result<bool, Problem> {
+        let Engine::Sqlite(pool) = &*self.engine else { return Ok(true) };
+        pool.scrub(rewrite).await.map_err(|failure| self.problem(failure))
     }
 
     /// Counts and explains a failure.

@@ -28,7 +28,7 @@ const BEGIN: &str = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '10s
 type Parameter = (Box<dyn ToSql + Send + Sync>, Type);
 
 pub(super) struct Pool {
-    target: Target,
+    pub(super) target: Target,
     idle: Mutex<Vec<Client>>,
     room: Semaphore,
 }

@@ -9,11 +9,11 @@ use rusqlite::{Connection, Error, ffi, params_from_iter};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-use super::{Cell, Failure, Row, Statement, TIMEOUT};
+use super::{Cell, Failure, Rewrite, Row, Statement, TIMEOUT};
 
 const READERS: usize = 4;
 
-/// Most bytes in use for which the file is rewritten after a deletion. All writes wait meanwhile.
+/// Most bytes in use for [`Rewrite::IfSmall`].
 const REWRITE_MAX: i64 = 32 << 20;
 
 type Slot = Arc<Mutex<Option<Connection>>>;
@@ -56,26 +56,28 @@ impl Pool {
         work.await.map_err(|error| Failure::Other(error.to_string()))?
     }
 
-    pub(super) async fn scrub(&self) -> Result<(), Failure> {
+    pub(super) async fn scrub(&self, rewrite: Rewrite) -> Result<bool, Failure> {
         let (writer, file) = (Arc::clone(&self.writer).lock_owned().await, self.file.clone());
-        let work = spawn_blocking(move || (scrub(&file), writer).0);
+        let work = spawn_blocking(move || (scrub(&file, rewrite), writer).0);
         work.await.map_err(|error| Failure::Other(error.to_string()))?
     }
 }
 
 /// `secure_delete` overwrites a row, but neither its copies in the log nor those that remain when rows change pages.
-fn scrub(file: &Path) -> Result<(), Failure> {
+fn scrub(file: &Path, rewrite: Rewrite) -> Result<bool, Failure> {
     let connection = open(file, true)?;
     connection.busy_timeout(TIMEOUT / 2)?;
     let used = "SELECT (page_count - freelist_count) * page_size
         FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
-    if connection.query_row(used, [], |row| row.get::<_, i64>(0))? <= REWRITE_MAX {
-        connection.execute_batch("VACUUM")?;
+    let is_small = connection.query_row(used, [], |row| row.get::<_, i64>(0))? <= REWRITE_MAX;
+    let rewrites = is_small || rewrite == Rewrite::Always;
+    if rewrites {
+        connection.execute_batch(if is_small { "VACUUM" } else { "PRAGMA temp_store = FILE; VACUUM" })?;
     }
     if connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))? {
         return Err(Failure::Other("a backup or a long query still reads the deleted rows".to_owned()));
     }
-    Ok(())
+    Ok(rewrites)
 }
 
 fn open(file: &Path, writes: bool) -> rusqlite::Result<Connection> {

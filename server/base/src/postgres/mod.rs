@@ -103,6 +103,21 @@ impl Target {
         Ok(Self { config, mode, roots: roots.filter(|roots| !roots.is_empty()) })
     }
 
+    /// Names the servers and the database, without the login.
+    pub fn location(&self) -> String {
+        let (config, ports) = (&self.config, self.config.get_ports());
+        let server = |(index, host): (usize, &Host)| {
+            let port = ports.get(index).or(ports.first()).unwrap_or(&5432);
+            match host {
+                Host::Tcp(name) => format!("{}:{port}", name.to_lowercase()),
+                Host::Unix(folder) => format!("{}:{port}", folder.display()),
+            }
+        };
+        let mut servers: Vec<_> = config.get_hosts().iter().enumerate().map(server).collect();
+        servers.sort();
+        format!("{}/{}", servers.join(","), config.get_dbname().or(config.get_user()).unwrap_or_default())
+    }
+
     /// Connects. The connection runs as a task of the current runtime.
     pub async fn connect(&self) -> Result<Client> {
         let limit = HANDSHAKE * u32::try_from(self.config.get_hosts().len().max(1)).unwrap_or(1);
@@ -190,6 +205,13 @@ fn take_parameters<const N: usize>(url: &str, names: [&str; N]) -> (String, [Opt
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_location_ignores_the_login_and_the_spelling() {
+        for url in ["postgres://u:secret@a,b:7/d", "postgresql://d@B:7,a:5432?sslmode=require"] {
+            assert_eq!(Target::parse(url).unwrap().location(), "a:5432,b:7/d");
+        }
+    }
 
     #[test]
     fn the_parameters_of_libpq_are_read_beside_those_of_the_driver() {

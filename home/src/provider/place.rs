@@ -1,0 +1,63 @@
+//! Servers outside the database that have had data of homes. A deletion is unfinished until it has reached them all.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use gossip_node::http::Problem;
+use server_base::secret;
+
+use super::database::Database;
+
+/// The kind of a place, with the region or the site that uses it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Use<'a> {
+    Series(&'a str),
+    Cache(&'a str),
+    Site(&'a str),
+}
+
+#[derive(Debug)]
+pub(super) struct Place {
+    /// `series:REGION:HASH`, `cache:SITE:HASH` or `site:SITE`. The hash is the address's, so a query needs no escapes.
+    pub(super) name: String,
+    /// Server and database, without the login.
+    pub(super) address: String,
+    is_recorded: AtomicBool,
+}
+
+impl Place {
+    pub(super) fn new(usage: Use<'_>, address: String) -> Self {
+        let name = match usage {
+            Use::Series(region) => format!("series:{region}:{:.8}", secret::hash(&address)),
+            Use::Cache(site) => format!("cache:{site}:{:.8}", secret::hash(&address)),
+            Use::Site(site) => format!("site:{site}"),
+        };
+        Self::named(name, address)
+    }
+
+    pub(super) fn named(name: String, address: String) -> Self {
+        Self { name, address, is_recorded: AtomicBool::new(false) }
+    }
+
+    pub(super) fn usage(&self) -> Option<Use<'_>> {
+        let mut parts = self.name.split(':');
+        match (parts.next()?, parts.next()?) {
+            ("series", region) => Some(Use::Series(region)),
+            ("cache", site) => Some(Use::Cache(site)),
+            ("site", site) => Some(Use::Site(site)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_recorded(&self) -> bool {
+        self.is_recorded.load(Ordering::Relaxed)
+    }
+
+    /// Belongs between a server's first response and the first write, so that a mistyped address is never recorded.
+    pub(super) async fn record(&self, database: &Database) -> Result<(), Problem> {
+        if !self.is_recorded() {
+            database.add_place(self).await?;
+            self.is_recorded.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+}
