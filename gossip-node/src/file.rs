@@ -118,15 +118,26 @@ pub fn keep_replaced(path: &Path) -> io::Result<PathBuf> {
     rename_numbered(path, "replaced")
 }
 
+/// Like [`keep_replaced`], but the file stays in place, with its owner and the links to it. The copy is private.
+#[cfg(feature = "serf")]
+pub(crate) fn copy_replaced(path: &Path) -> io::Result<PathBuf> {
+    let (target, mut bytes) = (unused_name(path, "replaced")?, Vec::new());
+    open(path)?.read_to_end(&mut bytes)?;
+    swap(&target, &bytes).map(|()| target)
+}
+
 fn rename_numbered(path: &Path, reason: &str) -> io::Result<PathBuf> {
+    let target = unused_name(path, reason)?;
+    fs::rename(path, &target).map(|()| target)
+}
+
+fn unused_name(path: &Path, reason: &str) -> io::Result<PathBuf> {
     let mut number = 1_u64;
     loop {
         let target = path.with_added_extension(format!("{reason}-{number}"));
         match target.symlink_metadata() {
             Ok(_) => number += 1,
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                return fs::rename(path, &target).map(|()| target);
-            }
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(target),
             Err(error) => return Err(error),
         }
     }

@@ -93,10 +93,12 @@ impl Agent {
     async fn update_tags(&self, change: impl Fn(&mut Tags) + Send + 'static, even_if_equal: bool) -> Result<(), Error> {
         let _turn = self.with(|driver| Arc::clone(&driver.long_tags.changing)).await?.lock_owned().await;
         let Metadata { name, mut tags } = self.with(|driver| driver.own_metadata()).await?;
+        #[cfg(feature = "serf")]
+        let former = tags.clone();
         change(&mut tags);
         self.check_tags(name, &tags).await?;
         #[cfg(feature = "serf")]
-        crate::tags_file::save(self, &tags).await?;
+        crate::tags_file::save(self, former, tags).await?;
         let apply = move |driver: &mut Driver| {
             let mut new = driver.own_metadata();
             change(&mut new.tags);

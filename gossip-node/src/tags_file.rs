@@ -1,17 +1,52 @@
 //! Serf's `tags_file`: the agent's tags as a JSON object.
 
+use std::io;
+use std::path::Path;
+
+use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
+use tracing::warn;
 
 use crate::{Agent, Error, Tags, file};
 
+/// A longer file counts as edited.
+const BYTES_MAX: u64 = 1 << 20;
+
 /// Saves tags before they are announced, if the agent has a file for them.
-pub(crate) async fn save(agent: &Agent, tags: &Tags) -> Result<(), Error> {
+pub(crate) async fn save(agent: &Agent, former: Tags, tags: Tags) -> Result<(), Error> {
     let Some(path) = agent.with(|driver| driver.config.serf.tags_file.clone()).await? else { return Ok(()) };
-    let text = format!("{:#}\n", serde_json::json!(tags));
     let write = move || {
-        file::replace(&path, text.as_bytes()).map_err(|error| {
-            Error::config("tags", format!("cannot write {}: {error}. Make the tags_file writable", path.display()))
-        })
+        let failure =
+            |error, remedy| Error::config("tags", format!("cannot write {}: {error}. {remedy}", path.display()));
+        let unwritable = |error| failure(error, "Make the tags_file writable");
+        file::check_writable(&path).map_err(unwritable)?;
+        keep_edits(&path, [&former, &tags]).map_err(|error| {
+            failure(error, "The file was edited, and no copy of it can be kept: reload the agent first")
+        })?;
+        file::replace(&path, format!("{:#}\n", serde_json::json!(tags)).as_bytes()).map_err(unwritable)
     };
     spawn_blocking(write).await.map_err(|_| Error::Ended)?
+}
+
+/// Copies the file if it has tags that the agent has not loaded.
+fn keep_edits(path: &Path, loaded: [&Tags; 2]) -> io::Result<()> {
+    if file::is_missing(path) || read(path).is_some_and(|tags| tags.is_empty() || loaded.contains(&&tags)) {
+        return Ok(());
+    }
+    let copy = file::copy_replaced(path)?;
+    warn!("{} was edited without a reload, and is replaced: the edited file is now {}", path.display(), copy.display());
+    Ok(())
+}
+
+fn read(path: &Path) -> Option<Tags> {
+    let text = file::read_text(file::open(path).ok()?, BYTES_MAX).ok()?;
+    if text.trim().is_empty() {
+        return Some(Tags::new());
+    }
+    let tag = |(key, value)| match value {
+        Value::String(text) => (key, text),
+        Value::Null => (key, String::new()),
+        other => (key, other.to_string()),
+    };
+    Some(serde_json::from_str::<Map<String, Value>>(&text).ok()?.into_iter().map(tag).collect())
 }

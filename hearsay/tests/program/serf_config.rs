@@ -78,6 +78,17 @@ fn tags_are_saved_before_they_change() {
     place.write("state/tags", r#"{"kept":"1"}"#);
     n1.print(&["reload"]);
     assert_eq!(n1.print(&["tags"]), "kept=1\n", "a restored file applies");
+    place.write("state/tags", "\u{feff}{\"kept\": 3}\r\n");
+    n1.print(&["reload"]);
+    assert!(!place.path("state/tags.replaced-1").exists(), "nothing was lost so far");
+
+    let edited = r#"{"kept":"3","by-hand":"1"}"#;
+    place.write("state/tags", edited);
+    n1.print(&["tags", "kept=4"]);
+    n1.wait_for_log("state/tags.replaced-1");
+    assert_eq!(fs::read_to_string(place.path("state/tags.replaced-1")).unwrap(), edited);
+    n1.print(&["tags", "kept=5"]);
+    assert!(!place.path("state/tags.replaced-2").exists());
 }
 
 #[test]
