@@ -8,7 +8,7 @@ from functools import partial
 
 from engines import Influx, Nats, Postgres, Valkey
 from harness import POWER, Module, Scene, add_past, equal, expect, main, query, run, until
-from roles import PATIENCE, Home, Provider, Single
+from roles import PATIENCE, Home, Provider, Single, add_home
 
 ROWS = "SELECT " + " + ".join(f"(SELECT count(*) FROM home_{it})" for it in ("readings", "series", "cursors"))
 
@@ -178,6 +178,29 @@ def one_bus(scene: Scene) -> None:
     theirs.recovers()
 
 
+def one_cache(scene: Scene) -> None:
+    """two providers on one Valkey database keep the values of homes with the same name apart"""
+    valkey = Valkey(scene)
+    providers = [Single(scene, "--cache", valkey.url, name=name) for name in ("production", "staging")]
+    homes = [Home(it, f"module-{it.name}", "default", add_home(it, "h0")["token"]) for it in providers]
+    for power, home in enumerate(homes):
+        home.plug.report(power)
+        home.shows(power)
+    for home in homes:
+        home.recovers()
+    # Without its module, nothing refills what the other provider deletes.
+    homes[1].plug.report(7)
+    homes[1].shows(7)
+    homes[1].module.process.stop()
+    for _ in range(2):
+        providers[0].call("DELETE", "/api/homes/h0", status=204)
+        equal(valkey.size(), 1, "the homes in the cache")
+        homes[1].shows(7)
+        add_home(providers[0], "h0")
+    providers[1].call("DELETE", "/api/homes/h0", status=204)
+    equal(valkey.size(), 0, "the homes in the cache")
+
+
 def one_store(scene: Scene) -> None:
     """--keep spares the homes of another provider, which only a deletion by their id removes"""
     postgres, influx = Postgres(scene), Influx(scene)
@@ -201,4 +224,4 @@ def one_store(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(uploads, caches, moved, replaced_stores, replaced_caches, guest, one_bus, one_store)
+    main(uploads, caches, moved, replaced_stores, replaced_caches, guest, one_bus, one_cache, one_store)

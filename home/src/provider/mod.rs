@@ -100,7 +100,9 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let _lock = lock(&options.data)?;
     folder::refuse_other(&options.data, store::FILE, "module")?;
     let identity = secrets::open(&options.data, &context.database, options.database.is_some()).await?;
-    context.bus.identify(format!("{:.16}", secret::hash(&identity.public_pem())));
+    let id = format!("{:.16}", secret::hash(&identity.public_pem()));
+    context.cache.identify(id.clone());
+    context.bus.identify(id);
     deletion::register(&context, &roles).await?;
     let (share, certificate) = (format!("{:.32}", secret::hash(&identity.pem)), identity.certificate);
     let mut process = Process { options, roles, context, certificate, share, tasks: JoinSet::new(), agent: None };

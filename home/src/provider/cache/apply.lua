@@ -1,6 +1,6 @@
 -- Takes a live message. ARGV: boot, n, full, status, most fields, number of removals, these fields, then pairs of a
 -- field and its value. Returns 0 if earlier messages are missing.
-local key, n, first_pair = KEYS[1], tonumber(ARGV[2]), 7 + tonumber(ARGV[6])
+local n, first_pair = tonumber(ARGV[2]), 7 + tonumber(ARGV[6])
 local last = redis.call('HMGET', key, 'boot', 'n')
 local is_same_boot = last[1] == ARGV[1]
 if is_same_boot and n < tonumber(last[2]) then return 1 end
@@ -17,6 +17,6 @@ if redis.call('HLEN', key) > tonumber(ARGV[5]) then
 end
 local time = redis.call('TIME')
 local arrival = string.format('%.0f', time[1] * 1000 + math.floor(time[2] / 1000))
-redis.call('HSET', key, 'boot', ARGV[1], 'n', ARGV[2], 'status', ARGV[4], 'arrival', arrival)
+redis.call('HSET', key, 'boot', ARGV[1], 'n', ARGV[2], 'status', ARGV[4], 'arrival', arrival, 'provider', provider)
 redis.call('EXPIRE', key, 30 * 86400)
 return 1

@@ -53,6 +53,13 @@ pub(super) enum Cache {
 }
 
 impl Cache {
+    /// Sets the provider's id, before any other call.
+    pub(super) fn identify(&self, provider: String) {
+        if let Self::Valkey(valkey) = self {
+            valkey.provider.get_or_init(|| provider);
+        }
+    }
+
     /// Takes a message. Returns false if earlier ones are missing.
     pub(super) async fn apply(&self, home: &str, live: &Live) -> Result<bool, Problem> {
         match self {

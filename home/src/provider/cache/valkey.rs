@@ -1,7 +1,7 @@
 //! The cache in Valkey: one hash per home, so that an eviction takes all of it. Valkey's clock measures the silence,
 //! which makes the clocks of commanders irrelevant to deadlines.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use gossip_node::http::Problem;
@@ -23,7 +23,16 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The field of a value is the MessagePack array of device and point, which starts with this byte.
 const PAIR: u8 = 0x92;
 
+/// Puts the selection of the home's hash before a script.
+macro_rules! script {
+    ($body:expr) => {
+        concat!(include_str!("select.lua"), $body)
+    };
+}
+
 pub(in crate::provider) struct Valkey {
+    /// The provider's id, which is set before the first query.
+    pub(super) provider: OnceLock<String>,
     server: String,
     tls: Option<Arc<ClientConfig>>,
     login: RedisConnectionInfo,
@@ -42,7 +51,8 @@ impl Valkey {
         if let Some((user, password)) = &address.login {
             login = if user.is_empty() { login } else { login.set_username(user) }.set_password(password);
         }
-        Ok(Self { server: server.clone(), tls: tls::config(&address)?, login, connection: Mutex::default(), limits })
+        let (provider, connection) = Default::default();
+        Ok(Self { provider, server: server.clone(), tls: tls::config(&address)?, login, connection, limits })
     }
 
     pub(in crate::provider) fn location(&self) -> String {
@@ -50,9 +60,9 @@ impl Valkey {
     }
 
     pub(super) async fn apply(&self, home: &str, live: &Live) -> Result<bool, Problem> {
-        let mut script = redis::pipe();
+        let mut script = self.call(script!(include_str!("apply.lua")), home);
         let status = encode(&(live.ticks, live.connected, live.writable));
-        script.cmd("EVAL").arg((include_str!("apply.lua"), 1, key(home), &live.boot, live.n, live.full));
+        script.arg((&live.boot, live.n, live.full));
         script.arg(&status[..]).arg((VALUES_MAX, live.removed.len()));
         for point in &live.removed {
             script.arg(&encode(point)[..]);
@@ -65,8 +75,8 @@ impl Valkey {
 
     pub(super) async fn presence(&self, home: &str) -> Result<Option<Presence>, Problem> {
         type Fields = (Option<String>, Option<Vec<u8>>, Option<i64>);
-        let mut commands = redis::pipe();
-        commands.cmd("HMGET").arg((key(home), "boot", "status", "arrival")).cmd("TIME");
+        let mut commands = self.call(script!("return redis.call('HMGET', key, 'boot', 'status', 'arrival')"), home);
+        commands.cmd("TIME");
         let ((boot, status, arrival), (seconds, micros)): (Fields, (i64, i64)) = self.query(&commands).await?;
         let status = status.and_then(|status| decode(&status).ok());
         Ok(boot.zip(status).zip(arrival).map(|((boot, (ticks, connected, writable)), arrival)| {
@@ -76,13 +86,22 @@ impl Valkey {
     }
 
     pub(super) async fn values(&self, home: &str) -> Result<Vec<Sample>, Problem> {
-        let (fields,): (Vec<(Vec<u8>, Vec<u8>)>,) = self.query(redis::pipe().cmd("HGETALL").arg(key(home))).await?;
+        let script = self.call(script!("return redis.call('HGETALL', key)"), home);
+        let (fields,): (Vec<(Vec<u8>, Vec<u8>)>,) = self.query(&script).await?;
         let values = fields.iter().filter(|(field, _)| field.first() == Some(&PAIR));
         Ok(values.filter_map(|(_, sample)| decode(sample).ok()).collect())
     }
 
     pub(super) async fn erase(&self, home: &str) -> Result<(), Problem> {
-        self.query(redis::pipe().cmd("DEL").arg(key(home)).ignore()).await
+        let script = script!("return redis.call('DEL', KEYS[2], is_taken and KEYS[2] or KEYS[1])");
+        self.query(self.call(script, home).ignore()).await
+    }
+
+    fn call(&self, script: &str, home: &str) -> Pipeline {
+        let (key, provider) = (format!("hearsay:home:{home}"), self.provider.get().map_or("", String::as_str));
+        let mut commands = redis::pipe();
+        commands.cmd("EVAL").arg((script, 2, &key, format!("{key}:{provider}")));
+        commands
     }
 
     /// Tries a second connection, since the first may have been closed long ago. All commands tolerate a repeat.
@@ -115,8 +134,4 @@ impl Valkey {
         tokio::spawn(driver);
         Ok(shared.insert(connection).clone())
     }
-}
-
-fn key(home: &str) -> String {
-    format!("hearsay:home:{home}")
 }
