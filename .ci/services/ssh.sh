@@ -60,6 +60,13 @@ hearsay put "$work/script" "$work/copy" --on db1 --owner nobody --mode 640
 fails 'there is only SSH to db1' hearsay put "$work/bytes" "$work/copy" --on db1
 fails 'there is only SSH to db1' hearsay update web=1 --apt --on all
 
+step 'a failed check keeps what was written meanwhile'
+echo other >"$work/other"
+fails 'is as before' hearsay put "$work/other" "$work/copy" --on db1 --check "echo more >>'$work/copy'; false"
+cmp "$work/script" "$work/copy"
+kept=$(sed -n 's/.*what was written during the check is in //p' "$work/said")
+[ "$(cat "$kept")" = $'other\nmore' ] || fail "$kept lacks what was written"
+
 step 'more items at once than sshd lets log in'
 hearsay host label db1 slots=30
 hearsay batch run --on db1 --count 30 -- echo {} | cmp - <(seq 0 29)
