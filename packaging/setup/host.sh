@@ -22,7 +22,7 @@ set_up_host() {
         fail_with_log hearsay-host 'this host is enrolled, but gets no session with its server'
     else
         set_setting hearsay-host HEARSAY_NAME "$name"
-        enrol
+        enrol_this_host
     fi
     systemctl --quiet disable hearsay-agent
     keep hearsay-host
@@ -31,7 +31,7 @@ set_up_host() {
 
 enrolment() { sha256sum /var/lib/hearsay/agent/server 2>/dev/null || true; }
 
-enrol() {
+enrol_this_host() {
     local before
     before=$(enrolment)
     connect "$token" && return
