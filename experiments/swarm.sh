@@ -71,6 +71,12 @@ for program in gossip-master hearsay-node; do
     cp "$bin/$program" "$work/image/root/"
     ldd "$bin/$program" | grep -o '/[^ ]*' | xargs cp --dereference --parents --target-directory="$work/image/root"
 done
+# An image that is pushed to a registry carries its licences.
+if [ -n "$image" ]; then
+    mapfile -t libraries < <(find "$work/image/root" -mindepth 2 -type f -printf '/%P\n')
+    "$root/packaging/notices.sh" master,hearsay-node "$bin/hearsay-node" "${libraries[@]}" |
+        install -D -m 644 /dev/stdin "$work/image/root/usr/share/doc/hearsay/copyright"
+fi
 chmod -R a+rX "$work/image"
 docker build --quiet "${labels[@]}" --file "$root/docker/Dockerfile.master" --tag "$name" "$work/image" >/dev/null
 resolve=(--no-resolve-image)

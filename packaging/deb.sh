@@ -21,7 +21,7 @@ install -D "$program" "$root/usr/bin/hearsay"
 install -Dm 644 hearsay-agent.service hearsay-host.service hearsay-server.service hearsay-ssh@.service \
     -t "$root/usr/lib/systemd/system"
 install -Dm 644 agent.toml -t "$root/etc/hearsay"
-install -Dm 644 ../LICENSE-MIT "$root/usr/share/doc/hearsay/copyright"
+./notices.sh hearsay-cli "$program" | install -Dm 644 /dev/stdin "$root/usr/share/doc/hearsay/copyright"
 install -Dm 755 debian/* -t "$root/DEBIAN"
 mkdir -p "$root/usr/share/bash-completion/completions"
 "$program" completions bash >"$root/usr/share/bash-completion/completions/hearsay"

@@ -10,5 +10,8 @@ context=$(mktemp -d)
 trap 'rm -rf "$context"' EXIT
 mkdir "$context/root" "$context/run"
 cp "$program" "$context/root/"
-ldd "$program" | grep -o '/[^ ]*' | xargs cp --dereference --parents --target-directory="$context/root"
+mapfile -t libraries < <(ldd "$program" | grep -o '/[^ ]*')
+cp --dereference --parents --target-directory="$context/root" "${libraries[@]}"
+packaging/notices.sh hearsay-cli "$program" "${libraries[@]}" |
+    install -Dm 644 /dev/stdin "$context/root/usr/share/doc/hearsay/copyright"
 docker build --quiet --file docker/Dockerfile.agent --tag "$name" "$context"

@@ -13,14 +13,21 @@ root=$context/root
 mkdir "$context/data"
 install -D "$1" "$root/usr/bin/hearsay-home"
 # These let the operator read and replace the key with `kubectl exec`.
-install /bin/sh /bin/cat /bin/rm "$root/usr/bin"
+system=(/bin/sh /bin/cat /bin/rm)
+install "${system[@]}" "$root/usr/bin"
 # ldd fails on a static program.
-for program in "$root"/usr/bin/*; do ldd "$program" 2>/dev/null || true; done | grep -o '/[^ ]*' | sort -u |
-    xargs cp --dereference --parents --target-directory="$root"
+mapfile -t libraries < <(for program in "$root"/usr/bin/*; do ldd "$program" 2>/dev/null || true; done |
+    grep -o '/[^ ]*' | sort -u)
+cp --dereference --parents --target-directory="$root" "${libraries[@]}"
 authorities=/etc/ssl/certs/ca-certificates.crt
 if [ -f "$authorities" ]; then
     install -D -m 644 "$authorities" "$root$authorities"
+    # The file is generated from this folder, which belongs to a package.
+    system+=(/usr/share/ca-certificates)
 else
     echo "warning: $authorities is missing, so the image trusts no authority for TLS to engines" >&2
 fi
-docker build --quiet --file "$(dirname "${BASH_SOURCE[0]}")/Dockerfile" --tag "${2:-hearsay-home}" "$context"
+here=$(dirname "${BASH_SOURCE[0]}")
+"$here/../../packaging/notices.sh" hearsay-home "$1" "${system[@]}" "${libraries[@]}" |
+    install -D -m 644 /dev/stdin "$root/usr/share/doc/hearsay-home/copyright"
+docker build --quiet --file "$here/Dockerfile" --tag "${2:-hearsay-home}" "$context"

@@ -73,7 +73,7 @@ recall_options() {
 }
 
 build_images() {
-    local root=$work/context/root image
+    local root=$work/context/root image copied=()
     mkdir -p "$root/etc" "$work/context/data"
     install -D -m 755 "$program" "$root/usr/bin/hearsay"
     # Each host draws its own.
@@ -86,6 +86,8 @@ build_images() {
         quietly "the program does not run on $base. Use a newer image, or --base scratch" \
             check_base "$root/usr/bin/hearsay"
     fi
+    "$packaging/notices.sh" hearsay-cli "$program" "${copied[@]}" |
+        install -D -m 644 /dev/stdin "$root/usr/share/doc/hearsay/copyright"
     for image in server host; do
         echo "building the image $project-$image"
         # An attestation would give an unchanged image a new id.
@@ -100,9 +102,10 @@ check_base() {
         -c 'cat >/hearsay && chmod +x /hearsay && /hearsay --version' <"$1"
 }
 
-# Fills a folder with this machine's shell and tools, and the libraries that they and the program need.
+# Fills a folder with this machine's shell and tools, and the libraries that they and the program need. Adds their
+# paths to `copied`.
 copy_tools() {
-    local root=$1 tool file files=("$program")
+    local root=$1 tool file
     mkdir -p "$root/usr/libexec/tools" "$root/root"
     mkdir -m 1777 "$root/tmp"
     ln -s usr/bin "$root/bin"
@@ -112,12 +115,16 @@ copy_tools() {
         file=$(PATH=/usr/bin:/bin:$PATH type -P "$tool") || continue
         # Several names may lead to one program, which is copied once.
         file=$(realpath "$file")
-        files+=("$file")
+        copied+=("$file")
         cp "$file" "$root/usr/libexec/tools/"
         ln -s "../libexec/tools/${file##*/}" "$root/usr/bin/$tool"
     done
-    { ldd "${files[@]}" 2>/dev/null || true; } | sed -n 's|^[[:space:]][^/]*\(/[^ ]*\) (0x.*|\1|p' | sort -u |
-        xargs -r -n 1 cp --force --dereference --parents --target-directory="$root"
+    { ldd "$program" "${copied[@]}" 2>/dev/null || true; } | sed -n 's|^[[:space:]][^/]*\(/[^ ]*\) (0x.*|\1|p' |
+        sort -u >"$work/libraries"
+    while read -r file; do
+        copied+=("$file")
+        cp --force --dereference --parents --target-directory="$root" "$file"
+    done <"$work/libraries"
 }
 
 start() {
