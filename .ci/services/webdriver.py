@@ -1,1 +1,0 @@
-../updates/webdriver.py
