@@ -1,18 +1,18 @@
 #!/usr/bin/env bash
-# Times a batch on 20 hosts beside GNU parallel over open SSH connections. Both get two slots per host, print the output
-# in order, and are verified. Needs root, for the SSH server.
-#
-#   docs/control/compare-batches.sh PROGRAM [ITEMS [RUNS]]      # the defaults are 2000 and 3
-program=$(realpath "${1:?name a hearsay program, built with --release}") items=${2:-2000} runs=${3:-3}
-# shellcheck source=.ci/common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../../.ci/common.sh"
-# shellcheck source=.ci/services/lib/guide.sh
-. .ci/services/lib/guide.sh
-# shellcheck source=.ci/services/lib/openssh.sh
-. .ci/services/lib/openssh.sh
-has_namespaces || fail 'the SSH server needs root and namespaces'
+# Times a batch on 20 hosts beside GNU parallel over open SSH connections.
+# Both get two slots per host, print the output in order, and are verified.
+# Usage: batches.sh PROGRAM [ITEMS [RUNS]]. The defaults are 2000 and 3.
+# programs: hearsay
+# needs: namespaces apt:ssh=openssh-client
+# minutes: 5
+program=$(realpath "$1") items=${2:-2000} runs=${3:-3}
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../../checks/lib/common.sh"
+# shellcheck source=checks/lib/demo.sh
+. "$repository/checks/lib/demo.sh"
+# shellcheck source=checks/lib/openssh.sh
+. "$repository/checks/lib/openssh.sh"
 use_program "$program"
-trap 'status=$?; stop_sshd; hearsay demo down 2>/dev/null || true; (exit $status) && finish || finish' EXIT
 
 # Prints the clock ticks in which the processors were busy. That includes any other work of this machine.
 busy() { awk '$1 == "cpu" { print $2 + $3 + $4 + $7 + $8 }' /proc/stat; }
@@ -38,7 +38,7 @@ row() {
 
 prepare_sshd
 start_sshd
-unpack parallel
+unpack "$work/packages" parallel
 parallel=(env PARALLEL_HOME="$work/parallel" "$work/packages/usr/bin/parallel" --will-cite)
 mkdir "$work/parallel"
 hearsay demo up 20 >/dev/null

@@ -1,3 +1,4 @@
+#!/usr/bin/env python3
 """Measures the control plane, and prints tables in Markdown. All hosts are processes on this machine.
 
 parts:
@@ -8,6 +9,7 @@ parts:
 
 `peers` needs root, and Debian's packages ansible-core, clustershell, openssh-server and python3-venv.
 """
+# minutes: 10
 
 import argparse
 import os
@@ -22,12 +24,12 @@ from functools import cached_property, partial
 from pathlib import Path
 from statistics import median
 
-from demo import Demo, started, verify_output
-from processes import Failure, Tool, Words, background, cpu_milliseconds, megabytes, run
-
 import peers
 
-REPOSITORY = Path(__file__).resolve().parents[3]
+from lib.demo import Demo, started, verify_output
+from lib.processes import Failure, Tool, Words, background, cpu_milliseconds, megabytes, run
+
+REPOSITORY = Path(__file__).resolve().parents[2]
 RELEASE = "5318529"
 PARTS = ["peers", "release", "growth", "load"]
 HOSTS = 20

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from processes import Failure, Tool, background, free_ports, run, until
+from lib.processes import Failure, Tool, background, free_ports, run, until
 
 PROGRAMS = ["ansible", "clush", "ssh", "ssh-keygen", "sshd"]
 PACKAGES = "ansible-core clustershell openssh-server python3-venv"

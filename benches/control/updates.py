@@ -1,3 +1,4 @@
+#!/usr/bin/env python3
 """Measures updates of the kind archive, and prints tables in Markdown. All hosts are processes on this machine.
 
 parts:
@@ -8,6 +9,8 @@ parts:
 `ansible` needs root, and Debian's packages ansible-core and openssh-server. `artifact` needs four times its size in
 TMPDIR. A megabyte is 1,000,000 bytes.
 """
+# programs: hearsay
+# minutes: 10
 
 import argparse
 import json
@@ -22,11 +25,11 @@ from collections.abc import Iterable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from demo import Demo, started
-from main import existing, summary, table
-from processes import Failure, Words, background, peak_megabytes, proc_files, run
-
 import peers
+from commands import existing, summary, table
+
+from lib.demo import Demo, started
+from lib.processes import Failure, Words, background, peak_megabytes, proc_files, run
 
 HERE = Path(__file__).resolve().parent
 EXAMPLE = HERE.parent / "example"

@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
 """Measures one provider process with `hearsay-home load`. It prints figures, and fails after a loss or an error."""
+# programs: hearsay-home
+# needs: deb:initdb=postgresql deb:nats-server deb:influxd=influxdb isolated
+# minutes: 20
 
 import contextlib
 import http.client
@@ -12,8 +15,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from engines import Influx, Postgres
-from harness import Scene, equal, free_port, main, run
+from home.scene import Scene, equal, free_port, main, run
+from provider.engines import Influx, Postgres
 
 SECONDS, RUNS = 10, 3
 HOMES, SENSORS, BATCH, BATCHES = 100, 99, 5000, 100

@@ -1,53 +1,31 @@
 #!/usr/bin/env bash
-# Three agents and a server, as an operator uses them: with the program `hearsay`, with Serf's own programs, with curl, and with tools that know
-# OpenAPI and Prometheus. Installs what is missing into a temporary folder.
-#
-#   .ci/acceptance PROGRAM
-set -euo pipefail
-program=$(readlink -f "$1")
-example=$(readlink -f "$(dirname "${BASH_SOURCE[0]}")/../docs/control/example")
-work=$(mktemp -d)
+# Three agents and a server with Serf's programs, curl, schemathesis and promtool.
+# programs: hearsay
+# needs: apt:curl deb:serf deb:promtool=prometheus pip:serfclient,schemathesis isolated
+# minutes: 4
+program=$(realpath "$1")
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/demo.sh
+. "$repository/checks/lib/demo.sh"
+example=$repository/docs/control/example
+use_program "$program"
 agents=()
-clean() {
+end_all() {
     disown -a
-    [ ! -e "$work/demo" ] || HEARSAY_LOGIN=$work/login.toml "$program" demo down
-    for pid in "${agents[@]}" $(pgrep -P $$); do kill -9 "$pid" 2>/dev/null || true; done
-    rm -rf "$work"
+    kill -9 "${agents[@]}" $(pgrep -P $$) 2>/dev/null
 }
-trap clean EXIT
-hearsay() { "$program" "$@"; }
+at_exit end_all
 export HEARSAY_LOG=warn HEARSAY_API=$work/n1.sock
 unset HEARSAY_TOKEN
 
-row=0
-# Runs a command. Its output must contain a text, within some seconds.
+with_exit_code() { "$@" || echo " (exit code $?)"; }
+
+# Runs a command. Its output must contain a text, within some seconds: expect TEXT SECONDS COMMAND...
 expect() {
-    local text=$1 seconds=$2 out=''
-    shift 2
-    row=$((row + 1))
-    for ((i = 0; i <= seconds * 5; i++)); do
-        out=$("$@" 2>&1) || out+=" (exit code $?)"
-        if [[ $out == *"$text"* ]]; then
-            printf 'ok   %2d  %s\n' "$row" "$*" | cut -c1-150
-            return
-        fi
-        sleep 0.2
-    done
-    printf 'FAILED %s\n  expected: %s\n  got: %s\n' "$*" "$text" "$out"
-    exit 1
+    within "$2" has_text "$1" with_exit_code "${@:3}"
+    echo "ok       ${*:3}" | cut -c1-150
 }
-
-# ---- foreign programs ----
-
-fetch() { (cd "$work" && apt-get download -qq "$1" >/dev/null && dpkg -x "$1"_*.deb tools); }
-PATH=$PATH:$work/tools/usr/bin
-if ! command -v serf >/dev/null || ! command -v promtool >/dev/null; then
-    apt-get update -qq || true
-    command -v serf >/dev/null || fetch serf
-    command -v promtool >/dev/null || fetch prometheus
-fi
-python3 -m venv "$work/python"
-"$work/python/bin/pip" install --quiet serfclient schemathesis
 
 # ---- agents ----
 
@@ -86,13 +64,13 @@ expect 'rtt:' 15 S rtt n2 n3
 expect 'contacting 1 nodes' 5 S join 127.0.0.2
 expect 'exit code 0' 20 bash -c 'serf reachability -rpc-addr=127.0.0.1:7373 >/dev/null && echo exit code 0'
 members='from serfclient.client import SerfClient; print(list(SerfClient("127.0.0.1").members().body.values()))'
-expect 'n3' 5 "$work/python/bin/python" -c "$members"
+expect 'n3' 5 python3 -c "$members"
 
 expect '400 application/problem+json' 2 C http://agent/api/events -d '{}' -w '%{http_code} %{content_type}'
 expect '"field":"name"' 2 C http://agent/api/events -d '{}'
 expect 401 2 curl -s -w '%{http_code}' http://127.0.0.1:7402/api/self
 token=$(hearsay page | cut -d'#' -f2)
-(cd "$work" && python/bin/schemathesis run http://127.0.0.1:7402/api/openapi.json -H "Authorization: Bearer $token" \
+(cd "$work" && schemathesis run http://127.0.0.1:7402/api/openapi.json -H "Authorization: Bearer $token" \
     --exclude-path-regex '(leave|join|queries)$' --max-examples 30 \
     -c not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance) \
     >"$work/schemathesis.log" 2>&1 || { tail -n 60 "$work/schemathesis.log"; exit 1; }
@@ -145,7 +123,6 @@ echo 'the agents passed'
 
 # ---- the server ----
 
-export HEARSAY_LOGIN=$work/login.toml
 hearsay demo up 2
 # The update gets the number 1, like its job.
 "$example/pack.sh" 1.0 "$work/web.tar.gz"
@@ -185,7 +162,7 @@ parameters = { "path.id" = 2 }
 include-path = "/api/advice"
 checks.not_a_server_error.expected-statuses = ["4xx", "501"]
 END
-(cd "$work" && python/bin/schemathesis run "$server/api/openapi.json" -H "Authorization: Bearer $token" \
+(cd "$work" && schemathesis run "$server/api/openapi.json" -H "Authorization: Bearer $token" \
     --phases coverage,fuzzing --max-examples 30 \
     -c not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance) \
     >"$work/schemathesis.log" 2>&1 || { tail -n 60 "$work/schemathesis.log"; exit 1; }

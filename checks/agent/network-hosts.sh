@@ -1,10 +1,11 @@
 # shellcheck shell=bash
-# Hosts, agents and assertions for .ci/field. A host is a network namespace with its own name, /etc/hosts and
+# Hosts, agents and assertions for networks.sh. A host is a network namespace with its own name, /etc/hosts and
 # /etc/resolv.conf. Agents run as user 65534.
-# shellcheck source=.ci/common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
 
-prefix=hearsay-field$$
+prefix=$label
+wait_seconds=40
 # Files of the running scenario, and the flags that all its agents get.
 run=$work/run
 keys=()
@@ -27,14 +28,8 @@ remove_hosts() {
     rm -rf "$run"
 }
 
-clean() {
-    local status=$?
-    [ "$status" = 0 ] || tail -n 12 "$run"/*.log || true
-    remove_hosts
-    return "$status"
-}
-# The `&&` passes the status on without ending the shell.
-trap 'clean && :; finish' EXIT
+at_exit remove_hosts
+at_exit show_logs "$run/*.log"
 
 on() { ip netns exec "$prefix-$1" "${@:2}"; }
 
@@ -97,21 +92,12 @@ counter() { get "$1" /metrics | awk -v name="hearsay_$2_total" '$1 == name { pri
 members() { echo "[$(at "$1" members | awk 'NR > 1 { print $1 ":" $3 }' | sort | xargs)]"; }
 events() { get "$1" '/api/events?after=0' | sed 's/0\{100,\}//g'; }
 
-# Waits until the output of a command contains a text: expect TEXT COMMAND...
-expect() {
-    local output deadline=$((SECONDS + 40))
-    until output=$("${@:2}" 2>&1 || true) && [[ $output == *"$1"* ]]; do
-        [ "$SECONDS" -lt "$deadline" ] || fail "${*:2}: expected '$1', got: $output"
-        sleep 0.2
-    done
-}
-
 # The agents, in alphabetical order, list each other as alive and nobody else.
 joined() {
     local host
     for host; do
-        expect "[${*/%/:alive}]" members "$host"
-        expect 'status 200' ready "$host"
+        await_text "[${*/%/:alive}]" members "$host"
+        await_text 'status 200' ready "$host"
     done
 }
 
@@ -128,7 +114,7 @@ healthy() {
         name=$host-at-$SECONDS
         longest=$({ at "$host" event "$name" "$(printf %02000d 0)" || true; } 2>&1 | grep -oP '\d+(?= that fit)')
         at "$host" event "$name" "$(printf "%0${longest}d" 0)" >/dev/null
-        for other; do expect "$name" events "$other"; done
+        for other; do await_text "$name" events "$other"; done
         [ "$(at "$host" query "$name" | grep -c pong)" = $# ] || fail "not all responded to the query of $host"
     done
     for host; do
@@ -141,8 +127,8 @@ healthy() {
 
 # An agent names a cause in the error of `hearsay join`, in /readyz and in its log: refused HOST SEED TEXT
 refused() {
-    expect "$3" at "$1" join "$2"
-    expect 'status 503' ready "$1"
-    expect "$3" ready "$1"
-    expect "$3" cat "$run/$1.log"
+    await_text "$3" at "$1" join "$2"
+    await_text 'status 503' ready "$1"
+    await_text "$3" ready "$1"
+    await_text "$3" cat "$run/$1.log"
 }

@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
-# Agents on networks with address translation, several interfaces and DNS, each plain and encrypted. Needs root.
-#
-#   [HEARSAY_RELEASED=PROGRAM_OF_5318529] .ci/field PROGRAM [SCENARIO...]
-program=$(realpath "${1:?usage: .ci/field PROGRAM [SCENARIO...]}")
+# Agents behind address translation, with several interfaces and with DNS, each plain and encrypted.
+# Usage: [HEARSAY_RELEASED=PROGRAM_OF_5318529] networks.sh PROGRAM [SCENARIO...]
+# programs: hearsay
+# needs: namespaces apt:dnsmasq=dnsmasq-base apt:iptables apt:conntrack apt:curl
+# minutes: 5
+program=$(realpath "$1")
 released=${HEARSAY_RELEASED:+$(realpath "$HEARSAY_RELEASED")}
 shift
 unset HEARSAY_RELEASED HEARSAY_LOG
-# shellcheck source=.ci/field-hosts.sh
-. "$(dirname "${BASH_SOURCE[0]}")/field-hosts.sh"
+# shellcheck source=checks/agent/network-hosts.sh
+. "$(dirname "${BASH_SOURCE[0]}")/network-hosts.sh"
 
 scenarios=(debian late interfaces ipv6 mapped shared docker virtual balanced dns causes ${released:+released})
 
@@ -20,7 +22,7 @@ scenario_debian() {
     stop h1 h2 h3
     on h1 ip route delete default
     start h1 --bind :7946 --join h1 --http 0.0.0.0:7402
-    expect ok on h2 curl --silent --fail --noproxy '*' http://10.1.0.1:7402/readyz
+    await_text ok on h2 curl --silent --fail --noproxy '*' http://10.1.0.1:7402/readyz
     start h2 --bind h2:7946 --join h1
     start h3 --bind 0.0.0.0:7946 --advertise 10.1.0.3 --join h1
     joined h1 h2 h3
@@ -36,19 +38,19 @@ scenario_late() {
     on h4 ip address add 172.17.0.1/16 dev docker0
     plug 4 1
     start h4
-    expect '10.1.0.4:7400  alive' at h4 members
+    await_text '10.1.0.4:7400  alive' at h4 members
     for h in h1 h2; do on $h ip address flush dev eth1; done
     start h1 --join h1
     start h2 --bind 0.0.0.0 --join h1 --data "$run/data"
     start h3 --join h1
     for n in 1 2; do
-        expect 'is a guess' cat "$run/h$n.log"
+        await_text 'is a guess' cat "$run/h$n.log"
         on "h$n" ip address add "10.1.0.$n/24" dev eth1
     done
     joined h1 h2 h3
     on h3 ip address flush dev eth1
     on h3 ip address add 10.1.0.33/24 dev eth1
-    expect '10.1.0.33:7400  alive' at h1 members
+    await_text '10.1.0.33:7400  alive' at h1 members
 }
 
 scenario_interfaces() {
@@ -60,7 +62,7 @@ scenario_interfaces() {
     start h3 --bind 10.2.0.0/24 --join 10.1.0.1
     start h4 --bind 0.0.0.0 --join 10.1.0.1
     healthy h1 h2 h3 h4
-    for number in 1 2 3; do expect "10.2.0.$number:7400" at h4 members; done
+    for number in 1 2 3; do await_text "10.2.0.$number:7400" at h4 members; done
 }
 
 scenario_ipv6() {
@@ -111,14 +113,14 @@ scenario_docker() {
     mkdir "$run/image"
     ldd "$program" | grep -o '/[^ ]*' | xargs cp --dereference --parents --target-directory="$run/image"
     tar -C "$run/image" -c . | docker import - "$prefix" >/dev/null
-    docker network create --label hearsay=1 "$prefix" >/dev/null
+    docker network create "$prefix" >/dev/null
     add_host h1
     ip link add "hsf$$" up type veth peer name eth0 netns "$prefix-h1"
     ip address add "$here/30" dev "hsf$$"
     on h1 ip address add 198.18.25.2/30 dev eth0
     on h1 ip link set eth0 up
     for n in 1 2; do
-        docker run --detach --name "$prefix-c$n" --label hearsay=1 --network "$prefix" --user 65534:65534 \
+        docker run --detach --name "$prefix-c$n" --network "$prefix" --user 65534:65534 \
             --volume "$work:$work" --publish "$here:941$n:7414/udp" "$prefix" "$work/hearsay" agent --name "c$n" \
             --api "$run/c$n.sock" --bind 0.0.0.0:7414 --advertise "$here:941$n" --join "$here:9411" "${keys[@]}" \
             >/dev/null
@@ -171,7 +173,7 @@ scenario_dns() {
     ip netns exec "$prefix-router" dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/test/ \
         --addn-hosts="$run/records" --srv-host=_gossip._udp.test,n{3.test\,7400,4.test\,7404} >"$run/dns.log" 2>&1 &
     pids[dns]=$!
-    expect "read $run/records" cat "$run/dns.log"
+    await_text "read $run/records" cat "$run/dns.log"
     for h in h1 h2; do start $h --join ring; done
     start h3 --join dnssrv+_gossip._udp
     start h4 --bind :7404
@@ -180,7 +182,7 @@ scenario_dns() {
     echo '10.1.0.3 ring.test' >>"$run/records"
     kill -HUP "${pids[dns]}"
     healthy h1 h2 h3 h4
-    expect 'there is no SRV record' at h1 join dnssrv+_other._udp.test
+    await_text 'there is no SRV record' at h1 join dnssrv+_other._udp.test
 }
 
 scenario_causes() {
@@ -205,7 +207,7 @@ scenario_released() {
     agent=old start h1
     start h2 --join h1
     agent=old start h3 --join h2
-    for h in h1 h2 h3; do expect '[h1:alive h2:alive h3:alive]' members $h; done
+    for h in h1 h2 h3; do await_text '[h1:alive h2:alive h3:alive]' members $h; done
     [[ $(events h1) != *restarted* ]] || fail 'a newcomer seemed restarted'
     stop h2 h3
     nat router POSTROUTING -s 10.2.0.0/24 -j MASQUERADE --random
@@ -225,12 +227,6 @@ scenario_released() {
 for scenario; do
     [[ " ${scenarios[*]} " == *" $scenario "* ]] || fail "unknown scenario '$scenario'; there are: ${scenarios[*]}"
 done
-if ! apt_install ip iproute2 || ! has_netns; then
-    skip 'the field tests need root and network namespaces'
-    exit
-fi
-apt_install dnsmasq dnsmasq-base
-for tool in iptables conntrack curl; do apt_install $tool $tool; done
 
 umask 022
 chmod 755 "$work"

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Runs the same configurations, handlers and `serf` commands against Serf and Hearsay, and compares the results.
+"""The same configurations, handlers and `serf` commands against Serf and Hearsay give the same results.
 
-Usage: .ci/serf-differential PATH_TO_HEARSAY [--verbose]
-
-Needs root, `serf` and iproute2. Everything runs in new network, mount and PID namespaces.
+Usage: serf.py PROGRAM [--verbose]. Everything runs in new network, mount and PID namespaces.
 """
+# programs: hearsay
+# needs: namespaces deb:serf
+# minutes: 3
 
 import base64
 import difflib

@@ -1,21 +1,20 @@
 #!/usr/bin/env bash
-# Type-checks for other systems. Nothing is linked or run: .ci/portability
+# Type-checks for other systems. Nothing is linked or run.
 # The standard library of a target that rustup has not installed is checked from its source, from conda-forge.
-# shellcheck source=.ci/common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+# minutes: 10
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
 
 sysroot=$(rustc --print sysroot)
 source=$sysroot/lib/rustlib/src/rust/library
 
 need_source() {
     [ ! -d "$source" ] || return 0
-    local version
-    version=$(rustc --version | cut -d ' ' -f 2)
-    source=$tools/rust-src-$version/lib/rustlib/src/rust/library
-    [ -d "$source" ] || {
-        command -v micromamba >/dev/null &&
-            quietly micromamba create -y -p "$tools/rust-src-$version" -c conda-forge "rust-src=$version"
-    }
+    local package
+    package=rust-src=$(rustc --version | cut -d ' ' -f 2)
+    command -v micromamba >/dev/null || return
+    provide "conda:$package"
+    source=$(tool_folder conda "$package")/lib/rustlib/src/rust/library
 }
 
 # check TARGET CRATES_OF_STD CARGO_ARGUMENTS...
@@ -37,7 +36,7 @@ for triple in aarch64-apple-darwin x86_64-pc-windows-msvc; do
 done
 # ring and SQLite compile C even for a check.
 if apt_install arm-linux-gnueabihf-gcc gcc-arm-linux-gnueabihf &&
-    { [ -d /usr/arm-linux-gnueabihf/include/sys ] || apt_install arm-headers libc6-dev-armhf-cross; }; then
+    apt_install /usr/arm-linux-gnueabihf/include/sys libc6-dev-armhf-cross; then
     check armv7-unknown-linux-gnueabihf std -p hearsay-cli
 else
     skip '32-bit ARM needs gcc-arm-linux-gnueabihf and libc6-dev-armhf-cross'

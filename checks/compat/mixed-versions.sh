@@ -1,40 +1,28 @@
-#!/usr/bin/env bash
+# shellcheck shell=bash
 # Checks that two versions of `hearsay` work together, and that the newer one continues from the older one's data.
-# Both programs need the feature `postgres`. Needs jq, curl and serf. Uses only loopback and a temporary folder.
+# Both programs need the feature `postgres`. Uses only loopback.
 #
-#   .ci/mixed-versions OLD NEW
-set -Eeuo pipefail
-if [ $# != 2 ] || [ ! -x "$1" ] || [ ! -x "$2" ]; then
-    echo "usage: $0 OLD NEW (the paths of two hearsay programs)" >&2
-    exit 2
-fi
-command -v jq >/dev/null || { echo "$0 needs jq: install it" >&2 && exit 2; }
-# Always use a PostgreSQL server of this run, never one from the caller's environment.
-[ -n "${MIXED_VERSIONS_INNER:-}" ] || MIXED_VERSIONS_INNER=1 exec "$(dirname "$0")/postgres" "$0" "$@"
+#   checks/lib/postgres bash mixed-versions.sh OLD NEW
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+set -E
 postgres_url=${HEARSAY_TEST_DATABASE/\/\?//postgres?}
 unset "${!HEARSAY_@}"
 
 declare -A program=([old]=$(realpath "$1") [new]=$(realpath "$2")) other=([old]=new [new]=old) pids=()
 # Concurrent runs get different networks.
 network=127.$((1 + $$ / 256 % 254)).$(($$ % 256))
-patience=20
+wait_seconds=20
 umask 077
-work=$(mktemp -d)
 cd "$work"
 
-clean() {
-    local status=$?
-    [ "$status" = 0 ] || tail -n 15 ./*.log >&2 || true
-    kill_all
-    rm -rf "$work"
-}
-trap clean EXIT
-trap 'exit 130' INT TERM
+at_exit kill_all
+at_exit show_logs '*.log'
 trap 'echo "mixed-versions: failed in line $LINENO, called from ${BASH_LINENO[*]}: $BASH_COMMAND" >&2' ERR
 
 # The two command lines.
-old() { timeout "$patience" "${program[old]}" "$@"; }
-new() { timeout "$patience" "${program[new]}" "$@"; }
+old() { timeout "$wait_seconds" "${program[old]}" "$@"; }
+new() { timeout "$wait_seconds" "${program[new]}" "$@"; }
 
 # Succeeds if the old program is that of 5318529, which lacks state, job options, updates and services.
 is_5318529() { ! old state --help >/dev/null 2>&1; }
@@ -79,16 +67,6 @@ scenario() {
     echo "mixed-versions: $1"
     cd "$(mktemp -d -p "$work")"
     export HEARSAY_LOGIN=$PWD/login.toml
-}
-
-# eventually COMMAND...: repeats a command until it succeeds. Shows the output of the last attempt if none does.
-eventually() {
-    local deadline=$((SECONDS + patience))
-    while ((SECONDS < deadline)); do
-        if "$@" >/dev/null 2>&1; then return 0; fi
-        sleep 0.1
-    done
-    "$@"
 }
 
 # prints TEXT COMMAND...: the command succeeds and prints exactly this text.

@@ -1,23 +1,21 @@
 #!/usr/bin/env bash
-# Shows what the control plane does, on this machine: docs/control/acceptance.sh [ROW...]
-# Without a name it shows all rows. `demo` stands for the rows that use a server and six hosts as processes, `hosts` for those that use the package on
-# three containers with systemd. The latter need root and Docker.
-set -euo pipefail
-repository=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
-work=$(mktemp -d)
-. "$repository/packaging/hosts.sh"
-clean() {
-    disown -a
-    [ ! -e "$work/demo" ] || hearsay demo down || true
-    remove_hosts
-    rm -rf "$work"
-}
-trap clean EXIT
+# What the control plane does, on a demo and on three hosts with systemd.
+# Usage: acceptance.sh PROGRAM [ROW...]. `demo` stands for the rows that use a server and six hosts as processes,
+# `hosts` for those that use the package on three containers. The latter need root and Docker.
+# programs: hearsay
+# needs: apt:curl deb:promtool=prometheus pip:openapi-spec-validator
+# minutes: 6
+program=$(realpath "$1")
+wanted=("${@:2}")
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/demo.sh
+. "$repository/checks/lib/demo.sh"
+# shellcheck source=checks/lib/hosts.sh
+. "$repository/checks/lib/hosts.sh"
+use_program "$program"
 cd "$work"
 ln -s "$repository/packaging" .
-target=${CARGO_TARGET_DIR:-$repository/target}
-export HEARSAY_LOGIN=$work/login.toml
-wanted=("$@")
 shown=(demo hosts)
 
 # ---- how rows are written ----
@@ -29,19 +27,9 @@ run() {
 }
 
 # Runs a command until its output has a text, for at most 15 s.
-await() {
-    local text=$1 out='' end=$((SECONDS + 15))
-    shift
-    printf '$ %s\n' "$*"
-    while ((SECONDS < end)); do
-        out=$("$@" 2>&1) || true
-        if [[ $out == *"$text"* ]]; then
-            printf '%s\n' "$out"
-            return
-        fi
-        sleep 0.2
-    done
-    fail "expected \"$text\", got: $out"
+prints() {
+    printf '$ %s\n' "${*:2}"
+    within 15 has_text "$@"
 }
 
 # Runs a command that must fail, and whose output must have a text.
@@ -71,16 +59,10 @@ show() {
 
 # ---- one machine ----
 
-hearsay() { "$target/release/hearsay" "$@"; }
-
 start_demo() {
     [ ! -e demo ] || return 0
-    cargo build --release --locked --quiet -p hearsay-cli --manifest-path "$repository/Cargo.toml"
     run hearsay demo up 6
 }
-
-# Prints the process numbers of an agent or of the server.
-pids() { pgrep -f "^$target/release/hearsay (agent|server) --data=$work/demo/$1( |\$)"; }
 
 row_primes() {
     run hearsay job submit "$repository/examples/jobs/primes.toml" | tee out
@@ -88,9 +70,9 @@ row_primes() {
 }
 
 row_death() {
-    run kill -9 "$(pids h4)"
+    run kill -9 "$(demo_pid h4)"
     local begin=$SECONDS
-    await dead hearsay host ls
+    prints dead hearsay host ls
     echo "after $((SECONDS - begin)) s"
     ((SECONDS - begin <= 12)) || fail 'it took longer than 12 s'
     run hearsay demo up 6
@@ -99,7 +81,7 @@ row_death() {
 row_server() {
     hearsay exec --on h1,h2 -- sh -c 'echo begin; sleep 3; echo end' >out &
     sleep 1
-    run kill -9 "$(pids server)"
+    run kill -9 "$(demo_pid server)"
     sleep 1
     run hearsay demo up 6
     wait $!
@@ -147,20 +129,12 @@ login() { sed -n "s/^$1 = \"\(.*\)\"/\1/p" "$HEARSAY_LOGIN"; }
 row_api() {
     run api /api/jobs -d '{"stage":[{"on":"h1","exec":{"command":["uname","-r"]}}]}' >out
     cut -c1-150 out
-    await "$(uname -r)" api "/api/jobs/$(sed 's/{"id":\([0-9]*\).*/\1/' out)/log"
+    prints "$(uname -r)" api "/api/jobs/$(sed 's/{"id":\([0-9]*\).*/\1/' out)/log"
     run api /api/openapi.json >openapi.json
-    python3 -m venv python
-    python/bin/pip install --quiet openapi-spec-validator
-    run python/bin/openapi-spec-validator --schema 3.0 openapi.json
+    run openapi-spec-validator --schema 3.0 openapi.json
 }
 
 row_metrics() {
-    if ! command -v promtool >/dev/null; then
-        apt-get update -qq || true
-        apt-get download -qq prometheus
-        dpkg -x prometheus_*.deb tools
-        PATH=$PATH:$work/tools/usr/bin
-    fi
     run api /metrics >metrics
     grep -v '^#' metrics
     run promtool check metrics <metrics
@@ -201,6 +175,7 @@ on() { docker exec --interactive "$name-$1" bash -eo pipefail; }
 
 start_hosts() {
     [ ! -e "$work/section.sh" ] || return 0
+    provide docker
     make_hosts nginx,procps h1 h2 h3
     guide Install
     guide 'Start the server'
@@ -218,15 +193,15 @@ row_guide() {
     scp hearsay_*.deb h3:/tmp/hearsay.deb
     ssh h3 apt-get install -y /tmp/hearsay.deb
     guide 'Replace a host'
-    await 'role=front' ssh h1 hearsay host ls --on h3
+    prints 'role=front' ssh h1 hearsay host ls --on h3
     run ssh h1 hearsay exec --on h3 -- hostname
     guide 'Remove a host'
-    await 'h3 was removed' ssh h3 journalctl --no-pager -n 3 -u hearsay-host
+    prints 'h3 was removed' ssh h3 journalctl --no-pager -n 3 -u hearsay-host
     guide 'Replace a host'
     guide 'Back up'
     run ssh h1 hearsay exec --on all -- touch /tmp/after-backup
     guide Restore
-    await 3 connected
+    prints 3 connected
     run ssh h1 hearsay exec --on all -- test -e /tmp/after-backup
 }
 
@@ -277,7 +252,7 @@ count() { ssh h2 'pgrep -xc sleep' || true; }
 row_cancel() {
     echo "$fugitives" | ssh h1 'cat >/tmp/fugitives'
     ssh h1 'hearsay exec --on h2 -- sh -c "$(cat /tmp/fugitives)"' &
-    await 6 count
+    prints 6 count
     run ssh h1 hearsay job cancel "$(ssh h1 hearsay job ls --state RUNNING | awk 'NR == 2 { print $1 }')"
     if wait $!; then fail 'a cancelled job succeeded'; fi
     [ "$(count)" = 0 ] || fail "there are processes left: $(ssh h2 ps ax)"

@@ -1,21 +1,18 @@
 #!/usr/bin/env bash
-# Runs jobs on a demo with 20 hosts, and kills the server, agents and runners at random meanwhile: docs/control/crash.sh [MINUTES]
-# At the end nothing may have run twice, every accepted job must have ended, each log must have what its command wrote, and of the tasks whose runner
-# was not killed at least 95 % must have succeeded.
-set -euo pipefail
-repository=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
-program=${CARGO_TARGET_DIR:-$repository/target}/release/hearsay
-work=$(mktemp -d)
-export HEARSAY_LOGIN=$work/login.toml
-clean() {
-    "$program" demo down
-    rm -rf "$work"
-}
-cargo build --release --locked --quiet -p hearsay-cli --manifest-path "$repository/Cargo.toml"
-trap clean EXIT
-"$program" demo up 20
+# Jobs on a demo with 20 hosts, while its server, agents and runners are killed at random.
+# Usage: crash.sh PROGRAM [MINUTES]. At the end nothing may have run twice, every accepted job must have ended, each log
+# must have what its command wrote, and of the tasks whose runner was not killed at least 95 % must have succeeded.
+# programs: hearsay
+# minutes: 2
+program=$(realpath "$1")
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/demo.sh
+. "$repository/checks/lib/demo.sh"
+use_program "$program"
+hearsay demo up 20
 cd "$work"
-python3 - "$program" "${1:-10}" <<'PYTHON'
+python3 - "$work/bin/hearsay" "${2:-1}" <<'PYTHON'
 import http.client, json, os, random, re, signal, subprocess, sys, time, urllib.error, urllib.request
 from collections import Counter
 from threading import Thread, Timer

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The parts of .ci/surroundings with PostgreSQL and PgBouncer.
+# The parts of surroundings.sh with PostgreSQL and PgBouncer.
 # shellcheck disable=SC2154 # That script sets the variables.
 
 # Both refuse to run as root.
@@ -13,8 +13,6 @@ sql() { psql -XAtq -h "$work/pg" -p 15432 -U hearsay postgres -c "$1"; }
 start_postgres() {
     stop_all
     if [ ! -d pg ]; then
-        PATH=$PATH$(printf ':%s' /usr/lib/postgresql/*/bin)
-        unpack initdb postgresql
         mkdir pg
         [ "$(id -u)" != 0 ] || chown nobody pg
         echo secret >password
@@ -115,7 +113,6 @@ start_pgbouncer() {
 
 part_pgbouncer() {
     local url=postgres://hearsay:secret@127.0.195.5:6432/pooled setting
-    unpack pgbouncer pgbouncer
     authority ca
     issue ca db.pem db.key
     start_postgres host db.pem db.key

@@ -1,18 +1,20 @@
 #!/usr/bin/env bash
-# Runs a server and a host among the real programs around them, on loopback: .ci/surroundings PROGRAM [PART...]
-# The parts are nginx, caddy, renewal, monitoring, move, postgres and pgbouncer. Configurations come from
-# docs/control/network.md. Missing programs are unpacked into a temporary folder, since installing would start them.
-program=$(realpath "${1:?usage: .ci/surroundings PROGRAM [PART...]}")
+# A server and a host among nginx, Caddy, Prometheus, PostgreSQL with TLS, and PgBouncer.
+# Usage: surroundings.sh PROGRAM [PART...]. Configurations come from docs/control/network.md.
+# programs: hearsay
+# needs: apt:curl apt:openssl deb:nginx deb:caddy deb:prometheus deb:initdb=postgresql deb:pgbouncer isolated
+# minutes: 4
+program=$(realpath "$1")
 shift
-# shellcheck source=.ci/common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
-# shellcheck source=.ci/surroundings-databases.sh
-. .ci/surroundings-databases.sh
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/control/surroundings-databases.sh
+. "$repository/checks/control/surroundings-databases.sh"
+wait_seconds=30
 document=$PWD/docs/control/network.md
 chmod 755 "$work"
 cd "$work"
-mkdir tools
-export HEARSAY_LOGIN=$work/login.toml SSL_CERT_FILE=$work/system.pem PATH=$PATH:/usr/sbin
+export HEARSAY_LOGIN=$work/login.toml SSL_CERT_FILE=$work/system.pem
 unset SSL_CERT_DIR
 api=127.0.195.1:7480
 listen=127.0.195.1:7481
@@ -21,19 +23,6 @@ if [ "$(id -u)" = 0 ]; then port=443 proxy=https://localhost; else port=18443 pr
 declare -A pids
 
 # ---- processes ----
-
-# Provides a command from a Debian package: unpack COMMAND PACKAGE
-unpack() {
-    command -v "$1" >/dev/null && return
-    [ -d packages ] || { mkdir packages; apt-get update -qq || true; }
-    local missing
-    mapfile -t missing < <(apt-get install --simulate --no-install-recommends "$2" | awk '$1 == "Inst" { print $2 }')
-    (cd packages && quietly apt-get download "${missing[@]}") || fail "$1 is missing: install $2"
-    for package in packages/*.deb; do dpkg -x "$package" tools && rm "$package"; done
-    PATH=$PATH$(printf ':%s' "$work"/tools/usr/{bin,sbin,lib/postgresql/*/bin})
-    LD_LIBRARY_PATH=$(printf '%s:' "$work"/tools/usr/lib/*-linux-gnu)${LD_LIBRARY_PATH:-}
-    export LD_LIBRARY_PATH
-}
 
 # Starts a process with its output in NAME.log: start NAME COMMAND...
 start() {
@@ -54,34 +43,16 @@ stop_all() {
     for name in "${!pids[@]}"; do stop "$name" INT; done
 }
 
-clean() {
-    local status=$?
-    [ "$status" = 0 ] || tail -n 15 ./*.log
-    stop_all
-    set +e
-    (exit "$status")
-    finish
-}
-trap clean EXIT
+at_exit stop_all
+at_exit show_logs '*.log'
 # Background processes would ignore SIGINT otherwise.
 set -m
-
-# Repeats a command until it succeeds, for 30 s.
-eventually() {
-    local until=$((SECONDS + 30))
-    until "$@" >/dev/null 2>&1; do
-        [ "$SECONDS" -lt "$until" ] || fail "still false after 30 s: $*"
-        sleep 0.1
-    done
-}
 
 # Runs a command that must fail with a text: refused TEXT COMMAND...
 refused() {
     if "${@:2}" >refusal 2>&1; then fail "it succeeded: ${*:2}"; fi
     grep -F -- "$1" refusal || fail "no '$1' from ${*:2}: $(cat refusal)"
 }
-
-is_listening() { : <>"/dev/tcp/$1/$2"; }
 
 # ---- hearsay ----
 
@@ -193,7 +164,6 @@ start_nginx() {
 }
 
 part_nginx() {
-    unpack nginx nginx
     begin
     authority ca
     issue ca fullchain.pem privkey.pem
@@ -236,7 +206,6 @@ start_caddy() {
 }
 
 part_caddy() {
-    unpack caddy caddy
     begin
     local root=caddy/pki/authorities/local/root.crt
     step 'Caddy with its own authority'
@@ -288,7 +257,6 @@ has_scraped() { curl -fsS 'http://127.0.195.4:9090/api/v1/targets' | grep -F '"h
 
 part_monitoring() {
     step 'curl and Prometheus with the default certificate'
-    unpack prometheus prometheus
     begin --advertise 127.0.195.1
     hearsay --json token add | grep -oP '"token":"\K[^"]*' >credentials
     stop server
@@ -328,7 +296,7 @@ part_move() {
     wait "${pids[exec]}" || fail "exec failed: $(cat exec.log)"
     grep '^h1  ended$' exec.log
 
-    has_netns || { skip 'a move by name and a server without a route need root and namespaces'; return; }
+    has_namespaces || { skip 'a move by name and a server without a route need root and namespaces'; return; }
     step 'the server moves with its name, and nobody touches the hosts'
     reset
     # shellcheck disable=SC2016 # The inner shell expands it.

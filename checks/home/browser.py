@@ -5,6 +5,9 @@ usage: browser.py PROGRAM PICTURES_DIR
 
 Needs Debian's packages chromium and chromium-driver.
 """
+# programs: hearsay-home
+# needs: apt:chromedriver=chromium-driver isolated
+# minutes: 2
 
 import base64
 import contextlib
@@ -19,9 +22,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-import harness
-from harness import DAY, Failure, Module, Scene, add_past, equal, expect, free_port, is_listening, until
-from roles import Single, add_home
+from home import scene as harness
+from home.scene import DAY, Failure, Module, Scene, add_past, equal, expect, free_port, is_listening, until
+from provider.roles import Single, add_home
 
 LAMP, LIGHT = "demo-lamp", "light.light"
 HOSTILE_NAME = '<img src=x onerror="window.pwned=1">{{ 6*7 }}' + "W" * 200

@@ -1,11 +1,14 @@
 #!/usr/bin/env -S python3 -B
 """Uses the embedded broker with mosquitto_pub and mosquitto_sub, and mosquitto as the module's broker."""
+# programs: hearsay-home
+# needs: deb:mosquitto deb:mosquitto_pub=mosquitto-clients apt:openssl isolated
+# minutes: 1
 
 import json
 import time
 from pathlib import Path
 
-from harness import (
+from home.scene import (
     POWER,
     RELAY,
     Module,

@@ -1,12 +1,15 @@
 #!/usr/bin/env -S python3 -B
 """Steps the module's wall clock with libfaketime, whose file is in the variable LIBFAKETIME."""
+# programs: hearsay-home
+# needs: deb:faketime isolated
+# minutes: 1
 
 import os
 import signal
 import time
 
-from harness import DAY, HOUR, POWER, RELAY, Module, Plug, Scene, add_past, equal, expect, main, until
-from roles import Single, add_home
+from home.scene import DAY, HOUR, POWER, RELAY, Module, Plug, Scene, add_past, equal, expect, main, until
+from provider.roles import Single, add_home
 
 
 def stepping_module(scene: Scene, *flags: object) -> Module:

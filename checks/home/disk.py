@@ -1,12 +1,15 @@
 #!/usr/bin/env -S python3 -B
 """Runs the module on a small tmpfs and fills that. Needs root, and belongs into a mount namespace of its own."""
+# programs: hearsay-home
+# needs: namespaces isolated
+# minutes: 1
 
 import contextlib
 import time
 from pathlib import Path
 
-from harness import MIB, POWER, Module, Plug, Scene, capped, equal, expect, main, run, sensor, until
-from mqtt_client import publication
+from home.mqtt_client import publication
+from home.scene import MIB, POWER, Module, Plug, Scene, capped, equal, expect, main, run, sensor, until
 
 FIELDS = [f"p{number}" for number in range(20)]
 

@@ -1,12 +1,15 @@
 #!/usr/bin/env -S python3 -B
 """Uses the gRPC API with grpcurl, which knows only home.proto."""
+# programs: hearsay-home
+# needs: conda:grpcurl apt:openssl isolated
+# minutes: 1
 
 import json
 import ssl
 from pathlib import Path
 from typing import Any
 
-from harness import (
+from home.scene import (
     HOUR,
     POWER,
     RELAY,
@@ -22,7 +25,7 @@ from harness import (
     until,
 )
 
-PROTO = Path(__file__).resolve().parents[1] / "proto"
+PROTO = Path(__file__).resolve().parents[2] / "home/proto"
 # grpcurl exits with 64 plus the status code.
 INVALID_ARGUMENT, NOT_FOUND, ALREADY_EXISTS, PERMISSION_DENIED, RESOURCE_EXHAUSTED, UNAUTHENTICATED = (
     64 + code for code in (3, 5, 6, 7, 8, 16)

@@ -1,5 +1,8 @@
 #!/usr/bin/env -S python3 -B
 """Runs the program as a newcomer does, with its default addresses. Belongs into a network namespace of its own."""
+# programs: hearsay-home
+# needs: namespaces deb:mosquitto deb:mosquitto_pub=mosquitto-clients apt:curl isolated
+# minutes: 1
 
 import json
 import re
@@ -7,7 +10,7 @@ import socket
 import stat
 from pathlib import Path
 
-from harness import POWER, RELAY, Process, Scene, equal, expect, main, plug, run, until
+from home.scene import POWER, RELAY, Process, Scene, equal, expect, main, plug, run, until
 
 CURL_UNTRUSTED = 60
 

@@ -1,5 +1,8 @@
 #!/usr/bin/env -S python3 -B
 """Exceeds each limit of the module under a cap on its memory. The module must still serve afterwards."""
+# programs: hearsay-home
+# needs: deb:mosquitto deb:mosquitto_pub=mosquitto-clients isolated
+# minutes: 3
 
 import contextlib
 import http.client
@@ -7,7 +10,8 @@ import json
 import socket
 import time
 
-from harness import (
+from home.mqtt_client import Client
+from home.scene import (
     DAY,
     MIB,
     POWER,
@@ -24,7 +28,6 @@ from harness import (
     sensor,
     until,
 )
-from mqtt_client import Client
 
 
 def try_connect(module: Module) -> Client | None:

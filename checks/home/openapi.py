@@ -1,9 +1,12 @@
 #!/usr/bin/env -S python3 -B
 """Gives /api/openapi.json to schemathesis and /metrics to promtool, on a module with devices."""
+# programs: hearsay-home
+# needs: pip:schemathesis deb:promtool=prometheus isolated
+# minutes: 2
 
 import subprocess
 
-from harness import POWER, RELAY, Module, Plug, Scene, equal, expect, main, run
+from home.scene import POWER, RELAY, Module, Plug, Scene, equal, expect, main, run
 
 CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
 

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
-from mqtt_client import Client
+from home.mqtt_client import Client
 
 MIB = 1 << 20
 HOUR, DAY = 3_600_000, 86_400_000

@@ -1,9 +1,12 @@
 #!/usr/bin/env bash
-# Runs home/deploy/hearsay-home.service on a container with systemd: systemd.sh PROGRAM [CHECK...]
-# shellcheck source=.ci/updates/library.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../../.ci/updates/library.sh"
-# shellcheck source=.ci/updates/containers.sh
-. "$repository/.ci/updates/containers.sh"
+# home/deploy/hearsay-home.service on a container with systemd.
+# programs: hearsay-home
+# needs: docker apt:jq
+# minutes: 2
+# shellcheck source=checks/lib/cluster.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/cluster.sh"
+# shellcheck source=checks/lib/containers.sh
+. "$repository/checks/lib/containers.sh"
 
 data=/var/lib/hearsay-home
 http_port=7490
@@ -94,10 +97,8 @@ check_backup() {
     restored "$before"
 }
 
-kind=home
-cached "$kind" export_root curl,mosquitto-clients
-docker import --change 'CMD ["/sbin/init"]' "$cache/$kind/root.tar" "$name" >/dev/null
-docker network create --internal --label hearsay=1 "$name" >/dev/null
+make_image curl,mosquitto-clients
+docker network create --internal "$name" >/dev/null
 add_host h1
 await booted on h1 'systemctl is-system-running --wait 2>&1 | grep -qE "running|degraded" && echo booted'
 docker cp --quiet "$original" "$name-h1:/usr/local/bin/hearsay-home"

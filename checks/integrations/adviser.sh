@@ -1,26 +1,26 @@
 #!/usr/bin/env bash
-# docs/control/adviser.md with llama.cpp and a small model: .ci/services/adviser.sh PROGRAM
+# docs/control/adviser.md with llama.cpp and a small model.
 # The first run downloads the model from Hugging Face. Its advice is useless, so only the form is checked.
-# shellcheck source=.ci/services/inbox-library.sh
-. "$(dirname "${BASH_SOURCE[0]}")/inbox-library.sh"
+# programs: hearsay
+# needs: apt:jq apt:curl conda:llama.cpp=*=cpu*
+# minutes: 3
+# shellcheck source=checks/integrations/inbox.sh
+. "$(dirname "${BASH_SOURCE[0]}")/inbox.sh"
 
 step 'llama.cpp and the model'
-command -v micromamba >/dev/null || { skip 'llama.cpp needs micromamba'; exit; }
-[ -d "$tools/llama" ] || quietly micromamba create -y -p "$tools/llama" -c conda-forge 'llama.cpp=*=cpu*'
 if [ ! -e "$tools/smol.gguf" ]; then
-    python3 -m venv "$work/python"
-    quietly "$work/python/bin/pip" install gguf huggingface_hub
-    quietly "$work/python/bin/python" .ci/services/small-model.py "$work/download" "$work/smol.gguf" ||
-        { skip 'cannot download the model'; exit; }
+    provide pip:gguf,huggingface_hub
+    quietly python3 checks/integrations/small-model.py "$work/download" "$work/smol.gguf" ||
+        lacks 'a model from Hugging Face'
     # conda-forge's build has no fast path for 16-bit floats.
-    quietly "$tools/llama/bin/llama-quantize" "$work/smol.gguf" "$work/small.gguf" Q8_0
+    quietly llama-quantize "$work/smol.gguf" "$work/small.gguf" Q8_0
     mv "$work/small.gguf" "$tools/smol.gguf"
 fi
 port=$(free_port)
 export HEARSAY_LLM_KEY=key-of-the-model
 # The model rambles. A bias for the token that ends a JSON string keeps it within the time limit on a slow machine.
-end=$("$tools/llama/bin/llama-tokenize" -m "$tools/smol.gguf" -p '",' --ids --log-disable | jq last)
-start llama "$tools/llama/bin/llama-server" -m "$tools/smol.gguf" --offline --host 127.0.0.1 --port "$port" -c 8192 \
+end=$(llama-tokenize -m "$tools/smol.gguf" -p '",' --ids --log-disable | jq last)
+start llama llama-server -m "$tools/smol.gguf" --offline --host 127.0.0.1 --port "$port" -c 8192 \
     --parallel 1 --threads 1 --temp 0 --repeat-penalty 1.1 --logit-bias "$end+9" --api-key "$HEARSAY_LLM_KEY"
 llama=$pid
 eventually curl -f "http://127.0.0.1:$port/health"

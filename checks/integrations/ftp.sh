@@ -1,22 +1,21 @@
 #!/usr/bin/env bash
-# docs/control/ftp.md with curl and vsftpd: .ci/services/ftp.sh PROGRAM
+# docs/control/ftp.md with curl and vsftpd.
 # As root it adds the users of that page, to copies of /etc and /srv that only this script sees.
+# programs: hearsay
+# needs: apt:jq apt:openssl apt:curl
+# minutes: 2
 if [ -z "${HEARSAY_CI_PRIVATE:-}" ] && [ "$(id -u)" = 0 ] && unshare --mount true 2>/dev/null; then
     HEARSAY_CI_PRIVATE=1 exec unshare --mount "$0" "$@"
 fi
-# shellcheck source=.ci/services/inbox-library.sh
-. "$(dirname "${BASH_SOURCE[0]}")/inbox-library.sh"
+# shellcheck source=checks/integrations/inbox.sh
+. "$(dirname "${BASH_SOURCE[0]}")/inbox.sh"
 
 step 'the folder alone'
 contains "$(cd "$work" && guide ftp 1)" $'"SUCCESSFUL"\nLinux'
 quietly hearsay demo down
 
-[ -n "${HEARSAY_CI_PRIVATE:-}" ] || { skip 'vsftpd needs root and a mount namespace'; exit; }
-apt_install curl curl || fail 'curl is missing'
-# The package is only unpacked, since installing it would start a daemon.
-apt-get update -qq || true
-(cd "$work" && apt-get download -qq vsftpd libwrap0 2>/dev/null && for deb in *.deb; do dpkg -x "$deb" vsftpd; done) ||
-    { skip 'cannot download vsftpd'; exit; }
+[ -n "${HEARSAY_CI_PRIVATE:-}" ] || lacks 'root and a mount namespace for vsftpd'
+unpack "$work/vsftpd" vsftpd libwrap0
 
 step 'users and folders'
 make_certificates
@@ -52,7 +51,7 @@ start_vsftpd() {
         pasv_max_port=0 "secure_chroot_dir=$work/empty" "vsftpd_log_file=$work/transfers" "$@" >"$work/vsftpd.conf"
     start vsftpd env LD_LIBRARY_PATH="$(dirname "$(find "$work/vsftpd" -name libwrap.so.0)")" \
         "$work/vsftpd/usr/sbin/vsftpd" "$work/vsftpd.conf"
-    eventually listens "$port"
+    eventually is_listening 127.0.0.1 "$port"
 }
 
 ftp() { curl -sS --netrc --ssl-reqd --tls-max 1.2 "${@:2}" "ftp://127.0.0.1:$port/$1"; }

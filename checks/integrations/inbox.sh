@@ -1,30 +1,21 @@
 # shellcheck shell=bash
 # Functions for the checks of the integrations. The first argument of the script is the path of `hearsay`.
-[ -x "${1:-}" ] || { echo "usage: $0 PROGRAM, where PROGRAM is the path of hearsay" >&2; exit 2; }
 program=$(realpath "$1")
-# shellcheck source=.ci/common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../common.sh"
-repository=$PWD
-install -D "$program" "$work/bin/hearsay"
-unset HEARSAY_VIA
-export PATH=$work/bin:$PATH HEARSAY_LOGIN=$work/login/login.toml
-mkdir "$work/login"
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/demo.sh
+. "$repository/checks/lib/demo.sh"
 started=()
 
-clean_up() {
-    local status=$?
-    if [ "$status" != 0 ]; then tail -n 20 "$work"/*.log "$work/login/demo/server.log" 2>/dev/null || true; fi
-    hearsay demo down >/dev/null 2>&1 || true
+stop_all() {
     for pid in "${started[@]}"; do
         # The shell's own list, so that a number that was given to another process is left alone.
         if jobs -p | grep -qx "$pid"; then stop "$pid"; fi
     done
-    # `finish` reports the status of the command before it.
-    set +e
-    (exit "$status")
-    finish
 }
-trap clean_up EXIT
+at_exit stop_all
+at_exit show_logs "$work/*.log"
+use_program "$program" "$work/login"
 
 # Starts a server, and sets `pid`: start NAME COMMAND...
 start() {
@@ -36,19 +27,6 @@ start() {
 stop() {
     kill -KILL "$1" 2>/dev/null || true
     wait "$1" 2>/dev/null || true
-}
-
-free_port() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
-
-listens() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
-
-# Repeats a command until it succeeds, for up to `patience` seconds.
-eventually() {
-    local end=$((SECONDS + ${patience:-90}))
-    until "$@" >/dev/null 2>&1; do
-        [ "$SECONDS" -lt "$end" ] || fail "still not true: $*"
-        sleep 0.2
-    done
 }
 
 # Fails unless a text has another: contains TEXT PART
@@ -112,7 +90,3 @@ all_ended() {
     local condition=".what == \"job.ended\" and .state == \"SUCCESSFUL\" and .job >= $1"
     [ "$(status "$condition" | jq .job | sort -u | wc -l)" -ge "$2" ]
 }
-
-for tool in jq:jq python3:python3 openssl:openssl; do
-    apt_install "${tool%:*}" "${tool#*:}" || fail "${tool%:*} is missing"
-done

@@ -1,7 +1,11 @@
 #!/usr/bin/env bash
-# docs/control/redis.md with redis-cli, Debian's Redis and conda-forge's Valkey: .ci/services/redis.sh PROGRAM
-# shellcheck source=.ci/services/inbox-library.sh
-. "$(dirname "${BASH_SOURCE[0]}")/inbox-library.sh"
+# docs/control/redis.md with redis-cli and Debian's Redis.
+# Usage: redis.sh PROGRAM [SERVER], where SERVER replaces redis-server.
+# programs: hearsay
+# needs: apt:jq apt:openssl apt:redis-cli=redis-tools
+# minutes: 2
+# shellcheck source=checks/integrations/inbox.sh
+. "$(dirname "${BASH_SOURCE[0]}")/inbox.sh"
 
 cli() { redis-cli -p "$port" "$@"; }
 send() { cli -x XADD hearsay:tasks "${2:-*}" job <<<"$1" >/dev/null; }
@@ -48,7 +52,7 @@ check_messages() {
     eventually is demo HGET hearsay:host:h1 cluster
     eventually is 0 EXISTS hearsay:queue
     hearsay host rm h3
-    patience=20 eventually is 0 EXISTS hearsay:host:h3
+    within 20 is 0 EXISTS hearsay:host:h3
 }
 
 check_crashes() {
@@ -95,13 +99,6 @@ check() {
 }
 
 # The package redis-server would start a daemon. It only adds this link.
-apt_install redis-cli redis-tools || { skip 'Redis needs the package redis-tools'; exit; }
 ln -s "$(command -v redis-check-rdb)" "$work/bin/redis-server"
 make_certificates
-check "$work/bin/redis-server"
-if command -v micromamba >/dev/null; then
-    [ -d "$tools/valkey" ] || quietly micromamba create -y -p "$tools/valkey" -c conda-forge valkey-server
-    check "$tools/valkey/bin/valkey-server"
-else
-    skip 'Valkey needs micromamba'
-fi
+check "${2:-$work/bin/redis-server}"

@@ -1,25 +1,20 @@
 #!/usr/bin/env bash
 # A host by SSH against OpenSSH on loopback: the guide's commands, hostile arguments, and what fails.
-#
-#   .ci/services/ssh.sh PROGRAM
-program=$(realpath "${1:?name a hearsay program}")
-# shellcheck source=.ci/common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../common.sh"
-# shellcheck source=.ci/services/lib/guide.sh
-. .ci/services/lib/guide.sh
-# shellcheck source=.ci/services/lib/openssh.sh
-. .ci/services/lib/openssh.sh
-has_namespaces || { skip 'hosts by SSH: sshd needs root and namespaces here'; exit; }
+# programs: hearsay
+# needs: namespaces apt:jq apt:ssh=openssh-client
+# minutes: 3
+program=$(realpath "$1")
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/demo.sh
+. "$repository/checks/lib/demo.sh"
+# shellcheck source=checks/lib/openssh.sh
+. "$repository/checks/lib/openssh.sh"
 use_program "$program"
-apt_install jq jq || fail 'jq is missing; on Debian: apt-get install jq'
 
 agent() { cat "$work/guide/db1/lock"; }
-clean() {
-    [ ! -s "$work/guide/db1/lock" ] || kill "$(agent)" || true
-    stop_sshd
-    hearsay demo down 2>/dev/null || true
-}
-trap 'status=$?; clean; (exit $status) && finish || finish' EXIT
+stop_agent() { [ ! -s "$work/guide/db1/lock" ] || kill "$(agent)"; }
+at_exit stop_agent
 
 is() { hearsay host ls --on db1 --json | jq -e "$1" >/dev/null; }
 on() { hearsay exec --on db1 "$@" </dev/null; }

@@ -190,7 +190,7 @@ def check(arguments: argparse.Namespace, work: Path, stack: contextlib.ExitStack
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--backend", default="docker", choices=["docker", "netns", "local"])
-    parser.add_argument("--run-sh", type=Path, default=Path(__file__).resolve().parent.parent / "experiments/run.sh")
+    parser.add_argument("--run-sh", type=Path, default=Path(__file__).resolve().parents[2] / "experiments/run.sh")
     parser.add_argument("--programs", type=Path, help="folder with gossip-master, hearsay-node and gossip-page")
     parser.add_argument("--screenshot", type=Path, help="PNG file for the page just after the crash")
     parser.add_argument("--shift", type=Path, metavar="RESULT", help="an unwatched result with three clusters or more")

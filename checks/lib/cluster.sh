@@ -1,22 +1,18 @@
 # shellcheck shell=bash
-# The server, assertions and clean-up for the scripts in this folder. Each needs root, and is called as
-#     SCRIPT PROGRAM [CHECK...]
-# Without a CHECK all of them run; they do not depend on each other. HEARSAY_UPDATE_CACHE may name a folder that keeps
-# root file systems, tools and the kernel between runs. Empty it after a change to what is kept there.
+# A server, assertions and clean-up for checks that need root and are called as
+#     SCRIPT PROGRAM [PART...]
+# Without a PART all of them run; they do not depend on each other.
 if [ ! -x "${1:-}" ]; then
-    echo "usage: $0 PROGRAM [CHECK...], where PROGRAM is the file of a built hearsay" >&2
+    echo "usage: $0 PROGRAM [PART...], where PROGRAM is the file of a built hearsay" >&2
     exit 2
 fi
 original=$(realpath "$1")
 wanted=("${@:2}")
-cache=${HEARSAY_UPDATE_CACHE:+$(realpath -m "$HEARSAY_UPDATE_CACHE")}
-# shellcheck source=.ci/common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../common.sh"
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 
-# shellcheck disable=SC2034 # The scripts use it.
-repository=$PWD
-cache=${cache:-$work/cache}
-name=hearsay-$$
+name=$label
+wait_seconds=180
 program=$work/hearsay
 hosts=(h1 h2 h3)
 # One host at a time, so that all others have the new version when the last one fails.
@@ -26,8 +22,6 @@ pace=(--on all --canary 1 --parallel 1)
 inside=()
 export HEARSAY_LOGIN=$work/login.toml
 
-[ "$(id -u)" = 0 ] || { skip "$0 needs root"; exit; }
-mkdir -p "$cache"
 cd "$work" || exit
 
 # A script may replace these. Its child processes end before `remove_hosts`.
@@ -35,48 +29,20 @@ remove_hosts() { :; }
 after_check() { :; }
 
 clean() {
-    local status=$? children
-    [ "$status" = 0 ] || tail -n 15 "$work"/*.log 2>/dev/null || true
+    local children
     mapfile -t children < <(jobs -p)
     disown -a
-    kill -9 "${children[@]}" 2>/dev/null || true
+    kill -9 "${children[@]}" 2>/dev/null
     remove_hosts
     [ ! -e "/run/netns/$name" ] || ip netns delete "$name"
-    return "$status"
 }
-# The `&&` passes the status on without ending the shell.
-trap 'clean && :; finish' EXIT
-trap 'exit 130' HUP INT TERM
+at_exit clean
+at_exit show_logs "$work/*.log"
 
 # ---- set-up ----
 
-need() { apt_install "$1" "$2" || fail "$1 is missing; on Debian: apt-get install $2"; }
-
-# Fills a folder of the cache unless it exists. The command runs in it: cached FOLDER COMMAND...
-cached() {
-    [ ! -e "$cache/$1" ] || return 0
-    mkdir "$work/filling"
-    cd "$work/filling" || exit
-    "${@:2}"
-    cd "$work" || exit
-    # Only the last move is atomic, and another run may have been faster.
-    mv filling "$cache/$1.$$"
-    mv -T "$cache/$1.$$" "$cache/$1" || rm -rf "${cache:?}/$1.$$"
-}
-
-# Unpacks Debian packages here. Installing them could start services or remove other packages.
-unpack() {
-    local file
-    quietly apt-get update || true
-    quietly apt-get download "$@"
-    for file in *.deb; do dpkg -x "$file" .; done
-    rm ./*.deb
-}
-
 # Makes a network with only a loopback interface for the server and its hosts.
 isolate() {
-    need ip iproute2
-    has_netns || { skip "$0 needs network namespaces"; exit; }
     ip netns add "$name"
     inside=(nsenter "--net=/run/netns/$name")
     "${inside[@]}" ip link set lo up
@@ -87,8 +53,6 @@ hearsay() { "${inside[@]}" timeout 400 "$program" "$@"; }
 # Starts the server at an address that the hosts reach, and logs in. It uses two ports from $port on.
 port=$((20000 + $$ % 3000 * 3))
 start_server() {
-    need jq jq
-    need strip binutils
     strip -o "$program" "$original"
     "${inside[@]}" "$program" server --data server --listen "$1:$port" --http "127.0.0.1:$((port + 1))" \
         >server.log 2>&1 &
@@ -121,15 +85,6 @@ is() {
     local output
     output=$("${@:2}" 2>&1) || true
     [ "$output" = "$1" ] || fail "${*:2}: expected '$1', got '$output'"
-}
-
-# The same within three minutes: await TEXT COMMAND...
-await() {
-    local output deadline=$((SECONDS + 180))
-    until output=$("${@:2}" 2>&1 || true) && [ "$output" = "$1" ]; do
-        [ "$SECONDS" -lt "$deadline" ] || fail "${*:2}: waited for '$1', got '$output'"
-        sleep 0.3
-    done
 }
 
 # A command prints this text for each host: everywhere TEXT COMMAND ARGUMENT...
@@ -198,7 +153,7 @@ count_healthy() {
         '[flatten[] | select(.name == $name and .version == $version and .state == "healthy")] | length'
 }
 
-# Runs the wanted checks. Each is a function check_NAME, whose component is called $app: checks NAME TEXT...
+# Runs the wanted parts. Each is a function check_NAME, whose component is called $app: checks NAME TEXT...
 checks() {
     local -A texts=()
     local check start names=()
@@ -209,7 +164,7 @@ checks() {
     done
     [ "${#wanted[@]}" != 0 ] || wanted=("${names[@]}")
     for check in "${wanted[@]}"; do
-        [ -n "${texts[$check]:-}" ] || fail "there is no check $check, only: ${names[*]}"
+        [ -n "${texts[$check]:-}" ] || fail "there is no part $check, only: ${names[*]}"
     done
     echo "ok the set-up ($SECONDS s)"
     for check in "${wanted[@]}"; do

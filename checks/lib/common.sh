@@ -1,22 +1,37 @@
 # shellcheck shell=bash
-# Set-up and functions for the scripts in this folder.
+# Set-up for every check and script of CI: folders, failures, skips and clean-up. It changes to the top of the
+# repository, and reads waiting.sh and packages.sh.
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
-export CARGO_BUILD_JOBS=${CARGO_BUILD_JOBS:-$(nproc)} CARGO_TERM_COLOR=never
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+repository=$PWD
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-# Tools are installed beside the build products, so that `cargo clean` removes them.
-tools=$target/tools
-export PATH=$tools/bin:$PATH
+export CARGO_TARGET_DIR=$target CARGO_BUILD_JOBS=${CARGO_BUILD_JOBS:-$(nproc)} CARGO_TERM_COLOR=never
+# The name of each container, image, network and namespace must contain this label. The runner finds leftovers by it.
+# shellcheck disable=SC2034 # The checks use it.
+label=${CHECK_LABEL:-hsc-$(printf %08x "$SRANDOM")}
 work=$(mktemp -d)
-skipped=()
+clean_ups=()
+
+# Runs a command at the exit, before those that were added earlier.
+at_exit() { clean_ups=("${*@Q}" "${clean_ups[@]}"); }
 
 finish() {
-    local status=$?
+    local exit_status=$? line
+    # A second signal must not cut the clean-up short.
+    trap '' HUP INT TERM PIPE
+    set +e
+    for line in "${clean_ups[@]}"; do eval "$line"; done
     rm -rf "$work"
-    [ "${#skipped[@]}" = 0 ] || printf 'SKIPPED: %s\n' "${skipped[@]}"
-    echo "$0: exit code $status after $SECONDS s"
+    exit "$exit_status"
 }
 trap finish EXIT
+trap 'exit 129' HUP
+trap 'exit 130' INT
+trap 'exit 141' PIPE
+trap 'exit 143' TERM
+
+# For `at_exit`: prints the ends of the files that match a pattern, if the script has failed.
+show_logs() { [ "$exit_status" = 0 ] || compgen -G "$1" | xargs -rd '\n' tail -vn 15; }
 
 step() { printf '\n=== %s (%ss)\n' "$*" "$SECONDS"; }
 
@@ -25,64 +40,39 @@ fail() {
     exit 1
 }
 
-# Notes a check that this machine cannot run. With HEARSAY_CI_STRICT=1 that is a failure.
+# Reports what this machine cannot check. With HEARSAY_CI_STRICT=1 that is a failure.
 skip() {
     [ "${HEARSAY_CI_STRICT:-}" != 1 ] || fail "$*"
-    skipped+=("$*")
+    printf 'SKIPPED: %s\n' "$*" >&2
 }
 
 # Runs a command, and shows its output only if it fails.
 quietly() {
-    "$@" >"$work/output" 2>&1 || { tail -n 60 "$work/output"; return 1; }
+    local output=$work/output.$BASHPID
+    "$@" >"$output" 2>&1 || { tail -n 60 "$output" >&2; return 1; }
 }
 
-# Installs a Debian package unless its command exists. Fails if that is not possible: apt_install COMMAND PACKAGE
-apt_install() {
-    command -v "$1" >/dev/null || {
-        [ "$(id -u)" = 0 ] && quietly apt-get update &&
-            DEBIAN_FRONTEND=noninteractive quietly apt-get install -y --no-install-recommends "$2"
-    }
+# Prints a range of seeds that depends on the commit, so that a failure can be repeated: commit_seeds COUNT
+commit_seeds() {
+    local first=$((0x$(git rev-parse HEAD | cut -c1-10) + 1000000))
+    echo "$first..$((first + $1))"
 }
 
-# Provides `serf`. The package is only unpacked, since installing it would start an agent.
-need_serf() {
-    command -v serf >/dev/null && return
-    apt-get update -qq || true
-    (cd "$work" && apt-get download -qq serf && dpkg -x serf_*.deb serf) || fail 'serf is missing: install it'
-    install -D "$work/serf/usr/bin/serf" "$work/bin/serf"
-    # Tests also run it as an unprivileged user.
-    chmod o+x "$work"
-    export PATH=$PATH:$work/bin
+# Runs the executables of `cargo test --workspace` whose first source file is below a path. A selection of packages
+# would compile their dependencies again with other features: run_tests PATH [ARGUMENT...]
+run_tests() {
+    local executable manifest
+    provide apt:jq
+    cargo test --workspace --locked --quiet --no-run --message-format json-render-diagnostics |
+        jq -r --arg path "$repository/$1" 'select(.profile.test and (.target.src_path | startswith($path)))
+            | "\(.executable)\t\(.manifest_path)"' >"$work/executables"
+    while IFS=$'\t' read -r executable manifest; do
+        (cd "${manifest%/*}" && "$executable" "${@:2}" </dev/null) || fail "tests of $executable"
+    done <"$work/executables" | tee "$work/tests"
+    grep -q '^test result: ok\. [1-9]' "$work/tests" || fail "no test has run: $*"
 }
 
-# Installs a crate's program without optimisation, which would take longer than it saves: cargo_install NAME VERSION
-cargo_install() {
-    quietly cargo install --locked --debug --root "$tools" --target-dir "$work/install" "$1@$2" \
-        --config profile.dev.debug=false --config 'profile.dev.package."*".opt-level=0'
-}
-
-has_docker() { [ "$(id -u)" = 0 ] && docker info >/dev/null 2>&1; }
-
-# Even root may not be allowed to create namespaces, for example in a container.
-has_netns() { ip netns add "hsprobe$$" 2>/dev/null && ip netns delete "hsprobe$$"; }
-
-# Runs a short experiment from its plan to its report: experiment BACKEND
-experiment() {
-    step "experiment on $1"
-    experiments/run.sh .ci/smoke.toml --backend "$1" --out "$work/results"
-    grep -q '<svg' "$work/results/latest/report.html"
-    "$target/release/gossip-sim" verify "$work/results/latest"
-}
-
-check_leftovers() {
-    step 'nothing is left behind'
-    local leftovers
-    leftovers=$(
-        pgrep -a 'hearsay-node|gossip-node|gossip-master' 2>/dev/null || true
-        pgrep -af '^[^ ]*hearsay (server|agent|runner) ' || true
-        ip netns list 2>/dev/null | grep hearsay || true
-        docker ps -aq --filter label=hearsay 2>/dev/null || true
-        docker network ls -q --filter label=hearsay 2>/dev/null || true
-    )
-    [ -z "$leftovers" ] || fail "left behind: $leftovers"
-}
+# shellcheck source=checks/lib/waiting.sh
+. checks/lib/waiting.sh
+# shellcheck source=checks/lib/packages.sh
+. checks/lib/packages.sh

@@ -1,13 +1,7 @@
-# shellcheck shell=bash
-# Hosts with systemd for a script that has read library.sh. It sets $kind, and optionally $set_up, a command for a host.
-
-# hosts.sh has a `fail` of its own, which writes to standard output.
-own_fail=$(declare -f fail)
-# shellcheck source=/dev/null
-. "$repository/packaging/hosts.sh"
-eval "$own_fail"
-declare kind repository name cache program port
-has_docker || { skip "$0 needs Docker"; exit; }
+# shellcheck shell=bash disable=SC2154
+# Enrolled hosts with systemd, for a script that has read cluster.sh. It may set $set_up, a command for a host.
+# shellcheck source=checks/lib/hosts.sh
+. "$repository/checks/lib/hosts.sh"
 
 # Runs a line of shell on a host: on HOST LINE
 on() { docker exec "$name-$1" sh -c "$2"; }
@@ -15,19 +9,9 @@ on() { docker exec "$name-$1" sh -c "$2"; }
 # The same, but its output is only shown if it fails.
 run() { on "$@" >"$1.out" 2>&1 || fail "$1: $2: $(cat "$1.out")"; }
 
-export_root() {
-    make_hosts "$1"
-    docker create --name "$name-root" --label hearsay=1 "$name" >/dev/null
-    docker export --output root.tar "$name-root"
-    remove_hosts
-}
-
 # Starts the server, the repository's web server at $url, and hosts with these Debian packages.
 start() {
-    need busybox busybox-static
-    cached "$kind" export_root "$1"
-    docker import --change 'CMD ["/sbin/init"]' "$cache/$kind/root.tar" "$name" >/dev/null
-    docker network create --label hearsay=1 "$name" >/dev/null
+    make_hosts "$1"
     local gateway
     gateway=$(docker network inspect --format '{{(index .IPAM.Config 0).Gateway}}' "$name")
     each add_host
@@ -39,6 +23,15 @@ start() {
     ln "$program" files/usr/bin
     cp "$repository"/packaging/hearsay-{agent,host}.service files/etc/systemd/system
     cp "$repository/packaging/agent.toml" files/etc/hearsay
+}
+
+# Downloads the packages that a host lacks for these into the current folder: download_for_hosts ARGUMENT_OF_APT...
+download_for_hosts() {
+    mkdir partial
+    tar -xOf "$host_files" ./var/lib/dpkg/status >"$work/status"
+    update_lists
+    quietly apt-get -o "Dir::State::status=$work/status" -o "Dir::Cache::archives=$PWD" -o Debug::NoLocking=1 \
+        install -y --download-only --no-install-recommends "$@"
 }
 
 # Copies the folder `files` to a host, and adds the host as the guide does.

@@ -3,14 +3,14 @@
 import json
 import socket
 import threading
+import tomllib
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-import tomllib
-from processes import Failure, Words, proc_files, run
+from lib.processes import Failure, Words, proc_files, run
 
 
 class Demo:

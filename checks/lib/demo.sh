@@ -1,12 +1,18 @@
 # shellcheck shell=bash disable=SC2154
-# Functions for scripts that try a guide on `hearsay demo`. Needs .ci/common.sh.
+# For checks that use `hearsay demo`, and the commands of a guide. Needs common.sh.
 
-# Makes a program `hearsay`, with a login of its own: use_program PATH
+# Makes a program `hearsay` with a login of its own, whose demo ends with the script: use_program PATH [LOGIN_FOLDER]
 use_program() {
-    mkdir -p "$work/bin"
-    ln -s "$1" "$work/bin/hearsay"
-    export PATH=$work/bin:$PATH HEARSAY_LOGIN=$work/login.toml
+    install -D "$1" "$work/bin/hearsay"
+    mkdir -p "${2:-$work}"
+    unset HEARSAY_VIA
+    export PATH=$work/bin:$PATH HEARSAY_LOGIN=${2:-$work}/login.toml
+    demo=${2:-$work}/demo
+    at_exit end_demo
+    at_exit show_logs "$demo/server.log"
 }
+
+end_demo() { [ ! -e "$demo" ] || quietly hearsay demo down; }
 
 # Runs the `sh` blocks of a page in an empty folder, and stops at the first command that fails: run_guide PAGE
 run_guide() {
@@ -16,14 +22,5 @@ run_guide() {
     (cd "$work/guide" && bash -eux "$work/guide.sh" </dev/null)
 }
 
-# Repeats a command until it succeeds: within SECONDS COMMAND...
-within() {
-    local end=$((SECONDS + $1))
-    until "${@:2}"; do
-        [ "$SECONDS" -lt "$end" ] || fail "not within $1 s: ${*:2}"
-        sleep 0.2
-    done
-}
-
 # Prints the process of the demo's server or of one of its hosts: demo_pid NAME
-demo_pid() { pgrep -f -- "^[^ ]+ (server|agent) --data=$work/demo/$1 "; }
+demo_pid() { pgrep -f -- "^[^ ]+ (server|agent) --data=$demo/$1( |\$)"; }

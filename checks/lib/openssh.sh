@@ -1,23 +1,13 @@
 # shellcheck shell=bash disable=SC2154
 # Debian's OpenSSH server on loopback, as a machine of its own: it has namespaces for its processes and mounts, and its
-# own users, keys and machine id. Nothing is installed, and nothing of ~/.ssh is used. Needs .ci/common.sh.
-
-has_namespaces() { [ "$(id -u)" = 0 ] && unshare --mount --pid --fork --mount-proc true 2>/dev/null; }
-
-# Unpacks Debian packages into $work/packages, since installing them would start daemons.
-unpack() {
-    mkdir -p "$work/debs"
-    (cd "$work/debs" && { apt-get download -qq "$@" || { apt-get update -qq && apt-get download -qq "$@"; }; }) \
-        2>"$work/output" || fail "cannot download $*: $(cat "$work/output")"
-    for package in "$work"/debs/*.deb; do dpkg -x "$package" "$work/packages" && rm "$package"; done
-}
+# own users, keys and machine id. Nothing is installed, and nothing of ~/.ssh is used. Needs common.sh, and
+# `namespaces apt:ssh=openssh-client`.
 
 # Writes the files of server and client to $work/ssh. With $work/ssh/config every name reaches the server.
 prepare_sshd() {
-    apt_install ssh openssh-client || fail 'ssh is missing; on Debian: apt-get install openssh-client'
-    unpack openssh-server libwrap0
+    unpack "$work/packages" openssh-server libwrap0
     local here=$work/ssh port
-    port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])')
+    port=$(free_port)
     mkdir -p "$here/home" "$here/bin"
     chmod o+x "$work"
     for key in host user; do ssh-keygen -q -t ed25519 -N '' -f "$here/$key"; done
@@ -35,6 +25,8 @@ prepare_sshd() {
     printf '#!/bin/sh\nkill -TERM 1\n' >"$here/bin/reboot"
     chmod +x "$here/bin/reboot"
     od -An -N16 -tx1 /dev/urandom | tr -d ' ' >"$here/machine-id"
+    at_exit stop_sshd
+    at_exit show_logs "$here/log"
 }
 
 # Starts the machine, and again whenever it ends. $sshd_loop is the process that does so.
@@ -54,12 +46,11 @@ start_sshd() {
         done
     ) </dev/null >>"$work/ssh/log" 2>&1 &
     sshd_loop=$!
-    for _ in {1..100}; do
-        grep -q listening "$work/ssh/log" 2>/dev/null && ssh-keyscan -p "$(ssh -TF "$work/ssh/config" -G db1 |
-            awk '$1 == "port" { print $2 }')" 127.0.0.1 2>/dev/null | grep -q ssh-ed25519 && return
-        sleep 0.2
-    done
-    fail "sshd does not start: $(cat "$work/ssh/log")"
+    eventually has_host_key
+}
+
+has_host_key() {
+    ssh-keyscan -p "$(ssh -TF "$work/ssh/config" -G db1 | awk '$1 == "port" { print $2 }')" 127.0.0.1 | grep ssh-ed25519
 }
 
 # Ends the machine with all its processes.

@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
-# Installs, upgrades, removes and purges a package on a container with systemd: packaging/lifecycle.sh PACKAGE
-# Needs root and Docker.
-set -euo pipefail
-package=$(realpath "${1:?usage: packaging/lifecycle.sh PACKAGE}")
-repository=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
-work=$(mktemp -d)
-# shellcheck source=/dev/null
-. "$repository/packaging/hosts.sh"
-trap 'remove_hosts; rm -rf "$work"' EXIT
+# Installation, upgrade, removal and purge of the package, on a container with systemd.
+# programs: hearsay
+# needs: docker
+# minutes: 2
+program=$(realpath "$1")
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/hosts.sh
+. "$repository/checks/lib/hosts.sh"
+package=$work/new.deb
+packaging/deb.sh --program "$program" "$package"
 cd "$work"
 make_hosts '' h1
 
@@ -23,7 +25,6 @@ scp "$package" h1:/root/new.deb
 # shellcheck disable=SC2029 # This ssh is a function of hosts.sh, and takes a script.
 on_host() { ssh h1 "$1" </dev/null; }
 apt() { on_host "DEBIAN_FRONTEND=noninteractive apt-get -y $*"; }
-step() { printf '\n--- %s\n' "$1"; }
 pid() { on_host "systemctl show --property MainPID --value hearsay-$1"; }
 
 # Checks which units are enabled, and which run: expect ENABLED ACTIVE

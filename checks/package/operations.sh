@@ -1,16 +1,15 @@
 #!/usr/bin/env bash
-# Runs the commands of docs/operations.md as they stand: on three hosts, which are containers with systemd. Needs root and Docker.
-set -euo pipefail
-repository=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
-work=$(mktemp -d)
-clean() {
-    disown -a
-    remove_hosts
-    docker image rm -f "$name-image" >/dev/null 2>&1 || true
-    rm -rf "$work"
-}
-. "$repository/packaging/hosts.sh"
-trap clean EXIT
+# The commands of docs/operations.md as they stand, on three hosts with systemd, and the image.
+# programs: hearsay
+# needs: docker
+# minutes: 4
+program=$(realpath "$1")
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/hosts.sh
+. "$repository/checks/lib/hosts.sh"
+remove_image() { docker rm -f "$name-image"; docker image rm -f "$name-image"; } >/dev/null 2>&1
+at_exit remove_image
 cd "$work"
 ln -s "$repository/packaging" .
 make_hosts '' h1 h2 h3
@@ -23,7 +22,7 @@ run() {
     section "$repository/docs/operations.md" "$1"
     . ./section.sh
 }
-hearsay() { "${CARGO_TARGET_DIR:-$repository/target}/release/hearsay" "$@"; }
+hearsay() { "$program" "$@"; }
 # The lines of `hearsay watch` since the agent's start, with a text.
 history() { ssh "$1" "timeout 1 hearsay watch --after 0 member" | grep "$2" || true; }
 nobody_died() {
@@ -48,13 +47,8 @@ run 'Replace the key'
 printf '\n--- Change a setting\n'
 for h in h1 h2 h3; do ssh $h "sed -i '1i tags = { rack = \"7\" }' /etc/hearsay/agent.toml && systemctl reload hearsay-agent"; done
 # The others tell h1 within some seconds.
-for ((i = 0; i < 50; i++)); do
-    ssh h1 hearsay members >members
-    [ "$(grep -c 'alive  rack=7' members)" != 3 ] || break
-    sleep 0.2
-done
-cat members
-[ "$(grep -c 'alive  rack=7' members)" = 3 ] || fail 'the tags of the settings are not in use after a reload'
+tagged() { ssh h1 hearsay members | grep -c 'alive  rack=7'; }
+within 10 has_output 3 tagged
 if ssh h1 'echo "tagz = 1" >>/etc/hearsay/agent.toml; systemctl reload hearsay-agent'; then fail 'a mistake in the settings did not fail the reload'; fi
 ssh h1 'sed -i /tagz/d /etc/hearsay/agent.toml && journalctl -u hearsay-agent | grep tagz'
 nobody_died
@@ -85,8 +79,7 @@ done
 
 # The steps of docs/from-serf.md. The folder of the key file is root's, so the agent can only write the file itself.
 printf "\n--- Serf's configuration\n"
-apt-get download -qq serf
-dpkg -x serf_*.deb serf
+unpack serf serf
 old=$(serf/usr/bin/serf keygen) new=$(serf/usr/bin/serf keygen)
 for h in h1 h2; do
     scp serf/usr/bin/serf $h:/usr/bin/serf
@@ -106,6 +99,6 @@ ssh h2 "systemctl restart hearsay-agent && hearsay members --wait 2 && grep -F $
 
 printf '\n--- The image\n'
 packaging/image.sh "$name-image"
-docker run --detach --name "$name-image" --label hearsay=1 --health-interval 1s "$name-image" >/dev/null
+docker run --detach --name "$name-image" --health-interval 1s "$name-image" >/dev/null
 timeout 30 sh -c "until docker inspect --format '{{.State.Health.Status}}' $name-image | grep -x healthy; do sleep 0.2; done"
 echo 'the package and the image passed'

@@ -1,17 +1,19 @@
 #!/usr/bin/env bash
-# Runs the README's examples on a stock Debian host without a checkout, as an ordinary user: with the program that
-# `cargo install --git` builds from the last commit, and with the Debian package. Needs root and Docker.
-# shellcheck source=.ci/common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
-repository=$PWD
-packaging/deb.sh "$work"
+# The README's examples as an ordinary user, on a stock Debian host without a checkout.
+# One host has the program that `cargo install --git` builds from the last commit, and one the Debian package.
+# programs: hearsay
+# needs: docker
+# minutes: 8
+program=$(realpath "$1")
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/hosts.sh
+. "$repository/checks/lib/hosts.sh"
+packaging/deb.sh --program "$program" "$work"
 cd "$work"
 # In the workspace's target folder, Cargo would take the products of the working tree for those of the commit.
-quietly cargo install --locked --git "file://$repository" hearsay-cli --root . --target-dir "$work/target"
+quietly cargo install --locked --git "file://$repository" hearsay-cli --root . --target-dir "$target/installed"
 
-# shellcheck source=packaging/hosts.sh
-. "$repository/packaging/hosts.sh"
-trap 'finish; remove_hosts' EXIT
 make_hosts '' from-git from-deb
 scp bin/hearsay from-git:/usr/local/bin/
 scp hearsay_*.deb from-deb:/root/hearsay.deb

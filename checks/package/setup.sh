@@ -1,28 +1,27 @@
 #!/usr/bin/env bash
-# Tests setup.sh: `server` and `host` in containers with systemd, and `compose`. Needs root and Docker.
-#
-#   packaging/setup-test.sh PROGRAM [systemd|compose]
+# packaging/setup.sh: `server` and `host` in containers with systemd, and `compose`.
+# Usage: setup.sh PROGRAM [systemd|compose]
+# programs: hearsay
+# needs: docker
+# minutes: 5
 # shellcheck disable=SC2029 # The commands for hosts are put together here.
-set -euo pipefail
 [[ -x ${1:-} && ${2:-} =~ ^(systemd|compose|)$ ]] || { echo "usage: $0 PROGRAM [systemd|compose]" >&2; exit 2; }
 program=$(realpath "$1")
-packaging=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
-work=$(mktemp -d)
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/hosts.sh
+. "$repository/checks/lib/hosts.sh"
+packaging=$repository/packaging
 cd "$work"
-# shellcheck source=packaging/hosts.sh
-. "$packaging/hosts.sh"
 project=$name-compose
 clean() {
     local each
     for each in "$name-compose" "$name-compose-2"; do
         [ ! -e composed ] || "$packaging/setup.sh" compose --project "$each" --remove || true
     done
-    remove_hosts
-    rm -rf "$work"
 }
-trap clean EXIT
+at_exit clean
 
-step() { printf -- '--- %s (%s s)\n' "$*" "$SECONDS"; }
 # Requires a command to succeed and print a text: says TEXT COMMAND...
 says() {
     "${@:2}" >output 2>&1 || fail "${*:2}: $(cat output)"

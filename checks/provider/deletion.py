@@ -1,14 +1,17 @@
 #!/usr/bin/env python3
 """Checks on real engines that a provider deletes all of a home, and nothing of another provider."""
+# programs: hearsay-home
+# needs: deb:initdb=postgresql deb:nats-server deb:influxd=influxdb conda:valkey-server isolated
+# minutes: 2
 
 import signal
 import socket
 import time
 from functools import partial
 
-from engines import Influx, Nats, Postgres, Valkey
-from harness import POWER, Module, Scene, add_past, equal, expect, main, query, run, until
-from roles import PATIENCE, Home, Provider, Single, add_home
+from home.scene import POWER, Module, Scene, add_past, equal, expect, main, query, run, until
+from provider.engines import Influx, Nats, Postgres, Valkey
+from provider.roles import PATIENCE, Home, Provider, Single, add_home
 
 ROWS = "SELECT " + " + ".join(f"(SELECT count(*) FROM home_{it})" for it in ("readings", "series", "cursors"))
 

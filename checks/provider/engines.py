@@ -11,7 +11,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from harness import Scene, equal, expect, free_port, is_listening, run, until
+from home.scene import Scene, equal, expect, free_port, is_listening, run, until
 
 
 class Engine:

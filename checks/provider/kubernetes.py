@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
 """home/deploy/kubernetes.yaml on a real API server, and its containers in Docker. No pods are run."""
+# programs: hearsay-home
+# needs: docker deb:initdb=postgresql deb:nats-server deb:influxd=influxdb conda:valkey-server apt:openssl
+# needs: conda:kubernetes-server,kubernetes-client,etcd
+# minutes: 2
 
 import contextlib
 import http.client
@@ -16,13 +20,13 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from engines import Engine, Nats, Postgres, Valkey
-from harness import Module, Scene, equal, expect, free_port, is_listening, main, run, until
+from home.scene import Module, Scene, equal, expect, free_port, is_listening, main, run, until
+from provider.engines import Engine, Nats, Postgres, Valkey
 
-DEPLOY = Path(__file__).resolve().parent.parent / "deploy"
+DEPLOY = Path(__file__).resolve().parents[2] / "home/deploy"
 MANIFESTS = DEPLOY / "kubernetes.yaml"
 ROLES = ["collector", "commander", "gateway", "registry", "telemetry"]
-NAME = f"hearsay-home-check-{os.getpid()}"
+NAME = os.environ["CHECK_LABEL"]
 
 
 def succeeds(*command: object) -> bool:

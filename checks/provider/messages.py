@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
 """Checks the traffic between a provider's roles against the AsyncAPI file that it serves."""
+# programs: hearsay-home
+# needs: deb:initdb=postgresql deb:nats-server deb:influxd=influxdb conda:valkey-server
+# needs: pip:jsonschema,msgpack isolated
+# minutes: 1
 
 import socket
 from collections.abc import Iterator
@@ -8,8 +12,9 @@ from typing import Any
 
 import jsonschema  # type: ignore[import-untyped]
 import msgpack  # type: ignore[import-not-found]
-from harness import Scene, equal, main, until
-from roles import PATIENCE, Home, Provider, is_healthy
+
+from home.scene import Scene, equal, main, until
+from provider.roles import PATIENCE, Home, Provider, is_healthy
 
 
 def capture(connection: socket.socket) -> Iterator[tuple[str, bytes]]:

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
 """Checks a provider whose roles are separate processes, on PostgreSQL, NATS, Valkey and InfluxDB."""
+# programs: hearsay-home
+# needs: deb:initdb=postgresql deb:nats-server deb:influxd=influxdb conda:valkey-server conda:grpcurl
+# needs: deb:mosquitto deb:mosquitto_pub=mosquitto-clients isolated
+# minutes: 4
 
 import contextlib
 import itertools
@@ -15,9 +19,8 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
-from engines import Engine, Influx, Nats, Postgres, Valkey
-from grpcurl import Caller, receive
-from harness import (
+from home.grpc import Caller, receive
+from home.scene import (
     DAY,
     HOUR,
     POWER,
@@ -36,6 +39,7 @@ from harness import (
     sensor,
     until,
 )
+from provider.engines import Engine, Influx, Nats, Postgres, Valkey
 
 ROLES = ["gateway", "registry", "commander", "telemetry", "collector"]
 NOTE = "sensor.note"

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
 """Checks a provider whose engines and broker require logins and TLS."""
+# programs: hearsay-home
+# needs: deb:initdb=postgresql deb:nats-server deb:influxd=influxdb conda:valkey-server apt:openssl
+# needs: deb:mosquitto deb:mosquitto_pub=mosquitto-clients isolated
+# minutes: 2
 
 import base64
 import contextlib
@@ -14,10 +18,10 @@ from typing import Any
 from unittest import mock
 from urllib.parse import quote, urlencode
 
-from engines import Engine, Influx, Nats, Postgres, Valkey
-from harness import POWER, Module, Mosquitto, Scene, equal, expect, free_port, main, make_certificate, run, until
-from mqtt_client import Client, publication
-from roles import PATIENCE, Home, Single, add_home, names
+from home.mqtt_client import Client, publication
+from home.scene import POWER, Module, Mosquitto, Scene, equal, expect, free_port, main, make_certificate, run, until
+from provider.engines import Engine, Influx, Nats, Postgres, Valkey
+from provider.roles import PATIENCE, Home, Single, add_home, names
 
 # Every password has this word, which percent-encoding leaves as it is.
 MARK = "s3cret"

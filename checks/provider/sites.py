@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
 """Checks a provider at three sites, each in a network namespace, with the files of home/deploy. Needs root."""
+# programs: hearsay-home
+# needs: namespaces deb:initdb=postgresql deb:nats-server deb:influxd=influxdb conda:valkey-server
+# needs: apt:openssl deb:haproxy deb:rclone isolated
+# minutes: 4
 
 import contextlib
 import http.client
@@ -14,11 +18,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from engines import Influx, Postgres
-from harness import POWER, Module, Process, Scene, equal, expect, main, make_certificate, run, until
-from roles import PATIENCE, Home, Provider, Replica, Single, add_home, flowing, is_healthy, works
+from home.scene import POWER, Module, Process, Scene, equal, expect, main, make_certificate, run, until
+from provider.engines import Influx, Postgres
+from provider.roles import PATIENCE, Home, Provider, Replica, Single, add_home, flowing, is_healthy, works
 
-DEPLOY = Path(__file__).resolve().parent.parent / "deploy"
+DEPLOY = Path(__file__).resolve().parents[2] / "home/deploy"
 # The sites have the addresses of haproxy.cfg. Modules, HAProxy and the stores are outside them, at HUB.
 HOSTS, HUB = ["10.0.0.1", "10.0.0.2", "10.0.0.3"], "10.0.0.254"
 FAILOVER_MAX = 45

@@ -1,15 +1,14 @@
 #!/usr/bin/env bash
 # Batches on real processes: the guide's commands, killed processes, and the memory of a million waiting items.
-#
-#   .ci/services/batches.sh PROGRAM
-program=$(realpath "${1:?name a hearsay program}")
-# shellcheck source=.ci/common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../common.sh"
-# shellcheck source=.ci/services/lib/guide.sh
-. .ci/services/lib/guide.sh
+# programs: hearsay
+# needs: apt:jq
+# minutes: 3
+program=$(realpath "$1")
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/demo.sh
+. "$repository/checks/lib/demo.sh"
 use_program "$program"
-trap 'status=$?; hearsay demo down 2>/dev/null || true; (exit $status) && finish || finish' EXIT
-apt_install jq jq || fail 'jq is missing; on Debian: apt-get install jq'
 
 has() { hearsay batch show "$1" --json | jq -e "$2" >/dev/null; }
 newest() { hearsay batch ls --limit 1 --json 2>/dev/null | jq .id; }

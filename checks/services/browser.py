@@ -3,6 +3,9 @@
 
 Runs on a demo of six hosts, with a stand-in for the model. Needs Debian's packages chromium and chromium-driver.
 """
+# programs: hearsay
+# needs: apt:chromedriver=chromium-driver
+# minutes: 2
 
 import argparse
 import contextlib
@@ -12,7 +15,7 @@ import subprocess
 import threading
 from pathlib import Path
 
-from webdriver import Demo, Failure, Page, expect, main, proxy, until
+from lib.browser import Demo, Failure, Page, expect, main, proxy, until
 
 STACK = Path(__file__).resolve().parents[2] / "examples/stacks/greeter"
 ANSWER = "The <b>greeter</b> on h2 does not respond.\nIts port may be taken: list the listening sockets there."

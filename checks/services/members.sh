@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The checks of ZooKeeper and Redis that stacks.sh and systemd.sh share, on the hosts h1, h2 and h3.
-# shellcheck source=.ci/updates/library.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../updates/library.sh"
+# shellcheck source=checks/lib/cluster.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/cluster.sh"
 
 # Prints something of a service's status: status SERVICE FILTER
 status() { { hearsay service status "$1" --json 2>/dev/null || true; } | jq -r "$2"; }
@@ -19,9 +19,9 @@ operate() {
 
 # Starts a client that writes until `stop_writing`: start_writing zookeeper|redis ADDRESS:PORT...
 start_writing() {
-    [ -d python ] || { mkdir python && (cd python && unpack python3-kazoo python3-six); }
+    [ -d python ] || unpack python python3-kazoo python3-six
     rm -f stop
-    PYTHONPATH=python/usr/lib/python3/dist-packages "${inside[@]}" python3 "$repository/.ci/services/writer.py" \
+    PYTHONPATH=python/usr/lib/python3/dist-packages "${inside[@]}" python3 "$repository/checks/services/writer.py" \
         --until stop "$@" >writer.log 2>&1 &
     writer=$!
     await writing head -n 1 writer.log

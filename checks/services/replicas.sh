@@ -1,8 +1,11 @@
 #!/usr/bin/env bash
-# Checks in a demo that no primary of Debian's Redis erases newer data: replicas.sh PROGRAM [CHECK...]
+# In a demo, no primary of Debian's Redis erases newer data.
 # If HEARSAY_RELEASED names the program of the release a4a1164, that one adds each service.
+# programs: hearsay
+# needs: namespaces apt:jq apt:redis-cli=redis-tools
+# minutes: 5
 released=${HEARSAY_RELEASED:+$(realpath "$HEARSAY_RELEASED")}
-# shellcheck source=.ci/services/members.sh
+# shellcheck source=checks/services/members.sh
 . "$(dirname "${BASH_SOURCE[0]}")/members.sh"
 
 remove_hosts() { [ ! -e demo ] || quietly hearsay demo down; }
@@ -173,8 +176,6 @@ check_old_agents() {
     holds "$replica/set-aside-2" 2000
 }
 
-need jq jq
-need redis-cli redis-tools
 isolate
 cp "$original" "$program"
 mkdir redis && ln -s "$(command -v redis-check-rdb)" redis/redis-server

@@ -1,6 +1,10 @@
 #!/usr/bin/env bash
-# Checks services in a demo, with Debian's ZooKeeper and Redis: stacks.sh PROGRAM [CHECK...]
-# shellcheck source=.ci/services/members.sh
+# Services in a demo, with Debian's ZooKeeper and Redis.
+# programs: hearsay
+# needs: namespaces apt:jq apt:curl apt:redis-cli=redis-tools apt:java=default-jre-headless
+# needs: apt:/usr/share/java/zookeeper.jar=zookeeper
+# minutes: 5
+# shellcheck source=checks/services/members.sh
 . "$(dirname "${BASH_SOURCE[0]}")/members.sh"
 
 remove_hosts() { [ ! -e demo ] || hearsay demo down; }
@@ -46,7 +50,6 @@ check_redis() {
         operate SUCCESSFUL rm cache
     fi
     # The package redis-server would start a daemon, and is only a link to a program of redis-tools.
-    need redis-cli redis-tools
     mkdir -p redis && ln -sf "$(command -v redis-check-rdb)" redis/redis-server
     export REDIS_PASSWORD="it's \"#1\" \\ \$x"
     printf 'PATH=%s\nREDIS_PASSWORD=%s\n' "$work/redis:$PATH" "$REDIS_PASSWORD" >secrets
@@ -57,10 +60,6 @@ check_redis() {
     is '' "${inside[@]}" ss -Htln
 }
 
-need jq jq
-need curl curl
-need java default-jre-headless
-[ -e /usr/share/java/zookeeper.jar ] || need zookeeper zookeeper
 isolate
 cp "$original" "$program"
 checks guides 'the commands of services.md and stacks.md' \

@@ -1,17 +1,16 @@
 #!/usr/bin/env bash
-# Checks ZooKeeper and Redis on three containers with systemd and apt: systemd.sh PROGRAM [CHECK...]
-# shellcheck source=.ci/services/members.sh
+# ZooKeeper and Redis on three containers with systemd and apt.
+# programs: hearsay
+# needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:apt-ftparchive=apt-utils
+# minutes: 6
+# shellcheck source=checks/services/members.sh
 . "$(dirname "${BASH_SOURCE[0]}")/members.sh"
-# shellcheck source=.ci/updates/containers.sh
-. "$repository/.ci/updates/containers.sh"
+# shellcheck source=checks/lib/containers.sh
+. "$repository/checks/lib/containers.sh"
 
 # Fills the current folder with the packages that a new host lacks.
 download() {
-    mkdir partial
-    tar -xOf "$cache/$kind/root.tar" var/lib/dpkg/status >"$work/status"
-    quietly apt-get update || true
-    quietly apt-get -o "Dir::State::status=$work/status" -o "Dir::Cache::archives=$PWD" -o Debug::NoLocking=1 \
-        install -y --download-only --no-install-recommends zookeeper default-jre-headless redis-server
+    download_for_hosts zookeeper default-jre-headless redis-server
     apt-ftparchive packages . >Packages
 }
 
@@ -84,8 +83,6 @@ check_restart() {
     everywhere '' on 'ls /etc/systemd/system | grep kept'
 }
 
-kind=services
-need apt-ftparchive apt-utils
 start procps
 cached services-packages download
 cp -a "$cache/services-packages/." public

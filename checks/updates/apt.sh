@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# Checks `hearsay update --apt` on three containers with systemd: apt.sh PROGRAM [CHECK...]
-# If HEARSAY_RELEASED names the program of the release a4a1164, the check `own` begins with that agent.
+# `hearsay update --apt` on three containers with systemd.
+# If HEARSAY_RELEASED names the program of the release a4a1164, the part `own` begins with that agent.
+# programs: hearsay
+# needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:apt-ftparchive=apt-utils
+# minutes: 6
 released=${HEARSAY_RELEASED:+$(realpath "$HEARSAY_RELEASED")}
-# shellcheck source=.ci/updates/packages.sh
+# shellcheck source=checks/updates/packages.sh
 . "$(dirname "${BASH_SOURCE[0]}")/packages.sh"
 
-kind=apt
 refresh='apt-get clean && rm -rf /var/lib/apt/lists/* && apt-get update --error-on=any'
 install='apt-get install -y'
 install_file='dpkg -i'
@@ -45,11 +47,7 @@ check_held() {
 
 # Fills the current folder with Debian's packages that a host lacks, and a perl-base that is older than theirs.
 download() {
-    mkdir partial
-    tar -xOf "$cache/$kind/root.tar" var/lib/dpkg/status >"$work/status"
-    quietly apt-get update || true
-    quietly apt-get -o "Dir::State::status=$work/status" -o "Dir::Cache::archives=$PWD" -o Debug::NoLocking=1 \
-        install -y --download-only --no-install-recommends --reinstall postgresql-client gawk liberror-perl perl-base
+    download_for_hosts --reinstall postgresql-client gawk liberror-perl perl-base
     dpkg-deb --raw-extract perl-base_*.deb older
     sed -i 's/^Version: .*/&~/' older/DEBIAN/control
     quietly dpkg-deb -Zgzip --build older older.deb
@@ -117,7 +115,6 @@ check_own() {
     is "$data" on spare 'find /var/lib/hearsay -type f'
 }
 
-need apt-ftparchive apt-utils
 start procps
 mkdir -p files/etc/apt
 echo "deb [trusted=yes] $url ./" >files/etc/apt/sources.list

@@ -4,6 +4,9 @@
 Runs on a demo of six hosts. The narrow run goes through a proxy that refuses bodies above 1 MB, as nginx does by
 default. Needs Debian's packages chromium and chromium-driver.
 """
+# programs: hearsay
+# needs: apt:chromedriver=chromium-driver
+# minutes: 2
 
 import argparse
 import contextlib
@@ -15,8 +18,8 @@ import signal
 import subprocess
 from pathlib import Path
 
-import webdriver
-from webdriver import CONTROL, Failure, Page, expect, main, proxy, until
+from lib import browser as webdriver
+from lib.browser import CONTROL, Failure, Page, expect, main, proxy, until
 
 PACK = Path(__file__).resolve().parents[2] / "docs/control/example/pack.sh"
 

@@ -1,9 +1,12 @@
 #!/usr/bin/env bash
-# Checks `hearsay update --container` on three hosts: container.sh PROGRAM [CHECK...]
+# `hearsay update --container` on three hosts.
 # A host is an agent and a Docker engine with their own /run and processes. They share a network with the server and a
 # registry. This machine's engine is not used.
-# shellcheck source=.ci/updates/library.sh
-. "$(dirname "${BASH_SOURCE[0]}")/library.sh"
+# programs: hearsay
+# needs: namespaces apt:jq apt:strip=binutils apt:dockerd=docker.io apt:busybox=busybox-static
+# minutes: 3
+# shellcheck source=checks/lib/cluster.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/cluster.sh"
 
 registry=127.0.0.1:5000
 options=(--restart unless-stopped --network none --volume /run/config:/config --env GREETING='two words')
@@ -47,7 +50,7 @@ remove_hosts() {
 }
 
 start_registry() {
-    cached registry unpack docker-registry
+    cached registry unpack . docker-registry
     printf '%s\n' 'version: 0.1' 'log: {level: error, accesslog: {disabled: true}}' "http: {addr: '$registry'}" \
         "storage: {filesystem: {rootdirectory: '$work/images'}}" >registry.yml
     "${inside[@]}" "$cache/registry/usr/bin/docker-registry" serve registry.yml >registry.log 2>&1 &
@@ -212,8 +215,6 @@ remove_containers() {
 }
 after_check() { each remove_containers; }
 
-need dockerd docker.io
-need busybox busybox-static
 isolate
 start_registry
 start_server 127.0.0.1

@@ -1,7 +1,10 @@
+#!/usr/bin/env python3
 """Kills processes during an update from web 1.0 to 2.0, and compares its report with the daemons that run.
 
 Each case has a demo of its own with three hosts. A gate in the hooks holds a step at the state of its record.
 """
+# programs: hearsay
+# minutes: 3
 
 import argparse
 import fcntl

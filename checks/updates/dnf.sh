@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Checks `hearsay update --dnf` on three containers with systemd and Debian's dnf: dnf.sh PROGRAM [CHECK...]
+# `hearsay update --dnf` on three containers with systemd and Debian's dnf.
 # Debian and conda-forge have no yum, so hosts with only yum are not checked.
-# shellcheck source=.ci/updates/packages.sh
+# programs: hearsay
+# needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:rpmbuild=rpm apt:createrepo_c=createrepo-c
+# minutes: 6
+# shellcheck source=checks/updates/packages.sh
 . "$(dirname "${BASH_SOURCE[0]}")/packages.sh"
 
-kind=dnf
 refresh='dnf clean all && dnf makecache'
 install='dnf install -y'
 install_file='rpm -i'
@@ -34,8 +36,6 @@ pack() {
 
 index() { quietly createrepo_c public; }
 
-need rpmbuild rpm
-need createrepo_c createrepo-c
 start procps,dnf,rpm
 mkdir -p files/etc/{yum.repos.d,dnf/vars,rpm} files/opt
 printf '%s\n' '[test]' name=test "baseurl=$url" gpgcheck=0 >files/etc/yum.repos.d/test.repo

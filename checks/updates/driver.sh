@@ -1,34 +1,27 @@
 #!/usr/bin/env bash
-# Checks `hearsay update --driver` on two emulated machines: driver.sh PROGRAM [CHECK...]
+# `hearsay update --driver` on two emulated machines.
 # Each has Debian's kernel, BusyBox and kmod on a disk. QEMU runs in a network that contains only the server.
-# shellcheck source=.ci/updates/library.sh
-. "$(dirname "${BASH_SOURCE[0]}")/library.sh"
+# programs: hearsay
+# needs: namespaces apt:jq apt:strip=binutils apt:busybox=busybox-static apt:kmod apt:mke2fs=e2fsprogs apt:make
+# minutes: 4
+# shellcheck source=checks/lib/cluster.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/cluster.sh"
 
 hosts=(h1 h2)
-[ "$(uname -m)" = x86_64 ] || { skip "$0 needs an x86-64 machine"; exit; }
+[ "$(uname -m)" = x86_64 ] || lacks 'an x86-64 machine'
 
 # ---- tools, kernel and driver ----
-
-unpack_qemu() {
-    local packages
-    quietly apt-get update || true
-    mapfile -t packages < <(apt-get install --simulate --reinstall --no-install-recommends \
-        qemu-system-{x86,common,data} seabios | awk '$1 == "Inst" { print $2 }')
-    unpack "${packages[@]}"
-}
 
 # Leaves the kernel, its network drivers, and the test's driver as 1.ko, 2.ko and 3.ko.
 build_kernel() {
     local release version headers
-    need make make
-    need gcc gcc
-    quietly apt-get update || true
+    update_lists
     release=$(apt-cache depends linux-image-cloud-amd64 | sed -n 's/.*Depends: linux-image-//p')
     mapfile -t headers < <(apt-cache depends "linux-headers-$release" | grep -oE 'linux-(kbuild-.*|headers-.*-common)')
-    unpack "linux-image-$release" "linux-headers-$release" "${headers[@]}"
+    unpack . "linux-image-$release" "linux-headers-$release" "${headers[@]}"
     sed -i "s| /usr/src/| $PWD/usr/src/|" "usr/src/linux-headers-$release/Makefile"
     mkdir source modules
-    cp "$repository/.ci/updates/module.c" source/hsdemo.c
+    cp "$repository/checks/updates/module.c" source/hsdemo.c
     for version in 1 2 3; do
         printf '%s\n' 'obj-m := hsdemo.o' "ccflags-y := -DVERSION='\"$version.0\"'" >source/Kbuild
         quietly make -C "usr/src/linux-headers-$release" "M=$PWD/source" CONFIG_DEBUG_INFO_BTF_MODULES= modules
@@ -195,14 +188,11 @@ check_power_cut() {
     all_run 1
 }
 
-need busybox busybox-static
-need kmod kmod
-need mke2fs e2fsprogs
-need strip binutils
-cached qemu unpack_qemu
-cached kernel build_kernel
+cached qemu unpack_with_dependencies . qemu-system-{x86,common,data} seabios
+kernel=kernel-$(cksum <"$repository/checks/updates/module.c" | cut -d ' ' -f 1)
+cached "$kernel" build_kernel
 qemu=$cache/qemu
-kernel=$cache/kernel
+kernel=$cache/$kernel
 release=$(cat "$kernel/release")
 declare -A guests
 isolate

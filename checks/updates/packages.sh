@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Hosts with systemd, test packages and the checks that apt.sh and dnf.sh share. Those set $kind and define:
+# Hosts with systemd, test packages and the checks that apt.sh and dnf.sh share. Those define:
 #     pack NAME N.0 ['NAME LEAST'...]     packs the folder `tree` and the script `after`, if any, with dependencies
 #     file_of NAME N                      prints the path of such a package
 #     index                               makes the folder `public` a repository
@@ -8,10 +8,10 @@
 #     $equals                             stands between a name and a version for $install
 # and on each host the commands `installed NAME`, which prints the version, and `changed NAME`, which prints files.
 # Version N is called N.0-1.
-# shellcheck source=.ci/updates/library.sh
-. "$(dirname "${BASH_SOURCE[0]}")/library.sh"
-# shellcheck source=.ci/updates/containers.sh
-. "$repository/.ci/updates/containers.sh"
+# shellcheck source=checks/lib/cluster.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/cluster.sh"
+# shellcheck source=checks/lib/containers.sh
+. "$repository/checks/lib/containers.sh"
 declare audit refresh install install_file equals
 
 # ---- packages ----

@@ -18,7 +18,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness import (
+from home.mqtt_client import Client, publication
+from home.scene import (
     DAY,
     RELAY,
     Module,
@@ -35,7 +36,6 @@ from harness import (
     sensor,
     until,
 )
-from mqtt_client import Client, publication
 
 DEVICES = [f"meter{number}" for number in range(100)]
 FIELDS = ("power", "voltage", "current")

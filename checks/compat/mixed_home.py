@@ -4,8 +4,8 @@
 import os
 from pathlib import Path
 
-from harness import POWER, RELAY, Module, Plug, Scene, equal, expect, main, run, until
-from roles import Home, Single
+from home.scene import POWER, RELAY, Module, Plug, Scene, equal, expect, main, run, until
+from provider.roles import Home, Single
 
 
 def released() -> Path:

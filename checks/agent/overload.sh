@@ -1,0 +1,8 @@
+#!/usr/bin/env bash
+# Real agents under overload.
+# programs: hearsay
+# minutes: 1
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+
+experiments/load.py "$1" --sizes 10 --seconds 10 --overload 40000

@@ -1,0 +1,13 @@
+#!/usr/bin/env bash
+# An update of a release's agent to today's.
+# programs: releases
+# needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:apt-ftparchive=apt-utils
+# minutes: 3
+# shellcheck source=checks/compat/releases.sh
+. "$(dirname "${BASH_SOURCE[0]}")/releases.sh"
+
+# The first release lacks this.
+for release in "${releases[@]:1}"; do
+    step "$release"
+    HEARSAY_RELEASED=$1/$release/hearsay checks/updates/apt.sh "$1/new/hearsay" own
+done

@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# An experiment on Docker.
+# programs: lab
+# needs: docker
+# minutes: 1
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/experiment.sh
+. "$repository/checks/lib/experiment.sh"
+
+experiment docker

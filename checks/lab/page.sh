@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# The live page of a run on Docker, in Chromium.
+# programs: lab
+# needs: docker apt:chromedriver=chromium-driver
+# minutes: 2
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+# shellcheck source=checks/lib/experiment.sh
+. "$repository/checks/lib/experiment.sh"
+
+python3 checks/lab/live_page.py --backend docker -- --instance "$label"

@@ -1,0 +1,7 @@
+#!/usr/bin/env bash
+# Each benchmark runs once.
+# minutes: 4
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+
+cargo bench -p benches --locked --quiet -- --test

@@ -1,0 +1,141 @@
+"""Runs the slow checks, and those with outside servers. A failed check does not stop the others.
+
+Exits with 1 if a check has failed. With HEARSAY_CI_STRICT=1 a skipped check fails. See checks/README.md.
+"""
+
+import argparse
+import os
+import sys
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from runner import catalogue, labels, process
+from runner.catalogue import Check, UsageError
+from runner.process import Interruption, Outcome
+from runner.results import Result, Store, table, version_of
+
+LIBRARY = Path(__file__).resolve().parents[1] / "lib"
+
+
+def judge(name: str, outcome: Outcome, is_strict: bool) -> Result:
+    def said(word: str) -> list[str]:
+        """Rust's test harness may have begun the line."""
+        return list(dict.fromkeys(line.partition(word)[2] for line in outcome.lines if word in line))
+
+    if outcome.code != 0:
+        reason = said("FAILED: ")[-1:] or [f"exit code {outcome.code}"]
+        return Result(name, "failed", outcome.seconds, reason[0][:100])
+    if outcome.leftovers:
+        return Result(name, "failed", outcome.seconds, f"left behind: {', '.join(outcome.leftovers)}"[:100])
+    if skips := said("SKIPPED: "):
+        return Result(name, "failed" if is_strict else "skipped", outcome.seconds, "; ".join(skips))
+    return Result(name, "passed", outcome.seconds)
+
+
+class Run:
+    def __init__(self, options: argparse.Namespace, arguments: Sequence[str], programs_folder: Path) -> None:
+        self.repository: Path = options.repository
+        self.arguments, self.programs_folder = arguments, programs_folder
+        self.programs: dict[str, Path | None] = dict(options.program)
+        # Only a whole check of this tree's own programs counts for --resume.
+        self.is_recorded = not arguments and not options.program
+        target = self.repository / os.environ.get("CARGO_TARGET_DIR", "target")
+        self.store = Store(target / "checks", version_of(self.repository))
+        self.interruption = Interruption()
+        self.builds: list[Result] = []
+
+    def execute(self, name: str, command: Sequence[str | Path]) -> Result:
+        print(f"\n##### {name}", flush=True)
+        outcome = process.run(command, self.store.path(name, "log"), self.interruption)
+        for leftover in outcome.leftovers:
+            print(f"removed: {leftover}")
+        if self.interruption.signal:
+            return Result(name, "not run", outcome.seconds, "interrupted")
+        return judge(name, outcome, os.environ.get("HEARSAY_CI_STRICT") == "1")
+
+    def build(self, program: str) -> None:
+        path = self.programs_folder / program
+        self.builds.append(self.execute(f"programs/{program}", [LIBRARY / "build", program, path]))
+        self.programs[program] = path if self.builds[-1].status == "passed" else None
+
+    def check(self, check: Check) -> Result:
+        for program in check.programs:
+            if program not in self.programs and not self.interruption.signal:
+                self.build(program)
+        if self.interruption.signal:
+            return Result(check.name, "not run")
+        paths = [path for program in check.programs if (path := self.programs[program])]
+        if len(paths) < len(check.programs):
+            return Result(check.name, "not run", detail="its program was not built")
+        if self.is_recorded:
+            self.store.forget(check.name)
+        result = self.execute(check.name, [LIBRARY / "start", *check.needs, "--", check.path, *paths, *self.arguments])
+        if version_of(self.repository) != self.store.version:
+            return replace(result, detail=result.detail or "the sources changed during the run")
+        if self.is_recorded:
+            self.store.save(result)
+        return result
+
+    def resume(self, check: Check) -> Result:
+        earlier = self.store.passed(check.name) if self.is_recorded else None
+        return replace(earlier, detail="in an earlier run") if earlier else self.check(check)
+
+
+def show(checks: Sequence[Check]) -> None:
+    width = max(len(check.name) for check in checks)
+    for check in checks:
+        print(f"{check.name:{width}} {check.minutes:3} min  {check.summary}")
+        if check.programs or check.needs:
+            print(f"{'':{width + 10}}needs: {' '.join(check.programs + check.needs)}")
+
+
+def given_program(text: str) -> tuple[str, Path]:
+    name, _, path = text.partition("=")
+    if not path or not os.access(path, os.X_OK):
+        raise argparse.ArgumentTypeError(f"'{text}' is not NAME=PATH with an executable at PATH")
+    return name, Path(path).resolve()
+
+
+def parse(words: Sequence[str]) -> argparse.Namespace:
+    usage = "%(prog)s [--list | --resume] [--program NAME=PATH] [AREA | AREA/CHECK]... [-- ARGUMENT...]"
+    parser = argparse.ArgumentParser(".ci/long", usage, __doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("names", nargs="*", metavar="AREA | AREA/CHECK", help="default: all areas")
+    parser.add_argument("--list", action="store_true", help="print the checks with their minutes and needs")
+    parser.add_argument("--resume", action="store_true", help="leave out what has passed with the same sources")
+    parser.add_argument(
+        "--program", action="append", default=[], type=given_program, metavar="NAME=PATH", help="use a built program"
+    )
+    parser.add_argument("--repository", type=Path, default=LIBRARY.parents[1], help=argparse.SUPPRESS)
+    return parser.parse_intermixed_args(words)
+
+
+def main(words: list[str]) -> int:
+    end = words.index("--") if "--" in words else len(words)
+    options = parse(words[:end])
+    checks = catalogue.select(options.repository, options.names)
+    if options.list:
+        show(checks)
+        return 0
+    for leftover in labels.clean_abandoned():
+        print(f"removed what a killed run left behind: {leftover}")
+    programs = labels.create()
+    try:
+        run = Run(options, words[end + 1 :], programs.folder)
+        results = [run.resume(check) if options.resume else run.check(check) for check in checks]
+    finally:
+        programs.clean()
+    results = run.builds + results
+    print(f"\n{table(results)}")
+    print(f"sources: {run.store.version or 'not in git'}; logs: {run.store.folder}")
+    if run.interruption.signal:
+        return 128 + run.interruption.signal
+    return int(any(result.status in ("failed", "not run") for result in results))
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main(sys.argv[1:]))
+    except UsageError as error:
+        print(f".ci/long: {error}", file=sys.stderr)
+        sys.exit(2)

@@ -1,0 +1,73 @@
+"""Runs a command under a label, and copies its output to the terminal and to a log."""
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from runner import labels
+
+# The time that an interrupted check gets for its own clean-up.
+CLEAN_UP_TIMEOUT = 30
+SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
+
+
+class Interruption:
+    """Remembers the signal that ends this run."""
+
+    def __init__(self) -> None:
+        self.signal = 0
+        for number in SIGNALS:
+            if signal.getsignal(number) != signal.SIG_IGN:
+                signal.signal(number, lambda number, _: setattr(self, "signal", number))
+
+
+@dataclass(frozen=True)
+class Outcome:
+    code: int
+    seconds: float
+    lines: list[str]
+    leftovers: list[str]
+
+
+def run(command: Sequence[str | Path], log: Path, interruption: Interruption) -> Outcome:
+    """The output goes to a file, since a process that is left behind would keep a pipe open."""
+    label, start = labels.create(), time.monotonic()
+    environment = {**os.environ, "CHECK_LABEL": label.name, "TMPDIR": str(label.folder)}
+    # Another run of this check keeps writing to its own file.
+    log.unlink(missing_ok=True)
+    try:
+        with log.open("ab") as sink, log.open("rb") as source:
+            process = subprocess.Popen(
+                command,
+                stdin=subprocess.DEVNULL,
+                stdout=sink,
+                stderr=sink,
+                env=environment,
+                process_group=0,
+                preexec_fn=label.mark,
+            )
+            deadline, output = None, bytearray()
+            while True:
+                with suppress(subprocess.TimeoutExpired):
+                    process.wait(0.2)
+                has_ended, new = process.returncode is not None, source.read()
+                output += new
+                sys.stdout.buffer.write(new)
+                sys.stdout.flush()
+                if has_ended:
+                    break
+                if interruption.signal and deadline is None:
+                    deadline = time.monotonic() + CLEAN_UP_TIMEOUT
+                    os.killpg(process.pid, signal.SIGTERM)
+                elif deadline is not None and time.monotonic() > deadline:
+                    os.killpg(process.pid, signal.SIGKILL)
+        seconds = time.monotonic() - start
+    finally:
+        leftovers = label.clean()
+    return Outcome(process.returncode, seconds, output.decode(errors="replace").splitlines(), leftovers)

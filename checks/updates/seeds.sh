@@ -1,0 +1,8 @@
+#!/usr/bin/env bash
+# Chaos in updates, with seeds drawn from the commit.
+# programs: tests
+# minutes: 3
+# shellcheck source=checks/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+
+"$1/gossip-sim" updates seeds "$(commit_seeds 1000)" --threads "$CARGO_BUILD_JOBS"
