@@ -1,0 +1,2 @@
+// What a page loads with a script tag instead of importing it.
+declare const uPlot: any
