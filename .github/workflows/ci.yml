@@ -1,4 +1,4 @@
-# Runs the scripts that developers run: .ci/run for each change, .ci/long every night.
+# Runs the scripts that developers run: .ci/run for each change, each area of .ci/long every night.
 name: CI
 on:
   push:
@@ -9,39 +9,59 @@ on:
 permissions:
   contents: read
 jobs:
-  ci:
+  plan:
+    runs-on: ubuntu-24.04
+    outputs:
+      commands: ${{ steps.plan.outputs.commands }}
+    steps:
+      - uses: actions/checkout@v5
+      - id: plan
+        shell: bash
+        run: |
+          case $GITHUB_EVENT_NAME in
+            schedule | workflow_dispatch) .ci/long --list | grep -o '^[a-z]\+' | uniq | sed 's|^|.ci/long |' ;;
+            *) echo .ci/run ;;
+          esac | jq --raw-input --null-input --raw-output '"commands=\([inputs])"' >>"$GITHUB_OUTPUT"
+  check:
+    needs: plan
+    name: ${{ matrix.command }}
+    strategy:
+      fail-fast: false
+      matrix:
+        command: ${{ fromJSON(needs.plan.outputs.commands) }}
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     env:
-      TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'long' || 'run' }}
-      # The rust-version of Cargo.toml. It takes precedence over rust-toolchain.toml.
-      RUSTUP_TOOLCHAIN: "1.95"
-      # A check that cannot run fails the job.
-      HEARSAY_CI_STRICT: "1"
-      CARGO_INCREMENTAL: "0"
+      # The rust-version of Cargo.toml.
+      IMAGE: rust:1.95-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
-          # .ci/long builds released commits.
+          # The area `compat` builds released commits.
           fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - uses: actions/cache@v5
         with:
           path: |
-            ~/.cargo/registry
-            target
-          key: cargo-${{ env.TIER }}-${{ env.RUSTUP_TOOLCHAIN }}-${{ hashFiles('Cargo.lock') }}
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      - if: env.TIER == 'long'
-        run: >-
-          rustup target add aarch64-apple-darwin x86_64-pc-windows-msvc armv7-unknown-linux-gnueabihf
-          thumbv7em-none-eabihf
-      - name: Run the checks as root, for macvlan, network namespaces and hosts with systemd
-        run: |
-          git config --global --add safe.directory '*'
-          sudo --preserve-env env -u XDG_RUNTIME_DIR "PATH=$PATH" "HOME=$HOME" ".ci/$TIER"
+            target/cargo
+            target/tools/bin
+            target/compat/releases-*
+          key: ${{ matrix.command }}-${{ hashFiles('Cargo.lock', 'checks/compat/*') }}
+      - run: .github/debian.sh ${{ matrix.command }}
       - name: Return the files to the user who saves the cache
         if: always()
-        run: sudo chown -R "$(id -u):$(id -g)" . ~/.cargo
+        run: sudo chown -R "$(id -u):$(id -g)" .
+  advisories:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+      - uses: EmbarkStudios/cargo-deny-action@v2
+        with:
+          command: check advisories
   portable:
     strategy:
       fail-fast: false

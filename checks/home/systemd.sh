@@ -101,8 +101,8 @@ make_image curl,mosquitto-clients
 docker network create --internal "$name" >/dev/null
 add_host h1
 await booted on h1 'systemctl is-system-running --wait 2>&1 | grep -qE "running|degraded" && echo booted'
-docker cp --quiet "$original" "$name-h1:/usr/local/bin/hearsay-home"
-docker cp --quiet "$repository/home/deploy/hearsay-home.service" "$name-h1:/etc/systemd/system"
+docker cp "$original" "$name-h1:/usr/local/bin/hearsay-home"
+docker cp "$repository/home/deploy/hearsay-home.service" "$name-h1:/etc/systemd/system"
 run h1 'systemctl enable --now hearsay-home'
 docker exec "$name-h1" journalctl --follow --unit hearsay-home >journal.log &
 serves

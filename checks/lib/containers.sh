@@ -36,7 +36,7 @@ download_for_hosts() {
 
 # Copies the folder `files` to a host, and adds the host as the guide does.
 enrol() {
-    docker cp --quiet files/. "$name-$1:/"
+    docker cp files/. "$name-$1:/"
     await booted on "$1" 'systemctl is-system-running --wait 2>&1 | grep -qE "running|degraded" && echo booted'
     run "$1" "chmod -R +x /usr/local/bin && ${set_up:-true} && systemctl daemon-reload"
     run "$1" "$(hearsay host add "$1")"

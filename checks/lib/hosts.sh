@@ -52,7 +52,7 @@ ssh() {
     shift
     docker exec --interactive "$name-$host" sh -c "$*"
 }
-scp() { docker cp --quiet "$1" "$name-${2#root@}"; }
+scp() { docker cp "$1" "$name-${2#root@}"; }
 
 # Writes the commands below a heading of a document to the file section.sh: section FILE TITLE
 section() {

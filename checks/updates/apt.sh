@@ -97,7 +97,7 @@ check_own() {
     pack_own 3 "$program"
     printf '%s\n' '#!/bin/sh' 'systemd-notify --ready' 'exec sleep 600' >deaf
     pack_own 4 deaf
-    docker cp --quiet own-1.deb "$name-h1:/root"
+    docker cp own-1.deb "$name-h1:/root"
     run h1 "$install_file /root/own-1.deb"
     all_connected
     recovers 2 failed 1
@@ -109,7 +109,7 @@ check_own() {
     local data=/var/lib/hearsay/agent/services/db/main/storage/data
     add_host spare
     wait_for_host spare
-    docker cp --quiet own-2.deb "$name-spare:/root"
+    docker cp own-2.deb "$name-spare:/root"
     run spare "dpkg --unpack /root/own-2.deb && mkdir -p ${data%/*} && touch $data /var/lib/hearsay/agent/key"
     run spare 'dpkg --purge hearsay'
     is "$data" on spare 'find /var/lib/hearsay -type f'

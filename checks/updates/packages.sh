@@ -229,7 +229,7 @@ check_lock() {
     printf '%s\n' "echo 1 >/run/$app.held" \
         "for i in \$(seq 17); do pgrep -f 'step install' && break; sleep 1; done" 'sleep 3' >after
     pack "$app-other" 1.0
-    docker cp --quiet "$(file_of "$app-other" 1)" "$name-h1:/root/other"
+    docker cp "$(file_of "$app-other" 1)" "$name-h1:/root/other"
     run h1 "$install_file /root/other" &
     local other=$!
     at_gate h1
