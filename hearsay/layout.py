@@ -2,7 +2,7 @@
 """Writes layout.ld, the linker script that puts the functions of an idle agent next to each other.
 
 Builds the program, runs agents under Valgrind's callgrind, and lists the functions that they call. Needs x86-64 Linux,
-where Rust links with LLD.
+where Rust links with LLD. Run it for a release; in between, an outdated script costs only shared pages.
 """
 
 import argparse
@@ -28,8 +28,8 @@ HERE = Path(__file__).resolve().parent
 SETUPS = ["plain", "package", "serf"]
 # Long enough for probes, anti-entropy, a snapshot and the end of idle threads.
 IDLE_SECONDS = 40
-# The last setup has also run handlers. Two agents of one setup differ by up to 0.3 MB.
-RSS_MAX_MB = {"plain": 7.3, "package": 8, "serf": 8.5}
+# Each agent pays for its private memory alone. The rest of its RSS is code, which the kernel can drop and share.
+PRIVATE_MAX_MB = 2.2
 # Parts of mangled names that change from build to build: hashes, crate ids and back references.
 UNSTABLE = re.compile(r"17h[0-9a-f]{16}E.*|\.llvm\..*|(?<=Cs)[0-9A-Za-z]{9,11}(?=_)|(?<=B)[0-9A-Za-z]{1,2}(?=_)")
 # Longer patterns select hardly fewer functions.
@@ -161,11 +161,11 @@ def check(program: str, folder: Path) -> None:
     too_large = set()
     for setup, status in statuses:
         rss, private = (int(status.split(field)[1].split()[0]) * 1024 / 1e6 for field in ("VmRSS:", "RssAnon:"))
-        print(f"{setup:8} RSS {rss:.1f} MB, of which {private:.1f} MB are private")
-        if rss > RSS_MAX_MB[setup]:
-            too_large.add(f"{setup} takes more than {RSS_MAX_MB[setup]} MB")
+        print(f"{setup:8} RSS {rss:.1f} MB, of which {private:.2f} MB are private")
+        if private > PRIVATE_MAX_MB:
+            too_large.add(setup)
     if too_large:
-        sys.exit(f"{', '.join(sorted(too_large))}: run hearsay/layout.py, and build again")
+        sys.exit(f"more than {PRIVATE_MAX_MB} MB of private memory: {', '.join(sorted(too_large))}")
 
 
 def main() -> None:
