@@ -7,27 +7,30 @@ parts:
   growth    server CPU, and bytes that the command line receives, per task: 50 and 500 hosts, 5 and 50 stages
   load      `job ls` while twenty jobs on 100 hosts are followed
 
-`peers` needs root, and Debian's packages ansible-core, clustershell, openssh-server and python3-venv.
+`peers` needs root, and Debian's packages ansible-core, clustershell, openssh-server and python3-venv. The runner
+provides them, and passes its `hearsay`: .ci/long benches/control/commands -- [RUNS] [OPTION...]
 """
+# programs: hearsay
+# needs: root apt:ansible=ansible-core apt:clush=clustershell apt:ssh=openssh-client deb:sshd=openssh-server
+# needs: apt:python3-venv
 # minutes: 10
 
 import argparse
 import os
 import shutil
-import signal
 import sys
 import tempfile
 import time
-from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
 from functools import cached_property, partial
 from pathlib import Path
 from statistics import median
 
 import peers
+from measure import Tool, Words, existing, hearsay, megabytes, summary, table, timed
 
-from lib.demo import Demo, started, verify_output
-from lib.processes import Failure, Tool, Words, background, cpu_milliseconds, megabytes, run
+from lib.demo import Demo
+from lib.harness import Failure, Process, cpu_seconds, equal, expect, prepare_process, relay, run
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 RELEASE = "5318529"
@@ -53,14 +56,14 @@ class Benchmark:
         if self.arguments.release:
             return Path(self.arguments.release)
         (source := self.work / "source").mkdir()
-        run(["git", "-C", REPOSITORY, "archive", "--output", self.work / "source.tar", RELEASE])
-        run(["tar", "-xf", self.work / "source.tar", "-C", source])
+        run("git", "-C", REPOSITORY, "archive", "--output", self.work / "source.tar", RELEASE)
+        run("tar", "-xf", self.work / "source.tar", "-C", source)
         return build(source, source / "target")
 
     def start_both(self, stack: ExitStack, name: str) -> dict[str, Demo]:
         programs = {"hearsay": self.program, f"hearsay {RELEASE}": self.released}
         return {
-            label: stack.enter_context(started(program, self.work / f"{name}{index}", HOSTS))
+            label: stack.enter_context(Demo(program, self.work / f"{name}{index}", HOSTS))
             for index, (label, program) in enumerate(programs.items())
         }
 
@@ -98,12 +101,12 @@ class Benchmark:
     def growth(self) -> None:
         by_hosts: dict[str, list[tuple[str, list[float]]]] = {word: [] for word in COMMANDS}
         for hosts in (50, 500):
-            with started(self.program, self.work / f"hosts{hosts}", hosts) as demo:
+            with Demo(self.program, self.work / f"hosts{hosts}", hosts) as demo:
                 for word, command in COMMANDS.items():
                     cost = self.cost(demo, ["exec", "--on", "all", "--", *command], hosts, word)
                     by_hosts[word].append((f"`{' '.join(command)}` on {hosts} hosts", cost))
         by_stages: dict[str, list[tuple[str, list[float]]]] = {word: [] for word in COMMANDS}
-        with started(self.program, self.work / "stages", HOSTS) as demo:
+        with Demo(self.program, self.work / "stages", HOSTS) as demo:
             for word, command in COMMANDS.items():
                 for stages in (5, 50):
                     (file := self.work / "job.toml").write_text(
@@ -137,35 +140,34 @@ class Benchmark:
 
     def cost(self, demo: Demo, words: Words, tasks: int, word: str) -> list[float]:
         """Returns a job's time, server CPU and bytes per task, and server memory. Bytes take a run of their own."""
-        server, times, cpu = demo.server(), [], []
-        with demo.counted() as lengths:
-            demo.job(words, tasks, word)
+        server, times, cpu = demo.pid("server"), [], []
+        size = received_bytes(demo, words, tasks, word)
         for _ in range(self.runs):
-            job = demo.last_job() + 1
-            before = cpu_milliseconds(server)
-            milliseconds, output = demo.run(*words)
+            job = next_job(demo)
+            before = cpu_seconds(server)
+            milliseconds, output = hearsay(demo, *words)
             time.sleep(SETTLE)
-            cpu.append(cpu_milliseconds(server) - before)
+            cpu.append((cpu_seconds(server) - before) * 1000)
             times.append(milliseconds)
-            demo.verify(job, tasks)
+            verify(demo, job, tasks)
             verify_output(output, word, tasks)
-        return [median(times), median(cpu) / tasks, sum(lengths) / tasks, megabytes(server)]
+        return [median(times), median(cpu) / tasks, size / tasks, megabytes(server)]
 
     def load(self) -> None:
         hosts, jobs = 100, 20
-        with started(self.program, self.work / "load", hosts) as demo, ExitStack() as stack:
-            idle = [demo.run("job", "ls")[0] for _ in range(self.runs)]
+        with Demo(self.program, self.work / "load", hosts) as demo, ExitStack() as stack:
+            idle = [hearsay(demo, "job", "ls")[0] for _ in range(self.runs)]
             words: Words = [self.program, "exec", "--on", "all", "--", "sh", "-c", "echo line; sleep 15; echo line"]
             logs = [self.work / f"follower{number}" for number in range(jobs)]
-            followers = [stack.enter_context(background(words, log, demo.variables)) for log in logs]
+            followers = [stack.enter_context(Process(log, *words, env=demo.variables)).child for log in logs]
             busy, most = [], 0
             while any(follower.poll() is None for follower in followers):
-                milliseconds, output = demo.run("job", "ls")
+                milliseconds, output = hearsay(demo, "job", "ls")
                 busy.append(milliseconds)
                 most = max(most, output.count("RUNNING"))
                 time.sleep(0.1)
             for job, log in enumerate(logs, 1):
-                demo.verify(job, hosts)
+                verify(demo, job, hosts)
                 verify_output(log.read_text(), "line", 2 * hosts)
             if most != jobs or any(follower.returncode for follower in followers):
                 raise Failure(f"{most} of {jobs} jobs ran at once; exit codes: {[it.returncode for it in followers]}")
@@ -174,13 +176,45 @@ class Benchmark:
         table(["`job ls`", "calls", "median, ms", "longest, ms"], rows)
 
 
+def next_job(demo: Demo) -> int:
+    return max((int(job["id"]) for job in demo.api("GET", "jobs")), default=0) + 1
+
+
+def verify(demo: Demo, job: int, tasks: int) -> None:
+    """Asks the server whether a job has succeeded with this many tasks."""
+    states = [task["state"] for stage in demo.api("GET", f"jobs/{job}")["stages"] for task in stage["tasks"]]
+    equal(states, ["SUCCESSFUL"] * tasks, f"the {tasks} tasks of job {job}")
+
+
+def verify_output(output: str, word: str, count: int) -> None:
+    found = sum(line.startswith("h") and line.split()[1:] == [word] for line in output.splitlines())
+    if word and found != count:
+        raise Failure(f"{count} tasks should have printed `{word}`, and {found} did:\n{output[-2000:]}")
+
+
+def run_job(demo: Demo, words: Words, tasks: int, word: str = "", login: Path | None = None) -> float:
+    """Runs a job whose tasks each print `word`, and returns its milliseconds."""
+    job = next_job(demo)
+    milliseconds, output = timed(demo.program, *words, env={"HEARSAY_LOGIN": str(login or demo.login)})
+    verify(demo, job, tasks)
+    verify_output(output, word, tasks)
+    return milliseconds
+
+
+def received_bytes(demo: Demo, words: Words, tasks: int, word: str) -> int:
+    """Runs a job through a relay, and returns the length of all that the server sends to the command line."""
+    lengths: list[int] = []
+    with ExitStack() as stack:
+        port, login = relay(stack, "127.0.0.1", demo.port(), lengths.append), demo.folder / "relayed.toml"
+        login.touch(mode=0o600)
+        login.write_text(demo.login.read_text().replace(f"127.0.0.1:{demo.port()}", f"127.0.0.1:{port}"))
+        run_job(demo, words, tasks, word, login)
+    expect(lengths, "the command line did not use the relay")
+    return sum(lengths)
+
+
 def true(name: str, demo: Demo, on: str, hosts: int) -> Tool:
-    return Tool(name, partial(demo.job, ["exec", "--on", on, "--", "true"], hosts), demo.server())
-
-
-def summary(times: Sequence[float], reference: Sequence[float]) -> list[str]:
-    middle = median(times)
-    return [f"{middle:,.0f} ({min(times):,.0f} to {max(times):,.0f})", f"{middle / median(reference):.1f}"]
+    return Tool(name, partial(run_job, demo, ["exec", "--on", on, "--", "true"], hosts), demo.pid("server"))
 
 
 def after_pause(tool: Tool) -> float:
@@ -190,37 +224,13 @@ def after_pause(tool: Tool) -> float:
 
 def build(source: Path, target: Path) -> Path:
     print(f"building {source}", file=sys.stderr)
-    manifest = source / "Cargo.toml"
-    run(
-        [
-            "cargo",
-            "build",
-            "--release",
-            "--locked",
-            "-p",
-            "hearsay-cli",
-            "--manifest-path",
-            manifest,
-            "--target-dir",
-            target,
-        ]
-    )
+    paths = ["--manifest-path", source / "Cargo.toml", "--target-dir", target]
+    run(*"cargo build --release --locked -p hearsay-cli".split(), *paths, seconds=None)
     return target / "release/hearsay"
 
 
-def table(titles: list[str], rows: Iterable[list[str]]) -> None:
-    lines = ["| " + " | ".join(row) + " |" for row in [titles, *rows]]
-    print(lines[0], "|---" + "|---:" * (len(titles) - 1) + "|", *lines[1:], "", sep="\n", flush=True)
-
-
-def existing(path: str) -> Path:
-    if not Path(path).exists():
-        raise argparse.ArgumentTypeError(f"there is no {path}")
-    return Path(path).resolve()
-
-
 def main() -> None:
-    parser = argparse.ArgumentParser("compare.sh", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("runs", nargs="?", type=int, default=9, help="runs of each measurement (default: 9)")
     parser.add_argument("--only", action="append", choices=PARTS, help="run this part; may be repeated (default: all)")
     parser.add_argument("--hearsay", type=existing, metavar="FILE", help="release build (default: build this tree)")
@@ -228,24 +238,22 @@ def main() -> None:
         "--release", type=existing, metavar="FILE", help=f"build of {RELEASE} (default: build from git)"
     )
     parser.add_argument("--salt", type=existing, metavar="DIR", help="folder with Salt's programs (default: from PyPI)")
-    arguments = parser.parse_args()
+    # The runner's first argument is the absolute path of the program.
+    words = sys.argv[1:]
+    arguments = parser.parse_args(["--hearsay", *words] if words and words[0].startswith("/") else words)
     parts = [part for part in PARTS if part in (arguments.only or PARTS)]
     if arguments.runs < 1:
         parser.error("the number of runs must be at least 1")
     if "peers" in parts and (os.geteuid() != 0 or not all(map(shutil.which, peers.PROGRAMS))):
         parser.error(f"`peers` needs root and `apt-get install {peers.PACKAGES}`; --only selects other parts")
-    # These end the benchmark as Ctrl-C does, with its cleanup.
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
+    prepare_process()
     try:
         with tempfile.TemporaryDirectory() as work:
             benchmark = Benchmark(arguments, Path(work).resolve())
             for part in parts:
                 getattr(benchmark, part)()
     except Failure as failure:
-        sys.exit(f"compare.sh: {failure}")
-    except KeyboardInterrupt:
-        sys.exit("compare.sh: interrupted")
+        sys.exit(f"FAILED: {failure}")
 
 
 if __name__ == "__main__":

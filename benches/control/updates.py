@@ -10,13 +10,13 @@ parts:
 TMPDIR. A megabyte is 1,000,000 bytes.
 """
 # programs: hearsay
+# needs: root apt:ansible-playbook=ansible-core apt:ssh=openssh-client deb:sshd=openssh-server
 # minutes: 10
 
 import argparse
 import json
 import os
 import shutil
-import signal
 import sys
 import tarfile
 import tempfile
@@ -26,13 +26,12 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import peers
-from commands import existing, summary, table
+from measure import Words, existing, hearsay, peak_megabytes, summary, table, timed
 
-from lib.demo import Demo, started
-from lib.processes import Failure, Words, background, peak_megabytes, proc_files, run
+from lib.demo import EXAMPLE, Demo
+from lib.harness import Failure, Process, prepare_process, run
 
 HERE = Path(__file__).resolve().parent
-EXAMPLE = HERE.parent / "example"
 PARTS = ["ansible", "fleet", "artifact"]
 # A step runs the old version's check after it has downloaded and unpacked the new one.
 NOTE_PEAK = 'grep VmHWM "/proc/$PPID/status" >>"$HEARSAY_ROOT/peaks"'
@@ -47,8 +46,8 @@ class Benchmark:
         archive, folder = self.work / "web.tar.gz", self.work / "release"
         folder.mkdir()
         if check is None:
-            run([EXAMPLE / "pack.sh", version, archive])
-            run(["tar", "-xf", archive, "-C", folder])
+            run(EXAMPLE / "pack.sh", version, archive)
+            run("tar", "-xf", archive, "-C", folder)
         else:
             (folder / "VERSION").write_text(version)
             for hook, line in {"install_update.sh": "", "rollback.sh": "", "health_check.sh": check}.items():
@@ -67,7 +66,7 @@ class Benchmark:
         count, size, parallel = self.arguments.hosts, self.arguments.archive_mb, self.arguments.parallel
         hosts = names(count)
         with ExitStack() as stack:
-            demo = stack.enter_context(started(self.arguments.program, self.work / "peers", count))
+            demo = stack.enter_context(Demo(self.arguments.program, self.work / "peers", count))
             folder = self.work / "ansible"
             variables = peers.configure_ansible(folder, hosts, peers.start_ssh(stack, self.work / "ssh", hosts))
             ansible_roots = [folder / host / "root" for host in hosts]
@@ -78,26 +77,26 @@ class Benchmark:
             for number in range(self.arguments.runs + 1):
                 archive = self.pack(version := f"{number}.0", size)
                 os.sync()
-                ours.append(demo.run(*update(version, archive), "--parallel", str(parallel))[0])
+                ours.append(hearsay(demo, *update(version, archive), "--parallel", str(parallel))[0])
                 os.sync()
                 settings = playbook_settings(folder, archive, number, parallel)
-                theirs.append(run(["ansible-playbook", "-e", settings, HERE / "update.yml"], variables)[0])
-                for path in [*(root(demo, host) for host in hosts), *ansible_roots]:
+                theirs.append(timed("ansible-playbook", "-e", settings, HERE / "update.yml", env=variables)[0])
+                for path in [*(demo.root(host) for host in hosts), *ansible_roots]:
                     verify_daemon(path, version, size)
-            name = f"Ansible {peers.version(run(['ansible', '--version'], variables)[1])}"
+            name = f"Ansible {peers.version(run('ansible', '--version', env=variables))}"
         title = f"{size} MB on {count} hosts, {parallel} at once"
         rows = [[tool, *summary(times[1:], ours[1:])] for tool, times in (("hearsay", ours), (name, theirs))]
         table([title, f"median of {self.arguments.runs} (range), ms", "ratio"], rows)
 
     def fleet(self) -> None:
         hosts = names(self.arguments.fleet)
-        with started(self.arguments.program, self.work / "fleet", len(hosts)) as demo:
-            rows = [["idle", "", f"{peak_megabytes(demo.server()):.0f}"]]
+        with Demo(self.arguments.program, self.work / "fleet", len(hosts)) as demo:
+            rows = [["idle", "", f"{peak_megabytes(demo.pid('server')):.0f}"]]
 
             def measure(name: str, words: Words, version: str) -> str:
-                milliseconds, output = demo.run("--json", *words)
-                verify_links((root(demo, host) for host in hosts), version)
-                rows.append([name, f"{milliseconds / 1000:.1f}", f"{peak_megabytes(demo.server()):.0f}"])
+                milliseconds, output = hearsay(demo, "--json", *words)
+                verify_links((demo.root(host) for host in hosts), version)
+                rows.append([name, f"{milliseconds / 1000:.1f}", f"{peak_megabytes(demo.pid('server')):.0f}"])
                 return str(json.loads(output)["id"])
 
             measure("first installation", update("1.0", self.pack("1.0", 0, "")), "1.0")
@@ -107,8 +106,8 @@ class Benchmark:
 
     def artifact(self) -> None:
         size = self.arguments.artifact_mb
-        with started(self.arguments.program, self.work / "artifact", 1) as demo:
-            demo.run(*update("1.0", self.pack("1.0", 0, NOTE_PEAK)))
+        with Demo(self.arguments.program, self.work / "artifact", 1) as demo:
+            hearsay(demo, *update("1.0", self.pack("1.0", 0, NOTE_PEAK)))
             tiny, large = self.peaks(demo, "2.0", 0), self.peaks(demo, "3.0", size)
         rows = [[name, f"{tiny[name]:.1f}", f"{large[name]:.1f}", f"{large[name] - tiny[name]:.1f}"] for name in tiny]
         table(["peak memory, MB", "tiny artifact", f"{size:,} MB", "growth"], rows)
@@ -116,21 +115,19 @@ class Benchmark:
     def peaks(self, demo: Demo, version: str, size: int) -> dict[str, float]:
         """Runs an update on h1, and returns the peak memory of each process meanwhile."""
         words, log = update(version, self.pack(version, size, NOTE_PEAK)), self.work / "log"
-        argument = f"\0agent\0--data={demo.folder}/demo/h1\0".encode()
-        agent = next(pid for pid, line in proc_files("cmdline") if argument in line)
-        lasting = {"server": demo.server(), "agent": agent}
+        lasting = {"server": demo.pid("server"), "agent": demo.pid("h1")}
         # This resets the peak. Otherwise the hashing of a password at the login would hide any growth below it.
         for pid in lasting.values():
             Path(f"/proc/{pid}/clear_refs").write_text("5")
-        (noted := root(demo, "h1") / "peaks").write_text("")
+        (noted := demo.root("h1") / "peaks").write_text("")
         client = 0.0
-        with background([demo.program, *words], log, demo.variables) as process:
+        with Process(log, demo.program, *words, env=demo.variables) as process:
             # The command waits for the update long after its upload, so the last sample has the peak.
-            while process.poll() is None:
-                with suppress(OSError, StopIteration):
-                    client = peak_megabytes(process.pid)
+            while process.child.poll() is None:
+                with suppress(OSError, Failure):
+                    client = peak_megabytes(process.child.pid)
                 time.sleep(0.005)
-        if process.returncode or (root(demo, "h1") / "current/payload").stat().st_size != size * 10**6:
+        if process.child.returncode or (demo.root("h1") / "current/payload").stat().st_size != size * 10**6:
             raise Failure(f"the update with {size} MB has failed:\n{log.read_text()[-2000:]}")
         step = max(int(line.split()[1]) for line in noted.read_text().splitlines()) * 1024 / 1e6
         return {"command line": client, **{name: peak_megabytes(pid) for name, pid in lasting.items()}, "step": step}
@@ -138,10 +135,6 @@ class Benchmark:
 
 def names(count: int) -> list[str]:
     return [f"h{number}" for number in range(1, count + 1)]
-
-
-def root(demo: Demo, host: str) -> Path:
-    return demo.folder / "demo" / host / "components/web/root"
 
 
 def update(version: str, archive: Path) -> Words:
@@ -163,11 +156,11 @@ def playbook_settings(folder: Path, archive: Path, number: int, parallel: int) -
 
 def stop(path: Path) -> None:
     if path.exists():
-        run([EXAMPLE / "web/webctl", "stop"], {"HEARSAY_ROOT": str(path)})
+        run(EXAMPLE / "web/webctl", "stop", env={"HEARSAY_ROOT": str(path)})
 
 
 def verify_daemon(path: Path, version: str, megabytes: int) -> None:
-    response = run([EXAMPLE / "web/webctl", "get"], {"HEARSAY_ROOT": str(path)})[1]
+    response = run(EXAMPLE / "web/webctl", "get", env={"HEARSAY_ROOT": str(path)})
     if not response.startswith(f"200 web {version} ") or (path / "current/payload").stat().st_size != megabytes * 10**6:
         raise Failure(f"{path} should run {version} with its payload, and responds: {response}")
 
@@ -185,9 +178,7 @@ def positive(text: str) -> int:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(
-        "compare-updates.sh", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
-    )
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("program", type=existing, help="a release build of hearsay")
     parser.add_argument("--only", action="append", choices=PARTS, help="run this part; may be repeated (default: all)")
     for option, default, meaning in [
@@ -203,17 +194,13 @@ def main() -> None:
     parts = [part for part in PARTS if part in (arguments.only or PARTS)]
     if "ansible" in parts and (os.geteuid() != 0 or not all(map(shutil.which, ["ansible-playbook", "ssh", "sshd"]))):
         parser.error("`ansible` needs root and `apt-get install ansible-core openssh-server`: see --only")
-    # These end the benchmark as Ctrl-C does, with its cleanup.
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
+    prepare_process()
     try:
         for part in parts:
             with tempfile.TemporaryDirectory() as work:
                 getattr(Benchmark(arguments, Path(work).resolve()), part)()
     except Failure as failure:
-        sys.exit(f"compare-updates.sh: {failure}")
-    except KeyboardInterrupt:
-        sys.exit("compare-updates.sh: interrupted")
+        sys.exit(f"FAILED: {failure}")
 
 
 if __name__ == "__main__":

@@ -19,23 +19,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from home.mqtt_client import Client, publication
-from home.scene import (
-    DAY,
-    RELAY,
-    Module,
-    Mosquitto,
-    Plug,
-    Process,
-    Scene,
-    add_past,
-    equal,
-    expect,
-    prepare_process,
-    query,
-    run,
-    sensor,
-    until,
-)
+from home.scene import DAY, RELAY, Module, Mosquitto, Plug, add_past, connect, query, sensor
+from lib.harness import Process, Scene, equal, expect, prepare_process, run, until
 
 DEVICES = [f"meter{number}" for number in range(100)]
 FIELDS = ("power", "voltage", "current")
@@ -144,7 +129,7 @@ def offer(reports: Sequence[tuple[Client, bytes]], rate: int | None) -> None:
 def start_home_assistant(scene: Scene, python: Path) -> System:
     # Without a bound on the queue, mosquitto drops nothing while Home Assistant is behind.
     broker = Mosquitto(scene, "max_queued_messages 0")
-    status = scene.connect(broker.port)
+    status = connect(scene, broker.port)
     status.subscribe("homeassistant/status")
     folder = scene.folder / "homeassistant"
     (folder / ".storage").mkdir(parents=True)
@@ -155,7 +140,7 @@ def start_home_assistant(scene: Scene, python: Path) -> System:
     (folder / ".storage/core.config_entries").write_text(json.dumps(entries))
     process = scene.spawn("homeassistant", python, "-c", LAUNCHER, folder)
     expect(next(status.messages(180), None), f"Home Assistant did not start: {process.log.read_text()}")
-    clients = [scene.connect(broker.port) for _ in DEVICES]
+    clients = [connect(scene, broker.port) for _ in DEVICES]
     counting = "SELECT count(*) FROM states WHERE state GLOB '[0-9]*'"
     # The recorder commits every 5 s.
     return System([process, broker.process], clients, folder / "home-assistant_v2.db", counting, 12)

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from home.scene import Scene, equal, free_port, main, run
+from lib.harness import Scene, equal, free_port, main, run
 from provider.engines import Influx, Postgres
 
 SECONDS, RUNS = 10, 3

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Checks a released module, provider and client with today's: HEARSAY_RELEASED=OLD_PROGRAM mixed.py PROGRAM"""
+"""Checks a released module, provider and client with today's. HEARSAY_RELEASED names the released program."""
 
 import os
 from pathlib import Path
 
-from home.scene import POWER, RELAY, Module, Plug, Scene, equal, expect, main, run, until
+from home.scene import POWER, RELAY, Module, Plug
+from lib.harness import Scene, equal, expect, main, run, until
 from provider.roles import Home, Single
 
 

@@ -8,24 +8,8 @@ import json
 import time
 from pathlib import Path
 
-from home.scene import (
-    POWER,
-    RELAY,
-    Module,
-    Mosquitto,
-    Plug,
-    Process,
-    Scene,
-    equal,
-    expect,
-    free_port,
-    main,
-    make_certificate,
-    plug,
-    run,
-    sensor,
-    until,
-)
+from home.scene import POWER, RELAY, Module, Mosquitto, Plug, make_certificate, plug, sensor
+from lib.harness import Process, Scene, equal, expect, free_port, main, run, until
 
 VERSIONS = ("mqttv31", "mqttv311", "mqttv5")
 

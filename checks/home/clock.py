@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Steps the module's wall clock with libfaketime, whose file is in the variable LIBFAKETIME."""
+"""Steps the module's wall clock with libfaketime."""
 # programs: hearsay-home
 # needs: deb:faketime isolated
 # minutes: 1
@@ -7,15 +7,24 @@
 import os
 import signal
 import time
+from pathlib import Path
 
-from home.scene import DAY, HOUR, POWER, RELAY, Module, Plug, Scene, add_past, equal, expect, main, until
+from home.scene import DAY, HOUR, POWER, RELAY, Module, Plug, add_past
+from lib.harness import Failure, Scene, equal, expect, main, until
 from provider.roles import Single, add_home
+
+
+def libfaketime() -> str:
+    for root in (os.environ.get("CHECK_PACKAGES", "/"), "/"):
+        for file in Path(root).glob("usr/lib/*/faketime/libfaketimeMT.so.1"):
+            return str(file)
+    raise Failure("libfaketimeMT.so.1 is missing. On Debian: apt-get install faketime")
 
 
 def stepping_module(scene: Scene, *flags: object) -> Module:
     file = scene.folder / "offset"
     file.write_text("+0")
-    faked = {"LD_PRELOAD": os.environ["LIBFAKETIME"], "FAKETIME_TIMESTAMP_FILE": str(file), "FAKETIME_NO_CACHE": "1"}
+    faked = {"LD_PRELOAD": libfaketime(), "FAKETIME_TIMESTAMP_FILE": str(file), "FAKETIME_NO_CACHE": "1"}
     return Module(scene, *flags, env=faked | {"FAKETIME_DONT_FAKE_MONOTONIC": "1"})
 
 

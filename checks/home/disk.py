@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Runs the module on a small tmpfs and fills that. Needs root, and belongs into a mount namespace of its own."""
+"""Runs the module on a small tmpfs and fills that."""
 # programs: hearsay-home
 # needs: namespaces isolated
 # minutes: 1
@@ -9,7 +9,8 @@ import time
 from pathlib import Path
 
 from home.mqtt_client import publication
-from home.scene import MIB, POWER, Module, Plug, Scene, capped, equal, expect, main, run, sensor, until
+from home.scene import MIB, POWER, Module, Plug, capped, sensor
+from lib.harness import Scene, equal, expect, main, run, until
 
 FIELDS = [f"p{number}" for number in range(20)]
 
@@ -131,8 +132,7 @@ def killed_when_full(scene: Scene) -> None:
     Plug(module).report(-1)
     fill(disk)
     acknowledged = [-1, *exhaust(module)]
-    module.process.child.kill()
-    module.process.child.wait()
+    module.process.kill()
     (disk / "ballast").unlink()
     module.start()
     equal(module.history("plug", POWER)[: len(acknowledged)], acknowledged, "the readings")

@@ -9,21 +9,8 @@ import ssl
 from pathlib import Path
 from typing import Any
 
-from home.scene import (
-    HOUR,
-    POWER,
-    RELAY,
-    Module,
-    Plug,
-    Process,
-    Scene,
-    equal,
-    expect,
-    main,
-    make_certificate,
-    run,
-    until,
-)
+from home.scene import HOUR, POWER, RELAY, Module, Plug, make_certificate
+from lib.harness import Process, Scene, equal, expect, main, run, until
 
 PROTO = Path(__file__).resolve().parents[2] / "home/proto"
 # grpcurl exits with 64 plus the status code.

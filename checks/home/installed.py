@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Runs the program as a newcomer does, with its default addresses. Belongs into a network namespace of its own."""
+"""Runs the program as a newcomer does, with its default addresses."""
 # programs: hearsay-home
 # needs: namespaces deb:mosquitto deb:mosquitto_pub=mosquitto-clients apt:curl isolated
 # minutes: 1
@@ -10,7 +10,8 @@ import socket
 import stat
 from pathlib import Path
 
-from home.scene import POWER, RELAY, Process, Scene, equal, expect, main, plug, run, until
+from home.scene import POWER, RELAY, plug
+from lib.harness import Process, Scene, equal, expect, main, run, until
 
 CURL_UNTRUSTED = 60
 

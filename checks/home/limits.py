@@ -11,23 +11,8 @@ import socket
 import time
 
 from home.mqtt_client import Client
-from home.scene import (
-    DAY,
-    MIB,
-    POWER,
-    RELAY,
-    Module,
-    Mosquitto,
-    Plug,
-    Scene,
-    add_past,
-    capped,
-    equal,
-    expect,
-    main,
-    sensor,
-    until,
-)
+from home.scene import DAY, MIB, POWER, RELAY, Module, Mosquitto, Plug, add_past, capped, connect, sensor
+from lib.harness import Scene, equal, expect, main, until
 
 
 def try_connect(module: Module) -> Client | None:
@@ -123,7 +108,7 @@ def packet_size(scene: Scene) -> None:
 def packet_size_from_broker(scene: Scene) -> None:
     """a larger packet from mosquitto is dropped, and the connection stays"""
     broker = Mosquitto(scene)
-    scene.connect(broker.port).publish("old/state", padded(2, 5 * MIB), retain=True)
+    connect(scene, broker.port).publish("old/state", padded(2, 5 * MIB), retain=True)
     with capped(scene, 100, "--broker", broker.url) as plug:
         for power, size in ((1, 4 * MIB - 100), (2, 4 * MIB + 1), (2, 200 * MIB), (3, 0)):
             plug.client.publish("plug/state", padded(power, size))

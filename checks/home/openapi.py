@@ -6,7 +6,8 @@
 
 import subprocess
 
-from home.scene import POWER, RELAY, Module, Plug, Scene, equal, expect, main, run
+from home.scene import POWER, RELAY, Module, Plug
+from lib.harness import Scene, equal, expect, main, run
 
 CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
 

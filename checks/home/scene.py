@@ -1,28 +1,20 @@
-"""Shared parts of the checks: a module and a mosquitto on loopback, devices, assertions and a main function."""
+"""Shared parts of the home's checks: a module and a mosquitto on loopback, devices and certificates."""
 
 import contextlib
 import http.client
 import itertools
 import json
-import os
 import re
-import resource
-import select
-import signal
-import socket
 import sqlite3
 import ssl
-import subprocess
-import sys
-import tempfile
 import time
-import traceback
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 from home.mqtt_client import Client
+from lib.harness import Failure, Scene, Variables, equal, expect, free_port, is_listening, run, until
 
 MIB = 1 << 20
 HOUR, DAY = 3_600_000, 86_400_000
@@ -32,91 +24,8 @@ MAX_LOG_LINES = 20
 command_numbers = itertools.count()
 
 
-class Failure(Exception):
-    pass
-
-
-def expect(condition: object, what: str) -> None:
-    if not condition:
-        raise Failure(what)
-
-
-def equal(got: object, wanted: object, what: str) -> None:
-    expect(got == wanted, f"{what}: expected {wanted!r:.400}, got {got!r:.400}")
-
-
-def until(get: Callable[[], object], wanted: object, what: str, seconds: float = 20) -> None:
-    deadline = time.monotonic() + seconds
-    while (got := get()) != wanted and time.monotonic() < deadline:
-        time.sleep(0.1)
-    equal(got, wanted, f"{what}, after {seconds} s")
-
-
-def run(*command: object, code: int = 0, env: Mapping[str, str] | None = None) -> str:
-    """Runs a command that must exit with `code`. Returns its output, and after a failure its errors too."""
-    words = [str(word) for word in command]
-    done = subprocess.run(words, capture_output=True, text=True, timeout=120, env={**os.environ, **(env or {})})
-    expect(done.returncode == code, f"{' '.join(words):.400}: exit code {done.returncode}: {done.stdout}{done.stderr}")
-    return done.stdout + (done.stderr if code else "")
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
-
-
-def is_listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
-class Scene(contextlib.ExitStack):
-    """The folder, processes and connections of one check, all of which end with it."""
-
-    def __init__(self, program: Path) -> None:
-        super().__init__()
-        self.program = program
-        self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="hearsay-home-")))
-
-    def spawn(self, name: str, *command: object, env: Mapping[str, str] | None = None) -> "Process":
-        return Process(self, name, [str(word) for word in command], env or {})
-
-    def connect(self, port: int, password: str = "") -> Client:
-        return self.enter_context(contextlib.closing(Client(port, password)))
-
-
-class Process:
-    """A child whose standard output is a pipe and whose errors go to NAME.log."""
-
-    def __init__(self, scene: Scene, name: str, command: list[str], env: Mapping[str, str]) -> None:
-        self.log = scene.folder / f"{name}.log"
-        with self.log.open("ab") as log:
-            self.child = subprocess.Popen(
-                command, 0, stdout=subprocess.PIPE, stderr=log, cwd=scene.folder, env={**os.environ, **env}
-            )
-        scene.enter_context(self.child)
-        scene.callback(self.child.kill)
-
-    def line(self, seconds: float = 30) -> str:
-        """Returns the next line of output, or nothing if none comes in time."""
-        assert self.child.stdout
-        ready = select.select([self.child.stdout], [], [], seconds)[0]
-        return self.child.stdout.readline().decode() if ready else ""
-
-    def stop(self) -> None:
-        self.child.terminate()
-        equal(self.child.wait(30), 0, f"exit code of {self.log.stem} after SIGTERM")
-
-    def memory(self, field: str) -> float:
-        """Returns a field of /proc/PID/status in MiB."""
-        found = re.search(rf"{field}:\s*(\d+) kB", Path(f"/proc/{self.child.pid}/status").read_text())
-        if not found:
-            raise Failure(f"{self.log.stem} has ended with {self.child.poll()}")
-        return int(found[1]) / 1024
-
-    def cpu_seconds(self) -> float:
-        # The clock id of clock_getcpuclockid(3), which Python lacks. /proc would count only in steps of 10 ms.
-        return time.clock_gettime(~self.child.pid << 3 | 2)
+def connect(scene: Scene, port: int, password: str = "") -> Client:
+    return scene.enter_context(contextlib.closing(Client(port, password)))
 
 
 class Mosquitto:
@@ -146,7 +55,7 @@ class Module:
         name: str = "module",
         data: Path | None = None,
         prefix: Sequence[str] = (),
-        env: Mapping[str, str] | None = None,
+        env: Variables | None = None,
     ) -> None:
         self.scene, self.name, self.env, self.created = scene, name, env, time.monotonic()
         self.data = data or scene.folder / name
@@ -158,11 +67,14 @@ class Module:
         self.trust: ssl.SSLContext | None = None
         self.start()
 
-    def start(self) -> None:
-        self.process = self.scene.spawn(self.name, *self.command_line, env=self.env)
-        expect(line := self.process.line(60), f"{self.name} did not become ready")
+    def launch(self, command: Sequence[object], key_file: str, env: Variables | None = None) -> None:
+        self.process = self.scene.spawn(self.name, *command, env=env)
+        expect(line := self.process.line(90), f"{self.name} did not become ready")
         self.urls: dict[str, str] = json.loads(line)
-        self.key = (self.data / "owner-key").read_text().strip()
+        self.key = (self.data / key_file).read_text().strip()
+
+    def start(self) -> None:
+        self.launch(self.command_line, "owner-key", self.env)
         self.password = (self.data / "mqtt-password").read_text().strip() if self.embedded else ""
         self.mqtt_port = self.port("mqtt")
 
@@ -170,14 +82,17 @@ class Module:
         return urlsplit(self.urls[protocol]).port or 0
 
     def connect(self) -> Client:
-        return self.scene.connect(self.mqtt_port, self.password)
+        return connect(self.scene, self.mqtt_port, self.password)
+
+    def address(self) -> tuple[str, int]:
+        return "127.0.0.1", self.port("http")
 
     def send(self, method: str, path: str, body: object = None, key: str = "") -> http.client.HTTPConnection:
         """Sends a request on a new connection, and leaves the response to the caller."""
         connection = (
-            http.client.HTTPSConnection("127.0.0.1", self.port("http"), timeout=60, context=self.trust)
+            http.client.HTTPSConnection(*self.address(), timeout=60, context=self.trust)
             if self.trust
-            else http.client.HTTPConnection("127.0.0.1", self.port("http"), timeout=60)
+            else http.client.HTTPConnection(*self.address(), timeout=60)
         )
         headers = {"authorization": f"Bearer {key or self.key}", "content-type": "application/json"}
         data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
@@ -352,39 +267,3 @@ def make_certificate(scene: Scene, name: str, host: str = "IP:127.0.0.1") -> tup
     signer = ["-CA", authority, "-CAkey", authority_key]
     run(*new, "-subj", f"/CN={name}", *signer, *extensions, "-keyout", key, "-out", certificate)
     return authority, certificate, key
-
-
-# ---- running ----
-
-
-def prepare_process() -> None:
-    """Allows many connections, and lets SIGTERM clean up."""
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-
-
-def passes(program: Path, check: Callable[[Scene], None]) -> bool:
-    start = time.monotonic()
-    with Scene(program) as scene:
-        try:
-            check(scene)
-        except Exception:
-            print(f"FAILED {check.__name__}\n{traceback.format_exc()}", end="", flush=True)
-            for log in sorted(scene.folder.glob("*.log")):
-                for line in log.read_text(errors="replace").splitlines()[-10:]:
-                    print(f"  {log.name}: {line:.300}", flush=True)
-            return False
-    print(f"ok {check.__name__}: {check.__doc__} ({time.monotonic() - start:.0f} s)", flush=True)
-    return True
-
-
-def main(*checks: Callable[[Scene], None]) -> None:
-    """Runs all checks, or those that the command line names. A failed one does not stop the others."""
-    known = {check.__name__: check for check in checks}
-    if len(sys.argv) < 2 or not set(sys.argv[2:]) <= set(known):
-        sys.exit(f"usage: {sys.argv[0]} PROGRAM [CHECK...], of: {' '.join(known)}")
-    prepare_process()
-    program = Path(sys.argv[1]).resolve()
-    if failed := [name for name in sys.argv[2:] or known if not passes(program, known[name])]:
-        sys.exit(f"FAILED: {' '.join(failed)}")

@@ -9,7 +9,8 @@ import socket
 import time
 from functools import partial
 
-from home.scene import POWER, Module, Scene, add_past, equal, expect, main, query, run, until
+from home.scene import POWER, Module, add_past, query
+from lib.harness import Scene, equal, expect, main, run, until
 from provider.engines import Influx, Nats, Postgres, Valkey
 from provider.roles import PATIENCE, Home, Provider, Single, add_home
 

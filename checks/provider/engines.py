@@ -8,10 +8,9 @@ import signal
 import socket
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
-from home.scene import Scene, equal, expect, free_port, is_listening, run, until
+from lib.harness import Scene, equal, free_port, is_listening, run, until
 
 
 class Engine:
@@ -34,15 +33,13 @@ class Engine:
         return is_listening(self.port)
 
     def start(self) -> None:
-        # Some engines log to their output, which must not be a pipe that nobody reads.
-        self.process = self.scene.spawn(self.name, "sh", "-c", 'cd / && exec "$@" >&2', "sh", *self.command)
+        self.process = self.scene.background(self.name, *self.command, cwd=Path("/"))
         self.scene.callback(self.end)
-        until(lambda: self.process.child.poll() is not None or self.is_ready(), True, f"{self.name} is ready", 90)
+        self.process.wait_for(self.is_ready, self.name, 90)
         equal(self.process.child.poll(), None, f"exit code of {self.name}")
 
     def kill(self) -> None:
-        self.process.child.kill()
-        self.process.child.wait()
+        self.process.kill()
 
     def end(self) -> None:
         self.kill()
@@ -79,10 +76,7 @@ class Postgres(Engine):
         for backend in backends:
             os.kill(int(backend), signal.SIGKILL)
         super().kill()
-        deadline = time.monotonic() + 30
-        while any(map(is_running, backends)):
-            expect(time.monotonic() < deadline, "a backend of postgres outlives SIGKILL")
-            time.sleep(0.1)
+        until(lambda: list(filter(is_running, backends)), [], "backends of postgres after SIGKILL", 30)
 
 
 def is_running(pid: str) -> bool:

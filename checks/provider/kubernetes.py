@@ -15,12 +15,12 @@ import secrets
 import socket
 import ssl
 import subprocess
-import threading
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from home.scene import Module, Scene, equal, expect, free_port, is_listening, main, run, until
+from home.scene import Module
+from lib.harness import Scene, equal, expect, free_port, is_listening, main, relay, run, until
 from provider.engines import Engine, Nats, Postgres, Valkey
 
 DEPLOY = Path(__file__).resolve().parents[2] / "home/deploy"
@@ -74,7 +74,7 @@ def validate(scene: Scene) -> list[Any]:
 
 def create_network(scene: Scene) -> Iterator[str]:
     """Yields the addresses of a new network without a way out. The first is this machine's."""
-    create = ["docker", "network", "create", "--internal", "--label", "hearsay", NAME]
+    create = ["docker", "network", "create", "--internal", NAME]
     scene.callback(succeeds, "docker", "network", "rm", NAME)
     # Docker finds a free subnet, but accepts fixed addresses only in one that was named.
     run(*create)
@@ -86,23 +86,7 @@ def create_network(scene: Scene) -> Iterator[str]:
 
 def expose(scene: Scene, engine: Engine, host: str) -> str:
     """Relays an engine from loopback to the containers' network. Returns its URL there."""
-    listener = scene.enter_context(socket.create_server((host, 0)))
-
-    def copy(source: socket.socket, sink: socket.socket) -> None:
-        with contextlib.suppress(OSError):
-            while data := source.recv(65536):
-                sink.sendall(data)
-            sink.shutdown(socket.SHUT_WR)
-
-    def accept() -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                ends = listener.accept()[0], socket.create_connection(("127.0.0.1", engine.port))
-                for pair in ends, ends[::-1]:
-                    threading.Thread(target=copy, args=pair, daemon=True).start()
-
-    threading.Thread(target=accept, daemon=True).start()
-    return f"{engine.scheme}{host}:{listener.getsockname()[1]}{engine.path}"
+    return f"{engine.scheme}{host}:{relay(scene, host, engine.port)}{engine.path}"
 
 
 class Pod:
@@ -113,7 +97,7 @@ class Pod:
         [self.container] = template["spec"]["containers"]
         user, rights = template["spec"]["securityContext"], self.container["securityContext"]
         expect(rights["readOnlyRootFilesystem"], "the root file system is writable")
-        flags = ["--name", self.name, "--label", "hearsay", "--network", NAME, "--ip", ip, "--pull", "never"]
+        flags = ["--name", self.name, "--network", NAME, "--ip", ip, "--pull", "never"]
         flags += ["--user", f"{user['runAsUser']}:{user['runAsGroup']}", "--group-add", user["fsGroup"]]
         flags += ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"]
         for service in filter(self.serves, services):

@@ -13,7 +13,7 @@ from typing import Any
 import jsonschema  # type: ignore[import-untyped]
 import msgpack  # type: ignore[import-not-found]
 
-from home.scene import Scene, equal, main, until
+from lib.harness import Scene, equal, main, until
 from provider.roles import PATIENCE, Home, Provider, is_healthy
 
 

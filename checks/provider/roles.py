@@ -20,25 +20,8 @@ from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 from home.grpc import Caller, receive
-from home.scene import (
-    DAY,
-    HOUR,
-    POWER,
-    RELAY,
-    Module,
-    Mosquitto,
-    Plug,
-    Scene,
-    add_past,
-    command_numbers,
-    equal,
-    expect,
-    free_port,
-    main,
-    run,
-    sensor,
-    until,
-)
+from home.scene import DAY, HOUR, POWER, RELAY, Module, Mosquitto, Plug, add_past, command_numbers, sensor
+from lib.harness import Scene, equal, expect, free_port, main, run, until
 from provider.engines import Engine, Influx, Nats, Postgres, Valkey
 
 ROLES = ["gateway", "registry", "commander", "telemetry", "collector"]
@@ -74,14 +57,7 @@ class Replica(Module):
             flags += ["--mqtt", provider.uplink, "--uplink", f"mqtt://{provider.uplink}"]
         if others := [it for it in provider.replicas.values() if it.process.child.poll() is None]:
             flags += ["--join", ",".join(urlsplit(it.urls["internal"]).netloc for it in others)]
-        self.process = self.scene.spawn(self.name, self.scene.program, "provider", *flags)
-        expect(line := self.process.line(PATIENCE), f"{self.name} did not become ready")
-        self.urls = json.loads(line)
-        self.key = (self.data / "operator-key").read_text().strip()
-
-    def kill(self) -> None:
-        self.process.child.kill()
-        self.process.child.wait()
+        self.launch([self.scene.program, "provider", *flags], "operator-key")
 
 
 class Provider:
@@ -125,10 +101,7 @@ class Single(Module):
         self.start()
 
     def start(self) -> None:
-        self.process = self.scene.spawn(self.name, *self.command_line)
-        expect(line := self.process.line(PATIENCE), f"{self.name} did not become ready")
-        self.urls = json.loads(line)
-        self.key = (self.data / "operator-key").read_text().strip()
+        self.launch(self.command_line, "operator-key")
 
 
 def add_home(gateway: Module, name: str, region: str = "default") -> Any:
@@ -284,7 +257,7 @@ def killed_roles(scene: Scene) -> None:
     paths = {"registry": "/api/rules", "commander": "/api/devices", "telemetry": homes[0].history_path()}
     with flowing(homes):
         for role, replica in provider.replicas.items():
-            replica.kill()
+            replica.process.kill()
             if role in paths:
                 names(provider.gateway, paths[role], homes[0].module.key, f"the {role} role")
             if role == "collector":
@@ -364,7 +337,7 @@ def replicas(scene: Scene) -> None:
     for role, path in paths.items():
         provider.add(role, f"{role}-2")
         provider.await_replicas(role, 2)
-        provider.replicas[role].kill()
+        provider.replicas[role].process.kill()
         for _ in range(10):
             provider.gateway.call("GET", path, key=home.module.key)
     home.recovers()
@@ -482,7 +455,7 @@ def broker(scene: Scene) -> None:
     with flowing(homes):
         for home in homes:
             home.recovers()
-        provider.replicas["collector"].kill()
+        provider.replicas["collector"].process.kill()
         for home in homes:
             home.recovers()
 

@@ -19,7 +19,8 @@ from unittest import mock
 from urllib.parse import quote, urlencode
 
 from home.mqtt_client import Client, publication
-from home.scene import POWER, Module, Mosquitto, Scene, equal, expect, free_port, main, make_certificate, run, until
+from home.scene import POWER, Module, Mosquitto, connect, make_certificate
+from lib.harness import Scene, equal, expect, free_port, main, run, until
 from provider.engines import Engine, Influx, Nats, Postgres, Valkey
 from provider.roles import PATIENCE, Home, Single, add_home, names
 
@@ -299,7 +300,7 @@ def broker_rights(scene: Scene) -> None:
         response = next(neighbour.messages(20), None)
         equal(response and response.topic, "hearsay/third/down", "the topic of the collector's response")
         list(neighbour.messages(0.1))
-    observer = scene.connect(broker.port)
+    observer = connect(scene, broker.port)
     observer.subscribe("#")
     for topic in ("first/live", "first/readings", "first/down", "third/down", "third/live"):
         neighbour.publish(f"hearsay/{topic}", "foreign")

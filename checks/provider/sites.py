@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks a provider at three sites, each in a network namespace, with the files of home/deploy. Needs root."""
+"""Checks a provider at three sites, each in a network namespace, with the files of home/deploy."""
 # programs: hearsay-home
 # needs: namespaces deb:initdb=postgresql deb:nats-server deb:influxd=influxdb conda:valkey-server
 # needs: apt:openssl deb:haproxy deb:rclone isolated
@@ -7,7 +7,6 @@
 
 import contextlib
 import http.client
-import json
 import os
 import re
 import shutil
@@ -18,7 +17,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from home.scene import POWER, Module, Process, Scene, equal, expect, main, make_certificate, run, until
+from home.scene import POWER, Module, make_certificate
+from lib.harness import Process, Scene, equal, expect, main, run, until
 from provider.engines import Influx, Postgres
 from provider.roles import PATIENCE, Home, Provider, Replica, Single, add_home, flowing, is_healthy, works
 
@@ -61,11 +61,8 @@ class Endpoint(Replica):
         self.host, self.name, self.key = host, host, key
         self.trust = ssl.create_default_context(cafile=authority)
 
-    def send(self, method: str, path: str, body: object = None, key: str = "") -> http.client.HTTPConnection:
-        connection = http.client.HTTPSConnection(self.host, 7490, timeout=60, context=self.trust)
-        headers = {"authorization": f"Bearer {key or self.key}", "content-type": "application/json"}
-        connection.request(method, path, None if body is None else json.dumps(body), headers)
-        return connection
+    def address(self) -> tuple[str, int]:
+        return self.host, 7490
 
 
 class Site(Endpoint):
@@ -105,16 +102,13 @@ class Site(Endpoint):
     def start(self) -> None:
         flags = [*self.sites.flags, "--site", self.name, "--data", self.data, "--cache", "redis://127.0.0.1:6379"]
         flags += ["--nats", f"nats://{self.host}:4222"]
-        command = [*self.inside, self.scene.program, "provider", *flags]
-        self.process = self.scene.spawn(self.name, *command, env=self.sites.stores)
-        expect(self.process.line(PATIENCE), f"{self.name} did not become ready")
-        self.key = (self.data / "operator-key").read_text().strip()
+        self.launch([*self.inside, self.scene.program, "provider", *flags], "operator-key", self.sites.stores)
         is_healthy(self)
 
     def vanish(self) -> None:
         """Drops all packets first, so that no peer learns of the end of the processes."""
         run("ip", "link", "set", self.name, "down")
-        self.kill()
+        self.process.kill()
         for engine in self.engines:
             engine.child.kill()
 

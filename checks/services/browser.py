@@ -1,27 +1,26 @@
 #!/usr/bin/env -S python3 -B
 """Adds, changes and removes a service in Chromium, and asks the adviser, at 1280 and at 390 pixels.
 
-Runs on a demo of six hosts, with a stand-in for the model. Needs Debian's packages chromium and chromium-driver.
+Runs on a demo of six hosts, with a stand-in for the model.
 """
 # programs: hearsay
 # needs: apt:chromedriver=chromium-driver
 # minutes: 2
 
-import argparse
-import contextlib
 import http.server
 import json
-import subprocess
-import threading
 from pathlib import Path
 
-from lib.browser import Demo, Failure, Page, expect, main, proxy, until
+from lib.browser import NARROW, WIDE
+from lib.control_page import HOSTS, Page, main, proxy
+from lib.demo import Demo
+from lib.harness import Scene, equal, run, serve
 
 STACK = Path(__file__).resolve().parents[2] / "examples/stacks/greeter"
 ANSWER = "The <b>greeter</b> on h2 does not respond.\nIts port may be taken: list the listening sockets there."
 
 
-def model(stack: contextlib.ExitStack) -> int:
+def model(scene: Scene) -> int:
     """Starts a server that gives one piece of advice, and returns its port."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -35,13 +34,7 @@ def model(stack: contextlib.ExitStack) -> int:
             self.end_headers()
             self.wfile.write(body.encode())
 
-        def log_message(self, *_: object) -> None:
-            pass
-
-    server = stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    stack.callback(server.shutdown)
-    return server.server_port
+    return serve(scene, Handler)
 
 
 def confirm(page: Page, button: str) -> None:
@@ -55,7 +48,7 @@ def add(page: Page, archive: Path) -> None:
     page.see("greeter 1 is ready for use")
     page.click("New service")
     page.write(name="hello")
-    page.order(page.find("option[value=greeter]") + "/click", {})
+    page.click(None, "option[value=greeter]")
     page.write(**{"role-web": "h1,h2", "port": "many"})
     page.click("Preview")
     page.see("the setting port must be an integer")
@@ -68,7 +61,7 @@ def add(page: Page, archive: Path) -> None:
 
 
 def change(page: Page, demo: Demo) -> None:
-    page.order(page.find("summary") + "/click", {})
+    page.click(None, "summary")
     page.write(soak="1s", greeting="Good <i>day</i>")
     page.click("Preview")
     page.see("+Good &lt;i&gt;day&lt;/i&gt; from h2")
@@ -88,7 +81,7 @@ def change(page: Page, demo: Demo) -> None:
     page.click("Apply")
     page.see("Revert to 2")
     details = [member["detail"] for member in demo.api("GET", "services/demo/hello")["members"]]
-    expect("the greetings", details, [f"Hello from h{number}" for number in (1, 2, 3)])
+    equal(details, [f"Hello from h{number}" for number in (1, 2, 3)], "the greetings")
     page.click("Services")
     page.see("revert")
     page.look("services")
@@ -108,32 +101,26 @@ def ask(page: Page, demo: Demo) -> None:
     page.click("Show what is sent")
     page.see("Not sent")
     page.look("request")
-    page.order(page.find("form button") + "/click", {})
+    page.click(None, "form button")
     page.see(ANSWER)
     page.look("advice")
-    expect("the newest job after advice", demo.api("GET", "jobs?limit=1"), newest)
+    equal(demo.api("GET", "jobs?limit=1"), newest, "the newest job after advice")
     confirm(page, "Run on h2")
-    until("the job", lambda: demo.api("GET", "jobs?limit=1")[0]["id"] > newest[0]["id"])
+    page.wait_for(lambda: demo.api("GET", "jobs?limit=1")[0]["id"] > newest[0]["id"], "the job")
     page.see("successful")
 
 
-def check(arguments: argparse.Namespace, work: Path, stack: contextlib.ExitStack) -> None:
-    archive = work / "greeter.tar.gz"
-    subprocess.run(["tar", "-czf", archive, "-C", STACK, "."], check=True)
-    demo = Demo(arguments.program.resolve(), work)
-    stack.callback(demo.command, "down")
-    demo.up("--llm", f"http://127.0.0.1:{model(stack)}/v1", "--llm-model", "stand-in")
-    page = Page(work, arguments.screenshots, stack)
-    port = proxy(demo.port, arguments.files, stack) if arguments.files else demo.port
-    try:
-        for width in (1280, 390):
-            page.log_in(port, width, "admin", demo.password)
-            add(page, archive)
-            change(page, demo)
-            ask(page, demo)
-    except Failure as failure:
-        errors = page.order("/se/log", {"type": "browser"})
-        raise Failure(f"{failure}\nThe page:\n{page.text()}\nIts errors: {errors}") from None
+def check(scene: Scene, page: Page, files: Path | None) -> None:
+    archive = scene.folder / "greeter.tar.gz"
+    run("tar", "-czf", archive, "-C", STACK, ".")
+    flags = ["--llm", f"http://127.0.0.1:{model(scene)}/v1", "--llm-model", "stand-in"]
+    demo = scene.enter_context(Demo(scene.program, scene.folder, HOSTS, *flags))
+    port = proxy(scene, demo.port(), files) if files else demo.port()
+    for width in (WIDE, NARROW):
+        page.log_in(port, width, "admin", demo.password())
+        add(page, archive)
+        change(page, demo)
+        ask(page, demo)
 
 
 if __name__ == "__main__":

@@ -2,48 +2,47 @@
 """Uploads, previews and starts updates in Chromium, and watches rollbacks, at 1280 and at 390 pixels.
 
 Runs on a demo of six hosts. The narrow run goes through a proxy that refuses bodies above 1 MB, as nginx does by
-default. Needs Debian's packages chromium and chromium-driver.
+default.
 """
 # programs: hearsay
 # needs: apt:chromedriver=chromium-driver
 # minutes: 2
 
-import argparse
-import contextlib
 import hashlib
 import os
 import random
 import re
 import signal
-import subprocess
 from pathlib import Path
 
-from lib import browser as webdriver
-from lib.browser import CONTROL, Failure, Page, expect, main, proxy, until
+from lib.browser import NARROW, WIDE
+from lib.control_page import HOSTS, Page, main, proxy
+from lib.demo import EXAMPLE, Demo
+from lib.harness import Failure, Scene, equal, run
 
-PACK = Path(__file__).resolve().parents[2] / "docs/control/example/pack.sh"
+
+def received(demo: Demo, digest: str) -> int:
+    try:
+        return int(demo.api("GET", f"artifacts/{digest}")["received"])
+    except Failure:
+        return 0
 
 
-class Demo(webdriver.Demo):
-    """A demo with the example service."""
+def pack(folder: Path, version: str, bad_host: str = "", ballast: int = 0) -> Path:
+    """Returns an archive of the example service, with so many random bytes in a further file."""
+    file = folder / f"web-{version}.tar"
+    run(EXAMPLE / "pack.sh", version, f"{file}.gz", bad_host)
+    run("gzip", "--decompress", "--force", f"{file}.gz")
+    (folder / "ballast").write_bytes(random.randbytes(ballast))
+    run("tar", "--append", "--file", file, "--directory", folder, "ballast")
+    return file
 
-    def received(self, digest: str) -> int:
-        try:
-            return int(self.api("GET", f"artifacts/{digest}")["received"])
-        except Failure:
-            return 0
 
-    def kill_server(self) -> None:
-        os.kill(int((self.work / "demo/server/lock").read_text()), signal.SIGKILL)
-
-    def pack(self, version: str, bad_host: str = "", ballast: int = 0) -> Path:
-        """Returns an archive of the example service, with so many random bytes in a further file."""
-        file = self.work / f"web-{version}.tar"
-        subprocess.run([PACK, version, f"{file}.gz", bad_host], check=True)
-        subprocess.run(["gzip", "--decompress", "--force", f"{file}.gz"], check=True)
-        (self.work / "ballast").write_bytes(random.randbytes(ballast))
-        subprocess.run(["tar", "--append", "--file", file, "--directory", self.work, "ballast"], check=True)
-        return file
+def throttle(page: Page, upload_rate: int) -> None:
+    """Limits the bytes per second. -1 ends the limit."""
+    page.devtools("Network.enable")
+    rates = {"uploadThroughput": upload_rate, "downloadThroughput": -1}
+    page.devtools("Network.emulateNetworkConditions", offline=False, latency=0, **rates)
 
 
 def fill(page: Page, version: str, archive: Path, **more: object) -> None:
@@ -54,24 +53,24 @@ def fill(page: Page, version: str, archive: Path, **more: object) -> None:
 
 def install(page: Page, demo: Demo, version: str) -> None:
     """Uploads with an interruption, corrects a field, and starts with a double click."""
-    archive = demo.pack(version, ballast=4_000_000)
+    archive = pack(demo.folder, version, ballast=4_000_000)
     digest, before = hashlib.sha256(archive.read_bytes()).hexdigest(), len(demo.api("GET", "updates"))
     fill(page, version, archive, every="often")
     page.look("form")
-    page.throttle(300_000)
+    throttle(page, 300_000)
     page.click("Preview")
-    until("a part at the server", lambda: demo.received(digest) > 500_000)
+    page.wait_for(lambda: received(demo, digest) > 500_000, "a part at the server")
     page.see(" of 4.0 MB")
     page.look("upload")
     page.click("Stop")
     page.see("The upload is stopped.")
-    expect("the upload is incomplete", demo.received(digest) < archive.stat().st_size, True)
-    page.throttle(-1)
+    equal(received(demo, digest) < archive.stat().st_size, True, "the upload is incomplete")
+    throttle(page, -1)
     page.run("performance.clearResourceTimings()")
     page.click("Preview")
     page.find("[name=every][aria-invalid=true]")
     requests = page.run("return performance.getEntriesByType('resource').map((it) => it.name)")
-    expect("the upload resumes", [url for url in requests if "?offset=" in url][0].count("offset=0&"), 0)
+    equal([url for url in requests if "?offset=" in url][0].count("offset=0&"), 0, "the upload resumes")
     page.look("invalid")
     page.write(every="1m")
     page.click("Preview")
@@ -79,35 +78,36 @@ def install(page: Page, demo: Demo, version: str) -> None:
     page.see(digest)
     page.run("const start = document.querySelector('.preview .line button'); start.click(); start.click()")
     page.see("The new version is on 6 hosts.")
-    expect("the number of updates", len(demo.api("GET", "updates")), before + 1)
+    equal(len(demo.api("GET", "updates")), before + 1, "the number of updates")
+    page.picture("control")
 
 
 def fail_and_roll_back(page: Page, demo: Demo, old: str, version: str) -> None:
     """Watches an update that fails on h4, while the server restarts."""
-    fill(page, version, demo.pack(version, "h4"))
+    fill(page, version, pack(demo.folder, version, "h4"))
     page.click("Preview")
     page.see(f"{old} on all of them")
     page.look("preview")
     page.click("Start")
     page.find("main .state.RUNNING")
     page.look("running")
-    demo.kill_server()
+    os.kill(demo.pid("server"), signal.SIGKILL)
     page.see("The server does not answer.")
     demo.up()
-    until("the rollback", lambda: re.search("rolling back|rolled back", page.text()))
+    page.wait_for(lambda: re.search("rolling back|rolled back", page.text()), "the rollback")
     page.look("rolling-back")
     page.see("All changed hosts are restored.")
-    expect("the first host", page.run("return document.querySelector('.members td').innerText"), "h4")
-    expect("a button", page.run(CONTROL, "Roll back") or page.run(CONTROL, "Cancel"), None)
+    equal(page.run("return document.querySelector('.members td').innerText"), "h4", "the first host")
+    equal(page.control("Roll back") or page.control("Cancel"), None, "a button")
     page.look("rolled-back")
     page.click("Logs")
     for text in ["Logs of h4", f"prepare web {version}", f"install web {version}", f"roll back web {version}"]:
         page.see(text)
-    until("the output", lambda: page.run("return document.querySelector('.log pre')?.innerText"))
+    page.wait_for(lambda: page.run("return document.querySelector('.log pre')?.innerText"), "the output")
     page.look("logs")
     page.click("prepare 6/6")
     page.see(f"verify web {version}")
-    expect("the internal command, or Retry", re.findall("/proc/self|Retry", page.text()), [])
+    equal(re.findall("/proc/self|Retry", page.text()), [], "the internal command, or Retry")
     page.look("job")
     page.click("Updates")
     page.see(f"{old} on 6 hosts")
@@ -119,41 +119,35 @@ def fail_and_roll_back(page: Page, demo: Demo, old: str, version: str) -> None:
 
 def roll_back_by_hand(page: Page, demo: Demo, version: str, old: str) -> None:
     """Only an operator is offered the rollback, which must be confirmed."""
-    demo.api("POST", "accounts", {"name": "viewer", "password": demo.password, "roles": {"*": "viewer"}})
+    demo.api("POST", "accounts", {"name": "viewer", "password": demo.password(), "roles": {"*": "viewer"}})
     port = int(page.run("return location.port"))
     for name in ["viewer", "admin"]:
-        page.log_in(port, page.width, name, demo.password)
+        page.log_in(port, page.width, name, demo.password())
         page.click("Updates")
         page.click(f"web {version}")
         page.see("The new version is on 6 hosts.")
         if name == "viewer":
-            expect("a viewer's button", page.run(CONTROL, "Roll back"), None)
+            equal(page.control("Roll back"), None, "a viewer's button")
     for answer in ["dismiss", "accept"]:
         page.click("Roll back")
         page.order(f"/alert/{answer}", {})
     page.see("6 restored")
     page.click("History")
     page.see("requested by admin")
-    until("the old version", lambda: [row["version"] for row in demo.api("GET", "components")] == [old] * 6)
+    page.wait_for(lambda: [row["version"] for row in demo.api("GET", "components")] == [old] * 6, "the old version")
 
 
-def check(arguments: argparse.Namespace, work: Path, stack: contextlib.ExitStack) -> None:
-    demo = Demo(arguments.program.resolve(), work)
-    stack.callback(demo.command, "down")
-    demo.up()
-    page, proxied = Page(work, arguments.screenshots, stack), proxy(demo.port, arguments.files, stack)
-    try:
-        for width, port, good, bad in [
-            (1280, proxied if arguments.files else demo.port, "1.0", "2.0"),
-            (390, proxied, "3.0", "4.0"),
-        ]:
-            page.log_in(port, width, "admin", demo.password)
-            install(page, demo, good)
-            fail_and_roll_back(page, demo, good, bad)
-        roll_back_by_hand(page, demo, "3.0", "1.0")
-    except Failure as failure:
-        errors = page.order("/se/log", {"type": "browser"})
-        raise Failure(f"{failure}\nThe page:\n{page.text()}\nIts errors: {errors}") from None
+def check(scene: Scene, page: Page, files: Path | None) -> None:
+    demo = scene.enter_context(Demo(scene.program, scene.folder, HOSTS))
+    proxied = proxy(scene, demo.port(), files)
+    for width, port, good, bad in [
+        (WIDE, proxied if files else demo.port(), "1.0", "2.0"),
+        (NARROW, proxied, "3.0", "4.0"),
+    ]:
+        page.log_in(port, width, "admin", demo.password())
+        install(page, demo, good)
+        fail_and_roll_back(page, demo, good, bad)
+    roll_back_by_hand(page, demo, "3.0", "1.0")
 
 
 if __name__ == "__main__":

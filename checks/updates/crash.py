@@ -10,7 +10,6 @@ import argparse
 import fcntl
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -19,13 +18,14 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
 from functools import partial
-from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
-EXAMPLE = Path(__file__).resolve().parents[2] / "docs/control/example"
+from lib.demo import EXAMPLE, Demo
+from lib.harness import Failure, Process, expect, prepare_process, proc_files, run, wait_for
+
 HOSTS = ["h1", "h2", "h3"]
 VICTIMS = ["server", "agent", "runner", "step"]
 STATES = ["prepared", "installing", "installed", "restoring", "restored"]
@@ -43,22 +43,6 @@ while [ -e "$state.held" ]; do sleep 0.2; done
 """
 
 
-class Failure(Exception):
-    pass
-
-
-def require(condition: object, message: str) -> None:
-    if not condition:
-        raise Failure(message)
-
-
-def until(what: str, condition: Callable[[], object]) -> None:
-    end = time.monotonic() + PATIENCE
-    while not condition():
-        require(time.monotonic() < end, f"waited {PATIENCE} s for {what}")
-        time.sleep(0.2)
-
-
 def pack(folder: Path, name: str, version: str, bad_host: str = "") -> None:
     """Packs the example with gates. In the hooks that change something, they come when no daemon runs."""
     shutil.copytree(EXAMPLE, source := folder / name)
@@ -71,45 +55,26 @@ def pack(folder: Path, name: str, version: str, bad_host: str = "") -> None:
     ]
     for hook, line, addition in additions:
         text = (file := source / "web" / hook).read_text()
-        require(line in text, f"the example's {hook} has no line {line!r}")
+        expect(line in text, f"the example's {hook} has no line {line!r}")
         file.write_text(text.replace(line, line + addition))
-    subprocess.run([source / "pack.sh", version, folder / f"{name}.tar.gz", bad_host], check=True)
+    run(source / "pack.sh", version, folder / f"{name}.tar.gz", bad_host)
 
 
 def processes(demo: Path) -> Iterator[tuple[int, list[str], list[str]]]:
     """Yields the id, arguments and environment of each living process that may belong to a demo."""
-    for folder in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):
-            arguments = (folder / "cmdline").read_text(errors="replace")
-            if str(demo) in arguments or "\0step\0" in arguments or arguments.endswith("/gate\0"):
-                variables = (folder / "environ").read_text(errors="replace")
-                yield int(folder.name), arguments.split("\0")[:-1], variables.split("\0")
+    for pid, arguments in proc_files("cmdline"):
+        if str(demo) in arguments or "\0step\0" in arguments or arguments.endswith("/gate\0"):
+            with suppress(OSError):
+                variables = Path(f"/proc/{pid}/environ").read_text(errors="replace")
+                yield pid, arguments.split("\0")[:-1], variables.split("\0")
 
 
-class Demo:
-    def __init__(self, program: Path, folder: Path) -> None:
-        self.program, self.folder = program, folder
-        self.variables = {name: value for name, value in os.environ.items() if not name.startswith("HEARSAY_")}
-        self.variables["HEARSAY_LOGIN"] = str(folder / "login.toml")
-        self.follower: subprocess.Popen[bytes] | None = None
+class Case(ExitStack):
+    """A demo, and the command that follows its update."""
 
-    def run(self, *words: str) -> str:
-        ended = subprocess.run([self.program, *words], env=self.variables, capture_output=True, text=True)
-        require(ended.returncode == 0, f"hearsay {' '.join(words)}: {ended.stdout}{ended.stderr}")
-        return ended.stdout
-
-    def up(self) -> None:
-        try:
-            self.run("demo", "up", str(len(HOSTS)))
-        except Failure as failure:
-            logs = "".join(log.read_text()[-600:] for log in self.folder.glob("demo/*.log"))
-            raise Failure(f"{failure}{logs}") from failure
-
-    def down(self) -> None:
-        if self.follower:
-            self.follower.kill()
-            self.follower.wait()
-        self.run("demo", "down")
+    def __init__(self, demo: Demo) -> None:
+        super().__init__()
+        self.demo, self.folder, self.root = demo, demo.folder, demo.root
 
     def words(self, version: str, archive: str) -> list[str]:
         file = str(self.folder.parent / f"{archive}.tar.gz")
@@ -117,24 +82,15 @@ class Demo:
 
     def begin(self, archive: str) -> None:
         """Starts the update to 2.0, which takes one host after the other."""
-        with (self.folder / "output").open("w") as output:
-            words = [str(self.program), *self.words("2.0", archive), "--parallel", "1"]
-            self.follower = subprocess.Popen(words, env=self.variables, stdout=output, stderr=output)
+        words = [self.demo.program, *self.words("2.0", archive), "--parallel", 1]
+        self.follower = self.enter_context(Process(self.folder / "output", *words, env=self.demo.variables))
 
     def update(self) -> Any:
         """Returns the update to 2.0, which is job 2. Polling with the command line would cost too much time."""
-        login = dict(re.findall(r'(\w+) = "(.*)"', (self.folder / "login.toml").read_text()))
-        with closing(HTTPConnection(login["server"], timeout=PATIENCE)) as connection:
-            connection.request("GET", "/api/updates/2", headers={"Authorization": f"Bearer {login['token']}"})
-            response = connection.getresponse()
-            require(response.status == 200, f"the server answers {response.status} for update 2")
-            return json.load(response)
+        return self.demo.api("GET", "updates/2")
 
     def states(self) -> list[str]:
         return [host["state"] for host in self.update()["hosts"]]
-
-    def root(self, host: str) -> Path:
-        return self.folder / "demo" / host / "components/web/root"
 
     def record(self, host: str) -> str | None:
         records = (json.loads(file.read_text()) for file in self.root(host).parent.glob("state/*.json"))
@@ -158,22 +114,21 @@ class Demo:
 
     def kill(self, host: str, *kinds: str) -> None:
         found = {kind: self.find(kind, host) for kind in kinds}
-        require(all(found.values()), f"not all that should be killed runs on {host}: {found}")
+        expect(all(found.values()), f"not all that should be killed runs on {host}: {found}")
         for pid in (pid for pids in found.values() for pid in pids):
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        until("the end of the killed", lambda: not any(set(found[kind]) & set(self.find(kind, host)) for kind in kinds))
+        wait_for(lambda: not any(set(found[kind]) & set(self.find(kind, host)) for kind in kinds), "their end")
 
     def version(self, host: str) -> str:
         """Asks the one daemon of a host for its version."""
         daemons = self.find("daemon", host)
-        require(len(daemons) == 1, f"{host} has {len(daemons)} daemons")
+        expect(len(daemons) == 1, f"{host} has {len(daemons)} daemons")
         root = self.root(host)
-        variables = self.variables | {"HEARSAY_ROOT": str(root)}
-        ended = subprocess.run([EXAMPLE / "web/webctl", "get"], env=variables, capture_output=True, text=True)
-        require(ended.stdout.startswith("200 web "), f"{host} responds: {ended.stdout}{ended.stderr}")
-        version = ended.stdout.split()[2]
-        require((root / "current/VERSION").read_text().strip() == version, f"`current` of {host} is not {version}")
+        response = run(EXAMPLE / "web/webctl", "get", env={"HEARSAY_ROOT": str(root)})
+        expect(response.startswith("200 web "), f"{host} responds: {response}")
+        version = response.split()[2]
+        expect((root / "current/VERSION").read_text().strip() == version, f"`current` of {host} is not {version}")
         return version
 
     def hold(self, stack: ExitStack, host: str, state: str, archive: str) -> None:
@@ -183,83 +138,82 @@ class Demo:
             # No hook runs in this state, but an install waits for the agent's lock.
             fcntl.lockf(stack.enter_context((root.parents[1] / ".lock").open("a")), fcntl.LOCK_EX)
             self.begin(archive)
-            until("an install that waits", lambda: self.find("step", host) and self.record(host))
+            wait_for(lambda: self.find("step", host) and self.record(host), "an install that waits")
         else:
             (root / f"{state}.armed").touch()
             stack.callback((root / f"{state}.held").unlink, missing_ok=True)
             self.begin(archive)
-            until(f"a hook in the state {state}", (root / f"{state}.held").exists)
-        require(self.record(host) == state, f"the record of {host} is {self.record(host)}")
+            wait_for((root / f"{state}.held").exists, f"a hook in the state {state}")
+        expect(self.record(host) == state, f"the record of {host} is {self.record(host)}")
 
     def judge(self, *allowed: str) -> str:
         """Waits for the end of the update, and compares its report with the hosts."""
-        until("the end of the update", lambda: self.update()["state"] not in ("RUNNING", "ROLLING_BACK"))
+        wait_for(lambda: self.update()["state"] not in ("RUNNING", "ROLLING_BACK"), "the end of the update")
         update = self.update()
         state = str(update["state"])
-        require(state in allowed, f"the update is {state}, not {' or '.join(allowed)}")
+        expect(state in allowed, f"the update is {state}, not {' or '.join(allowed)}")
         wanted = "2.0" if state == "SUCCESSFUL" else "1.0"
         for host, reported in zip(HOSTS, self.states(), strict=True):
-            require((self.root(host) / "installs").read_text().count("2.0") <= 1, f"{host} installed twice")
+            expect((self.root(host) / "installs").read_text().count("2.0") <= 1, f"{host} installed twice")
             if reported == "inconsistent":
-                require(state == "INCONSISTENT", f"{host} is inconsistent, but the update is {state}")
-                require(len(self.find("daemon", host)) <= 1, f"{host} has several daemons")
+                expect(state == "INCONSISTENT", f"{host} is inconsistent, but the update is {state}")
+                expect(len(self.find("daemon", host)) <= 1, f"{host} has several daemons")
             else:
-                require(self.version(host) == wanted, f"the update is {state}, but {host} does not run {wanted}")
-        assert self.follower
-        code = self.follower.wait(PATIENCE)
-        require(code == (state != "SUCCESSFUL"), f"the update is {state}, but its command exited with {code}")
+                expect(self.version(host) == wanted, f"the update is {state}, but {host} does not run {wanted}")
+        code = self.follower.child.wait(PATIENCE)
+        expect(code == (state != "SUCCESSFUL"), f"the update is {state}, but its command exited with {code}")
         return state
 
 
-def crash(victim: str, state: str, demo: Demo) -> str:
+def crash(victim: str, state: str, case: Case) -> str:
     # The broken release fails on h3, which has restored itself before the server asks it to.
     is_broken = state in ("restoring", "restored")
     host = "h3" if state == "restored" else "h2"
     with ExitStack() as held:
-        demo.hold(held, host, state, "broken" if is_broken else "new")
-        demo.kill(host, *(["agent", "runner", "step", "hook"] if victim == "host" else [victim]))
+        case.hold(held, host, state, "broken" if is_broken else "new")
+        case.kill(host, *(["agent", "runner", "step", "hook"] if victim == "host" else [victim]))
         if victim in ("server", "agent"):
             # The step ends while nobody listens, and the crash must not change the outcome.
             held.close()
-            until("the end of the step", lambda: not demo.find("step", host))
-            demo.up()
-            return demo.judge("ROLLED_BACK" if is_broken else "SUCCESSFUL")
+            wait_for(lambda: not case.find("step", host), "the end of the step")
+            case.demo.up()
+            return case.judge("ROLLED_BACK" if is_broken else "SUCCESSFUL")
         if state == "prepared":
-            until("the end of the step", lambda: not demo.find("step", host))
+            wait_for(lambda: not case.find("step", host), "the end of the step")
             held.close()
-        demo.up()
-        outcome = demo.judge("ROLLED_BACK")
+        case.demo.up()
+        outcome = case.judge("ROLLED_BACK")
         # The gate is still shut. A hook that has survived would start its daemon when it opens.
         if state in ("installing", "restoring"):
-            require(not demo.find("hook", host), "the hook of the killed step still runs")
+            expect(not case.find("hook", host), "the hook of the killed step still runs")
         return outcome
 
 
-def away(demo: Demo) -> str:
+def away(case: Case) -> str:
     """h2 has the new version, and is absent when h3 fails. Its debt outlasts the server."""
     with ExitStack() as held:
-        demo.hold(held, "h3", "installing", "broken")
-        demo.kill("h2", "agent")
-    until("the restore of the others", lambda: demo.states() == ["restored", "owed", "restored"])
-    require(demo.update()["state"] == "ROLLING_BACK", "the update has ended although h2 owes")
-    require([demo.version(host) for host in HOSTS] == ["1.0", "2.0", "1.0"], "only h2 should run 2.0")
-    demo.kill("h2", "server")
-    demo.up()
-    return demo.judge("ROLLED_BACK")
+        case.hold(held, "h3", "installing", "broken")
+        case.kill("h2", "agent")
+    wait_for(lambda: case.states() == ["restored", "owed", "restored"], "the restore of the others")
+    expect(case.update()["state"] == "ROLLING_BACK", "the update has ended although h2 owes")
+    expect([case.version(host) for host in HOSTS] == ["1.0", "2.0", "1.0"], "only h2 should run 2.0")
+    case.kill("h2", "server")
+    case.demo.up()
+    return case.judge("ROLLED_BACK")
 
 
-def hopeless(demo: Demo) -> str:
+def hopeless(case: Case) -> str:
     """The step of h2 is killed, and its rollback.sh always fails."""
-    (demo.root("h2") / "restoring.fails").touch()
+    (case.root("h2") / "restoring.fails").touch()
     with ExitStack() as held:
-        demo.hold(held, "h2", "installing", "new")
-        demo.kill("h2", "step")
-        outcome = demo.judge("INCONSISTENT")
-    require(demo.states() == ["restored", "inconsistent", "untouched"], "only h2 should be inconsistent")
+        case.hold(held, "h2", "installing", "new")
+        case.kill("h2", "step")
+        outcome = case.judge("INCONSISTENT")
+    expect(case.states() == ["restored", "inconsistent", "untouched"], "only h2 should be inconsistent")
     return outcome
 
 
-CASES: dict[str, Callable[[Demo], str]] = {
+CASES: dict[str, Callable[[Case], str]] = {
     "hopeless": hopeless,
     "away": away,
     **{f"{who}-{state}": partial(crash, who, state) for who in VICTIMS for state in STATES},
@@ -268,20 +222,17 @@ CASES: dict[str, Callable[[Demo], str]] = {
 
 
 def attempt(program: Path, work: Path, name: str) -> bool:
-    (folder := work / name).mkdir()
-    demo, begin = Demo(program, folder), time.monotonic()
+    case, begin = Case(Demo(program, work / name, len(HOSTS))), time.monotonic()
     try:
-        with ExitStack() as stack:
-            stack.callback(demo.down)
-            demo.up()
-            demo.run(*demo.words("1.0", "old"), "--parallel", "3")
+        with case.demo, case:
+            case.demo.run(*case.words("1.0", "old"), "--parallel", "3")
             try:
-                outcome = CASES[name](demo)
+                outcome = CASES[name](case)
             except (Failure, OSError, subprocess.TimeoutExpired) as failure:
-                output = (folder / "output").read_text()[-3000:]
-                records = [demo.record(host) for host in HOSTS]
+                output = (case.folder / "output").read_text()[-3000:]
+                records = [case.record(host) for host in HOSTS]
                 raise Failure(f"{failure}\nrecords: {records}\n{output}") from failure
-        require(not any(demo.find("daemon", host) for host in HOSTS), "`demo down` has left a daemon")
+        expect(not any(case.find("daemon", host) for host in HOSTS), "`demo down` has left a daemon")
     except Failure as failure:
         print(f"FAILED {name}: {failure}", flush=True)
         return False
@@ -290,14 +241,14 @@ def attempt(program: Path, work: Path, name: str) -> bool:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser("crash.sh", description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="the program hearsay")
     parser.add_argument("--only", action="append", choices=CASES, metavar="CASE", help=f"one of: {', '.join(CASES)}")
     parser.add_argument("--parallel", type=int, default=4, metavar="N", help="cases at once (default: 4)")
     arguments = parser.parse_args()
     if not shutil.which(program := arguments.program.resolve()) or arguments.parallel < 1:
         parser.error(f"{program} must be a program, and --parallel at least 1")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    prepare_process()
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(arguments.parallel) as pool:
         work = Path(folder).resolve()
         pack(work, "old", "1.0")
@@ -305,7 +256,7 @@ def main() -> None:
         pack(work, "broken", "2.0", "h3")
         results = list(pool.map(partial(attempt, program, work), dict.fromkeys(arguments.only or CASES)))
     if not all(results):
-        sys.exit(f"{results.count(False)} of {len(results)} cases have failed")
+        sys.exit(f"FAILED: {results.count(False)} of {len(results)} cases")
     print(f"all {len(results)} cases ended as reported, with one daemon on each consistent host")
 
 

@@ -1,0 +1,83 @@
+"""The web UI of a demo with six hosts, for the checks of updates and services."""
+
+import argparse
+import contextlib
+import http.client
+import http.server
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from lib.browser import Browser
+from lib.harness import Scene, run_checks, serve
+
+HOSTS = 6
+BODY_MAX = 1 << 20
+
+
+class Page(Browser):
+    def is_harmless(self, error: Any) -> bool:
+        # The checks send wrong input, and kill the server.
+        return bool(error["source"] == "network")
+
+    def log_in(self, port: int, width: int, name: str, password: str) -> None:
+        self.resize(width)
+        self.open(f"http://127.0.0.1:{port}/")
+        self.run("sessionStorage.clear()")
+        self.order("/refresh", {})
+        self.write(name=name, password=password)
+        self.click("Log in")
+        self.see(f"{HOSTS} hosts")
+
+
+def proxy(scene: Scene, port: int, files: Path | None) -> int:
+    """Starts a proxy with a limit for bodies, and returns its port. It serves `files` in place of the server's."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def handle(self) -> None:
+            # The browser or the server may go away in the middle of a request.
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                super().handle()
+
+        def relay(self) -> None:
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            if len(body) > BODY_MAX:
+                return self.send_error(413)
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as server:
+                try:
+                    server.request(self.command, self.path, body, dict(self.headers.items()))
+                    response = server.getresponse()
+                except OSError:
+                    return self.send_error(502)
+                self.answer(response)
+
+        def answer(self, response: http.client.HTTPResponse) -> None:
+            file = files / (Path(self.path).name or "index.html") if files and "/api/" not in self.path else None
+            content = file.read_bytes() if file and file.is_file() else None
+            headers = dict(response.getheaders())
+            if content is not None and response.status != 200:
+                headers = {"content-type": "text/css" if self.path.endswith(".css") else "text/javascript"}
+            self.send_response_only(response.status if content is None else 200)
+            for name in headers.keys() - {"content-length", "transfer-encoding", "connection"}:
+                self.send_header(name, headers[name])
+            self.end_headers()
+            for piece in iter(response.read1, b"") if content is None else [content]:
+                self.wfile.write(piece)
+
+        do_GET = do_POST = do_PUT = relay
+
+    return serve(scene, Handler)
+
+
+def main(description: str, check: Callable[[Scene, Page, Path | None], None]) -> None:
+    parser = argparse.ArgumentParser(description=description)
+    parser.add_argument("program", type=Path, help="the hearsay program")
+    parser.add_argument("--screenshots", type=Path, metavar="FOLDER", help="a folder for a picture of each step")
+    parser.add_argument("--files", type=Path, metavar="FOLDER", help="use these files of the page, without a build")
+    arguments = parser.parse_args()
+
+    def page(scene: Scene) -> None:
+        """the web UI works at both widths"""
+        check(scene, Page(scene, screenshots=arguments.screenshots), arguments.files)
+
+    run_checks(arguments.program, [page])
