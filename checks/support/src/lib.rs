@@ -1,0 +1,10 @@
+//! What the tests of several packages share. This crate is only a dev-dependency, and is not published.
+//!
+//! It compiles on macOS and Windows too, for the portable tests of `gossip-node`.
+
+pub mod http;
+pub mod need;
+mod wait;
+
+pub use need::{require, require_that};
+pub use wait::{TIMEOUT, until, until_async, until_seen, until_seen_async, within, within_async};

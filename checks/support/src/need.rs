@@ -1,0 +1,114 @@
+//! Programs and rights that a test needs beyond Linux, Rust and a C compiler.
+//!
+//! A need is probed with the system's own programs. An error of the program under test is never a reason to skip.
+
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+/// Something that a machine may lack.
+#[derive(Clone, Copy, Debug)]
+pub struct Need {
+    /// Ends the sentence "The test needs …".
+    what: &'static str,
+    /// A line of `sh` that succeeds if the need is met, and leaves nothing behind.
+    probe: &'static str,
+}
+
+/// The browser.
+pub const CHROMIUM: Need = Need { what: "chromium", probe: "command -v chromium" };
+/// A `curl` that has the option `--json`.
+pub const CURL: Need = Need { what: "curl 7.82 or later", probe: "curl --help all | grep -e --json" };
+/// The command `docker`, with or without an engine.
+pub const DOCKER_CLIENT: Need = Need { what: "the command docker", probe: "docker context ls" };
+/// An engine that this user may use.
+pub const DOCKER_ENGINE: Need = Need { what: "a Docker engine", probe: "docker version" };
+/// `git`, and a repository around the package.
+pub const GIT_CHECKOUT: Need = Need { what: "git and a checkout", probe: "git rev-parse HEAD" };
+/// A kernel with IPv6.
+pub const IPV6: Need = Need { what: "IPv6", probe: "test -e /proc/net/if_inet6" };
+/// The interpreter.
+pub const PYTHON: Need = Need { what: "python3", probe: "python3 --version" };
+/// Serf's own program.
+pub const SERF: Need = Need { what: "serf (apt-get install serf)", probe: "command -v serf" };
+/// Serf's client for Python.
+pub const SERFCLIENT: Need =
+    Need { what: "python3 with serfclient (pip install serfclient)", probe: "python3 -c 'import serfclient'" };
+
+/// The user root, who in a container may still lack the rights below.
+pub const ROOT: Need = Need { what: "root", probe: r#"[ "$(id -u)" = 0 ]"# };
+/// The right to mount file systems.
+pub const MOUNTS: Need = Need { what: "the right to mount (root)", probe: "unshare --mount mount -t tmpfs tmpfs /tmp" };
+/// `ip`, and the right to create network namespaces with veth and macvlan interfaces.
+pub const INTERFACES: Need = Need {
+    what: "ip (iproute2) and the right to create veth and macvlan interfaces (root)",
+    probe: "unshare --net sh -c 'ip link add a type veth peer name b && ip link add link a name c type macvlan'",
+};
+/// `ip`, and a network namespace inside a user namespace, for which most systems do not ask for root.
+pub const USER_NAMESPACES: Need =
+    Need { what: "ip (iproute2) and user namespaces", probe: "unshare --map-root-user --net ip link set lo up" };
+/// The right to create namespaces for processes and mounts.
+pub const PID_NAMESPACES: Need =
+    Need { what: "PID namespaces (root)", probe: "unshare --mount --pid --fork --mount-proc true" };
+/// The right to shift the clocks of a process.
+pub const TIME_NAMESPACES: Need =
+    Need { what: "time namespaces (root)", probe: "unshare --time --boottime 1000 --fork true" };
+
+impl Need {
+    fn is_met(self) -> bool {
+        let probe = Command::new("sh").args(["-c", self.probe]).stdin(Stdio::null()).output();
+        probe.expect("sh starts").status.success()
+    }
+}
+
+/// Returns true if this machine meets all needs. Otherwise it reports the test as skipped, like [`require_that`].
+#[must_use = "the test must leave out what it cannot do"]
+#[track_caller]
+pub fn require(needs: &[Need]) -> bool {
+    let unmet: Vec<&str> = needs.iter().filter(|need| !need.is_met()).map(|need| need.what).collect();
+    require_that(unmet.is_empty(), &unmet.join("; "))
+}
+
+/// Returns `is_met`. If that is false, it prints the line `SKIPPED: TEST needs WHAT`.
+///
+/// # Panics
+///
+/// Instead of skipping, if `HEARSAY_CI_STRICT` is `1`.
+#[must_use = "the test must leave out what it cannot do"]
+#[track_caller]
+pub fn require_that(is_met: bool, what: &str) -> bool {
+    if !is_met {
+        let notice = format!("{} needs {what}", std::thread::current().name().unwrap_or("a test"));
+        let is_strict = std::env::var_os("HEARSAY_CI_STRICT").is_some_and(|value| value == "1");
+        assert!(!is_strict, "{notice}, and HEARSAY_CI_STRICT=1 allows no skip");
+        // The harness hides what `eprintln!` prints in a test that passes, and may be in the middle of a line.
+        std::io::stderr().write_all(format!("\nSKIPPED: {notice}\n").as_bytes()).expect("standard error is open");
+    }
+    is_met
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CHILD: &str = "TEST_SUPPORT_CHILD";
+
+    /// It runs itself in a process of its own, to see what the harness lets through.
+    #[test]
+    fn a_skip_is_visible_and_fails_when_strict() {
+        let name = "need::tests::a_skip_is_visible_and_fails_when_strict";
+        if std::env::var_os(CHILD).is_some() {
+            let needs = [("sh", "true"), ("a moon", "false"), ("a star", "false")];
+            let needs = needs.map(|(what, probe)| Need { what, probe });
+            return assert!(require(&needs[..1]) && !require(&needs));
+        }
+        let run = |strict| {
+            let mut child = Command::new(std::env::current_exe().unwrap());
+            let output = child.arg(name).env(CHILD, "1").env("HEARSAY_CI_STRICT", strict).output().unwrap();
+            (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+        };
+        let (has_passed, text) = run("0");
+        assert!(has_passed && text.contains(&format!("\nSKIPPED: {name} needs a moon; a star\n")), "{text}");
+        let (has_passed, text) = run("1");
+        assert!(!has_passed && text.contains("needs a moon; a star, and HEARSAY_CI_STRICT=1"), "{text}");
+    }
+}
