@@ -111,6 +111,8 @@ fn cpu_model(cpuinfo: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use test_support::{need, require, require_that};
+
     use std::time::Duration;
 
     use super::*;
@@ -137,13 +139,13 @@ mod tests {
     #[test]
     fn outside_a_checkout_the_commit_is_unknown_and_within_one_it_is_a_hash() {
         let outside = tempfile::tempdir().expect("a temporary folder");
-        if std::env::var_os(COMMIT_VARIABLE).is_some() || option_env!("HEARSAY_COMMIT").is_some() {
-            println!("skipped: {COMMIT_VARIABLE} is set and stands above the checkout");
+        let is_named = std::env::var_os(COMMIT_VARIABLE).is_some() || option_env!("HEARSAY_COMMIT").is_some();
+        if !require_that(!is_named, "an environment without HEARSAY_COMMIT") {
             return;
         }
         assert_eq!(Build::find(&[outside.path()]), Build { commit: "unknown".to_owned(), dirty: false });
         let inside = Path::new(env!("CARGO_MANIFEST_DIR"));
-        if git(inside, &["rev-parse", "HEAD"]).is_some() {
+        if require(&[need::GIT_CHECKOUT]) {
             assert_eq!(Build::find(&[outside.path(), inside]).commit.len(), 40);
         }
     }

@@ -1,10 +1,10 @@
 //! The page, as a browser sees it.
 
-use std::io::ErrorKind;
 use std::process::Command;
 
 use axum::Router;
 use gossip_node::http::{self, Listen};
+use test_support::{need, require};
 use tokio::task::spawn_blocking;
 
 use crate::Node;
@@ -28,6 +28,9 @@ async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
 
 #[tokio::test]
 async fn a_browser_shows_members_and_events() {
+    if !require(&[need::CHROMIUM]) {
+        return;
+    }
     let nodes = Node::cluster(3).await;
     let mut listen = Listen::new(nodes[0].socket.with_extension("page"));
     listen.http = Some("127.0.0.1:0".parse().unwrap());
@@ -39,10 +42,7 @@ async fn a_browser_shows_members_and_events() {
     browser.args(["--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking"]);
     browser.args(["--disable-component-update", "--virtual-time-budget=3000", "--dump-dom"]);
     browser.arg(format!("--user-data-dir={}", folder.path().display())).arg(server.page().unwrap());
-    let output = match spawn_blocking(move || browser.output()).await.unwrap() {
-        Err(error) if error.kind() == ErrorKind::NotFound => return eprintln!("not done: there is no chromium"),
-        output => output.unwrap(),
-    };
+    let output = spawn_blocking(move || browser.output()).await.unwrap().unwrap();
     let page = String::from_utf8_lossy(&output.stdout);
     for text in ["<h1>n1</h1>", ">n3<", "<b>3</b> alive", "deploy &lt;i&gt;v2&lt;/i&gt;"] {
         assert!(page.contains(text), "{text} is missing: {page}");

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use gossip_node::serf::{Access, Server, serve, serve_with};
 use gossip_node::{Agent, Config, EventKind, Events, State};
 use rmpv::Value;
+use test_support::{need, require};
 use tokio::runtime::Runtime;
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -333,24 +334,15 @@ fn who_asks_an_agent_to_leave_hears_that_it_did() {
     assert_eq!(members.iter().find(|member| member.name == "n2").unwrap().state, State::Left);
 }
 
-/// Returns what a program prints, or `None` if there is no such program.
-fn run(program: &str, arguments: &[&str]) -> Option<String> {
-    match Command::new(program).args(arguments).output() {
-        Ok(out) => Some(String::from_utf8([out.stdout, out.stderr].concat()).unwrap()),
-        Err(error) if error.kind() == ErrorKind::NotFound => None,
-        Err(error) => panic!("{program}: {error}"),
-    }
-}
-
-/// Says that a test did not run. The macros for printing would hide it, since the test passes.
-fn left_out(reason: &str) {
-    std::io::stderr().write_all(format!("\nLEFT OUT: {reason}\n").as_bytes()).unwrap();
+/// Returns what a program prints.
+fn run(program: &str, arguments: &[&str]) -> String {
+    let output = Command::new(program).args(arguments).output().unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
 #[test]
 fn the_program_serf_works() {
-    if run("serf", &["version"]).is_none() {
-        left_out("the program serf is not installed (apt-get install serf)");
+    if !require(&[need::SERF]) {
         return;
     }
     let mut cluster = Cluster::start(3);
@@ -358,7 +350,7 @@ fn the_program_serf_works() {
     let serf = |line: &str| {
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
         let arguments: Vec<&str> = [command, &at].into_iter().chain(rest.split_whitespace()).collect();
-        run("serf", &arguments).unwrap()
+        run("serf", &arguments)
     };
     let third = cluster.agents[2].0.address().to_string();
     for (line, part) in [
@@ -390,8 +382,7 @@ fn the_program_serf_works() {
 
 #[test]
 fn the_client_for_python_works() {
-    if run("python3", &["-c", "import serfclient"]).is_none_or(|text| !text.is_empty()) {
-        left_out("serfclient is not installed (pip install serfclient)");
+    if !require(&[need::SERFCLIENT]) {
         return;
     }
     let cluster = Cluster::start(2);
@@ -406,6 +397,6 @@ event = next(stream.body).body
 print(event['Name'], event['Payload'], one.stats().body['agent']['name'])
 ";
     let ports = [1, 2].map(|number| cluster.address(number).port().to_string());
-    let text = run("python3", &["-c", program, &ports[0], &ports[1]]).unwrap();
+    let text = run("python3", &["-c", program, &ports[0], &ports[1]]);
     assert_eq!(text, "[('n1', b'\\x7f\\x00\\x00\\x01'), ('n2', b'\\x7f\\x00\\x00\\x01')]\ndeploy b'v2' n1\n");
 }

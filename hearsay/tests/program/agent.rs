@@ -7,7 +7,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::support::{Place, Process, Signal, hearsay, run, until, wait_for};
+use test_support::{need, require, require_that};
+
+use crate::support::{Place, Process, Signal, clean, hearsay, run, until, wait_for};
 
 #[test]
 fn signals_reload_count_and_end() {
@@ -154,6 +156,10 @@ fn systemd_hears_when_the_agent_is_ready_and_that_it_lives() {
 
 #[test]
 fn an_agent_without_a_named_socket_is_found() {
+    // The folder of the service takes precedence.
+    if !require_that(!Path::new("/run/hearsay").exists(), "a machine without /run/hearsay") {
+        return;
+    }
     let place = Place::new(57);
     let runtime = place.path("");
     let folder = place.path("hearsay");
@@ -162,10 +168,6 @@ fn an_agent_without_a_named_socket_is_found() {
         command.env("XDG_RUNTIME_DIR", &runtime).stderr(Stdio::null());
         command
     };
-    // A machine on which these tests run may have the folder of the service.
-    if Path::new("/run/hearsay").exists() {
-        return;
-    }
     let mut agent = Process(command(&["agent", "--name", "n1", "--bind", &place.address(1)]).spawn().unwrap());
     let members = || command(&["members"]).output().unwrap();
     until("the agent", || String::from_utf8_lossy(&members().stdout).contains("n1"));
@@ -183,24 +185,20 @@ fn mkfifo(path: &Path) {
 
 #[test]
 fn an_agent_that_started_before_the_network_follows_it() {
-    let isolated = |script: &str| {
-        let mut command = crate::support::clean("unshare");
-        command.args(["--map-root-user", "--net", "sh", "-c", &format!("ip link set lo up && {script}")]);
-        command
-    };
-    if !isolated("true").output().is_ok_and(|output| output.status.success()) {
-        eprintln!("not done: this needs network namespaces, unshare and ip");
+    if !require(&[need::USER_NAMESPACES]) {
         return;
     }
     let place = Place::new(185);
-    let script = r#"(until [ -s log ] || [ ! -e log ]; do sleep 0.1; done; ip address add 10.9.0.1/24 dev lo) &
+    let script = r#"ip link set lo up
+        (until [ -s log ] || [ ! -e log ]; do sleep 0.1; done; ip address add 10.9.0.1/24 dev lo) &
         exec "$0" agent --api socket --join 10.9.0.1:9"#;
     let log = place.write("log", "");
-    let mut command = isolated(&format!("{{ {script}; }}"));
+    let mut command = clean("unshare");
+    command.args(["--map-root-user", "--net", "sh", "-ec", script]);
     command.arg(env!("CARGO_BIN_EXE_hearsay")).current_dir(place.path(""));
     let mut agent = Process(command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
     for text in ["127.0.0.1:7400 is a guess", "restarting at 10.9.0.1", "address=10.9.0.1:7400"] {
-        crate::support::wait_for(Path::new(&log), text);
+        wait_for(Path::new(&log), text);
     }
     agent.terminate();
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::thread::sleep;
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::{need, require};
 
 use crate::support::{Process, hearsay, until};
 
@@ -27,12 +28,8 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    /// Opens a page, if this machine has a browser.
-    pub(crate) fn open(address: &str) -> Option<Self> {
-        if Command::new("chromium").arg("--version").output().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
-            eprintln!("not done: there is no chromium");
-            return None;
-        }
+    /// Opens a page. The test requires `need::CHROMIUM` first.
+    pub(crate) fn open(address: &str) -> Self {
         let folder = TempDir::new().unwrap();
         // The browser reads orders from file 3, and writes answers to file 4.
         let script = "exec chromium --remote-debugging-pipe \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1";
@@ -46,7 +43,7 @@ impl Browser {
         let target = browser.order("Target.createTarget", &json!({ "url": address }))["targetId"].take();
         let attached = browser.order("Target.attachToTarget", &json!({ "targetId": target, "flatten": true }));
         browser.session = Some(attached["sessionId"].as_str().unwrap().to_owned());
-        Some(browser)
+        browser
     }
 
     fn order(&mut self, method: &str, parameters: &Value) -> Value {
@@ -173,8 +170,11 @@ fn every_file_that_the_page_names_is_served() {
 
 #[test]
 fn the_page_computes_sha256_in_pieces_of_any_size() {
+    if !require(&[need::CHROMIUM]) {
+        return;
+    }
     let site = Site::start();
-    let Some(mut page) = Browser::open(&format!("http://{}/", site.address())) else { return };
+    let mut page = Browser::open(&format!("http://{}/", site.address()));
     page.see("Log in");
     // The examples of NIST. The padding of the third needs a block of its own.
     let two_blocks = "abcdbcdecdefdefgefghfghighijhijkijkljklmklmnlmnomnopnopq";

@@ -4,8 +4,8 @@
 mod accounts;
 mod agent;
 #[cfg(all(feature = "server", feature = "tasks"))]
-#[cfg(all(feature = "server", feature = "tasks"))]
 mod batches;
+#[cfg(all(feature = "server", feature = "tasks"))]
 mod browser;
 mod commands;
 #[cfg(all(feature = "server", feature = "tasks"))]

@@ -3,6 +3,7 @@
 use std::fs;
 
 use rustix::process::{Pid, kill_process};
+use test_support::{need, require};
 
 use crate::browser::Browser;
 use crate::support::{Place, Signal, hearsay};
@@ -22,8 +23,8 @@ impl Demo {
         hearsay(arguments).env("HEARSAY_LOGIN", self.0.path("login.toml")).output().unwrap().status.success()
     }
 
-    /// Opens the web UI, if this machine has a browser.
-    fn open(&self) -> Option<Browser> {
+    /// Opens the web UI.
+    fn open(&self) -> Browser {
         let ports = fs::read_to_string(self.0.path("demo/ports")).unwrap();
         Browser::open(&format!("http://127.0.0.1:{}/", ports.split(' ').next().unwrap()))
     }
@@ -50,9 +51,12 @@ impl Drop for Demo {
 
 #[test]
 fn a_command_is_followed_while_hosts_and_the_server_fail() {
+    if !require(&[need::CHROMIUM]) {
+        return;
+    }
     let demo = Demo(Place::new(0));
     demo.run(&["up", "3"]);
-    let Some(mut page) = demo.open() else { return };
+    let mut page = demo.open();
 
     page.write("password", "wrong");
     page.click("Log in");
@@ -85,9 +89,12 @@ fn a_command_is_followed_while_hosts_and_the_server_fail() {
 
 #[test]
 fn output_is_shown_at_once_and_grouped_only_if_it_is_equal() {
+    if !require(&[need::CHROMIUM]) {
+        return;
+    }
     let demo = Demo(Place::new(0));
     demo.run(&["up", "3"]);
-    let Some(mut page) = demo.open() else { return };
+    let mut page = demo.open();
     demo.log_in(&mut page);
 
     page.click("Run");
@@ -115,9 +122,12 @@ fn output_is_shown_at_once_and_grouped_only_if_it_is_equal() {
 
 #[test]
 fn each_host_has_its_own_result() {
+    if !require(&[need::CHROMIUM]) {
+        return;
+    }
     let demo = Demo(Place::new(0));
     demo.run(&["up", "3"]);
-    let Some(mut page) = demo.open() else { return };
+    let mut page = demo.open();
     demo.log_in(&mut page);
 
     // The first host fails, and the others run nevertheless.
@@ -138,9 +148,12 @@ fn each_host_has_its_own_result() {
 
 #[test]
 fn stages_show_their_names_options_dry_runs_and_skipped_hosts() {
+    if !require(&[need::CHROMIUM]) {
+        return;
+    }
     let demo = Demo(Place::new(0));
     demo.run(&["up", "3"]);
-    let Some(mut page) = demo.open() else { return };
+    let mut page = demo.open();
     demo.log_in(&mut page);
 
     let target = demo.0.path("target").display().to_string();

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use test_support::{need, require};
+
 use crate::support::{Place, clean};
 
 #[test]
@@ -13,6 +15,9 @@ fn three_agents_on_one_machine() {
 
 #[test]
 fn python_and_a_query_handler_use_the_agents() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
     let section = section("docs/agent.md", "From the shell and from Python");
     let section = section.replace("```python\n", "```sh\npython3 - <<'END'\n").replace("break\n```", "break\nEND\n```");
     let rest = run_agents(&section, 82);

@@ -91,15 +91,17 @@ pub async fn remove_link(name: &str) -> Result<bool, BackendError> {
 
 #[cfg(test)]
 mod tests {
+    use test_support::{need, require};
+
     use super::*;
 
     #[tokio::test]
     async fn an_interface_that_somebody_else_made_stays() {
-        let (one, other) = (format!("hst{}a", std::process::id()), format!("hst{}b", std::process::id()));
-        if let Err(error) = ip(&["link", "add", &one, "type", "veth", "peer", "name", &other]).await {
-            eprintln!("skipped: no interface can be made here: {error}");
+        if !require(&[need::INTERFACES]) {
             return;
         }
+        let (one, other) = (format!("hst{}a", std::process::id()), format!("hst{}b", std::process::id()));
+        ip(&["link", "add", &one, "type", "veth", "peer", "name", &other]).await.unwrap();
         assert!(!remove_link(&one).await.unwrap(), "it is not ours");
         assert!(link_exists(&one));
         let error = make_pair(&one, &other).await.unwrap_err().to_string();

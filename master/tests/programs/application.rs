@@ -35,20 +35,21 @@ fn assert_outages(log: &Log) {
 
 #[test]
 fn the_master_expects_the_outages_that_applications_ask_for() {
-    let _turn = one_at_a_time();
-    if can("curl --help all | grep -e --json") {
-        let place = place("out", "");
-        succeed(&mut place.master("local"));
-        assert_outages(&place.log());
+    if !require(&[need::CURL]) {
+        return;
     }
+    let _turn = one_at_a_time();
+    let place = place("out", "");
+    succeed(&mut place.master("local"));
+    assert_outages(&place.log());
 }
 
 #[test]
 fn an_application_runs_in_its_image() {
-    let _turn = one_at_a_time();
-    if !has_docker() || !can("curl --help all | grep -e --json") {
+    if !require(&[need::INTERFACES, need::DOCKER_ENGINE, need::CURL]) {
         return;
     }
+    let _turn = one_at_a_time();
     let image = format!("hearsay-application:t{}", std::process::id());
     let place = place("img", &format!("image = \"{image}\""));
     let import = "set -- /bin/sh $(command -v curl); { echo $@; ldd $@ | grep -o '/[^ :]* '; } | tr ' ' '\\n' | sort -u | \

@@ -35,7 +35,7 @@ fn docker_host_is_honoured_or_refused_by_name() {
 
 #[test]
 fn a_context_is_honoured_or_refused_by_name() {
-    if !can("docker context ls") {
+    if !require(&[need::DOCKER_CLIENT]) {
         return;
     }
     let place = Place::new("ctx", PLAN);

@@ -23,6 +23,7 @@ use event_log::record::{EventKey, MASTER, RecordBody};
 use gossip_core::recording::Reader;
 use gossip_sim::inputs::recordings;
 use gossip_sim::inputs::replay::{End, play};
+use test_support::{need, require};
 
 const MASTER_PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-master");
 
@@ -158,23 +159,6 @@ fn refuse(command: &mut Command, words: &str) {
     assert!(!output.status.success() && text(&output).contains(words), "{words}: {}", text(&output));
 }
 
-/// Returns true if this machine lets the test run this command. Otherwise says that the test is skipped.
-fn can(command: &str) -> bool {
-    let is_possible = Command::new("sh").args(["-c", command]).output().is_ok_and(|output| output.status.success());
-    if !is_possible {
-        println!("skipped: this machine cannot run: {command}");
-    }
-    is_possible
-}
-
-fn has_macvlan() -> bool {
-    can("unshare --net sh -c 'ip link add a type veth peer name b && ip link add link a name c type macvlan'")
-}
-
-fn has_docker() -> bool {
-    has_macvlan() && can("docker version")
-}
-
 /// Removes the images of an instance, and these others.
 fn remove_images(place: &Place, others: &[&str]) {
     let own = ["node", "master"].map(|kind| format!("hearsay-{kind}:{}", place.instance));
@@ -270,8 +254,7 @@ fn local_processes_run_a_plan_to_its_end() {
 
 #[test]
 fn the_applications_of_a_cluster_do_their_work_together() {
-    if !Command::new("python3").arg("--version").output().is_ok_and(|output| output.status.success()) {
-        println!("skipped: there is no python3");
+    if !require(&[need::PYTHON]) {
         return;
     }
     let _turn = one_at_a_time();
@@ -334,20 +317,13 @@ fn a_signal_ends_the_experiment_in_good_order() {
 
 #[test]
 fn namespaces_run_a_plan_to_its_end_and_leave_nothing() {
-    let _turn = one_at_a_time();
-    let possible = rustix::process::geteuid().is_root()
-        && Command::new("ip").args(["netns", "list"]).output().is_ok_and(|output| output.status.success());
-    if !possible {
-        println!("skipped: network namespaces need root and the command ip");
+    if !require(&[need::INTERFACES, need::MOUNTS]) {
         return;
     }
+    let _turn = one_at_a_time();
     let place = Place::new("ns", PLAN);
     let mut master = place.master("netns");
     let output = master.arg("--record-inputs").output().expect("it starts");
-    if text(&output).contains("not permitted") || text(&output).contains("not supported") {
-        println!("skipped: this machine makes no namespaces or macvlan interfaces: {}", text(&output));
-        return;
-    }
     assert!(output.status.success(), "{}", text(&output));
     assert_complete(&place.log(), &[3, 5], 3);
     assert_eq!(replayed(&place), lives(5));
@@ -356,16 +332,10 @@ fn namespaces_run_a_plan_to_its_end_and_leave_nothing() {
 
 #[test]
 fn containers_run_a_plan_to_its_end_and_leave_nothing() {
+    if !require(&[need::INTERFACES, need::DOCKER_ENGINE]) {
+        return;
+    }
     let _turn = one_at_a_time();
-    let engine = Command::new("docker").args(["version", "--format", "{{.Server.Version}}"]).output();
-    if !engine.is_ok_and(|output| output.status.success()) {
-        println!("skipped: no container engine answers");
-        return;
-    }
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: the parent interface for macvlan needs root");
-        return;
-    }
     let place = Place::new("dk", PLAN);
     let output = place.master("docker").arg("--record-inputs").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));

@@ -68,30 +68,32 @@ fn the_network_carries_out_all_faults(backend: &str) -> Place {
 
 #[test]
 fn between_namespaces() {
-    let _turn = one_at_a_time();
-    if has_macvlan() {
-        the_network_carries_out_all_faults("netns");
+    if !require(&[need::INTERFACES, need::MOUNTS]) {
+        return;
     }
+    let _turn = one_at_a_time();
+    the_network_carries_out_all_faults("netns");
 }
 
 #[test]
 fn between_containers() {
-    let _turn = one_at_a_time();
-    if has_docker() {
-        remove_images(&the_network_carries_out_all_faults("docker"), &[]);
+    if !require(&[need::INTERFACES, need::DOCKER_ENGINE]) {
+        return;
     }
+    let _turn = one_at_a_time();
+    remove_images(&the_network_carries_out_all_faults("docker"), &[]);
 }
 
 #[test]
 fn an_echo_pair_suffers_the_faults_and_tcp_passes() {
-    let _turn = one_at_a_time();
-    if has_macvlan() && can("python3 --version") {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/reflector.py");
-        let output =
-            succeed(Command::new("python3").arg(script).args([MASTER_PROGRAM, "--count=12000", "--rate=3000"]));
-        assert!(output.contains("loss: asked 10.00 %") && output.contains("delay: asked 20.000 ms"), "{output}");
-        assert!(output.contains("datagrams: 4800\n"), "2,400 round trips, with each datagram counted once: {output}");
+    if !require(&[need::INTERFACES, need::MOUNTS, need::IPV6, need::PYTHON]) {
+        return;
     }
+    let _turn = one_at_a_time();
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/reflector.py");
+    let output = succeed(Command::new("python3").arg(script).args([MASTER_PROGRAM, "--count=12000", "--rate=3000"]));
+    assert!(output.contains("loss: asked 10.00 %") && output.contains("delay: asked 20.000 ms"), "{output}");
+    assert!(output.contains("datagrams: 4800\n"), "2,400 round trips, with each datagram counted once: {output}");
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
                     [[setting]]\nname = \"after\"\n";
     let (place, address) = (Place::new("sb", &(PLAN.replace("3, 5", "4") + settings)), free_address());
     let shifted = ["unshare", "--time", "--boottime", "1000", "--fork"];
-    let has_time_namespaces = can(&format!("{} true", shifted.join(" ")));
+    let has_time_namespaces = require(&[need::TIME_NAMESPACES]);
     let wrapper = |number| if number == 4 && has_time_namespaces { &shifted[..] } else { &[] };
     // The standbys come first, as they may under any engine.
     let mut standbys: Vec<Child> = (1..=3).map(|number| standby(&address, number, TOKEN, wrapper(number))).collect();

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use gossip_core::{Command, Input, Key, Keyring, Setup};
 use played::{Agent, Member};
+use rustix::process::Signal;
 
 fn key(id: u8) -> Key {
     Key::new(id, [id; 32])
@@ -35,7 +36,7 @@ fn an_agent_seals_and_reads_its_keys_again_when_it_is_told_to() {
     assert_eq!(member.node.counters().datagrams_plain, 0);
 
     write(&file, &[2, 1]);
-    agent.signal("-HUP");
+    agent.signal(Signal::HUP);
     let only_second = Keyring::new(&[key(2)]).unwrap();
     let now = member.now();
     member.node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(only_second) })).unwrap();
@@ -43,7 +44,7 @@ fn an_agent_seals_and_reads_its_keys_again_when_it_is_told_to() {
     member.run_until("they use the second key", |node| node.counters().datagrams_accepted > accepted + 5);
 
     std::fs::write(&file, "nonsense").unwrap();
-    agent.signal("-HUP");
+    agent.signal(Signal::HUP);
     let accepted = member.node.counters().datagrams_accepted;
     member.run_until("it goes on with the keys that it has", |node| {
         node.counters().datagrams_accepted > accepted + 5 && node.live_members() == 2

@@ -12,6 +12,7 @@ use std::process::Command;
 use gossip_core::{Setup, Snapshot};
 use played::{Agent, Member};
 use released::{LABS, assert_contains, run, unpack};
+use rustix::process::Signal;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_hearsay-node");
 const DEPRECATED: &str = env!("CARGO_BIN_EXE_gossip-node");
@@ -35,7 +36,7 @@ fn join(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: SocketAddr) -
     member.run_until("the node joins", |peer| peer.member(&node).is_some());
     let joined = std::time::Instant::now();
     member.run_until("its metadata arrive", |_| joined.elapsed().as_millis() > 500);
-    agent.signal("-TERM");
+    agent.signal(Signal::TERM);
     assert!(agent.0.wait().unwrap().success());
     let log = fs::read_to_string(command.get_current_dir().unwrap().join("log")).unwrap();
     (member.node.member(&node).unwrap().metadata.to_vec(), log)

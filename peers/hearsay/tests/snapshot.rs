@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use gossip_core::{MemberState, Node, Setup, Snapshot};
 use played::{Agent, Member};
+use rustix::process::Signal;
 
 fn state(node: &Node<SocketAddr>, of: SocketAddr) -> Option<(MemberState, u32)> {
     node.member(&of).map(|member| (member.state, member.incarnation))
@@ -43,7 +44,7 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
     let back = Instant::now();
     member.run_until("it is answered", |_| back.elapsed() > Duration::from_millis(500));
     std::fs::remove_file(&file).unwrap();
-    second.signal("-TERM");
+    second.signal(Signal::TERM);
     member.run_until("it says goodbye", |node| state(node, there) == Some((MemberState::Left, 256)));
     assert!(second.0.wait().unwrap().success());
     assert!(knows_the_member(), "written at the goodbye");

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use event_log::control::{Impairment, Order, Report};
 use event_log::record::{MemberState, Record, RecordBody};
 use netem::spec::{Direction, DropNext, Loss, Probability, Sleep, Span};
+use rustix::process::{Pid, Signal, kill_process};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -176,8 +177,8 @@ impl Agent {
         self.records.iter().rev().find_map(counters).expect("every collection brings the counters")
     }
 
-    fn signal(&self, signal: &str) {
-        assert!(Command::new("kill").args([signal, &self.child.id().to_string()]).status().unwrap().success());
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     fn exit_within(&mut self, limit: Duration) -> std::process::ExitStatus {
@@ -268,9 +269,9 @@ fn an_agent_that_was_suspended_longer_than_events_live_repeats_none() {
     let (away, suspended) = (Duration::from_millis(2_500), &mut master.agents[3]);
     suspended.order(&Order::HoldClock { duration: Span::new(away).unwrap() });
     suspended.collect();
-    suspended.signal("-STOP");
+    suspended.signal(Signal::STOP);
     std::thread::sleep(away);
-    suspended.signal("-CONT");
+    suspended.signal(Signal::CONT);
 
     master.wait_until("every agent sees every agent again", |agent| agent.alive() == 4);
     master.agents[3].order(&Order::StartEvent { index: 1, payload_bytes: 10 });

@@ -1,14 +1,19 @@
 //! Services in the web UI.
 
+use test_support::{need, require};
+
 use super::Cluster;
 use crate::browser::Browser;
 
 #[test]
 fn a_setting_is_previewed_and_applied() {
+    if !require(&[need::CHROMIUM]) {
+        return;
+    }
     let cluster = Cluster::with_service();
     let port = cluster.read("demo/ports");
     let url = format!("http://127.0.0.1:{}/#/services/demo/q", port.split(' ').next().unwrap());
-    let Some(mut page) = Browser::open(&url) else { return };
+    let mut page = Browser::open(&url);
     page.write("password", &cluster.read("demo/server/first-password"));
     page.click("Log in");
     page.see("3 healthy");

@@ -1,13 +1,14 @@
 //! Steps that are cancelled, killed, or short of disk space.
 
 use std::fs;
-use std::process::Command;
 
 use rustix::process::{Pid, kill_process};
+use test_support::{need, require};
 
 use super::{Host, is_alive, reason};
 use crate::following::{finish, stop};
 use crate::support::{Signal, until};
+use crate::tasks::Mounted;
 
 /// A hook that notes its step and itself, and waits for the file `go`.
 const GATE: &str = "echo $PPID >step; echo $$ >hook; until [ -e go ]; do sleep 0.1; done; echo finished >>trace";
@@ -79,21 +80,13 @@ fn a_starting_agent_undoes_an_unfinished_record() {
 
 #[test]
 fn a_restore_works_on_a_full_disk() {
+    if !require(&[need::MOUNTS]) {
+        return;
+    }
     let host = Host::up();
     let disk = host.path("");
     fs::create_dir_all(&disk).unwrap();
-    if !Command::new("mount")
-        .args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"])
-        .arg(&disk)
-        .output()
-        .unwrap()
-        .status
-        .success()
-    {
-        // Only root can make a small disk.
-        return;
-    }
-    let _disk = crate::tasks::Mounted(disk.to_str().unwrap().to_owned());
+    let _disk = Mounted::disk("1m", &disk);
     host.install(&host.update(1, [""; 3]));
     let update = host.update(2, ["cat /dev/zero >filler", "", ""]);
     host.run(&update.prepare());

@@ -8,6 +8,7 @@ use std::process::Stdio;
 use control::session::{Order, Outcome, ToHost};
 use rustix::process::kill_process;
 use serde_json::{Value, json};
+use test_support::{need, require, require_that};
 
 use super::server::{Report, Session, order};
 use super::{Pair, processes};
@@ -160,9 +161,7 @@ fn machine(pair: &Pair) -> Process {
 
 #[test]
 fn a_restart_succeeds_when_the_machine_is_back() {
-    let may = clean("unshare").args(["--mount", "--pid", "--fork", "--mount-proc", "true"]).status();
-    if !may.is_ok_and(|status| status.success()) || !Path::new("/etc/machine-id").exists() {
-        // Only root can make a container.
+    if !require(&[need::PID_NAMESPACES]) || !require_that(Path::new("/etc/machine-id").exists(), "/etc/machine-id") {
         return;
     }
     let pair = Pair::new(114);

@@ -3,12 +3,12 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use control::session::{Order, Outcome, ToHost};
 use rustix::fs::{XattrFlags, getxattr, setxattr};
-use rustix::process::{geteuid, kill_process};
+use rustix::process::kill_process;
 use serde_json::{Value, json};
+use test_support::{need, require, require_that};
 
 use super::actions::{names, run, send};
 use super::server::{Session, order};
@@ -124,12 +124,14 @@ fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
     let mut host = Host::new(201);
     let (file, plain) = (host.write("a", 0o600), host.write("plain", 0o640));
     let set = |path: &Path, name: &str, value: &[u8]| setxattr(path, name, value, XattrFlags::empty());
-    if set(&file, "user.origin", b"x\0y").and_then(|()| set(&file, ACL, &acl(6))).is_err() {
-        // The file system has no such attributes.
+    let has_attributes = set(&file, "user.origin", b"x\0y").and_then(|()| set(&file, ACL, &acl(6))).is_ok();
+    if !require_that(has_attributes, "a temporary folder with ACLs and extended attributes") {
         return;
     }
-    // `cap_net_bind_service=ep`, which only root may set.
-    let _ = set(&file, "security.capability", &[1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
+    if require(&[need::ROOT]) {
+        // `cap_net_bind_service=ep`
+        set(&file, "security.capability", &[1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]).unwrap();
+    }
     set(&host.folder, "system.posix_acl_default", &acl(7)).unwrap();
     let all = || [ACL, "user.origin", "security.capability"].map(|name| attribute(&file, name));
     let before = all();
@@ -155,8 +157,7 @@ fn a_file_gets_its_owner() {
     let file = host.write("a", 0o644);
     let reason = host.put(&json!({ "to": file, "content": "x", "owner": ":no-such-group" })).unwrap_err();
     assert_eq!(reason, "this host has no group no-such-group: create it, or name another one");
-    if !geteuid().is_root() {
-        // Only root may give files away.
+    if !require(&[need::ROOT]) {
         return;
     }
     chown(&file, Some(54321), Some(54322)).unwrap();
@@ -264,21 +265,19 @@ fn a_change_that_5318529_left_half_done_is_undone() {
 
 #[test]
 fn a_mounted_file_and_a_read_only_folder_are_not_damaged() {
+    if !require(&[need::MOUNTS]) {
+        return;
+    }
     let mut host = Host::new(210);
     let (source, file) = (host.write("source", 0o644), host.write("a", 0o644));
-    let mount = |flags: &[&str], from: &Path, to: &Path| {
-        let is_mounted = Command::new("mount").args(flags).args([from, to]).output().unwrap().status.success();
-        is_mounted.then(|| Mounted(to.to_str().unwrap().to_owned()))
-    };
-    // Only root can mount.
-    let Some(mounted) = mount(&["--bind"], &source, &file) else { return };
+    let mounted = Mounted::new(&["--bind"], &source, &file);
     for check in [json!(null), json!("true")] {
         let reason = host.put(&json!({ "to": file, "content": "new", "check": check })).unwrap_err();
         assert!(reason.contains("it is a mount point") && reason.ends_with("is as before"), "{reason}");
         assert_eq!((text(&file).as_str(), names(&host.folder).len()), ("old", 2));
     }
     drop(mounted);
-    let _mounted = mount(&["--bind", "-r"], &host.folder, &host.folder).unwrap();
+    let _mounted = Mounted::new(&["--bind", "-r"], &host.folder, &host.folder);
     assert_eq!(host.put(&json!({ "to": file, "content": "old", "check": "true" })).unwrap(), "unchanged (mode 644)\n");
     let reason = host.put(&json!({ "to": file, "content": "new" })).unwrap_err();
     assert!(reason.contains("Read-only file system"), "{reason}");

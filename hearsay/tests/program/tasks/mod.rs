@@ -10,11 +10,13 @@ mod unreadable;
 
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use control::session::{FromHost, Outcome, TaskResult, ToHost};
 use rustix::process::{Pid, kill_process};
+use test_support::{need, require};
 
 use crate::support::{Agent, Place, Signal, clean, run, until};
 use server::{Server, order};
@@ -240,14 +242,11 @@ fn results_wait_for_a_server_that_is_away() {
 
 #[test]
 fn a_full_disk_refuses_orders_and_loses_no_result() {
-    let pair = Pair::new(98);
-    let data = pair.data();
-    let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=256k", "tmpfs", &data]).output().unwrap();
-    if !mounted.status.success() {
-        // Only root can make a small disk.
+    if !require(&[need::MOUNTS]) {
         return;
     }
-    let _disk = Mounted(data.clone());
+    let pair = Pair::new(98);
+    let _disk = Mounted::disk("256k", &pair.place.path("data"));
     let _agent = pair.agent();
     let mut session = pair.server.session();
     let filler = pair.place.path("data/filler");
@@ -269,12 +268,25 @@ fn a_full_disk_refuses_orders_and_loses_no_result() {
     until("the refused order to be gone", || pair.orders() == ["3"]);
 }
 
-/// A disk that is removed at the end of its test.
-pub(crate) struct Mounted(pub(crate) String);
+/// A mount that is removed at the end of its test, which requires `need::MOUNTS` first.
+pub(crate) struct Mounted(PathBuf);
+
+impl Mounted {
+    fn new(flags: &[&str], from: &Path, to: &Path) -> Self {
+        let output = Command::new("mount").args(flags).args([from, to]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        Self(to.to_owned())
+    }
+
+    /// Mounts an empty file system of a size such as `1m`.
+    pub(crate) fn disk(size: &str, to: &Path) -> Self {
+        Self::new(&["-t", "tmpfs", "-o", &format!("size={size}")], Path::new("tmpfs"), to)
+    }
+}
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        let _ = Command::new("umount").args(["--lazy", &self.0]).status();
+        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
     }
 }
 

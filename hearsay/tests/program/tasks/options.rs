@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use control::session::Outcome;
 use rustix::process::{geteuid, kill_process};
 use serde_json::{Value, json};
+use test_support::{need, require};
 
 use super::actions::{run, send};
 use super::{Pair, processes};
@@ -79,7 +80,10 @@ fn a_command_runs_as_another_user() {
     assert_eq!(reason, "this host has no user no-such-user: create it, or name another one");
     if !geteuid().is_root() {
         let reason = run(&mut session, 2, &sh("true", json!({ "user": "root" }))).result.reason;
-        return assert!(reason.starts_with("cannot run as root: the agent runs as "), "{reason}");
+        assert!(reason.starts_with("cannot run as root: the agent runs as "), "{reason}");
+    }
+    if !require(&[need::ROOT]) {
+        return;
     }
     let print = |line: &str| String::from_utf8(Command::new("sh").args(["-c", line]).output().unwrap().stdout).unwrap();
     let expected = print("id nobody; echo nobody nobody ~nobody; echo in; printf 'CapPrm:\\t%016d\\n' 0");

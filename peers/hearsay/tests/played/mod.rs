@@ -1,6 +1,6 @@
 //! A member that the test runs itself, and an agent that it talks to.
 
-#![allow(dead_code)] // Each test file uses a part of this module.
+#![allow(dead_code, reason = "each test file uses a part")]
 
 use std::fs::File;
 use std::net::{SocketAddr, UdpSocket};
@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use gossip_core::{Config, Input, Node, Setup};
+use rustix::process::{Pid, Signal, kill_process};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -65,9 +66,9 @@ impl Agent {
         Self(command.stdin(Stdio::null()).spawn().unwrap())
     }
 
-    /// Sends the agent a signal, such as `-TERM`.
-    pub(crate) fn signal(&self, signal: &str) {
-        assert!(Command::new("kill").args([signal, &self.0.id().to_string()]).status().unwrap().success());
+    /// Sends the agent a signal.
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.0), signal).unwrap();
     }
 }
 
