@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use gossip_node::{Agent, Config, Hook, Way};
+use test_support::{until_async, within_async};
 use tracing::subscriber::DefaultGuard;
 
 use crate::loopback::unused;
@@ -34,15 +35,12 @@ impl Log {
         (log, tracing::subscriber::set_default(subscriber))
     }
 
+    fn text(&self) -> String {
+        String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
+    }
+
     async fn wait_for(&self, part: &str) {
-        let text = || String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
-        for _ in 0..400 {
-            if text().contains(part) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        panic!("no {part:?} in: {}", text());
+        within_async(Duration::from_secs(40), part, async || self.text(), |text| text.contains(part)).await;
     }
 }
 
@@ -54,12 +52,7 @@ fn named(name: &str, bind: &str, seeds: &[&Agent]) -> Config {
 }
 
 async fn wait_for_member(agent: &Agent, name: &str) {
-    let waiting = async {
-        while agent.members().await.unwrap().iter().all(|member| member.name != name) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), waiting).await.unwrap();
+    until_async(name, async || agent.members().await.unwrap().iter().any(|member| member.name == name)).await;
 }
 
 /// Drops all datagrams from and to one address.
@@ -117,26 +110,20 @@ async fn an_agent_that_is_alone_says_why() {
     let other_keys = start("keyring", keys.to_str().unwrap(), &[&seed]).await;
     let _hidden = start("advertise", "127.0.0.77:9", &[&seed]).await;
     let namesake = start("name", "n1", &[]).await;
+    let began = tokio::time::Instant::now();
     let expected = [
         "cannot resolve no.such.host.invalid: trying again in 1 s".to_owned(),
         "no answer from 127.0.0.99:7400: is an agent there, with the same network and keyring".to_owned(),
         format!("{seed} does not reach this agent at its advertised address 127.0.0.77:9"),
         format!("{} is in another network: give both the same --network", other_network.address()),
         format!("{} has other keys: both need the same --keyring", other_keys.address()),
-        "are both called n1: give each its own --name".to_owned(),
     ];
-    let mut text = String::new();
-    for round in 0..100 {
-        text = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
-        if expected.iter().all(|line| text.contains(line)) {
-            assert_eq!(text.matches("no answer from 127.0.0.99").count(), 1, "each once");
-            return;
-        }
-        if round == 70 {
-            // Only now, since a member ends the warnings about seeds.
-            namesake.join(std::slice::from_ref(&seed)).await.unwrap();
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
+    for line in expected {
+        log.wait_for(&line).await;
     }
-    panic!("{text}");
+    // Only now, since a member ends the warnings about seeds, and the seed has been tried several times.
+    tokio::time::sleep_until(began + Duration::from_secs(7)).await;
+    namesake.join(&[seed]).await.unwrap();
+    log.wait_for("are both called n1: give each its own --name").await;
+    assert_eq!(log.text().matches("no answer from 127.0.0.99").count(), 1, "each once");
 }

@@ -4,14 +4,14 @@
 mod released;
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::http::{Request, Response, connect};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-page");
 const MANIFEST: &str = include_str!("manifest.json");
@@ -31,17 +31,12 @@ impl Page {
         page
     }
 
-    fn ask(&self, request: &str, host: &str) -> String {
-        let (mut stream, mut answer) = (TcpStream::connect(&self.address).unwrap(), String::new());
-        stream
-            .write_all(format!("{request} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").as_bytes())
-            .unwrap();
-        stream.read_to_string(&mut answer).unwrap();
-        answer
+    fn ask(&self, method: &str, path: &str, host: &str) -> Response {
+        Request::new(method, path).host(host).send(connect(&self.address))
     }
 
     fn state(&self) -> Value {
-        serde_json::from_str(self.ask("GET /state", &self.address).split_once("\r\n\r\n").unwrap().1).unwrap()
+        self.ask("GET", "/state", &self.address).json()
     }
 
     fn members(&self) -> Value {
@@ -112,19 +107,19 @@ fn it_serves_only_its_own_files_to_its_own_name_and_ends_on_a_signal() {
         let result = TempDir::new().unwrap();
         fs::write(result.path().join("records.jsonl"), MANIFEST).unwrap();
         let mut page = Page::start(result.path(), &[]);
-        for (request, host, status) in [
-            ("GET /", "localhost:8080", "200"),
-            ("GET /page.js", "127.0.0.1", "200"),
-            ("GET /state", "localhost.test", "403"),
-            ("POST /state", "localhost", "405"),
-            ("GET /records.jsonl", "localhost", "404"),
-            ("GET /report.html", "localhost", "404"),
+        for (method, path, host, status) in [
+            ("GET", "/", "localhost:8080", 200),
+            ("GET", "/page.js", "127.0.0.1", 200),
+            ("GET", "/state", "localhost.test", 403),
+            ("POST", "/state", "localhost", 405),
+            ("GET", "/records.jsonl", "localhost", 404),
+            ("GET", "/report.html", "localhost", 404),
         ] {
-            assert_eq!(&page.ask(request, host)[9..12], status, "{request} {host}");
+            assert_eq!(page.ask(method, path, host).status, status, "{method} {path} {host}");
         }
         fs::write(result.path().join("report.html"), "<p>report").unwrap();
-        let report = page.ask("GET /report.html", "localhost");
-        assert!(report.ends_with("<p>report") && report.contains("sandbox") && page.state()["report"] == true);
+        let report = page.ask("GET", "/report.html", "localhost");
+        assert!(report.body == "<p>report" && report.head.contains("sandbox") && page.state()["report"] == true);
         kill_process(Pid::from_child(&page.process), signal).unwrap();
         assert!(page.process.wait().unwrap().success());
     }

@@ -18,7 +18,8 @@ use std::time::Duration;
 use control::session::{LogSaved, ToHost};
 use serde_json::{Value, json};
 use server::{Config, Server};
-use support::{Agent, Client, SOON, block_writes, config, database, start};
+use support::{Agent, Client, block_writes, config, database, start};
+use test_support::{TIMEOUT, until_async, until_seen_async, within_async};
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 use tonic::Code;
@@ -42,12 +43,12 @@ async fn a_job_runs_and_its_log_arrives() {
     let order = session.order().await;
     assert_eq!(std::fs::read(data.path().join("logs/1.replaced-1/1/h1.0")).unwrap(), b"not of this job");
     assert_eq!((order.number, order.action.as_str()), (1, r#"{"exec":{"command":["uname","-r"]}}"#));
-    let mut follower = client.open("GET", &format!("/api/jobs/{job}/log?follow=true"), &[], &Value::Null).await;
+    let (_, mut follower) = client.follow(&format!("/api/jobs/{job}/log?follow=true")).await;
     session.log(1, 0, "").await;
     session.log(1, 0, "6.1.0\n").await;
     let mut seen = Vec::new();
-    while !seen.ends_with(b"\r\n\r\n6.1.0\n") {
-        timeout(SOON, follower.read_buf(&mut seen)).await.expect("the log is seen while the task runs").unwrap();
+    while seen != b"6.1.0\n" {
+        timeout(TIMEOUT, follower.read_buf(&mut seen)).await.expect("the log is seen while the task runs").unwrap();
     }
     session.succeed(1, 9).await;
     let ended = client.ended(job).await;
@@ -58,13 +59,11 @@ async fn a_job_runs_and_its_log_arrives() {
         assert_eq!(session.receive().await.unwrap(), ToHost::LogSaved(LogSaved { order: 1, offset: expected }));
     }
     assert_eq!(session.receive().await.unwrap(), ToHost::Forget(1));
-    timeout(SOON, follower.read_to_end(&mut seen)).await.expect("the answer ends with the task").unwrap();
-    assert!(seen.ends_with(b"\r\n\r\n6.1.0\nend"));
+    timeout(TIMEOUT, follower.read_to_end(&mut seen)).await.expect("the answer ends with the task").unwrap();
+    assert_eq!(seen, b"6.1.0\nend");
 
-    let mut end = client.open("GET", &format!("/api/jobs/{job}/log?offset=-4"), &[], &Value::Null).await;
-    let mut answer = String::new();
-    end.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.contains("\r\nlog-offset: 5\r\n") && answer.ends_with("\r\n\r\n\nend"), "{answer}");
+    let end = client.call("GET", &format!("/api/jobs/{job}/log?offset=-4"), b"").await;
+    assert_eq!((end.header("log-offset"), end.body.as_str()), (Some("5"), "\nend"), "{end:?}");
 
     let events = client.get(&format!("/api/events?job={job}")).await;
     let what: Vec<&str> = events.as_array().unwrap().iter().map(|event| event["what"].as_str().unwrap()).collect();
@@ -235,21 +234,13 @@ async fn a_silent_host_is_declared_dead() {
     let mut config = gossip_node::Config::new("127.0.0.1:0").join(agent.token.gossip_address().unwrap());
     (config.name, config.keyring) = (Some("h1".to_owned()), Some(keyring));
     let (member, _) = gossip_node::Agent::start(config).await.unwrap();
-    let until = async |alive: bool| {
-        while client.get("/api/hosts/h1").await["alive"] != alive {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    timeout(SOON, until(true)).await.expect("the server finds the host");
+    let host = async || client.get("/api/hosts/h1").await;
+    until_seen_async("a live host", host, |host| host["alive"] == true).await;
     member.stop().await.unwrap();
-    timeout(2 * SOON, until(false)).await.expect("the server misses the host");
+    within_async(Duration::from_secs(40), "a dead host", host, |host| host["alive"] == false).await;
     // The server saves the event a moment later.
-    let event = async {
-        while client.get("/api/events?host=h1").await.as_array().unwrap().last().unwrap()["what"] != "host.dead" {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    timeout(SOON, event).await.expect("the death becomes an event");
+    let last = async || client.get("/api/events?host=h1").await.as_array().unwrap().last().unwrap().clone();
+    until_seen_async("the event of the death", last, |event| event["what"] == "host.dead").await;
     server.end().await;
 }
 
@@ -279,15 +270,8 @@ async fn nothing_is_sent_that_was_not_saved() {
     assert_eq!(session.receive().await.unwrap_err().code(), Code::Unavailable);
     drop(blocked);
 
-    let wait = async {
-        while client.send("POST", "/api/jobs", &key, &job).await.0 != 202 {}
-        loop {
-            if let Ok(session) = agent.session(0, &[]).await {
-                break session;
-            }
-        }
-    };
-    let mut session = timeout(SOON, wait).await.expect("the server goes on");
+    until_async("the server goes on", async || client.send("POST", "/api/jobs", &key, &job).await.0 == 202).await;
+    let mut session = until_seen_async("a session", async || agent.session(0, &[]).await, Result::is_ok).await.unwrap();
     assert_eq!(session.order().await.number, 1);
     server.end().await;
 }
@@ -346,7 +330,7 @@ async fn a_server_ends_with_its_connection() {
     psql(data.path(), &format!("{reader} {}", writer.replace("IN", "NOT IN")));
     client.get("/api/jobs").await;
     psql(data.path(), &format!("{reader} {writer}"));
-    timeout(SOON, server.failed()).await.expect("the server ends");
+    timeout(TIMEOUT, server.failed()).await.expect("the server ends");
     server.end().await;
     start(data.path()).await.end().await;
 }

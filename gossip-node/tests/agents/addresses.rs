@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use gossip_node::{Agent, CommandError, Config, Error};
 use tempfile::NamedTempFile;
+use test_support::until_async;
 use tokio::net::UdpSocket;
 
-use crate::{config, next_news, until};
+use crate::{config, next_news};
 
 /// Starts a proxy like Docker's, which forwards each client from a port of its own. Clients get the targets in turn.
 async fn proxy(targets: Vec<SocketAddr>) -> String {
@@ -62,7 +63,7 @@ async fn assert_healthy(agents: &[&Agent]) {
     let size = agents.len();
     for agent in agents {
         let counts = async || agent.with(|it| (it.node().live_members(), it.node().members().count())).await.unwrap();
-        until("all are members", async || counts().await == (size as u32, size)).await;
+        until_async("all are members", async || counts().await == (size as u32, size)).await;
         agent.check_joined().await.unwrap();
     }
     for origin in agents {
@@ -104,7 +105,7 @@ async fn a_virtual_seed_becomes_no_member_even_if_it_leads_to_the_agent_itself()
 
         let inner = free(4);
         let alone = start(with("n4", keys, &[("bind", &inner.to_string()), ("join", &proxy(vec![inner]).await)])).await;
-        until("it is its only seed", async || alone.check_joined().await.is_ok()).await;
+        until_async("it is its only seed", async || alone.check_joined().await.is_ok()).await;
     }
 }
 
@@ -120,7 +121,7 @@ async fn all_forms_of_an_address_join_without_envelopes() {
         config.advertise = advertise.map(str::to_owned);
         let agent = start(config).await;
         assert_eq!(agent.address().ip().to_string(), advertise.unwrap_or("127.0.0.1"), "{bind}");
-        until(bind, async || agent.check_joined().await.is_ok()).await;
+        until_async(bind, async || agent.check_joined().await.is_ok()).await;
         assert_eq!(agent.counters().await.unwrap()["envelopes_sent"], 0, "{bind}");
     }
 }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use gossip_node::{Agent, Error, EventKind, Events, Hook, Way};
+use test_support::until_async;
 use tokio::task::JoinSet;
 
-use crate::{cluster, cluster_around, config, next, until};
+use crate::{cluster, cluster_around, config, next};
 
 /// Drops all datagrams of an agent while it is set.
 #[derive(Clone, Default)]
@@ -60,8 +61,8 @@ async fn an_agent_that_was_away_tells_its_readers_how_many_events_it_missed_and_
     let (one, _) = Agent::start(config("n1", &[])).await.unwrap();
     let outage = Outage::default();
     let (two, events) = Agent::start_with(config("n2", &[&one]), outage.clone()).await.unwrap();
-    until("n2 knows n1", async || two.members().await.unwrap()[0].name == "n1").await;
-    until("n1 knows n2", async || one.members().await.unwrap().len() == 2).await;
+    until_async("n2 knows n1", async || two.members().await.unwrap()[0].name == "n1").await;
+    until_async("n1 knows n2", async || one.members().await.unwrap().len() == 2).await;
     outage.set(true);
     burst(one.clone(), 1_500).await;
     outage.set(false);

@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use gossip_node::{Agent, Error, State};
+use test_support::until_async;
 
-use crate::{cluster, config, next, until};
+use crate::{cluster, config, next};
 
 async fn state(agent: &Agent, name: &str) -> Option<State> {
     let members = agent.members().await.unwrap();
@@ -19,7 +20,7 @@ async fn an_agent_leaves_when_nobody_holds_it_any_more() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(state(&agents[0].0, "n3").await, Some(State::Alive), "a reader keeps it");
     drop(events);
-    until("it has left", async || state(&agents[0].0, "n3").await == Some(State::Left)).await;
+    until_async("it has left", async || state(&agents[0].0, "n3").await == Some(State::Left)).await;
 }
 
 #[tokio::test]
@@ -45,9 +46,9 @@ fn the_end_of_a_runtime_is_a_goodbye() {
     let (stays, ends) = (runtime(), runtime());
     let (one, _events) = stays.block_on(Agent::start(config("n1", &[]))).unwrap();
     let (two, _) = ends.block_on(Agent::start(config("n2", &[&one]))).unwrap();
-    stays.block_on(until("they know each other", async || state(&one, "n2").await == Some(State::Alive)));
+    stays.block_on(until_async("they know each other", async || state(&one, "n2").await == Some(State::Alive)));
     drop(ends);
-    stays.block_on(until("it has left", async || state(&one, "n2").await == Some(State::Left)));
+    stays.block_on(until_async("it has left", async || state(&one, "n2").await == Some(State::Left)));
     assert!(matches!(stays.block_on(two.event("too", "late")), Err(Error::Ended)), "an error, and no wait for ever");
 }
 
@@ -58,14 +59,14 @@ async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
     let mut third = config("n3", &[&agents[0].0]);
     third.data = Some(folder.path().join("new"));
     let (agent, _) = Agent::start(third.clone()).await.unwrap();
-    until("it has joined", async || agent.members().await.unwrap().len() == 3).await;
+    until_async("it has joined", async || agent.members().await.unwrap().len() == 3).await;
     let mut events = agents[0].0.events(None);
     third.bind = Some(agent.address().to_string());
     agent.stop().await.unwrap();
     third.join.clear();
     let start = Instant::now();
     let (agent, _) = Agent::start(third).await.unwrap();
-    until("it is back", async || agent.members().await.unwrap().len() == 3).await;
+    until_async("it is back", async || agent.members().await.unwrap().len() == 3).await;
     assert!(start.elapsed() < Duration::from_secs(5));
     let event = next(&mut events).await.unwrap().to_string();
     assert!(event.contains("n3  member.restarted"), "no death, no goodbye: {event}");
@@ -77,7 +78,7 @@ async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
     let mut fourth = config("n3", &[&one]);
     (fourth.bind, fourth.data) = (Some(address), Some(folder.path().join("new")));
     let (agent, _) = Agent::start(fourth).await.unwrap();
-    until("it has joined again", async || agent.members().await.unwrap().len() == 3).await;
+    until_async("it has joined again", async || agent.members().await.unwrap().len() == 3).await;
 }
 
 #[tokio::test]
@@ -87,8 +88,8 @@ async fn a_dead_member_is_removed_everywhere_and_a_live_one_is_not() {
     assert!(error.contains("only a dead member"), "{error}");
     agents.pop().unwrap().0.stop().await.unwrap();
     for (agent, _) in &agents {
-        until("it is dead", async || state(agent, "n3").await == Some(State::Dead)).await;
+        until_async("it is dead", async || state(agent, "n3").await == Some(State::Dead)).await;
     }
     agents[0].0.remove("n3").await.unwrap();
-    until("all know it", async || state(&agents[1].0, "n3").await == Some(State::Left)).await;
+    until_async("all know it", async || state(&agents[1].0, "n3").await == Some(State::Left)).await;
 }

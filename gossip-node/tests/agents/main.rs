@@ -10,11 +10,8 @@ mod queries;
 mod tags;
 mod trouble;
 
-use std::time::Duration;
-
 use gossip_node::{Agent, Config, Event, EventKind, Events};
-
-const PATIENCE: Duration = Duration::from_secs(20);
+use test_support::{TIMEOUT, until_async};
 
 /// Returns the configuration of an agent on this machine that joins through others.
 fn config(name: &str, seeds: &[&Agent]) -> Config {
@@ -38,7 +35,7 @@ async fn cluster_around(first: Config, size: usize) -> Vec<(Agent, Events)> {
         agents.push(Agent::start(config).await.unwrap());
     }
     for (agent, _) in &agents {
-        until("all know the names of all", async || {
+        until_async("all know the names of all", async || {
             let members = agent.members().await.unwrap();
             members.len() == size && members.iter().all(|member| member.name.starts_with('n'))
         })
@@ -47,19 +44,9 @@ async fn cluster_around(first: Config, size: usize) -> Vec<(Agent, Events)> {
     agents
 }
 
-/// Waits until a condition holds.
-async fn until(what: &str, done: impl AsyncFn() -> bool) {
-    let waiting = async {
-        while !done().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    assert!(tokio::time::timeout(PATIENCE, waiting).await.is_ok(), "not within {PATIENCE:?}: {what}");
-}
-
 /// Returns the next line.
 async fn next(events: &mut Events) -> Option<Event> {
-    tokio::time::timeout(PATIENCE, events.next()).await.expect("a line in time")
+    tokio::time::timeout(TIMEOUT, events.next()).await.expect("a line in time")
 }
 
 /// Returns the next line that is not about a member, in words: who, kind, contents.

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use gossip_node::{Agent, Change, EventKind, Tags};
+use test_support::until_async;
 
-use crate::{cluster, config, next, next_news, until};
+use crate::{cluster, config, next, next_news};
 
 #[tokio::test]
 async fn an_event_reaches_every_agent_once_and_its_own_history_too() {
@@ -72,7 +73,7 @@ async fn tags_reach_the_others_and_are_a_line_everywhere() {
         let EventKind::Member { change: Change::Tags, tags: told, .. } = event.what else { panic!("{event:?}") };
         assert_eq!((event.who.as_str(), told), ("n2", tags.clone()));
     }
-    until("the list has them", async || agents[0].0.members().await.unwrap()[1].tags == tags).await;
+    until_async("the list has them", async || agents[0].0.members().await.unwrap()[1].tags == tags).await;
     let long = Tags::from([("key".to_owned(), "v".repeat(508))]);
     let error = agents[1].0.set_tags(long).await.unwrap_err().to_string();
     assert!(error.contains("at most 512"), "{error}");

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use gossip_core::{Command, Input, Instant, Node, Setup};
 use gossip_node::{Agent, Change, EventKind, Events, Tags};
+use test_support::until_async;
 use tokio::net::UdpSocket;
 
-use crate::{cluster, config, loopback, next, until};
+use crate::{cluster, config, loopback, next};
 
 /// Returns exactly 512 bytes of tags.
 fn long(letter: &str) -> Tags {
@@ -56,7 +57,8 @@ async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
     two.event("early", "").await.unwrap();
     let (three, mut late) = Agent::start(config("n3", &[&one])).await.unwrap();
     let listed = async || three.members().await.unwrap().into_iter().find(|member| member.name == "n2");
-    until("n3 lists n2", async || listed().await.inspect(|member| assert_eq!(member.tags, long("a"))).is_some()).await;
+    until_async("n3 lists n2", async || listed().await.inspect(|member| assert_eq!(member.tags, long("a"))).is_some())
+        .await;
     assert_eq!(shown(&mut late, &long("a")).await, Change::Alive);
     for tags in [long("b"), Tags::from([("role".to_owned(), "db".to_owned())])] {
         two.set_tags(tags.clone()).await.unwrap();
@@ -72,7 +74,8 @@ async fn long_tags_are_refused_with_the_name_of_an_old_member() {
     let agents = cluster(2).await;
     tokio::spawn(old_member(agents[0].0.address()));
     let agent = &agents[1].0;
-    until("it has joined", async || agent.members().await.unwrap().iter().any(|member| member.name == "old")).await;
+    until_async("it has joined", async || agent.members().await.unwrap().iter().any(|member| member.name == "old"))
+        .await;
     let error = agent.set_tags(long("a")).await.unwrap_err().to_string();
     assert!(error.contains("old runs an older release"), "{error}");
     assert_eq!(agent.members().await.unwrap()[1].tags, Tags::new());

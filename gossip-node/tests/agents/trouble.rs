@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use gossip_core::Fanout;
 use gossip_core::protocol::FanoutLaw;
 use gossip_node::{Agent, Config, Error, Tags};
+use test_support::until_async;
 
-use crate::{cluster, config, until};
+use crate::{cluster, config};
 
 #[tokio::test]
 async fn a_wrong_configuration_is_refused_in_words() {
@@ -77,7 +78,7 @@ async fn hostile_datagrams_are_counted_and_the_agents_go_on() {
     }
     // A member without frames around its payloads.
     agents[1].0.with(|driver| driver.command(gossip_core::Command::event(&[200, 1]))).await.unwrap().unwrap();
-    until("all are counted", async || {
+    until_async("all are counted", async || {
         let counters = agents[0].0.counters().await.unwrap();
         (counters["datagrams_foreign"], counters["datagrams_damaged"], counters["frames_refused"]) == (3, 1, 1)
     })
@@ -104,7 +105,7 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
     let (one, _) = Agent::start(sealed("n1", &[])).await.unwrap();
     let (two, _) = Agent::start(sealed("n2", &[&one])).await.unwrap();
     let knows = async |name: &str, tags: &Tags| {
-        until("the other agent sees it", async || {
+        until_async("the other agent sees it", async || {
             one.members().await.unwrap().iter().any(|member| member.name == name && member.tags == *tags)
         })
         .await;
@@ -126,7 +127,7 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
     write_keys(&keys, &[2, 1]);
     assert_eq!(two.reload(new.clone()).await.unwrap().changed, ["keyring"]);
     let accepted = async || one.counters().await.unwrap()["datagrams_unknown_key"];
-    until("the second key is in use", async || accepted().await > 0).await;
+    until_async("the second key is in use", async || accepted().await > 0).await;
     one.reload(sealed("n1", &[])).await.unwrap();
     let before = accepted().await;
     two.event("sealed", "with the second key").await.unwrap();

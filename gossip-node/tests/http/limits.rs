@@ -2,23 +2,24 @@
 
 use std::time::Duration;
 
-use tokio::io::AsyncReadExt as _;
+use test_support::until_async;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout};
 
-use crate::{Node, call, send, until};
+use crate::Node;
 
 #[tokio::test]
 async fn after_64_streams_the_next_is_refused_until_one_closes() {
     let node = Node::start("n1", &[]).await;
     let mut streams = Vec::new();
     for _ in 0..64 {
-        streams.push(node.stream("/api/events", "").await);
+        streams.push(node.stream("/api/events").await);
         assert_eq!(streams.last().unwrap().status, 200);
     }
-    assert_eq!(node.stream("/api/events", "").await.status, 503);
+    assert_eq!(node.stream("/api/events").await.status, 503);
     assert!(node.get("/metrics").await.body.contains("\nhearsay_streams 64\n"));
     streams.pop();
-    until("there is room again", async || node.stream("/api/events", "").await.status == 200).await;
+    until_async("there is room again", async || node.stream("/api/events").await.status == 200).await;
 }
 
 #[tokio::test]
@@ -28,7 +29,7 @@ async fn more_than_256_connections_wait_for_each_other() {
     for _ in 0..256 {
         open.push(node.connect().await);
     }
-    let answer = call(node.connect().await, "GET", "/healthz", "", "");
+    let answer = node.get("/healthz");
     tokio::pin!(answer);
     assert!(timeout(Duration::from_millis(500), &mut answer).await.is_err(), "it waits");
     open.pop();
@@ -38,7 +39,7 @@ async fn more_than_256_connections_wait_for_each_other() {
 #[tokio::test]
 async fn an_idle_connection_ends_after_a_minute_and_a_quiet_stream_does_not() {
     let node = Node::start("n1", &[]).await;
-    let (mut idle, mut quiet) = (node.connect().await, node.stream("/api/events", "").await);
+    let (mut idle, mut quiet) = (node.connect().await, node.stream("/api/events").await);
     tokio::time::sleep(Duration::from_millis(100)).await;
     tokio::time::pause();
     let start = Instant::now();
@@ -54,9 +55,10 @@ async fn an_idle_connection_ends_after_a_minute_and_a_quiet_stream_does_not() {
 #[tokio::test]
 async fn an_ending_server_waits_for_no_stream_and_the_agent_goes_on() {
     let node = Node::start("n1", &[]).await;
-    let (mut silent, mut stream) = (node.connect().await, node.stream("/api/events", "").await);
+    let (mut silent, mut stream) = (node.connect().await, node.stream("/api/events").await);
     let mut used = node.connect().await;
-    send(&mut used, "GET", "/healthz", "", "").await;
+    // With HTTP/1.1 the connection stays open.
+    used.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
     assert!(used.read(&mut [0; 1024]).await.unwrap() > 0);
     let start = Instant::now();
     node.server.end().await;
@@ -78,7 +80,7 @@ async fn an_event_without_room_is_refused_with_retry_after_and_never_sent() {
     }
     let post = || node.call("POST", "/api/events", r#"{"name":"refused"}"#);
     for answer in <[_; 2]>::from(tokio::join!(post(), post())) {
-        assert!(answer.status == 429 && answer.headers.contains("retry-after: 1"), "{answer:?}");
+        assert!(answer.status == 429 && answer.head.contains("retry-after: 1"), "{answer:?}");
     }
     assert_eq!(node.agent.counters().await.unwrap()["events_started"], 1_024);
 }

@@ -10,17 +10,16 @@ mod state;
 mod streams;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use gossip_node::http::{self, Listen, Server};
 use gossip_node::{Agent, Config};
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use test_support::http::{Request, Response};
+use test_support::{TIMEOUT, until_async};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
-
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// An agent with its API.
 struct Node {
@@ -28,20 +27,6 @@ struct Node {
     server: Server,
     socket: PathBuf,
     _folder: TempDir,
-}
-
-/// An answer of the API.
-#[derive(Debug)]
-struct Answer {
-    status: u16,
-    headers: String,
-    body: String,
-}
-
-impl Answer {
-    fn json(&self) -> Value {
-        serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
-    }
 }
 
 impl Node {
@@ -65,7 +50,7 @@ impl Node {
             nodes.push(Self::start(&format!("n{number}"), &seeds).await);
         }
         for node in &nodes {
-            until("all know the names of all", async || {
+            until_async("all know the names of all", async || {
                 let members = node.get("/api/members").await.json();
                 let names =
                     members.as_array().unwrap().iter().filter(|row| row["name"].as_str().unwrap().starts_with('n'));
@@ -80,39 +65,22 @@ impl Node {
         UnixStream::connect(&self.socket).await.unwrap()
     }
 
-    async fn call(&self, method: &str, path: &str, body: &str) -> Answer {
-        call(self.connect().await, method, path, "", body).await
+    async fn call(&self, method: &str, path: &str, body: &str) -> Response {
+        Request::new(method, path).body(body).send_async(self.connect().await).await
     }
 
-    async fn get(&self, path: &str) -> Answer {
+    async fn get(&self, path: &str) -> Response {
         self.call("GET", path, "").await
     }
 
-    async fn stream(&self, path: &str, headers: &str) -> Stream {
-        Stream::open(self.connect().await, "GET", path, headers, "").await
+    async fn stream(&self, path: &str) -> Stream {
+        self.open(Request::new("GET", path)).await
     }
-}
 
-async fn send(to: &mut (impl AsyncWrite + Unpin), method: &str, path: &str, headers: &str, body: &str) {
-    let len = body.len();
-    let request =
-        format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {len}\r\n{headers}\r\n{body}");
-    to.write_all(request.as_bytes()).await.unwrap();
-}
-
-/// Asks on a connection of its own.
-async fn call(
-    mut io: impl AsyncRead + AsyncWrite + Unpin,
-    method: &str,
-    path: &str,
-    headers: &str,
-    body: &str,
-) -> Answer {
-    send(&mut io, method, path, &format!("Connection: close\r\n{headers}"), body).await;
-    let mut text = String::new();
-    timeout(PATIENCE, io.read_to_string(&mut text)).await.expect("an answer in time").unwrap();
-    let (headers, body) = text.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no answer: {text:?}"));
-    Answer { status: headers[9..12].parse().unwrap(), headers: headers.to_owned(), body: body.to_owned() }
+    async fn open(&self, request: Request) -> Stream {
+        let (response, io) = request.headers(&["Accept: text/event-stream"]).open_async(self.connect().await).await;
+        Stream { io, status: response.status }
+    }
 }
 
 /// An open stream of server-sent events.
@@ -122,20 +90,11 @@ struct Stream {
 }
 
 impl Stream {
-    async fn open(mut io: UnixStream, method: &str, path: &str, headers: &str, body: &str) -> Self {
-        send(&mut io, method, path, &format!("Connection: close\r\nAccept: text/event-stream\r\n{headers}"), body)
-            .await;
-        let mut io = BufReader::new(io);
-        let mut line = String::new();
-        timeout(PATIENCE, io.read_line(&mut line)).await.expect("an answer in time").unwrap();
-        Self { io, status: line[9..12].parse().unwrap() }
-    }
-
     /// Returns the next message, or `None` at the end.
     async fn next(&mut self) -> Option<Value> {
         loop {
             let mut line = String::new();
-            if timeout(PATIENCE, self.io.read_line(&mut line)).await.expect("a line in time").unwrap() == 0 {
+            if timeout(TIMEOUT, self.io.read_line(&mut line)).await.expect("a line in time").unwrap() == 0 {
                 return None;
             }
             if let Some(data) = line.strip_prefix("data: ") {
@@ -143,14 +102,4 @@ impl Stream {
             }
         }
     }
-}
-
-/// Waits until a condition holds.
-async fn until(what: &str, done: impl AsyncFn() -> bool) {
-    let waiting = async {
-        while !done().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    assert!(timeout(PATIENCE, waiting).await.is_ok(), "not within {PATIENCE:?}: {what}");
 }

@@ -13,7 +13,7 @@ use crate::Node;
 async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
     let node = Node::start("n1", &[]).await;
     let page = node.get("/").await;
-    assert!(page.headers.contains("content-security-policy: default-src 'self'"), "{}", page.headers);
+    assert!(page.head.contains("content-security-policy: default-src 'self'"), "{}", page.head);
     assert!(!page.body.contains("://"), "a file from elsewhere");
     for (file, kind) in [
         ("style.css", "text/css"),
@@ -22,7 +22,7 @@ async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
         ("vendor/vue.js", "text/javascript"),
     ] {
         let answer = node.get(&format!("/{file}")).await;
-        assert!(answer.status == 200 && answer.headers.contains(kind), "{file}: {}", answer.headers);
+        assert!(answer.status == 200 && answer.head.contains(kind), "{file}: {}", answer.head);
     }
 }
 

@@ -1,8 +1,10 @@
 //! Each route: its good case, and its errors.
 
 use serde_json::json;
+use test_support::http::Request;
+use test_support::until_async;
 
-use crate::{Node, Stream, until};
+use crate::{Node, Stream};
 
 #[tokio::test]
 async fn an_agent_tells_about_itself_and_takes_tags() {
@@ -32,11 +34,13 @@ async fn members_are_listed_by_state_and_a_dead_one_can_be_removed() {
     assert_eq!(nodes[0].call("DELETE", "/api/members/n3", "").await.status, 409, "it is alive");
 
     nodes.pop().unwrap().agent.stop().await.unwrap();
-    until("it is dead", async || nodes[0].get("/api/members?state=dead").await.json()[0]["name"] == "n3").await;
+    until_async("it is dead", async || nodes[0].get("/api/members?state=dead").await.json()[0]["name"] == "n3").await;
     assert_eq!(nodes[0].call("DELETE", &format!("/api/members/{address}"), "").await.status, 204);
     for node in &nodes {
-        until("all list it as left", async || node.get("/api/members?state=left").await.json()[0]["name"] == "n3")
-            .await;
+        until_async("all list it as left", async || {
+            node.get("/api/members?state=left").await.json()[0]["name"] == "n3"
+        })
+        .await;
     }
     assert_eq!(nodes[1].get("/api/members?state=alive,dead").await.json().as_array().unwrap().len(), 2);
 }
@@ -44,7 +48,7 @@ async fn members_are_listed_by_state_and_a_dead_one_can_be_removed() {
 #[tokio::test]
 async fn events_and_messages_arrive_as_text_or_bytes() {
     let nodes = Node::cluster(2).await;
-    let mut stream = nodes[1].stream("/api/events?what=event,message", "").await;
+    let mut stream = nodes[1].stream("/api/events?what=event,message").await;
     let started = nodes[0].call("POST", "/api/events", r#"{"name":"deploy","payload":"v2 ü"}"#).await;
     assert_eq!(started.status, 202);
     let event = stream.next().await.unwrap();
@@ -61,7 +65,7 @@ async fn events_and_messages_arrive_as_text_or_bytes() {
 #[tokio::test]
 async fn a_query_brings_its_answers_in_one_piece_or_as_a_stream() {
     let nodes = Node::cluster(2).await;
-    let mut asked = nodes[1].stream("/api/events?what=query:load", "").await;
+    let mut asked = nodes[1].stream("/api/events?what=query:load").await;
     let (ask, body) = ("/api/queries", r#"{"name":"load","to":["n2"],"timeout":"10s"}"#);
     let answer = async |asked: &mut Stream| {
         let id = asked.next().await.unwrap()["id"].clone();
@@ -73,7 +77,7 @@ async fn a_query_brings_its_answers_in_one_piece_or_as_a_stream() {
     let (answers, ()) = tokio::join!(nodes[0].call("POST", ask, body), answer(&mut asked));
     assert_eq!(answers.json(), json!({"members": 1, "answers": [{"who": "n2", "payload": "0.3"}]}));
 
-    let mut answers = Stream::open(nodes[0].connect().await, "POST", ask, "", body).await;
+    let mut answers = nodes[0].open(Request::new("POST", ask).body(body)).await;
     assert_eq!(answers.next().await, Some(json!({"members": 1})));
     answer(&mut asked).await;
     assert_eq!(answers.next().await, Some(json!({"who": "n2", "payload": "0.3"})));
@@ -89,11 +93,12 @@ async fn an_agent_joins_and_leaves_when_it_is_told() {
     let nobody = two.call("POST", "/api/join", r#"{"seeds":["127.0.0.99:9"]}"#).await;
     assert_eq!((nobody.status, nobody.json()["field"].clone()), (404, json!("seeds")));
 
-    let mut stream = two.stream("/api/events", "").await;
+    let mut stream = two.stream("/api/events").await;
     assert_eq!(two.call("POST", "/api/leave", "").await.status, 204);
     while stream.next().await.is_some() {}
     assert_eq!(two.get("/api/self").await.status, 503, "the agent has ended");
-    until("the other one knows", async || one.get("/api/members?state=left").await.json()[0]["name"] == "n2").await;
+    until_async("the other one knows", async || one.get("/api/members?state=left").await.json()[0]["name"] == "n2")
+        .await;
     two.server.end().await;
     assert!(!two.socket.exists());
 }
@@ -141,7 +146,7 @@ async fn each_error_names_the_field_and_the_remedy() {
         let (method, path) = request.split_once(' ').unwrap();
         let answer = node.call(method, path, body).await;
         let problem = answer.json();
-        assert!(answer.headers.contains("application/problem+json"), "{answer:?}");
+        assert!(answer.head.contains("application/problem+json"), "{answer:?}");
         assert_eq!((answer.status, problem["status"].as_u64()), (status, Some(status.into())), "{request}: {problem}");
         assert_eq!(problem["field"].as_str().unwrap_or_default(), field, "{request} {body}: {problem}");
         assert!(problem["detail"].as_str().unwrap().contains(part), "{request}: {problem}");
@@ -152,7 +157,7 @@ async fn each_error_names_the_field_and_the_remedy() {
 async fn two_members_of_one_name_need_an_address_and_too_many_queries_must_wait() {
     let one = Node::start("n1", &[]).await;
     let _twins = (Node::start("twin", &[&one]).await, Node::start("twin", &[&one]).await);
-    until("both are there", async || {
+    until_async("both are there", async || {
         let members = one.get("/api/members").await.json();
         members[1]["name"] == "twin" && members[2]["name"] == "twin"
     })
@@ -177,7 +182,7 @@ async fn the_document_names_the_methods_that_the_routes_have() {
             continue;
         }
         let refused = node.call("TRACE", &path.replace("{id}", "1"), "").await;
-        let allowed = refused.headers.lines().find_map(|line| line.strip_prefix("allow: ")).expect("a list of methods");
+        let allowed = refused.header("allow").expect("a list of methods");
         let mut allowed: Vec<String> =
             allowed.split(',').map(str::to_lowercase).filter(|method| method != "head").collect();
         allowed.sort();

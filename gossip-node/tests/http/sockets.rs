@@ -6,9 +6,10 @@ use std::os::unix::net::UnixListener;
 use axum::Router;
 use axum::routing::post;
 use gossip_node::http::{self, Listen, Problem};
+use test_support::http::Request;
 use tokio::net::TcpStream;
 
-use crate::{Node, call};
+use crate::Node;
 
 #[tokio::test]
 async fn a_socket_that_nobody_serves_is_replaced_and_a_served_one_is_not() {
@@ -42,17 +43,17 @@ async fn tcp_needs_the_token_for_routes_of_the_program_too() {
     let reload = post(async || Problem::new(400, "not valid", "line 3").at("bind"));
     let server = http::serve(&node.agent, listen, Router::new().route("/api/reload", reload)).await.unwrap();
     let (address, token) = server.page().unwrap().strip_prefix("http://").unwrap().split_once("/#").unwrap();
-    let ask = async |method, path, headers: &str| {
-        call(TcpStream::connect(address).await.unwrap(), method, path, headers, "").await
+    let ask = async |method, path, headers: &[&str]| {
+        Request::new(method, path).headers(headers).send_async(TcpStream::connect(address).await.unwrap()).await
     };
-    let authorization = format!("Authorization: Bearer {token}\r\n");
-    assert_eq!(ask("GET", "/api/self", &authorization).await.json()["page"], server.page().unwrap());
-    assert_eq!(ask("POST", "/api/reload", &authorization).await.json()["field"], "bind");
+    let authorization = format!("Authorization: Bearer {token}");
+    assert_eq!(ask("GET", "/api/self", &[&authorization]).await.json()["page"], server.page().unwrap());
+    assert_eq!(ask("POST", "/api/reload", &[&authorization]).await.json()["field"], "bind");
     for (method, path) in [("GET", "/api/self"), ("POST", "/api/reload"), ("POST", "/api/leave"), ("GET", "/api/none")]
     {
-        let refused = ask(method, path, "").await;
+        let refused = ask(method, path, &[]).await;
         assert_eq!((refused.status, refused.json()["field"].as_str()), (401, Some("Authorization")), "{path}");
     }
-    let metrics = ask("GET", "/metrics", "").await;
+    let metrics = ask("GET", "/metrics", &[]).await;
     assert!(metrics.body.contains("name=\"n1\"") && metrics.body.contains("hearsay_members{state=\"alive\"} 1"));
 }

@@ -1,19 +1,20 @@
 //! State as JSON and as a stream.
 
 use serde_json::json;
+use test_support::until_async;
 
-use crate::{Node, until};
+use crate::Node;
 
 #[tokio::test]
 async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
     let nodes = Node::cluster(2).await;
     assert_eq!(nodes[0].call("PUT", "/api/state/svc/web", r#"{"value":"80"}"#).await.status, 204);
-    until("it arrives", async || nodes[1].get("/api/state/svc%2Fweb?member=n1").await.status == 200).await;
+    until_async("it arrives", async || nodes[1].get("/api/state/svc%2Fweb?member=n1").await.status == 200).await;
     let address = nodes[0].agent.address();
     let entry = json!({"who": "n1", "address": address, "key": "svc/web", "value": "80"});
     assert_eq!(nodes[1].get("/api/state?prefix=svc").await.json(), json!({"entries": [entry], "missing": []}));
 
-    let mut stream = nodes[1].stream("/api/state", "").await;
+    let mut stream = nodes[1].stream("/api/state").await;
     assert_eq!(stream.next().await, Some(entry));
     nodes[0].call("PUT", "/api/state/svc/web", r#"{"value_base64":"/w=="}"#).await;
     assert_eq!(stream.next().await.unwrap()["value_base64"], "/w==");

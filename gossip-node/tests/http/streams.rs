@@ -1,6 +1,7 @@
 //! Streams of the history.
 
 use serde_json::{Value, json};
+use test_support::http::Request;
 
 use crate::Node;
 
@@ -11,18 +12,20 @@ async fn a_stream_begins_where_the_reader_wants_and_tells_of_gaps() {
     for name in ["a", "b", "c"] {
         ids.push(node.agent.event(name, "").await.unwrap());
     }
-    let first = async |path: &str, headers: &str| node.stream(path, headers).await.next().await.unwrap();
-    assert_eq!(first("/api/events?after=0&what=event", "").await["name"], "a");
-    assert_eq!(first(&format!("/api/events?after={}", ids[0]), "").await["name"], "b");
-    let last = format!("Last-Event-ID: {}\r\n", ids[1]);
-    assert_eq!(first("/api/events?after=0", &last).await["name"], "c", "a browser that returns sends both");
-    assert_eq!(first("/api/events?after=0&what=event:c", "").await["name"], "c");
-    let gap = first("/api/events?what=event", "Last-Event-ID: 1\r\n").await;
+    let first = async |path: &str, headers: &[&str]| {
+        node.open(Request::new("GET", path).headers(headers)).await.next().await.unwrap()
+    };
+    assert_eq!(first("/api/events?after=0&what=event", &[]).await["name"], "a");
+    assert_eq!(first(&format!("/api/events?after={}", ids[0]), &[]).await["name"], "b");
+    let last = format!("Last-Event-ID: {}", ids[1]);
+    assert_eq!(first("/api/events?after=0", &[&last]).await["name"], "c", "a browser that returns sends both");
+    assert_eq!(first("/api/events?after=0&what=event:c", &[]).await["name"], "c");
+    let gap = first("/api/events?what=event", &["Last-Event-ID: 1"]).await;
     assert_eq!((&gap["what"], &gap["missed"]), (&json!("gap"), &Value::Null), "the agent was restarted since then");
 
     let members = node.get("/api/members").await;
-    assert!(members.headers.contains(&format!("last-event-id: {}", ids[2])), "{members:?}");
-    let mut now = node.stream("/api/events", "").await;
+    assert!(members.head.contains(&format!("last-event-id: {}", ids[2])), "{members:?}");
+    let mut now = node.stream("/api/events").await;
     node.agent.event("d", "").await.unwrap();
     assert_eq!(now.next().await.unwrap()["name"], "d");
 }
@@ -50,8 +53,8 @@ async fn a_list_has_the_newest_lines_or_those_after_one() {
 async fn a_stuck_reader_finds_a_gap_and_the_others_miss_nothing() {
     const EVENTS: u64 = 20_000;
     let node = Node::start("n1", &[]).await;
-    let mut stuck = node.stream("/api/events?what=event", "").await;
-    let mut quick = node.stream("/api/events?what=event", "").await;
+    let mut stuck = node.stream("/api/events?what=event").await;
+    let mut quick = node.stream("/api/events?what=event").await;
     let payload = "x".repeat(1000);
     let mut before = 0;
     for number in 1..=EVENTS {

@@ -9,9 +9,10 @@ use gossip_node::{
     Agent, Change, CommandError, Error, Event, EventKind, EventOptions, Member, MemoryNetwork, MemoryTransport,
     Priority, Query, Transport,
 };
+use test_support::until_async;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{S, address, alive, builder, cluster, until};
+use crate::{S, address, alive, builder, cluster};
 
 #[tokio::test(start_paused = true)]
 async fn the_protocol_follows_a_paused_clock_through_a_partition_and_loss() {
@@ -25,7 +26,7 @@ async fn the_protocol_follows_a_paused_clock_through_a_partition_and_loss() {
     sleep(S(600)).await;
     network.heal();
     network.set_loss(0.1);
-    until("n3 is back", async || alive(&n1).await == 3 && alive(&n3).await == 3).await;
+    until_async("n3 is back", async || alive(&n1).await == 3 && alive(&n3).await == 3).await;
     assert_eq!(network.bind(address(3)).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     n3.stop().await.unwrap();
     network.bind(address(3)).unwrap();
@@ -115,7 +116,7 @@ async fn an_agent_outlasts_the_errors_of_its_transport() {
     let (n2, _) = Agent::builder().transport(transport).join(n1.address()).start().await.unwrap();
     sleep(S(19)).await;
     assert_eq!(alive(&n2).await, 1);
-    until("it joins", async || alive(&n2).await == 2).await;
+    until_async("it joins", async || alive(&n2).await == 2).await;
     let error = builder(&network, 3).bind(address(3)).start().await.unwrap_err();
     assert!(matches!(error, Error::Config { key: "bind", .. }), "{error}");
 }

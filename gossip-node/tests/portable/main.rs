@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossip_node::{Agent, Builder, MemoryNetwork, State};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
@@ -37,13 +37,4 @@ async fn cluster<const SIZE: usize>(network: &MemoryNetwork, adjust: impl Fn(Bui
 
 async fn alive(agent: &Agent) -> usize {
     agent.members().await.unwrap().iter().filter(|member| member.state == State::Alive).count()
-}
-
-async fn until(what: &str, done: impl AsyncFn() -> bool) {
-    let waiting = async {
-        while !done().await {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    assert!(timeout(S(60), waiting).await.is_ok(), "not within a minute: {what}");
 }

@@ -4,8 +4,9 @@ use std::io::Write as _;
 use std::path::Path;
 
 use gossip_node::{Agent, Builder, Preset, Protocol, State};
+use test_support::until_async;
 
-use crate::{alive, until};
+use crate::alive;
 
 /// Starts `n1` and `n2` with keys of their own, which keep other tests out.
 pub(crate) async fn pair(folder: &Path, adjust: impl Fn(Builder) -> Builder) -> [Agent; 2] {
@@ -20,7 +21,7 @@ pub(crate) async fn pair(folder: &Path, adjust: impl Fn(Builder) -> Builder) -> 
     let (n2, _) = builder("n2").join(n1.address()).start().await.unwrap();
     for agent in [&n1, &n2] {
         let names = async || agent.members().await.unwrap().into_iter().map(|member| member.name).collect::<Vec<_>>();
-        until("both know both", async || names().await == ["n1", "n2"]).await;
+        until_async("both know both", async || names().await == ["n1", "n2"]).await;
     }
     [n1, n2]
 }
@@ -31,10 +32,12 @@ async fn agents_on_udp_share_state_save_snapshots_and_detect_a_crash() {
     let protocol = Protocol { preset: Preset::Local, ..Protocol::default() };
     let [n1, n2] = pair(folder.path(), |builder| builder.protocol(protocol.clone())).await;
     n2.set_state("blob", vec![7; 60_000]).await.unwrap();
-    until("it arrives", async || n1.get_state("n2", "blob").await.unwrap().is_some_and(|it| it == vec![7; 60_000]))
-        .await;
+    until_async("it arrives", async || {
+        n1.get_state("n2", "blob").await.unwrap().is_some_and(|it| it == vec![7; 60_000])
+    })
+    .await;
     n2.stop().await.unwrap();
     assert!(folder.path().join("n2").join("snapshot").is_file());
-    until("n2 is dead", async || alive(&n1).await == 1).await;
+    until_async("n2 is dead", async || alive(&n1).await == 1).await;
     assert_eq!(n1.members().await.unwrap()[1].state, State::Dead);
 }

@@ -14,10 +14,8 @@ use std::time::{Duration, Instant};
 use gossip_node::serf::{Access, Server, serve, serve_with};
 use gossip_node::{Agent, Config, EventKind, Events, State};
 use rmpv::Value;
-use test_support::{need, require};
+use test_support::{TIMEOUT, need, require, until};
 use tokio::runtime::Runtime;
-
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A free port of this machine.
 const HERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -51,7 +49,7 @@ impl Cluster {
         }
         let cluster = Self { runtime, agents };
         for number in 0..size {
-            cluster.until("all know the names of all", || {
+            until("all know the names of all", || {
                 let members = cluster.runtime.block_on(cluster.agents[number].0.members()).unwrap();
                 members.len() == size && members.iter().all(|member| member.name.starts_with('n'))
             });
@@ -67,14 +65,6 @@ impl Cluster {
         Client::greet(self.address(number))
     }
 
-    fn until(&self, what: &str, done: impl Fn() -> bool) {
-        let start = Instant::now();
-        while !done() {
-            assert!(start.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    }
-
     /// Ends an agent without a goodbye, and waits until n1 holds it dead.
     fn kill_last(&mut self) {
         let (agent, server) = self.agents.pop().unwrap();
@@ -84,7 +74,7 @@ impl Cluster {
             let members = self.runtime.block_on(self.agents[0].0.members()).unwrap();
             members.iter().any(|member| member.state == State::Dead)
         };
-        self.until("it is dead", is_dead);
+        until("it is dead", is_dead);
     }
 }
 
@@ -104,7 +94,7 @@ struct Client {
 impl Client {
     fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         Self { stream, seq: 0 }
     }
 
@@ -246,7 +236,7 @@ fn there_is_room_for_64_clients() {
     let error = || Client::connect(cluster.address(1)).read_error();
     assert_eq!(error().as_deref(), Some("64 clients are connected: end one of them"));
     drop(clients);
-    cluster.until("they have made room", || error().is_none());
+    until("they have made room", || error().is_none());
 }
 
 impl Client {
@@ -327,7 +317,7 @@ fn who_asks_an_agent_to_leave_hears_that_it_did() {
     let mut client = cluster.client(2);
     client.send("leave", None);
     let (agent, server) = cluster.agents.pop().unwrap();
-    cluster.until("it has ended", || cluster.runtime.block_on(agent.members()).is_err());
+    until("it has ended", || cluster.runtime.block_on(agent.members()).is_err());
     cluster.runtime.block_on(server.end());
     assert_eq!(client.read()["Error"], "".into());
     let members = cluster.runtime.block_on(cluster.agents[0].0.members()).unwrap();

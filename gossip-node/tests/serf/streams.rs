@@ -3,6 +3,7 @@
 use std::net::UdpSocket;
 
 use rmpv::Value;
+use test_support::TIMEOUT;
 
 use crate::{Client, Cluster, map};
 
@@ -32,7 +33,7 @@ fn a_request_that_waits_does_not_stall_the_stream() {
     let cluster = Cluster::start(1);
     let mut client = subscribe(&cluster, 1);
     let (stream, silent) = (client.seq, UdpSocket::bind(crate::HERE).unwrap());
-    silent.set_read_timeout(Some(crate::PATIENCE)).unwrap();
+    silent.set_read_timeout(Some(TIMEOUT)).unwrap();
     let seeds = Value::Array(vec![silent.local_addr().unwrap().to_string().into()]);
     client.send("join", Some(map([("Existing", seeds)])));
     silent.recv(&mut [0; 1500]).unwrap();

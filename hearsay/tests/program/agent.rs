@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use test_support::{need, require, require_that};
+use test_support::{need, require, require_that, until};
 
-use crate::support::{Place, Process, Signal, clean, hearsay, run, until, wait_for};
+use crate::support::{Place, Process, Signal, clean, hearsay, run, wait_for};
 
 #[test]
 fn signals_reload_count_and_end() {

@@ -2,20 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::{need, require};
+use test_support::http::{self, Request};
+use test_support::{need, require, until, within};
 
-use crate::support::{Process, hearsay, until};
+use crate::support::{Process, hearsay};
 
 /// Longest time until a page shows something. A host is dead after 15 s.
-const PATIENCE: Duration = Duration::from_secs(40);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// An open page.
 pub(crate) struct Browser {
@@ -73,19 +72,14 @@ impl Browser {
     }
 
     /// Waits until the page shows a text, or no longer shows it.
+    #[track_caller]
     pub(crate) fn wait(&mut self, text: &str, is_there: bool) {
-        let begin = Instant::now();
-        loop {
-            let page = self.run("document.body.innerText");
-            let page = page.as_str().unwrap_or_default();
-            if page.contains(text) == is_there {
-                return;
-            }
-            assert!(begin.elapsed() < PATIENCE, "waited for {text:?} ({is_there}) on this page:\n{page}");
-            sleep(Duration::from_millis(50));
-        }
+        let what = format!("{text:?} {} the page", if is_there { "on" } else { "gone from" });
+        let page = || self.run("document.body.innerText").as_str().unwrap_or_default().to_owned();
+        within(PAGE_TIMEOUT, &what, page, |page| page.contains(text) == is_there);
     }
 
+    #[track_caller]
     pub(crate) fn see(&mut self, text: &str) {
         self.wait(text, true);
     }
@@ -131,16 +125,6 @@ impl Site {
         let ports = fs::read_to_string(self.0.path().join("demo/ports")).unwrap();
         format!("127.0.0.1:{}", ports.split(' ').next().unwrap())
     }
-
-    /// Returns the response for a file, with its head.
-    fn get(&self, file: &str) -> String {
-        let mut stream = TcpStream::connect(self.address()).unwrap();
-        let request = format!("GET /{file} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        response
-    }
 }
 
 impl Drop for Site {
@@ -157,10 +141,11 @@ fn every_file_that_the_page_names_is_served() {
         if !served.insert(file.clone()) {
             continue;
         }
-        let response = site.get(&file);
-        assert!(response.starts_with("HTTP/1.1 200 "), "/{file} is missing in server/src/page.rs:\n{response}");
+        let response = Request::new("GET", &format!("/{file}")).send(http::connect(site.address()));
+        assert_eq!(response.status, 200, "/{file} is missing in server/src/page.rs: {response:?}");
         for (before, after) in [(" from './", '\''), ("\"stylesheet\" href=\"", '"'), ("\"module\" src=\"", '"')] {
-            waiting.extend(response.split(before).skip(1).map(|rest| rest.split(after).next().unwrap().to_owned()));
+            waiting
+                .extend(response.body.split(before).skip(1).map(|rest| rest.split(after).next().unwrap().to_owned()));
         }
     }
     for file in ["updates.css", "sha256.js", "vendor/vue.js"] {

@@ -5,7 +5,9 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Stdio;
 
-use crate::support::{Agent, Ended, Place, run, until};
+use test_support::until;
+
+use crate::support::{Agent, Ended, Place, run};
 
 /// Returns lines without the time at their beginning.
 fn without_time(lines: &str) -> Vec<&str> {

@@ -4,9 +4,10 @@ use std::fs::{self, Permissions};
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 
+use test_support::until;
+
 use crate::following::{finish, start};
 use crate::jobs::Demo;
-use crate::support::until;
 
 #[test]
 fn labels_are_merged_and_choose_hosts() {

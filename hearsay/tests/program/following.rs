@@ -5,9 +5,10 @@ use std::process::{Child, Stdio};
 
 use rustix::process::{Pid, kill_process};
 use serde_json::{Value, json};
+use test_support::until;
 
 use crate::jobs::Demo;
-use crate::support::{Ended, Signal, hearsay, until};
+use crate::support::{Ended, Signal, hearsay};
 
 pub(crate) fn start(demo: &Demo, arguments: &[&str]) -> Child {
     let mut command = hearsay(arguments);

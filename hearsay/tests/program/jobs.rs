@@ -6,8 +6,10 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use test_support::until;
+
 use crate::following::stop;
-use crate::support::{Ended, Place, hearsay, until};
+use crate::support::{Ended, Place, hearsay};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/jobs");
 

@@ -4,7 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::support::{Agent, Ended, Place, Process, Signal, hearsay, until, wait_for};
+use test_support::until;
+
+use crate::support::{Agent, Ended, Place, Process, Signal, hearsay, wait_for};
 
 fn on(agent: &Agent, arguments: &[&str]) -> Process {
     Process(agent.command(&[&["on"], arguments].concat()).stderr(Stdio::null()).spawn().unwrap())

@@ -5,8 +5,10 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 
+use test_support::until;
+
 use crate::jobs::Demo;
-use crate::support::{Ended, Place, Process, RELEASED_HOST, hearsay, until};
+use crate::support::{Ended, Place, Process, RELEASED_HOST, hearsay};
 
 /// Runs a command with a stored login, and accepts its connection at the address in that login.
 fn connect(name: &str) -> (Process, TcpStream, toml::Table) {

@@ -3,8 +3,9 @@
 use std::fs::{self, File};
 
 use serde_json::{Value, json};
+use test_support::until;
 
-use crate::support::{Agent, Place, Process, Signal, hearsay, run, until, wait_for};
+use crate::support::{Agent, Place, Process, Signal, hearsay, run, wait_for};
 
 const KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
 

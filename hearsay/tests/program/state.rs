@@ -3,7 +3,9 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Output, Stdio};
 
-use crate::support::{Agent, Ended, Place, Process, until};
+use test_support::until;
+
+use crate::support::{Agent, Ended, Place, Process};
 
 fn with_input(agent: &Agent, arguments: &[&str], input: &[u8]) -> Output {
     let mut command = agent.command(arguments);

@@ -3,14 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 pub(crate) use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
-
-/// Longest time for anything that these tests wait for.
-const PATIENCE: Duration = Duration::from_secs(20);
+use test_support::{until, until_seen};
 
 /// Files that a host and the command line of release 5318529 stored.
 #[cfg(feature = "tasks")]
@@ -145,6 +142,7 @@ impl Agent {
     }
 
     /// Waits for a text in the log.
+    #[track_caller]
     pub(crate) fn wait_for_log(&self, text: &str) {
         wait_for(&self.log, text);
     }
@@ -157,12 +155,7 @@ impl Process {
 
     /// Waits until the process ends, and returns its exit code.
     pub(crate) fn end(&mut self) -> Option<i32> {
-        let mut status = None;
-        until("the end of a process", || {
-            status = self.0.try_wait().unwrap();
-            status.is_some()
-        });
-        status.and_then(|status| status.code())
+        until_seen("the end of a process", || self.0.try_wait().unwrap(), Option::is_some).unwrap().code()
     }
 
     /// Ends the process as a service manager does.
@@ -180,17 +173,7 @@ impl Drop for Process {
 }
 
 /// Waits for a text in a file.
+#[track_caller]
 pub(crate) fn wait_for(file: &Path, text: &str) {
-    until(&format!("{text:?} in {}", file.display()), || {
-        fs::read_to_string(file).is_ok_and(|contents| contents.contains(text))
-    });
-}
-
-/// Waits until something is so.
-pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let begin = Instant::now();
-    while !is_so() {
-        assert!(begin.elapsed() < PATIENCE, "after {PATIENCE:?} still waiting for {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    until(&format!("{text:?} in {}", file.display()), || fs::read_to_string(file).is_ok_and(|it| it.contains(text)));
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use test_support::until_seen;
 
 use crate::support::house::{LEVEL, POWER, house, switch, switch_on};
 use crate::support::http::Api;
 use crate::support::module::Module;
-use crate::support::{assert_fits, becomes, column, items, until};
+use crate::support::{assert_fits, becomes, column, items};
 
 /// Returns a copy of an object with one field replaced.
 fn with(object: &Value, field: &str, value: Value) -> Value {
@@ -163,7 +164,7 @@ fn at_most_32_streams_are_open() {
         stream.through(&json!({ "device": { "room": "Hall" } }));
     }
     streams.pop();
-    until("room for a stream", || api.stream().err(), Option::is_none);
+    until_seen("room for a stream", || api.stream().err(), Option::is_none);
 }
 
 const METHODS: [&str; 5] = ["DELETE", "GET", "PATCH", "POST", "PUT"];

@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use rumqttc::QoS;
 use serde_json::json;
 use socket2::{Domain, Socket, Type};
+use test_support::until_seen;
 
 use crate::support::house::{Devices, LEVEL, POWER, house, switch, switch_on};
 use crate::support::module::Module;
 use crate::support::mqtt::Mqtt;
 use crate::support::relay::{Relay, Route};
-use crate::support::{assert_fits, becomes, until};
+use crate::support::{assert_fits, becomes};
 
 fn await_connected(module: &Module, connected: bool) {
     becomes(&json!({ "connected": connected }), || module.api.get("/api/devices"));
@@ -25,7 +26,7 @@ fn a_module_works_through_an_existing_broker() {
     let announced = watcher.drain().len();
     let module = Module::with(&["--broker", &broker.broker_url(broker.address("mqtt"))]);
     assert_eq!(module.url("mqtt"), broker.url("mqtt"));
-    until(
+    until_seen(
         "an announcement",
         || watcher.messages(),
         |all| all.iter().filter(|one| one.payload == "online").count() > announced,
@@ -77,7 +78,7 @@ fn a_wrong_password_for_the_broker_is_reported() {
     let broker = Module::start();
     let mut module = Module::with(&["--broker", &format!("mqtt://devices:not-this-one@{}", broker.address("mqtt"))]);
     assert_fits(&module.api.get("/api/session"), &json!({ "connected": false }));
-    let log = until("a word about the password", || module.log(), |log| log.contains("password"));
+    let log = until_seen("a word about the password", || module.log(), |log| log.contains("password"));
     assert!(!log.contains("not-this-one") && !module.ready.to_string().contains("not-this-one"), "{log}");
     module.stop();
 }
@@ -98,5 +99,5 @@ fn two_devices_with_one_client_id_are_reported() {
     assert!(!module.log().contains("client id"), "{}", module.log());
     let _other = connect([127, 0, 0, 2]);
     let warning = format!("127.0.0.2 took the MQTT client id {:?} from 127.0.0.1", login.client_id);
-    until(&warning, || module.log(), |log| log.contains(&warning));
+    until_seen(&warning, || module.log(), |log| log.contains(&warning));
 }

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 use rumqttc::{Connect, QoS};
 use serde_json::{Value, json};
+use test_support::{TIMEOUT, until_seen, within};
 
 use crate::support::module::Module;
 use crate::support::mosquitto::Mosquitto;
 use crate::support::mqtt::{Message, Mqtt};
-use crate::support::{SOON, column, fits, items, within};
+use crate::support::{column, fits, items};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases");
 
@@ -133,7 +134,7 @@ impl Player {
     }
 
     fn await_connection(&self) {
-        within(SOON, "a connection", || self.module.api.get("/api/session"), |session| session["connected"] == true);
+        until_seen("a connection", || self.module.api.get("/api/session"), |session| session["connected"] == true);
     }
 
     /// Connects a further client. One with an id asks the broker to keep its session.
@@ -231,19 +232,19 @@ impl Player {
 
     fn skipped(&mut self, step: &Value) {
         let listed = |skipped: &Value| items(&column(skipped, "topic")).contains(&step["skipped"]);
-        within(patience(step), "a skipped topic", || self.module.api.get("/api/devices")["skipped"].take(), listed);
+        within(timeout(step), "a skipped topic", || self.module.api.get("/api/devices")["skipped"].take(), listed);
     }
 
     fn asked(&mut self, step: &Value) {
         let asked = |all: &Vec<Message>| all.iter().any(|message| is(message, &step["asked"], &step["payload"]));
-        within(patience(step), "a request for state", || self.module_messages(), asked);
+        within(timeout(step), "a request for state", || self.module_messages(), asked);
     }
 
     fn retained(&mut self, step: &Value) {
         let mut client = self.connect(None);
         client.subscribe(text(step, "retained"), QoS::AtMostOnce);
         let expected = count(&step["count"]);
-        within(SOON, "all retained messages", || client.messages().len(), |&received| received >= expected);
+        until_seen("all retained messages", || client.messages().len(), |&received| received >= expected);
         assert_eq!(client.drain().len(), expected);
     }
 
@@ -256,7 +257,7 @@ impl Player {
         self.watch_until = Instant::now() + WATCH;
         self.expected.extend_from_slice(items(sends));
         let what = format!("the commands {}", json!(self.expected));
-        let commands = within(SOON, &what, || self.commands(), |commands| commands.len() >= self.expected.len());
+        let commands = until_seen(&what, || self.commands(), |commands| commands.len() >= self.expected.len());
         assert!(are(&commands, &self.expected), "expected {what}, got {commands:?}");
     }
 
@@ -300,11 +301,11 @@ fn are(messages: &[Message], expected: &[Value]) -> bool {
 }
 
 fn check(step: &Value, expected: &Value, observe: impl FnMut() -> Value) {
-    within(patience(step), &expected.to_string(), observe, |seen| fits(seen, expected));
+    within(timeout(step), &expected.to_string(), observe, |seen| fits(seen, expected));
 }
 
-fn patience(step: &Value) -> Duration {
-    if flag(step, "at_once") { Duration::ZERO } else { SOON }
+fn timeout(step: &Value) -> Duration {
+    if flag(step, "at_once") { Duration::ZERO } else { TIMEOUT }
 }
 
 fn flag(step: &Value, name: &str) -> bool {

@@ -1,16 +1,18 @@
 //! The command-line client, and the simulated devices.
 
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::process::Command;
 
 use serde_json::{Value, json};
+use test_support::http::connect;
+use test_support::until_seen;
 use tokio::net::TcpSocket;
 
 use crate::support::house::{Devices, LEVEL, POWER, house};
 use crate::support::module::{Module, client};
 use crate::support::process::{Outcome, Process, program, run};
 use crate::support::relay::{Relay, Route};
-use crate::support::{assert_fits, becomes, column, items, until};
+use crate::support::{assert_fits, becomes, column, items};
 
 const SET: [&str; 6] = ["set", "lamp", POWER, "true", "--expires-in", "50s"];
 
@@ -34,7 +36,7 @@ fn devices_and_history_are_printed_as_text_or_json() {
     module.api.expect(200, "PATCH", "/api/devices/meter", &json!({ "room": "Cellar" }));
     devices.levels("meter", [4711, 4713]);
     let readings = module.api.readings("meter", LEVEL);
-    until("a later time", || module.api.now(), |&now| Some(now) > readings[1][0].as_i64());
+    until_seen("a later time", || module.api.now(), |&now| Some(now) > readings[1][0].as_i64());
     let ask = |arguments: &[&str]| run(&mut module.client(arguments));
 
     let text = ask(&["devices"]).success();
@@ -145,7 +147,7 @@ fn a_slow_device_is_asked_on_both_paths_and_switches_once() {
     let mut command = client(&module.api, &format!("http://{}", direct.address), &SET);
     let process = Process::start(command.args(["--reserve", &format!("http://{}", reserve.address)]));
     devices.commands(1);
-    until("a call on the reserve path", || reserve.is_used(), |&used| used);
+    until_seen("a call on the reserve path", || reserve.is_used(), |&used| used);
     // Only the reserve can now deliver the result.
     direct.switch(Route::Hang);
     devices.0.publish("lamp/power", "ON");
@@ -168,8 +170,9 @@ fn tls_needs_a_trusted_certificate() {
     run(devices().arg("--trust").arg(module.file("owner-key"))).failure(1, "PEM");
     run(&mut client(&module.api, &format!("http://{}", module.address("grpc")), &["devices"]))
         .failure(1, "cannot reach");
-    let mut response = Vec::new();
-    let _ = module.api.open("GET", "/api/devices", "").read_to_end(&mut response);
+    let (mut socket, mut response) = (connect(&module.api.address), Vec::new());
+    socket.write_all(&module.api.request("GET", "/api/devices").to_bytes()).unwrap();
+    let _ = socket.read_to_end(&mut response);
     assert!(!String::from_utf8_lossy(&response).contains("\"devices\""), "REST responds without TLS");
 }
 
@@ -211,7 +214,7 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
             let outcome = run(&mut module.client(arguments));
             outcome.stdout + &outcome.stderr
         };
-        let text = until(word, print, |text| text.contains(word));
+        let text = until_seen(word, print, |text| text.contains(word));
         assert!(!text.contains(|next: char| next.is_control() && !"\t\n".contains(next)), "{text:?}");
         assert!(!text.contains("\nforged"), "{text:?}");
     }
@@ -236,7 +239,7 @@ fn the_demo_has_devices_that_obey() {
         }
         switches
     };
-    for (device, point, on) in until("four switches", switches, |switches| switches.len() >= 4) {
+    for (device, point, on) in until_seen("four switches", switches, |switches| switches.len() >= 4) {
         let wanted = (!on).to_string();
         if device == "demo-pump" {
             let mut ignored = module.client(&["set", &device, &point, &wanted, "--expires-in", "1s"]);

@@ -2,11 +2,12 @@
 
 use rusqlite::Connection;
 use serde_json::{Value, json};
+use test_support::until_seen;
 
+use crate::support::becomes;
 use crate::support::house::{LEVEL, switch_on};
 use crate::support::provider::Provider;
 use crate::support::relay::{Relay, Route};
-use crate::support::{becomes, until};
 
 const HOME: &str = "/api/homes/smithers";
 
@@ -74,7 +75,7 @@ fn hidden_readings_are_pruned_and_a_store_that_never_responded_does_not_count() 
     let (mut provider, closed) = (used(), Relay::start(Route::Close));
     provider.restart(&[&format!("--series=default=http://{}/home", closed.address), "--keep=1s"]);
     provider.await_log("hides the readings in the database");
-    until("no readings", || count(&database(&provider), "readings"), |&count| count == 0);
+    until_seen("no readings", || count(&database(&provider), "readings"), |&count| count == 0);
     provider.restart(&[]);
     finishes(&provider, "");
 }
@@ -114,5 +115,5 @@ fn a_start_sweeps_what_earlier_deletions_left() {
     database(&provider).execute_batch(orphans).unwrap();
     provider.restart(&[]);
     becomes(&json!([2, 1, 1]), || json!(["readings", "series", "cursors"].map(|it| count(&database(&provider), it))));
-    until("no name", || provider.has_on_disk("gone."), |found| !found);
+    until_seen("no name", || provider.has_on_disk("gone."), |found| !found);
 }

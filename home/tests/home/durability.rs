@@ -7,13 +7,14 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use rumqttc::{Connect, LastWill, QoS};
 use serde_json::{Value, json};
+use test_support::until_seen;
 
 use crate::support::house::{Devices, LEVEL, POWER, house, switch, switch_on};
 use crate::support::load::Counter;
 use crate::support::module::{Module, module_command};
 use crate::support::mqtt::Mqtt;
 use crate::support::process::run;
-use crate::support::{assert_fits, column, items, until};
+use crate::support::{assert_fits, column, items};
 
 /// `HOME_TEST_KILLS` sets the number of rounds.
 #[test]
@@ -54,7 +55,7 @@ fn kills_under_load_lose_no_acknowledged_reading() {
 fn readings_with_qos_0_are_saved_unasked_and_at_a_stop() {
     let (mut module, mut devices) = house();
     assert!(devices.0.offer("meter/level", "1", QoS::AtMostOnce, false));
-    until("a commit", || module.api.metric("hearsay_home_readings_total"), |&readings| readings == 1.0);
+    until_seen("a commit", || module.api.metric("hearsay_home_readings_total"), |&readings| readings == 1.0);
     module.kill();
     module.resume();
     let mut client = module.connect();

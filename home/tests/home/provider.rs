@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use rumqttc::{Connect, ConnectReturnCode, QoS};
 use serde_json::{Value, json};
+use test_support::until_seen;
 
 use crate::support::house::{Devices, LEVEL, POWER, switch, switch_on};
 use crate::support::http::{Api, history_path};
@@ -12,7 +13,7 @@ use crate::support::mqtt::Mqtt;
 use crate::support::process::{Process, program, run};
 use crate::support::provider::{Household, Provider};
 use crate::support::relay::{Relay, Route};
-use crate::support::{assert_fits, becomes, column, until};
+use crate::support::{assert_fits, becomes, column};
 
 /// Waits until the provider has the same readings and buckets of `a-meter` as the module.
 #[track_caller]
@@ -61,9 +62,13 @@ fn two_homes_neither_see_nor_command_each_other() {
         assert_eq!(mqtt.may_subscribe(filter, QoS::AtMostOnce), filter == "hearsay/a/down", "{filter}");
     }
     mqtt.publish("hearsay/a/live", "not MessagePack");
-    until("an error", || mqtt.messages(), |all| all.iter().any(|it| it.payload.contains("cannot use a message")));
+    until_seen("an error", || mqtt.messages(), |all| all.iter().any(|it| it.payload.contains("cannot use a message")));
     let (replaced, mut mqtt) = (mqtt, log_in("a", "a").unwrap());
-    until("a notice", || replaced.messages(), |all| all.iter().any(|it| it.payload.contains("a copy of the module")));
+    until_seen(
+        "a notice",
+        || replaced.messages(),
+        |all| all.iter().any(|it| it.payload.contains("a copy of the module")),
+    );
     assert!(!mqtt.offer("hearsay/b/down", "x", QoS::AtLeastOnce, false));
     assert_eq!(b.devices.commands(1), ["b-lamp/power/set ON"]);
 }
@@ -80,7 +85,7 @@ fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
     api.expect(201, "PUT", "/api/rules/full", &rule);
     let guest = api.create_key(&json!({ "name": "visitor", "role": "guest", "devices": ["a-lamp"] }));
     let at_home = direct.with_key(guest.key.as_deref());
-    until("the key at the module", || at_home.status("GET", "/api/devices"), |&status| status == 200);
+    until_seen("the key at the module", || at_home.status("GET", "/api/devices"), |&status| status == 200);
     assert_fits(&at_home.devices(), &json!([{ "id": "a-lamp", "room": "Hall" }]));
     assert_eq!(column(&guest.devices(), "id"), json!(["a-lamp"]));
 
@@ -106,19 +111,19 @@ fn a_revoked_key_stays_revoked_when_the_settings_of_the_other_side_win() {
     for is_revoked_at_home in [true, false] {
         let key = api.create_key(&json!({ "name": "tenant", "role": "member" })).key;
         let status = |server: &Api| server.with_key(key.as_deref()).status("GET", "/api/session");
-        until("the key at the module", || status(&home.module.api), |&status| status == 200);
+        until_seen("the key at the module", || status(&home.module.api), |&status| status == 200);
         let flags = std::mem::take(&mut home.module.flags);
         home.module.restart();
         let (first, second) = if is_revoked_at_home { (&home.module.api, &api) } else { (&api, &home.module.api) };
         first.expect(204, "DELETE", "/api/keys/tenant", &Value::Null);
         let (revoked_at, room) = (first.now(), json!({ "room": is_revoked_at_home.to_string() }));
-        until("a later time", || second.now(), |&now| now > revoked_at + 1);
+        until_seen("a later time", || second.now(), |&now| now > revoked_at + 1);
         second.expect(200, "PATCH", "/api/devices/a-lamp", &room);
         home.module.flags = flags;
         home.module.restart();
         for server in [&home.module.api, &api] {
             becomes(&room, || server.get("/api/devices/a-lamp"));
-            until("a refusal", || status(server), |&status| status == 401);
+            until_seen("a refusal", || status(server), |&status| status == 401);
         }
     }
 }
@@ -178,7 +183,7 @@ fn readings_older_than_keep_are_deleted_at_the_provider_only() {
     let provider = Provider::with(tempfile::tempdir().unwrap(), &["--keep=1s"]);
     let mut home = provider.join("a");
     home.devices.levels("a-meter", [1, 2]);
-    until("the readings", || provider.operator.metric("hearsay_home_readings_total"), |&count| count >= 2.0);
+    until_seen("the readings", || provider.operator.metric("hearsay_home_readings_total"), |&count| count >= 2.0);
     becomes(&json!([]), || provider.api(&home.module).history("a-meter", LEVEL));
     assert_eq!(home.module.api.history("a-meter", LEVEL), json!([1, 2]));
 }
@@ -250,7 +255,7 @@ fn a_deleted_home_leaves_nothing_to_the_next_one_with_its_name() {
     provider.operator.refuses("region", "POST", "/api/homes", &json!({ "name": "b", "region": "moon" }));
     provider.operator.expect(204, "DELETE", "/api/homes/a", &Value::Null);
     assert_eq!(provider.api(&old.module).status("GET", "/api/devices"), 401);
-    until("the loss in the log", || old.module.log(), |log| log.contains("lost the provider"));
+    until_seen("the loss in the log", || old.module.log(), |log| log.contains("lost the provider"));
     let database = rusqlite::Connection::open(provider.folder.path().join("provider.db")).unwrap();
     assert_eq!(database.query_row("SELECT count(*) FROM home_readings", [], |row| row.get::<_, i64>(0)).unwrap(), 0);
     let new = provider.join("a");
@@ -264,7 +269,7 @@ fn a_new_token_voids_the_old_one_and_keeps_the_history() {
     home.devices.levels("a-meter", [1]);
     await_history(&provider, &home, 1);
     let renewed = provider.operator.expect(201, "POST", "/api/homes/a/token", &Value::Null);
-    until("the refusal in the log", || home.module.log(), |log| log.contains("token may have been replaced"));
+    until_seen("the refusal in the log", || home.module.log(), |log| log.contains("token may have been replaced"));
     home.devices.levels("a-meter", [2]);
     assert_eq!(provider.api(&home.module).history("a-meter", LEVEL), json!([1]));
     home.module.flags[1] = renewed["token"].as_str().unwrap().to_owned();
@@ -283,7 +288,7 @@ fn a_token_serves_one_module_and_a_new_token_its_successor() {
     stranger.api.create_key(&json!({ "name": "theirs", "role": "member" }));
     stranger.flags = home.module.flags.clone();
     stranger.restart();
-    until("the refusal in the log", || stranger.log(), |log| log.contains("Another module has used this token"));
+    until_seen("the refusal in the log", || stranger.log(), |log| log.contains("Another module has used this token"));
     assert_eq!((api.get("/api/keys"), home.module.api.get("/api/keys")), (keys.clone(), keys.clone()));
     assert_eq!(column(&stranger.api.get("/api/keys"), "name"), json!(["owner", "theirs"]));
     assert!(!home.module.log().contains("lost the provider"));
@@ -302,7 +307,11 @@ fn a_provider_without_its_broker_is_not_healthy() {
     command.arg("provider").arg("--data").arg(folder.path()).arg(format!("--broker=mqtt://{}", closed.address));
     command.args(["--http=127.0.0.1:0", "--grpc=127.0.0.1:0"]);
     let (_process, _, api) = start_server(&mut command, &folder.path().join("operator-key"));
-    until("an error", || api.text("GET", "/health", ""), |(status, body)| *status == 503 && body.contains("broker"));
+    until_seen(
+        "an error",
+        || api.text("GET", "/health", ""),
+        |(status, body)| *status == 503 && body.contains("broker"),
+    );
 }
 
 #[test]

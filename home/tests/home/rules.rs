@@ -4,10 +4,11 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use test_support::until_seen;
 
 use crate::support::house::{Devices, LEVEL, POWER, PRESS, house, switch};
 use crate::support::http::Api;
-use crate::support::{assert_fits, items, until};
+use crate::support::{assert_fits, items};
 
 /// A little more than the least time between two runs of a rule.
 const PAUSE: Duration = Duration::from_millis(1050);
@@ -67,7 +68,11 @@ fn a_rule_runs_at_most_once_a_second() {
         assert!(times.is_sorted_by(|later, earlier| later - earlier >= 990), "{rule} ran at {times:?}");
     }
     assert_eq!(items(&api.history("bell", PRESS)).len(), presses, "each press is a reading all the same");
-    until("the name of a rule", || module.log(), |log| log.contains("ring did not") || log.contains("flap did not"));
+    until_seen(
+        "the name of a rule",
+        || module.log(),
+        |log| log.contains("ring did not") || log.contains("flap did not"),
+    );
 }
 
 #[test]

@@ -3,12 +3,13 @@
 use std::{fs, mem};
 
 use serde_json::{Value, json};
+use test_support::until_seen;
 
 use crate::support::house::{LEVEL, switch};
 use crate::support::http::Api;
 use crate::support::module::Module;
 use crate::support::provider::Provider;
-use crate::support::{becomes, column, until};
+use crate::support::{becomes, column};
 
 const REPLACED: &str = "/api/settings/replaced";
 
@@ -24,7 +25,7 @@ fn furnish(api: &Api) -> Option<String> {
 #[track_caller]
 fn await_both(provider: &Provider, module: &Module, rules: &[&str], keys: &[&str]) {
     for api in [&provider.api(module), &module.api] {
-        until("the owner's key", || api.status("GET", "/api/session"), |&status| status == 200);
+        until_seen("the owner's key", || api.status("GET", "/api/session"), |&status| status == 200);
         becomes(&json!([rules, keys]), || json!(["/api/rules", "/api/keys"].map(|it| column(&api.get(it), "name"))));
     }
 }
@@ -110,7 +111,7 @@ fn a_module_logs_and_keeps_the_edits_that_the_provider_displaces() {
     module.restart();
     furnish(&module.api);
     let edited = module.api.now();
-    until("a later time", || api.now(), |&now| now > edited + 3);
+    until_seen("a later time", || api.now(), |&now| now > edited + 3);
     api.create_key(&json!({ "name": "late", "role": "member" }));
     module.flags = flags;
     module.restart();

@@ -4,13 +4,14 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus as Random;
 use rumqttc::{Connect, QoS};
 use serde_json::{Value, json};
+use test_support::until_seen;
 
+use crate::support::becomes;
 use crate::support::house::LEVEL;
 use crate::support::http::history_path;
 use crate::support::module::address;
 use crate::support::mqtt::Mqtt;
 use crate::support::provider::Provider;
-use crate::support::{becomes, until};
 
 const ROUNDS: i64 = 10;
 
@@ -69,7 +70,7 @@ fn exchange(mqtt: &mut Mqtt, topic: &str, payload: Vec<u8>) -> bool {
     mqtt.publish_bytes(topic, payload);
     let is_response = |text: &String| ["seen", "stored", "error"].iter().any(|field| text.contains(field));
     let next = || mqtt.take().into_iter().map(|message| message.payload).find(is_response);
-    let response = until("a response", next, Option::is_some).unwrap();
+    let response = until_seen("a response", next, Option::is_some).unwrap();
     assert!(!response.contains("not available"), "{topic}: {response}");
     !response.contains("error")
 }

@@ -310,6 +310,8 @@ fn last_words(logs: &Path, name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use test_support::{until, until_seen_async};
+
     use super::*;
 
     fn instance() -> Instance {
@@ -374,14 +376,7 @@ mod tests {
         assert!(second.is_err_and(|error| error.to_string().contains("--instance")));
         drop(first);
         // A process that another test starts right now holds the lock until its program is loaded.
-        let is_free = || StateFolder::open_in(base.path(), &instance()).is_ok();
-        let freed = (0..200).any(|_| {
-            is_free() || {
-                std::thread::sleep(Duration::from_millis(10));
-                false
-            }
-        });
-        assert!(freed, "the lock ends with its master");
+        until("the lock ends with its master", || StateFolder::open_in(base.path(), &instance()).is_ok());
     }
 
     #[tokio::test]
@@ -392,12 +387,7 @@ mod tests {
         let mut command = Command::new("sh");
         command.args(["-c", "echo no such flag >&2; exit 3"]);
         processes.start("n001", &Token::random(), command).await.expect("sh is there");
-        let limit = tokio::time::Instant::now() + Duration::from_secs(10);
-        let mut ended = processes.ended();
-        while ended.is_empty() && tokio::time::Instant::now() < limit {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-            ended = processes.ended();
-        }
+        let ended = until_seen_async("its end", async || processes.ended(), |ended| !ended.is_empty()).await;
         assert_eq!(ended.len(), 1);
         assert!(ended[0].1.contains("exit status: 3") && ended[0].1.ends_with("no such flag"), "{ended:?}");
         processes.stop_all().await;

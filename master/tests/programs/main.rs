@@ -16,19 +16,19 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Mutex, MutexGuard, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use event_log::read::Log;
 use event_log::record::{EventKey, MASTER, RecordBody};
 use gossip_core::recording::Reader;
 use gossip_sim::inputs::recordings;
 use gossip_sim::inputs::replay::{End, play};
-use test_support::{need, require};
+use test_support::{need, require, within};
 
 const MASTER_PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-master");
 
-/// Time limit, enough for a debug build on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Time until the first events of an experiment, enough for a debug build on a busy machine.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 const PLAN: &str = "name = \"short\"\n[cluster]\nsizes = [3, 5]\n[protocol]\npreset = \"local\"\n\
                     [events]\ncount = 3\nquiet = \"300ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n";
@@ -119,15 +119,14 @@ impl Place {
         support::read(&self.folder.path().join("out/latest"))
     }
 
-    /// Waits until the log has a completed event.
-    fn await_events(&self, master: &mut Child) {
-        let deadline = Instant::now() + PATIENCE;
+    /// Waits until the log has this number of completed events.
+    fn await_events(&self, master: &mut Child, count: usize) {
         let records = self.folder.path().join("out/latest/records.jsonl");
-        while !fs::read_to_string(&records).is_ok_and(|text| text.contains("event_completed")) {
+        let completed = || {
             assert_eq!(master.try_wait().expect("it is our child"), None, "the master ended early");
-            assert!(Instant::now() < deadline, "no event settled");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+            fs::read_to_string(&records).unwrap_or_default().matches("event_completed").count()
+        };
+        within(START_TIMEOUT, "completed events", completed, |&completed| completed >= count);
     }
 
     /// Returns the command lines of this instance's running agents, which are recognised by their addresses.
@@ -287,7 +286,7 @@ fn after_a_kill_of_the_master_its_agents_are_found_and_its_records_can_be_read()
     let _turn = one_at_a_time();
     let place = Place::new("kill", LONG_PLAN);
     let mut master = place.master("local").spawn().expect("it starts");
-    place.await_events(&mut master);
+    place.await_events(&mut master, 1);
 
     let second = place.master("local").output().expect("it starts");
     assert!(!second.status.success() && text(&second).contains("another master is running"), "{}", text(&second));
@@ -306,7 +305,7 @@ fn a_signal_ends_the_experiment_in_good_order() {
     let _turn = one_at_a_time();
     let place = Place::new("term", LONG_PLAN);
     let mut master = place.master("local").spawn().expect("it starts");
-    place.await_events(&mut master);
+    place.await_events(&mut master, 1);
     signal(&master, rustix::process::Signal::TERM);
     let output = master.wait_with_output().expect("it is our child");
     assert_eq!(output.status.code(), Some(130), "{}", text(&output));
@@ -354,7 +353,7 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
     // The same again, but the host's master is killed. The containers are found by their labels.
     let long = Place { instance: place.instance.clone(), ..Place::new("dk", LONG_PLAN) };
     let mut host = long.master("docker").spawn().expect("it starts");
-    long.await_events(&mut host);
+    long.await_events(&mut host, 1);
     let rights = "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} {{.HostConfig.SecurityOpt}}";
     let node = format!("{}-n001", place.instance);
     let found = Command::new("docker").args(["inspect", "--format", rights, &node]).output().expect("it starts");

@@ -20,12 +20,8 @@ fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
         command
     };
     let mut master = place.master("local").args(["--seed", "9"]).spawn().unwrap();
-    let deadline = Instant::now() + PATIENCE;
     let read = || fs::read_to_string(result.join("records.jsonl")).unwrap_or_default();
-    while read().matches("event_completed").count() < 4 {
-        assert!(Instant::now() < deadline);
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    place.await_events(&mut master, 4);
     master.kill().unwrap();
     master.wait().unwrap();
     let before = read();

@@ -5,14 +5,13 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use event_log::control::{Impairment, Order, Report};
 use event_log::record::{MemberState, Record, RecordBody};
 use netem::spec::{Direction, DropNext, Loss, Probability, Sleep, Span};
 use rustix::process::{Pid, Signal, kill_process};
-
-const PATIENCE: Duration = Duration::from_secs(30);
+use test_support::{TIMEOUT, until, within};
 
 /// An agent that is killed when it goes out of scope.
 struct Agent {
@@ -71,7 +70,7 @@ impl Master {
     /// Accepts one connection and the agent behind it.
     fn accept(&mut self) {
         let (stream, _) = self.listener.accept().unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut connection = Connection { input: BufReader::new(stream.try_clone().unwrap()), output: stream };
         let Report::Hello { name, addr, .. } = connection.read() else { panic!("an agent says Hello first") };
         connection.order(&Order::Welcome);
@@ -90,11 +89,7 @@ impl Master {
     }
 
     fn wait_until(&mut self, what: &str, done: impl Fn(&mut Agent) -> bool) {
-        let start = Instant::now();
-        while !self.agents.iter_mut().all(&done) {
-            assert!(start.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        until(what, || self.agents.iter_mut().all(&done));
     }
 }
 
@@ -182,14 +177,7 @@ impl Agent {
     }
 
     fn exit_within(&mut self, limit: Duration) -> std::process::ExitStatus {
-        let start = Instant::now();
-        loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status;
-            }
-            assert!(start.elapsed() < limit, "the agent did not end within {limit:?}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        within(limit, "the end of the agent", || self.child.try_wait().unwrap(), Option::is_some).unwrap()
     }
 }
 

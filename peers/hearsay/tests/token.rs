@@ -1,18 +1,18 @@
 //! Tests that an agent with a token obeys only a master that knows the token. The test itself is the master.
 
+mod played;
+
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use event_log::control::{Order, Report};
 use event_log::token::{Side, Token, VARIABLE};
-
-const PATIENCE: Duration = Duration::from_secs(20);
+use test_support::{TIMEOUT, until};
 
 fn accept(listener: &TcpListener) -> BufReader<TcpStream> {
     let (stream, _) = listener.accept().unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut stream = BufReader::new(stream);
     assert!(matches!(read(&mut stream), Some(Report::Hello { .. })));
     stream
@@ -35,12 +35,9 @@ fn an_agent_with_a_token_obeys_only_a_master_that_knows_it() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let token = Token::random();
     let bind = format!("127.81.{}.1:7400", std::process::id() % 251);
-    let mut agent = Command::new(env!("CARGO_BIN_EXE_hearsay-node"))
-        .args(["--bind", &bind, "--master", &listener.local_addr().unwrap().to_string(), "--orphan-timeout", "2s"])
-        .env(VARIABLE, token.secret())
-        .stdin(Stdio::null())
-        .spawn()
-        .unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hearsay-node"));
+    command.args(["--bind", &bind, "--master", &listener.local_addr().unwrap().to_string(), "--orphan-timeout", "2s"]);
+    let mut agent = played::Agent(command.env(VARIABLE, token.secret()).stdin(Stdio::null()).spawn().unwrap());
 
     let mut silent = accept(&listener);
     order(&mut silent, &Order::Welcome);
@@ -62,13 +59,8 @@ fn an_agent_with_a_token_obeys_only_a_master_that_knows_it() {
 
     // Another program at the master's address does not keep the orphan alive.
     listener.set_nonblocking(true).unwrap();
-    let start = Instant::now();
-    while agent.try_wait().unwrap().is_none() {
-        if start.elapsed() > PATIENCE {
-            agent.kill().unwrap();
-            panic!("the orphan lives on");
-        }
+    until("the end of the orphan", || {
         drop(listener.accept());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        agent.0.try_wait().unwrap().is_some()
+    });
 }

@@ -7,10 +7,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use server::Server;
 use tempfile::TempDir;
+use test_support::TIMEOUT;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 
-use crate::support::{Agent, Client, SOON, start};
+use crate::support::{Agent, Client, start};
 
 const PASSWORD: &str = "correct horse";
 
@@ -175,13 +176,13 @@ async fn a_new_password_ends_the_logins_and_not_the_tokens() {
     .await;
 
     // A new password ends the logins, also answers that go on. Programs keep their tokens until somebody removes them.
-    let mut follower = olga.open("GET", "/api/events?follow=true", &[], &Value::Null).await;
+    let (_, mut follower) = olga.follow("/api/events?follow=true").await;
     let mut seen = Vec::new();
     while !seen.ends_with(b"}\n") {
         follower.read_buf(&mut seen).await.unwrap();
     }
     assert_eq!(olga.send("PATCH", "/api/accounts/olga", &[], &json!({ "password": "another horse" })).await.0, 200);
-    timeout(SOON, follower.read_to_end(&mut seen)).await.expect("the answer ends with the login").ok();
+    timeout(TIMEOUT, follower.read_to_end(&mut seen)).await.expect("the answer ends with the login").ok();
     let ended =
         "send the header \"Authorization: Bearer TOKEN\" with a token of POST /api/login. An old one may have ended";
     refuse(&[(&olga, "GET", "/api/hosts", Value::Null, 401, ended)]).await;
@@ -204,15 +205,15 @@ async fn who_loses_a_role_reads_no_further() {
     assert_eq!(world.admin.send("POST", "/api/jobs", &[], &sleep).await.0, 202);
     session.order().await;
     session.log(1, 0, "public").await;
-    let mut follower = vera.open("GET", "/api/jobs/1/log?follow=true", &[], &Value::Null).await;
+    let (_, mut follower) = vera.follow("/api/jobs/1/log?follow=true").await;
     let mut seen = Vec::new();
     while !seen.ends_with(b"public") {
-        timeout(SOON, follower.read_buf(&mut seen)).await.expect("the log is seen").unwrap();
+        timeout(TIMEOUT, follower.read_buf(&mut seen)).await.expect("the log is seen").unwrap();
     }
     let roles = json!({ "roles": { "web": null } });
     assert_eq!(world.admin.send("PATCH", "/api/accounts/vera", &[], &roles).await.0, 200);
     session.log(1, 6, "secret").await;
-    timeout(SOON, follower.read_to_end(&mut seen)).await.expect("the answer ends with the role").ok();
+    timeout(TIMEOUT, follower.read_to_end(&mut seen)).await.expect("the answer ends with the role").ok();
     assert!(seen.ends_with(b"public"));
     world.server.end().await;
 }
@@ -290,7 +291,7 @@ async fn what_is_too_much_is_refused() {
     tokio::pin!(ask);
     assert!(timeout(Duration::from_millis(500), &mut ask).await.is_err(), "there is room for more");
     idle.pop();
-    timeout(SOON, ask).await.expect("the connection gets its turn");
+    timeout(TIMEOUT, ask).await.expect("the connection gets its turn");
     world.server.end().await;
     drop(world.data);
 }
@@ -343,10 +344,8 @@ async fn the_document_names_the_methods_that_the_routes_have() {
     let world = World::new().await;
     let document = world.admin.get("/api/openapi.json").await;
     for (path, operations) in document["paths"].as_object().unwrap() {
-        let mut answer = String::new();
-        let mut stream = world.admin.open("TRACE", path, &[], &Value::Null).await;
-        stream.read_to_string(&mut answer).await.unwrap();
-        let allowed = answer.lines().find_map(|line| line.strip_prefix("allow: ")).expect("a list of methods");
+        let response = world.admin.call("TRACE", path, b"").await;
+        let allowed = response.header("allow").expect("a list of methods");
         let mut allowed: Vec<String> = allowed.split(',').map(str::to_lowercase).filter(|it| it != "head").collect();
         allowed.sort();
         assert_eq!(

@@ -10,12 +10,11 @@ use control::session::grpc::transfer::{FetchRequest, UploadRequest};
 use serde_json::{Value, json};
 use server::Server;
 use sha2::{Digest as _, Sha256};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use test_support::until_async;
+use tokio::io::AsyncWriteExt as _;
 use tonic::{Code, Status};
 
-use crate::support::{Agent, Client, SOON, sqlite_config, start};
+use crate::support::{Agent, Client, sqlite_config, start};
 
 const NONE: &Value = &Value::Null;
 
@@ -27,20 +26,9 @@ fn route(content: &[u8]) -> String {
     format!("/api/artifacts/{}", sha256(content))
 }
 
-/// Sends the head of an upload.
-async fn begin(client: &Client, path: &str, length: usize) -> TcpStream {
-    let mut stream = TcpStream::connect(client.http).await.unwrap();
-    let head =
-        format!("PUT {path} HTTP/1.0\r\nAuthorization: Bearer {}\r\nContent-Length: {length}\r\n\r\n", client.token);
-    stream.write_all(head.as_bytes()).await.unwrap();
-    stream
-}
-
 async fn put(client: &Client, path: &str, body: &[u8]) -> (u16, Value) {
-    let (mut stream, mut answer) = (begin(client, path, body.len()).await, String::new());
-    stream.write_all(body).await.unwrap();
-    timeout(SOON, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
-    (answer[9..12].parse().unwrap(), serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap())
+    let response = client.call("PUT", path, body).await;
+    (response.status, response.json())
 }
 
 async fn status(client: &Client, method: &str, path: &str) -> u16 {
@@ -57,15 +45,6 @@ async fn host(admin: &Client, name: &str) -> Agent {
     let agent = Agent::new(admin.join_token(json!({ "cluster": "web" })).await, name);
     agent.enrol().await.unwrap();
     agent
-}
-
-async fn until(condition: impl AsyncFn() -> bool) {
-    let wait = async {
-        while !condition().await {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(SOON, wait).await.expect("the condition holds at last");
 }
 
 async fn fetch(agent: &Agent, content: &[u8], offset: u64) -> Result<Vec<u8>, Status> {
@@ -98,13 +77,14 @@ async fn an_upload_resumes_after_a_lost_connection_and_a_restart() {
     let (code, problem) = put(&client, &part(999), &content[999..]).await;
     assert_eq!((code, &problem["field"]), (409, &json!("offset")));
 
-    let mut interrupted = begin(&client, &part(1000), size - 1000).await;
-    interrupted.write_all(&content[1000..1_500_000]).await.unwrap();
-    until(async || client.get(&path).await["received"] != 1000).await;
+    let (mut interrupted, request) = (client.connect().await, client.request("PUT", &part(1000)));
+    let request = request.body(&content[1000..]).to_bytes();
+    interrupted.write_all(&request[..request.len() - (size - 1_500_000)]).await.unwrap();
+    until_async("more bytes", async || client.get(&path).await["received"] != 1000).await;
     let (code, problem) = put(&client, &path, &content).await;
     assert!(code == 409 && problem["detail"].as_str().unwrap().contains("another upload"), "{problem}");
     drop(interrupted);
-    until(async || put(&client, &part(1), b"").await.1["field"] == "offset").await;
+    until_async("the end of that upload", async || put(&client, &part(1), b"").await.1["field"] == "offset").await;
     server.end().await;
 
     let server = start(data.path()).await;
@@ -251,7 +231,10 @@ async fn unused_files_are_deleted() {
 
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let admin = Client::login(&server, data.path()).await;
-    until(async || !data.path().join("artifacts").join(sha256(b"unused")).exists()).await;
+    until_async("the removal of the unused file", async || {
+        !data.path().join("artifacts").join(sha256(b"unused")).exists()
+    })
+    .await;
     for (content, code) in [("unused", 404), ("abandoned", 404), ("used", 200), ("new", 200), ("paused", 200)] {
         assert_eq!(status(&admin, "GET", &route(content.as_bytes())).await, code, "{content}");
     }

@@ -1,17 +1,14 @@
 //! Batches: their rows across restarts, rights, lists and clean-up.
 
 use std::path::Path;
-use std::time::Duration;
 
 use control::model::digest::Digest;
 use control::session::{Order, ToHost};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use test_support::until_async;
 
-use crate::support::{Agent, Client, SOON, Session, start};
+use crate::support::{Agent, Client, Session, start};
 
 const NONE: &Value = &Value::Null;
 
@@ -29,12 +26,8 @@ async fn account(admin: &Client, name: &str, roles: Value) -> Client {
 
 async fn upload(client: &Client, content: &[u8]) -> String {
     let name = Digest::from(<[u8; 32]>::from(Sha256::digest(content))).to_string();
-    let (mut stream, mut answer) = (TcpStream::connect(client.http).await.unwrap(), String::new());
-    let head = format!("Authorization: Bearer {}\r\nContent-Length: {}", client.token, content.len());
-    let head = format!("PUT /api/artifacts/{name} HTTP/1.0\r\n{head}\r\n\r\n");
-    stream.write_all(&[head.as_bytes(), content].concat()).await.unwrap();
-    stream.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.0 201"), "{answer}");
+    let response = client.call("PUT", &format!("/api/artifacts/{name}"), content).await;
+    assert_eq!(response.status, 201, "{response:?}");
     name
 }
 
@@ -46,15 +39,6 @@ async fn next_item(session: &mut Session) -> (u64, String) {
             return (number, action["exec"]["command"][3].as_str().unwrap().to_owned());
         }
     }
-}
-
-async fn until(condition: impl AsyncFn() -> bool) {
-    let wait = async {
-        while !condition().await {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(SOON, wait).await.expect("the condition holds in time");
 }
 
 fn column(list: &Value, key: &str) -> Value {
@@ -93,7 +77,7 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     assert_eq!((column(&page["parts"], "text"), &page["next"]["number"]), (json!(["", "C\n"]), &json!(2)));
     session.log(3, 5, "D\n").await;
     session.succeed(3, 7).await;
-    until(async || client.get("/api/batches/1").await["state"] == "FAILED").await;
+    until_async("the failure", async || client.get("/api/batches/1").await["state"] == "FAILED").await;
     assert_eq!(column(&client.get("/api/batches/1/items?state=failed").await, "reason"), json!(["no luck"]));
     assert_eq!(client.send("POST", "/api/jobs/1/retry", &[], NONE).await.0, 409);
 
@@ -101,7 +85,7 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     assert_eq!(next_item(&mut session).await, (4, "a b".to_owned()));
     assert_eq!(client.send("DELETE", "/api/batches/1", &[], NONE).await.0, 409);
     session.succeed(4, 0).await;
-    until(async || client.get("/api/batches/1").await["state"] == "SUCCESSFUL").await;
+    until_async("the success", async || client.get("/api/batches/1").await["state"] == "SUCCESSFUL").await;
     let page = client.get("/api/batches/1/output?number=1&offset=1").await;
     let parts = (column(&page["parts"], "text"), column(&page["parts"], "lost"), &page["next"]);
     assert_eq!(parts, (json!(["\n", "D\n"]), json!([0, 5]), NONE));
@@ -112,7 +96,10 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
 
     assert_eq!(client.send("DELETE", "/api/batches/1", &[], NONE).await.0, 204);
     assert_eq!(client.send("GET", "/api/batches/1", &[], NONE).await.0, 404);
-    until(async || column(&client.get("/api/jobs?batch=1").await, "id") == json!([4]) && !has_logs(data.path())).await;
+    until_async("the clean-up", async || {
+        column(&client.get("/api/jobs?batch=1").await, "id") == json!([4]) && !has_logs(data.path())
+    })
+    .await;
     assert_eq!(client.send("POST", "/api/batches", &key, &body).await.1["id"], 2);
     server.end().await;
 }
@@ -179,6 +166,6 @@ async fn the_lines_of_an_artifact_are_items_and_a_bad_one_is_named() {
         assert_eq!(item, expected);
         session.succeed(order, 0).await;
     }
-    until(async || client.get("/api/batches/1").await["state"] == "SUCCESSFUL").await;
+    until_async("the success", async || client.get("/api/batches/1").await["state"] == "SUCCESSFUL").await;
     server.end().await;
 }

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use server::{Options, Source};
+use test_support::until_async;
 
-use super::{Site, job, until};
+use super::{Site, job, until_found};
 
 fn options(folder: &Path) -> Options {
     let mut options = Options::default();
@@ -26,7 +27,7 @@ fn upload(folder: &Path, name: &str, job: &Value) {
 }
 
 async fn result(folder: &Path, name: &str) -> Value {
-    let text = until(name, || fs::read_to_string(folder.join(format!("out/{name}.json"))).ok()).await;
+    let text = until_found(name, || fs::read_to_string(folder.join(format!("out/{name}.json"))).ok()).await;
     serde_json::from_str(&text).unwrap()
 }
 
@@ -45,19 +46,19 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
     // As after a crash between the move of the job and the deletion of its marker.
     let site = site.restart(data, options(folder), || mark(folder, "a")).await;
     let session = site.h1.session(order, &[order]).await.unwrap();
-    until("the marker to go", || (!folder.join("in/a.ready").exists()).then_some(())).await;
+    until_async("the marker to go", async || !folder.join("in/a.ready").exists()).await;
     session.log(order, 0, "hello\n").await;
     session.succeed(order, 6).await;
     let ended = result(folder, "a").await;
     assert_eq!((&ended["state"], &ended["author"]), (&json!("SUCCESSFUL"), &json!("ci")), "{ended}");
     assert_eq!(ended["stages"][0]["tasks"].as_array().unwrap().len(), 1, "`all` are the account's hosts");
     assert_eq!(fs::read_to_string(folder.join("out/a.h1.log")).unwrap(), "hello\n");
-    until("work/ to be empty", || fs::read_dir(folder.join("work")).unwrap().next().is_none().then_some(())).await;
+    until_async("work/ to be empty", async || fs::read_dir(folder.join("work")).unwrap().next().is_none()).await;
     assert!(folder.join("in/unmarked.json").exists() && !folder.join("out/a.h7.log").exists());
     let site = site.restart(data, options(folder), || mark(folder, "a")).await;
-    until("the repeated marker to go", || (!folder.join("in/a.ready").exists()).then_some(())).await;
+    until_async("the repeated marker to go", async || !folder.join("in/a.ready").exists()).await;
     mark(folder, "a");
-    until("the third marker to go", || (!folder.join("in/a.ready").exists()).then_some(())).await;
+    until_async("the third marker to go", async || !folder.join("in/a.ready").exists()).await;
     assert!(result(folder, "a").await["detail"].as_str().unwrap().ends_with("out/a.json.replaced-1"));
     assert!(!folder.join("out/a.json.replaced-2").exists());
     assert!(fs::read_to_string(folder.join("out/a.json.replaced-1")).unwrap().contains("SUCCESSFUL"));

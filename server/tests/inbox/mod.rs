@@ -7,14 +7,14 @@ mod drop_folder;
 #[cfg(feature = "redis")]
 mod redis;
 
+use std::fmt::Debug;
 use std::path::Path;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use server::{Options, Server, Source};
-use tokio::time::{Instant, sleep};
+use test_support::until_seen_async;
 
-use crate::support::{Agent, Client, SOON, config};
+use crate::support::{Agent, Client, config};
 
 /// A server with the hosts h1 in the cluster web and d1 in db, and the account `ci`, which operates web.
 #[allow(dead_code, reason = "each feature uses a part")]
@@ -58,15 +58,8 @@ fn job(on: &str) -> Value {
 }
 
 #[allow(dead_code, reason = "not each feature uses it")]
-async fn until<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
-    let end = Instant::now() + SOON;
-    loop {
-        if let Some(found) = find() {
-            return found;
-        }
-        assert!(Instant::now() < end, "still waiting for {what}");
-        sleep(Duration::from_millis(20)).await;
-    }
+async fn until_found<T: Debug>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+    until_seen_async(what, async || find(), Option::is_some).await.unwrap()
 }
 
 #[tokio::test]

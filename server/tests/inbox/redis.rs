@@ -8,7 +8,7 @@ use server::{Options, Source};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Site, job, until};
+use super::{Site, job, until_found};
 use crate::support::block_writes;
 
 #[derive(Default)]
@@ -93,7 +93,7 @@ impl Redis {
 
     async fn status(&self, key: &str, what: &str) -> Value {
         let all = || self.sent("XADD").into_iter().map(|words| serde_json::from_str::<Value>(&words[7]).unwrap());
-        until(what, || all().find(|status| status["key"] == key && status["what"] == what)).await
+        until_found(what, || all().find(|status| status["key"] == key && status["what"] == what)).await
     }
 }
 
@@ -107,7 +107,8 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     redis.add(0, "foreign", job("d1"));
     redis.add(0, "k", job("h1"));
     let order = session.order().await.number;
-    until("the queue", || redis.sent("ZADD").pop().filter(|words| words[1..] == ["hearsay:queue", "1", "1"])).await;
+    until_found("the queue", || redis.sent("ZADD").pop().filter(|words| words[1..] == ["hearsay:queue", "1", "1"]))
+        .await;
     session.succeed(order, 0).await;
     assert_eq!(redis.status("k", "job.ended").await["state"], "SUCCESSFUL");
     assert!(redis.status("old", "refused").await["detail"].as_str().unwrap().contains("more than 10m ago"));
@@ -124,7 +125,7 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     assert!(written.contains("hearsay:host:h1") && !written.contains(":d1") && !written.contains("host\\\":\\\"d1"));
 
     let site = site.restart(data.path(), options, || redis.0.lock().unwrap().commands.clear()).await;
-    assert_eq!(until("a read", || redis.sent("XREAD").into_iter().next()).await.last(), Some(&last));
+    assert_eq!(until_found("a read", || redis.sent("XREAD").into_iter().next()).await.last(), Some(&last));
     assert_eq!(site.jobs().await, 1);
     site.server.end().await;
 }

@@ -3,29 +3,26 @@
 use control::session::{FromHost, Log};
 use serde_json::{Value, json};
 use server::Server;
+use test_support::TIMEOUT;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::support::{Agent, Client, SOON, Session, start};
+use crate::support::{Agent, Client, Session, start};
 
 struct Frames(Lines<BufReader<TcpStream>>);
 
 impl Frames {
     async fn open(client: &Client, path: &str) -> Self {
-        let mut lines = BufReader::new(client.open("GET", path, &[], &Value::Null).await).lines();
-        let mut head = Vec::new();
-        while let Some(line) = lines.next_line().await.unwrap().filter(|line| !line.is_empty()) {
-            head.push(line);
-        }
-        assert!(head[0].contains(" 200 ") && head.contains(&"x-accel-buffering: no".to_owned()), "{head:?}");
-        Self(lines)
+        let (response, body) = client.follow(path).await;
+        assert_eq!(response.header("x-accel-buffering"), Some("no"), "{response:?}");
+        Self(body.lines())
     }
 
     /// Returns the next frame in a few words. It passes over heartbeats and open states.
     async fn next(&mut self) -> Option<String> {
         loop {
-            let line = timeout(SOON, self.0.next_line()).await.expect("a line comes").ok()??;
+            let line = timeout(TIMEOUT, self.0.next_line()).await.expect("a line comes").ok()??;
             let Ok(Value::Object(frame)) = serde_json::from_str(&line) else { continue };
             let (kind, body) = frame.into_iter().next().unwrap();
             let keys: &[&str] = match kind.as_str() {

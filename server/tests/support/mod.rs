@@ -7,7 +7,6 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use control::session::grpc::proto::control_client::ControlClient;
 use control::session::grpc::{self, proto};
@@ -15,15 +14,13 @@ use control::session::token::{JoinToken, SERVER_NAME};
 use control::session::{FromHost, Hello, Log, Order, Outcome, TaskResult, ToHost, VERSION, Welcome};
 use serde_json::{Value, json};
 use server::{Config, Server};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use test_support::http::{self, Response};
+use test_support::{TIMEOUT, until_seen_async};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic::{Request, Status, Streaming};
-
-/// Time for anything that should happen at once.
-pub(crate) const SOON: Duration = Duration::from_secs(20);
 
 /// Returns the settings of a server.
 pub(crate) fn config(data: &Path) -> Config {
@@ -94,25 +91,31 @@ impl Client {
         Self { http: self.http, token: answer["token"].as_str().unwrap().to_owned() }
     }
 
-    /// Opens a request. The server closes the connection after its answer.
-    pub(crate) async fn open(&self, method: &str, path: &str, headers: &[&str], body: &Value) -> TcpStream {
-        let mut stream = TcpStream::connect(self.http).await.unwrap();
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
-        let (token, length) = (&self.token, body.len());
-        let request = format!(
-            "{method} {path} HTTP/1.0\r\nAuthorization: Bearer {token}\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
-        );
-        stream.write_all(request.as_bytes()).await.unwrap();
-        stream
+    pub(crate) async fn connect(&self) -> TcpStream {
+        TcpStream::connect(self.http).await.unwrap()
+    }
+
+    /// Returns a request with this client's token.
+    pub(crate) fn request(&self, method: &str, path: &str) -> http::Request {
+        http::Request::new(method, path).bearer(&self.token)
+    }
+
+    /// Sends a request with a body of any bytes.
+    pub(crate) async fn call(&self, method: &str, path: &str, body: &[u8]) -> Response {
+        self.request(method, path).body(body).send_async(self.connect().await).await
+    }
+
+    /// Begins a `GET` that must succeed, and returns the head of the response and a reader of its body.
+    pub(crate) async fn follow(&self, path: &str) -> (Response, tokio::io::BufReader<TcpStream>) {
+        let (response, body) = self.request("GET", path).open_async(self.connect().await).await;
+        assert_eq!(response.status, 200, "{path}: {response:?}");
+        (response, body)
     }
 
     pub(crate) async fn text(&self, method: &str, path: &str, headers: &[&str], body: &Value) -> (u16, String) {
-        let mut answer = String::new();
-        let mut stream = self.open(method, path, headers, body).await;
-        timeout(SOON, stream.read_to_string(&mut answer)).await.expect("the answer ends").unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let response = self.request(method, path).headers(headers).body(body).send_async(self.connect().await).await;
+        (response.status, response.body)
     }
 
     pub(crate) async fn send(&self, method: &str, path: &str, headers: &[&str], body: &Value) -> (u16, Value) {
@@ -142,16 +145,8 @@ impl Client {
 
     /// Waits until a job has ended, and returns it.
     pub(crate) async fn ended(&self, job: u64) -> Value {
-        let wait = async {
-            loop {
-                let answer = self.get(&format!("/api/jobs/{job}")).await;
-                if !answer["ended_at"].is_null() {
-                    return answer;
-                }
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        timeout(SOON, wait).await.expect("the job ends")
+        let path = format!("/api/jobs/{job}");
+        until_seen_async("the end of the job", async || self.get(&path).await, |job| !job["ended_at"].is_null()).await
     }
 }
 
@@ -164,6 +159,7 @@ pub(crate) struct Agent {
 }
 
 /// An open session.
+#[derive(Debug)]
 pub(crate) struct Session {
     outgoing: mpsc::Sender<proto::FromHost>,
     incoming: Streaming<proto::ToHost>,
@@ -221,7 +217,7 @@ impl Agent {
 }
 
 async fn receive(incoming: &mut Streaming<proto::ToHost>) -> Result<ToHost, Status> {
-    let message = timeout(SOON, incoming.message()).await.expect("a message comes")?;
+    let message = timeout(TIMEOUT, incoming.message()).await.expect("a message comes")?;
     let message = message.ok_or_else(|| Status::ok("the server has ended the session"))?;
     Ok(message.try_into().unwrap())
 }

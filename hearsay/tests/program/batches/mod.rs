@@ -6,10 +6,11 @@ use std::process::Stdio;
 
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
+use test_support::until;
 
 use crate::following::{finish, start, stop};
 use crate::jobs::Demo;
-use crate::support::{Ended, Signal, hearsay, until};
+use crate::support::{Ended, Signal, hearsay};
 
 fn show(demo: &Demo, id: &str) -> Value {
     serde_json::from_str(&demo.run(&["batch", "show", id, "--json"]).out).unwrap_or_default()

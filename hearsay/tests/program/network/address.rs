@@ -1,17 +1,19 @@
 //! The addresses of a server: what it advertises, where it encrypts, and a move.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::Write as _;
 use std::net::TcpListener;
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use control::session::token::JoinToken;
 use serde_json::Value;
+use test_support::http::Request;
+use test_support::{until, within};
 
 use super::Site;
-use crate::support::{Process, Signal, hearsay, until, wait_for};
+use crate::support::{Process, Signal, hearsay, wait_for};
 
 impl Site {
     fn join_token(&self) -> JoinToken {
@@ -108,15 +110,14 @@ fn an_agent_dials_again_if_the_other_side_is_silent() {
     site.place.write("enrolled/server", &serde_json::json!({ "token": enrolled, "key": "0f" }).to_string());
     let agents = [(1, "new", new), (2, "enrolled", enrolled)]
         .map(|(number, data, token)| site.place.start(number, &["--data", &site.file(data), "--server", &token]));
-    let begin = Instant::now();
     for (listener, agent) in listeners.iter().zip(&agents) {
         listener.set_nonblocking(true).unwrap();
         let mut connections = Vec::new();
-        while connections.len() < 2 {
-            assert!(begin.elapsed() < Duration::from_secs(60), "the agent does not dial again");
+        let count = || {
             connections.extend(listener.accept());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            connections.len()
+        };
+        within(Duration::from_secs(60), "a second connection", count, |&count| count == 2);
         wait_for(&agent.log, "no answer within 15 s");
     }
 }
@@ -126,8 +127,7 @@ fn the_event_stream_of_an_agent_asks_proxies_not_to_buffer() {
     let site = Site::new(197);
     let agent = site.place.start(1, &[]);
     agent.wait_for_log("serving");
-    let mut stream = UnixStream::connect(&agent.api).unwrap();
-    stream.write_all(b"GET /api/events HTTP/1.1\r\nhost: agent\r\naccept: text/event-stream\r\n\r\n").unwrap();
-    let head: Vec<_> = BufReader::new(stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
-    assert!(head.iter().any(|line| line == "x-accel-buffering: no"), "{head:?}");
+    let request = Request::new("GET", "/api/events").headers(&["Accept: text/event-stream"]);
+    let (response, _) = request.open(UnixStream::connect(&agent.api).unwrap());
+    assert_eq!(response.header("x-accel-buffering"), Some("no"), "{response:?}");
 }

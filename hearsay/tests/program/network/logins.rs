@@ -8,6 +8,7 @@ use std::process::Stdio;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+use test_support::until;
 
 use super::Site;
 use crate::support::{Process, Signal, hearsay};
@@ -225,7 +226,7 @@ fn the_stored_logins_of_version_2_are_used() {
         let process = Process(hearsay(LS).env("HEARSAY_LOGIN", file).stderr(Stdio::null()).spawn().unwrap());
         listener.set_nonblocking(true).unwrap();
         let mut accepted = None;
-        crate::support::until("a connection", || {
+        until("a connection", || {
             accepted = listener.accept().ok();
             accepted.is_some()
         });

@@ -7,7 +7,9 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::process::Stdio;
 
-use crate::support::{Ended, Place, Process, hearsay, until};
+use test_support::until;
+
+use crate::support::{Ended, Place, Process, hearsay};
 
 /// The files of a server and of its users.
 struct Site {

@@ -3,6 +3,7 @@
 use std::fs;
 
 use serde_json::json;
+use test_support::until;
 
 use super::{Cluster, MANIFEST};
 use crate::support::hearsay;
@@ -72,7 +73,7 @@ fn a_stored_record_of_format_1_opens() {
     fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/samples/member-1.json"), format!("{state}/record.json"))
         .unwrap();
     cluster.0.print(&["demo", "up", "3"]);
-    crate::support::until("h1 reports its record", || cluster.each("settings_version") == json!([7, 1, 1]));
+    until("h1 reports its record", || cluster.each("settings_version") == json!([7, 1, 1]));
     assert_eq!(cluster.status()["stale"], true);
     cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
     assert_eq!(

@@ -8,10 +8,11 @@ use std::fs;
 
 use rustix::process::{Pid, kill_process};
 use serde_json::{Value, json};
+use test_support::until;
 
 use crate::following::{finish, start, stop};
 use crate::jobs::Demo;
-use crate::support::{Ended, Signal, until};
+use crate::support::{Ended, Signal};
 
 const MANIFEST: &str = "name = 'quorum'\nversion = '1'\n[settings]\nword = 'one'\nspare = 0\n[[role]]\nname = 'node'\n";
 

@@ -6,10 +6,11 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
+use test_support::until;
 
 use crate::following::{finish, start};
 use crate::jobs::Demo;
-use crate::support::{Ended, Process, Signal, hearsay, until, wait_for};
+use crate::support::{Ended, Process, Signal, hearsay, wait_for};
 
 /// Like sshd it gives the shell pipes and a session of its own, so killing it ends nothing there.
 const SSH: &str = r#"#!/bin/sh

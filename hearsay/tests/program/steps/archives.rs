@@ -5,9 +5,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use serde_json::json;
+use test_support::until;
 
 use super::{Host, is_alive};
-use crate::support::until;
 
 const TRACE: &str = r#"echo "$(basename "$0") $HEARSAY_HOST $HEARSAY_VERSION $HEARSAY_PREVIOUS_VERSION" \
     $(cat "${HEARSAY_PREVIOUS:-none}/version" 2>/dev/null) "at $(cat current/version 2>/dev/null)" >>trace"#;

@@ -3,11 +3,11 @@
 use std::fs;
 
 use rustix::process::{Pid, kill_process};
-use test_support::{need, require};
+use test_support::{need, require, until};
 
 use super::{Host, is_alive, reason};
 use crate::following::{finish, stop};
-use crate::support::{Signal, until};
+use crate::support::Signal;
 use crate::tasks::Mounted;
 
 /// A hook that notes its step and itself, and waits for the file `go`.

@@ -14,10 +14,11 @@ use control::model::action::Action;
 use control::model::release::{Kind, Release};
 use control::model::step::{Step, Target, Ticket};
 use serde_json::Value;
+use test_support::until;
 
 use crate::following::{finish, start};
 use crate::jobs::Demo;
-use crate::support::{Ended, until};
+use crate::support::Ended;
 
 /// The only host of a demo, with the component `web`.
 struct Host(Demo);

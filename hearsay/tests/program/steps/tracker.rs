@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use test_support::until;
+
 use super::Host;
 use crate::following::stop;
 
@@ -43,11 +45,11 @@ fn a_stored_record_is_read_and_a_damaged_one_is_reported() {
         host.0.print(&["demo", "up", "1"]);
     };
     restart(include_str!("../../samples/record-1.json"));
-    crate::support::until("its version", || host.state().starts_with("2 "));
+    until("its version", || host.state().starts_with("2 "));
     assert_eq!(host.facts()["previous"]["0000000000000002"], "1");
 
     restart("{");
-    crate::support::until("the damage", || host.state().starts_with("unknown inconsistent cannot read"));
+    until("the damage", || host.state().starts_with("unknown inconsistent cannot read"));
     assert!(host.fail(&host.update(3, [""; 3]).prepare()).ends_with("Repair it, or move it away"));
     assert_eq!(host.read("state/0000000000000002.json"), "{");
 }

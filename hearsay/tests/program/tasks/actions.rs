@@ -8,11 +8,11 @@ use std::process::Stdio;
 use control::session::{Order, Outcome, ToHost};
 use rustix::process::kill_process;
 use serde_json::{Value, json};
-use test_support::{need, require, require_that};
+use test_support::{need, require, require_that, until};
 
 use super::server::{Report, Session, order};
 use super::{Pair, processes};
-use crate::support::{Process, Signal, clean, until};
+use crate::support::{Process, Signal, clean};
 
 pub(super) fn send(session: &Session, number: u64, action: &Value) {
     session.send(ToHost::Order(Order { action: action.to_string(), ..order(number, "") }));

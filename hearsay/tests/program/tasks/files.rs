@@ -8,12 +8,12 @@ use control::session::{Order, Outcome, ToHost};
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use rustix::process::kill_process;
 use serde_json::{Value, json};
-use test_support::{need, require, require_that};
+use test_support::{need, require, require_that, until};
 
 use super::actions::{names, run, send};
 use super::server::{Session, order};
 use super::{Mounted, Pair, processes};
-use crate::support::{Agent, Signal, until};
+use crate::support::{Agent, Signal};
 
 const ACL: &str = "system.posix_acl_access";
 

@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 
 use control::session::{FromHost, Outcome, TaskResult, ToHost};
 use rustix::process::{Pid, kill_process};
-use test_support::{need, require};
+use test_support::{need, require, until};
 
-use crate::support::{Agent, Place, Signal, clean, run, until};
+use crate::support::{Agent, Place, Signal, clean, run};
 use server::{Server, order};
 
 /// A host and its server.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,13 +11,11 @@ use control::session::grpc::proto::control_server::{Control, ControlServer};
 use control::session::token::{JoinToken, SERVER_NAME};
 use control::session::{FromHost, Hello, LogSaved, Order, TaskResult, ToHost, Welcome};
 use futures_util::{Stream, StreamExt as _, stream};
+use test_support::TIMEOUT;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tonic::transport::{Identity, Server as Transport, ServerTlsConfig};
 use tonic::{Request, Response, Status, Streaming};
-
-/// Longest time for an answer of an agent.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Most bytes of logs on their way.
 const WINDOW: u32 = 64 << 10;
@@ -86,7 +83,7 @@ impl Server {
 
     /// Waits for the next session, and welcomes its agent.
     pub(crate) fn session(&self) -> Session {
-        let session = self.sessions.recv_timeout(PATIENCE).expect("no agent opened a session");
+        let session = self.sessions.recv_timeout(TIMEOUT).expect("no agent opened a session");
         session.send(ToHost::Welcome(Welcome { log_window: WINDOW, logs: Vec::new() }));
         session
     }
@@ -106,7 +103,7 @@ impl Session {
     /// Returns the next message that is not about the host itself.
     pub(crate) fn next(&self) -> FromHost {
         loop {
-            match self.messages.recv_timeout(PATIENCE).expect("the agent says nothing") {
+            match self.messages.recv_timeout(TIMEOUT).expect("the agent says nothing") {
                 FromHost::Facts(_) => {}
                 message => return message,
             }

@@ -10,11 +10,12 @@ use control::session::{Order, Outcome, ToHost};
 use rustix::io::Errno;
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use serde_json::json;
+use test_support::until;
 
 use super::actions::run;
 use super::server::order;
 use super::{Pair, fugitives, processes};
-use crate::support::{Agent, Process, until};
+use crate::support::{Agent, Process};
 
 /// Numbers of system calls, which are the same on all architectures that the filter supports.
 const PIDFD_SEND_SIGNAL: i64 = 424;

@@ -4,10 +4,11 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::until;
 
 use super::{binary, mode, names, path, write};
 use crate::jobs::Demo;
-use crate::support::{until, wait_for};
+use crate::support::wait_for;
 
 #[test]
 fn a_folder_is_merged_as_a_whole_or_not_at_all() {

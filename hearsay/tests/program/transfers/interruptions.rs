@@ -8,11 +8,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::until;
 
 use super::{binary, names, path, write};
 use crate::following::{finish, start, stop};
 use crate::jobs::Demo;
-use crate::support::{Process, hearsay, until};
+use crate::support::{Process, hearsay};
 
 /// Far more than the buffers of a connection hold.
 const LARGE: usize = 100 << 20;
@@ -30,6 +31,7 @@ fn largest_file(folder: &str) -> u64 {
 /// Stops the server as soon as a file in a folder has a mebibyte, and returns that file's size.
 fn freeze_server(demo: &Demo, folder: &str) -> u64 {
     let (server, begin) = (pid(demo, "server"), Instant::now());
+    // The pauses of `until` are long enough for the transfer to end.
     while largest_file(folder) < 1 << 20 {
         assert!(begin.elapsed() < Duration::from_secs(60), "nothing arrives in {folder}");
         thread::sleep(Duration::from_millis(1));

@@ -1,24 +1,13 @@
 //! Updates through the APIs of server and agent.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 
 use serde_json::{Value, json};
+use test_support::http::{self, Request};
+use test_support::until;
 
 use super::Fleet;
 use crate::following::stop;
-use crate::support::until;
-
-/// Returns the status and the body.
-fn exchange(mut stream: impl Read + Write, request: &str, headers: &str, body: &Value) -> (u16, String) {
-    let body = body.to_string();
-    write!(stream, "{request} HTTP/1.0\r\nHost: localhost\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len())
-        .unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    (response[9..12].parse().unwrap(), response.split_once("\r\n\r\n").unwrap().1.to_owned())
-}
 
 impl Fleet {
     fn login(&self, key: &str) -> String {
@@ -26,9 +15,12 @@ impl Fleet {
         login[key].as_str().unwrap().to_owned()
     }
 
+    /// Returns the status and the body.
     fn send(&self, token: &str, request: &str, body: &Value) -> (u16, String) {
-        let headers = format!("Authorization: Bearer {token}\r\n");
-        exchange(TcpStream::connect(self.login("server")).unwrap(), request, &headers, body)
+        let (method, path) = request.split_once(' ').unwrap();
+        let request = Request::new(method, path).bearer(token).body(body.to_string());
+        let response = request.send(http::connect(self.login("server")));
+        (response.status, response.body)
     }
 
     /// Returns the token of a new account with these roles.
@@ -101,21 +93,22 @@ fn a_service_that_dies_later_becomes_an_event_and_a_metric() {
 #[test]
 fn an_agent_relays_an_update_of_its_own_host() {
     let fleet = Fleet::up(2);
-    let relay = |headers: &str, body: &Value| {
+    let relay = |headers: &[&str], body: &Value| {
         let socket = UnixStream::connect(fleet.demo.0.path("demo/h2/agent.sock")).unwrap();
-        exchange(socket, "POST /agent/update", headers, body)
+        Request::new("POST", "/agent/update").headers(headers).body(body.to_string()).send(socket)
     };
-    let (body, token) = (fleet.body(&json!({})), format!("Hearsay-Token: {}\r\n", fleet.login("token")));
-    assert_eq!(relay("", &body).0, 401);
-    assert_eq!(relay("Hearsay-Token: wrong\r\n", &body).0, 401);
-    assert_eq!(relay(&format!("Hearsay-Token: {}\r\n", fleet.account("vera", &json!({"*": "viewer"}))), &body).0, 403);
-    assert_eq!(relay(&token, &fleet.body(&json!({"on": "all"}))).0, 400);
+    let (body, token) = (fleet.body(&json!({})), format!("Hearsay-Token: {}", fleet.login("token")));
+    assert_eq!(relay(&[], &body).status, 401);
+    assert_eq!(relay(&["Hearsay-Token: wrong"], &body).status, 401);
+    let viewer = format!("Hearsay-Token: {}", fleet.account("vera", &json!({"*": "viewer"})));
+    assert_eq!(relay(&[&viewer], &body).status, 403);
+    assert_eq!(relay(&[&token], &fleet.body(&json!({"on": "all"}))).status, 400);
     for _ in 0..2 {
-        let (status, update) = relay(&format!("{token}Idempotency-Key: once\r\n"), &body);
-        assert!(status == 202 && update.starts_with(r#"{"id":2,"#), "{status} {update}");
+        let update = relay(&[&token, "Idempotency-Key: once"], &body);
+        assert!(update.status == 202 && update.body.starts_with(r#"{"id":2,"#), "{update:?}");
     }
     assert_eq!(fleet.demo.run(&["update", "show", "2", "--follow"]).code, Some(0));
     assert_eq!(fleet.versions(), "1 2");
     stop(&fleet.demo, "server");
-    assert_eq!(relay(&token, &body).0, 503);
+    assert_eq!(relay(&[&token], &body).status, 503);
 }

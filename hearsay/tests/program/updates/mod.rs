@@ -8,10 +8,11 @@ use std::process::Command;
 
 use rustix::process::{Pid, kill_process};
 use serde_json::Value;
+use test_support::until;
 
 use crate::following::{finish, start, stop};
 use crate::jobs::Demo;
-use crate::support::{Ended, Signal, clean, until};
+use crate::support::{Ended, Signal, clean};
 
 /// Each host's installed version is in the file `HOST.version`. Other files in that folder make hooks fail or wait.
 const HOOKS: [(&str, &str); 3] = [

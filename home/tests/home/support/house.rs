@@ -2,11 +2,11 @@
 
 use rumqttc::QoS;
 use serde_json::{Value, json};
+use test_support::until_seen;
 
 use super::http::Api;
 use super::module::Module;
 use super::mqtt::Mqtt;
-use super::until;
 
 /// The point of a lamp, which reports on `ID/power` and listens on `ID/power/set`.
 pub(crate) const POWER: &str = "switch.power";
@@ -76,7 +76,7 @@ impl Devices {
     #[track_caller]
     pub(crate) fn commands(&mut self, count: usize) -> Vec<String> {
         let received = || self.0.messages().iter().filter(|message| message.topic.ends_with("/set")).count();
-        until(&format!("{count} commands"), received, |&received| received >= count);
+        until_seen(&format!("{count} commands"), received, |&received| received >= count);
         self.0.drain().iter().map(|message| format!("{} {}", message.topic, message.payload)).collect()
     }
 }

@@ -1,13 +1,15 @@
 //! A client of the REST API.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
 use std::time::Instant;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
+use test_support::TIMEOUT;
+use test_support::http::{Request, connect};
 
-use super::{SOON, becomes, column, fits, items};
+use super::{becomes, column, fits, items};
 
 /// A client with one key, or none.
 #[derive(Clone)]
@@ -37,29 +39,20 @@ impl Api {
         self.with_key(Some(self.expect(201, "POST", "/api/keys", key)["key"].as_str().unwrap()))
     }
 
-    /// Sends a request. With HTTP/1.0, the response has no chunks and ends with the connection.
-    pub(crate) fn open(&self, method: &str, path: &str, body: &str) -> TcpStream {
-        let mut socket = TcpStream::connect(&self.address).unwrap();
-        socket.set_read_timeout(Some(SOON)).unwrap();
-        socket.set_write_timeout(Some(SOON)).unwrap();
-        let mut request = format!("{method} {path} HTTP/1.0\r\nHost: {}\r\n", self.address);
-        if let Some(key) = &self.key {
-            request += &format!("Authorization: Bearer {key}\r\n");
+    /// Returns a request with the key.
+    pub(crate) fn request(&self, method: &str, path: &str) -> Request {
+        let request = Request::new(method, path).host(&self.address).headers(&["Content-Type: application/json"]);
+        match &self.key {
+            Some(key) => request.bearer(key),
+            None => request,
         }
-        request += &format!("Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        // A server that refuses a request may close the connection before it has read the body.
-        let _ = socket.write_all(request.as_bytes());
-        socket
     }
 
     /// Returns the status and the body of the response.
     #[track_caller]
     pub(crate) fn text(&self, method: &str, path: &str, body: &str) -> (u16, String) {
-        let mut response = Vec::new();
-        let end = self.open(method, path, body).read_to_end(&mut response);
-        let response = String::from_utf8_lossy(&response);
-        let Some((head, body)) = response.split_once("\r\n\r\n") else { panic!("{method} {path}: {end:?}") };
-        (status(head), body.to_owned())
+        let response = self.request(method, path).body(body).send(connect(&self.address));
+        (response.status, response.body)
     }
 
     /// Sends JSON, or no body for null. A response that is not JSON becomes a string.
@@ -165,14 +158,10 @@ impl Api {
 
     /// Opens `/api/stream`, or returns the status of the refusal.
     pub(crate) fn stream(&self) -> Result<Stream, u16> {
-        let mut reader = BufReader::new(self.open("GET", "/api/stream", ""));
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            assert_ne!(reader.read_line(&mut head).unwrap(), 0, "the response ends after {head:?}");
-        }
-        match status(&head) {
+        let (response, reader) = self.request("GET", "/api/stream").open(connect(&self.address));
+        match response.status {
             200 => {
-                assert!(head.contains("text/event-stream"), "{head}");
+                assert!(response.head.contains("text/event-stream"), "{response:?}");
                 Ok(Stream(reader))
             }
             refusal => Err(refusal),
@@ -189,7 +178,7 @@ impl Stream {
     fn event(&mut self, start: Instant) -> Option<Value> {
         let mut name = String::new();
         for line in (&mut self.0).lines() {
-            assert!(start.elapsed() < SOON, "the stream goes on without the expected event");
+            assert!(start.elapsed() < TIMEOUT, "the stream goes on without the expected event");
             match line.expect("the stream has an event or ends").split_once(':') {
                 Some(("event", text)) => text.trim().clone_into(&mut name),
                 Some(("data", text)) => return Some(json!({ name: serde_json::from_str::<Value>(text).unwrap() })),
@@ -216,8 +205,4 @@ impl Stream {
         let start = Instant::now();
         std::iter::from_fn(|| self.event(start)).collect()
     }
-}
-
-fn status(head: &str) -> u16 {
-    head.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or_else(|| panic!("no status in {head:?}"))
 }

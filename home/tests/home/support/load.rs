@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 use std::thread::{self, JoinHandle};
 
 use rumqttc::QoS;
+use test_support::until_seen;
 
 use super::module::Module;
-use super::until;
 
 /// A meter that counts upwards on its own connection, until that ends.
 pub(crate) struct Counter {
@@ -34,7 +34,7 @@ impl Counter {
     #[track_caller]
     pub(crate) fn advance(&self, more: i64) -> i64 {
         let goal = self.acknowledged.load(SeqCst) + more;
-        until("acknowledgements", || self.acknowledged.load(SeqCst), |&last| last >= goal)
+        until_seen("acknowledgements", || self.acknowledged.load(SeqCst), |&last| last >= goal)
     }
 
     /// Returns the last acknowledged level.

@@ -10,44 +10,13 @@ pub(crate) mod process;
 pub(crate) mod provider;
 pub(crate) mod relay;
 
-use std::fmt::Debug;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
-
 use serde_json::Value;
-
-/// Time for anything that should happen at once.
-pub(crate) const SOON: Duration = Duration::from_secs(30);
-
-/// Observes until the result is accepted, and returns it. Panics with the last result after `patience`.
-#[track_caller]
-pub(crate) fn within<T: Debug>(
-    patience: Duration,
-    what: &str,
-    mut observe: impl FnMut() -> T,
-    accept: impl Fn(&T) -> bool,
-) -> T {
-    let start = Instant::now();
-    loop {
-        let seen = observe();
-        if accept(&seen) {
-            return seen;
-        }
-        assert!(start.elapsed() < patience, "expected {what}, got {:.3000}", format!("{seen:?}"));
-        sleep((start.elapsed() / 4).clamp(Duration::from_millis(5), Duration::from_millis(200)));
-    }
-}
-
-/// Observes until the result is accepted, and returns it.
-#[track_caller]
-pub(crate) fn until<T: Debug>(what: &str, observe: impl FnMut() -> T, accept: impl Fn(&T) -> bool) -> T {
-    within(SOON, what, observe, accept)
-}
+use test_support::until_seen;
 
 /// Observes until the result fits the expected one, and returns it.
 #[track_caller]
 pub(crate) fn becomes(expected: &Value, observe: impl FnMut() -> Value) -> Value {
-    until(&expected.to_string(), observe, |seen| fits(seen, expected))
+    until_seen(&expected.to_string(), observe, |seen| fits(seen, expected))
 }
 
 #[track_caller]

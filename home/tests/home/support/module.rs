@@ -7,11 +7,11 @@ use std::process::Command;
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
+use test_support::until_seen;
 
 use super::http::{Api, encode};
 use super::mqtt::Mqtt;
 use super::process::{Process, program};
-use super::until;
 
 /// A module with its own folder. Each start takes new ports, since another test may have taken the old ones.
 pub(crate) struct Module {
@@ -139,7 +139,7 @@ fn launch(data: &Path, flags: &[String]) -> (Process, Value, Api) {
 /// Waits until a server is ready. Returns it with its line, and a client with the key in a file.
 pub(crate) fn start_server(command: &mut Command, key: &Path) -> (Process, Value, Api) {
     let mut process = Process::start(command);
-    let (_, line) = until(
+    let (_, line) = until_seen(
         "the line of a ready server",
         || (process.has_ended(), process.stdout()),
         |(ended, line)| *ended || line.ends_with('\n'),

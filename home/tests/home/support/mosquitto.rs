@@ -6,9 +6,9 @@ use std::net::TcpListener;
 use std::process::Command;
 
 use tempfile::NamedTempFile;
+use test_support::until_seen;
 
 use super::process::Process;
-use super::until;
 
 /// A broker that admits everyone and saves nothing.
 pub(crate) struct Mosquitto {
@@ -31,7 +31,7 @@ impl Mosquitto {
         let settings = "allow_anonymous true\nmax_queued_messages 20000\nset_tcp_nodelay true\nuser root\n";
         fs::write(&config, format!("listener {port} 127.0.0.1\n{settings}")).unwrap();
         let mut process = Process::start(Command::new(program).arg("-c").arg(config.path()));
-        let (ended, log) = until(
+        let (ended, log) = until_seen(
             "mosquitto to run",
             || (process.has_ended(), process.stderr()),
             |(ended, log)| *ended || log.contains(" running\n"),

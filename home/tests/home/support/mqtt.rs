@@ -8,8 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use rumqttc::{Connect, ConnectReturnCode, Packet, PubRel, Publish, QoS, Subscribe, SubscribeReasonCode};
-
-use super::{SOON, until};
+use test_support::{TIMEOUT, until_seen};
 
 /// A message from a subscription.
 #[derive(Debug, Clone)]
@@ -40,7 +39,7 @@ impl Mqtt {
 
     pub(crate) fn over(socket: TcpStream, connect: Connect) -> Result<Self, ConnectReturnCode> {
         socket.set_nodelay(true).unwrap();
-        socket.set_write_timeout(Some(SOON)).unwrap();
+        socket.set_write_timeout(Some(TIMEOUT)).unwrap();
         let (sender, replies) = mpsc::channel();
         let messages = Arc::new(Mutex::new(Vec::new()));
         let (mut reader, received) = (BufReader::new(socket.try_clone().unwrap()), Arc::clone(&messages));
@@ -71,7 +70,7 @@ impl Mqtt {
     /// Returns the reply to a packet, or nothing if the connection ends first.
     fn request(&mut self, packet: &Packet) -> Option<Packet> {
         self.write(packet).ok()?;
-        match self.replies.recv_timeout(SOON) {
+        match self.replies.recv_timeout(TIMEOUT) {
             Err(mpsc::RecvTimeoutError::Timeout) => panic!("the broker does not reply"),
             reply => reply.ok(),
         }
@@ -149,7 +148,8 @@ impl Mqtt {
         let marker = format!("marker/{}", Self::anonymous().client_id);
         self.subscribe(&marker, QoS::AtMostOnce);
         assert!(self.offer(&marker, "", QoS::AtLeastOnce, false));
-        let mut messages = until("the marker", || self.messages(), |all| all.iter().any(|one| one.topic == marker));
+        let mut messages =
+            until_seen("the marker", || self.messages(), |all| all.iter().any(|one| one.topic == marker));
         messages.retain(|message| !message.topic.starts_with("marker/"));
         messages
     }
@@ -158,7 +158,7 @@ impl Mqtt {
     pub(crate) fn disconnect(mut self) {
         self.write(&Packet::Disconnect).unwrap();
         let _ = self.socket.shutdown(Shutdown::Write);
-        assert_eq!(self.replies.recv_timeout(SOON), Err(mpsc::RecvTimeoutError::Disconnected));
+        assert_eq!(self.replies.recv_timeout(TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
     }
 }
 

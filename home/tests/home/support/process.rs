@@ -5,8 +5,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
-
-use super::until;
+use test_support::until_seen;
 
 /// Returns a command for the program, without the settings that the environment may have for it.
 pub(crate) fn program() -> Command {
@@ -87,7 +86,7 @@ impl Process {
 
     #[track_caller]
     pub(crate) fn wait(&mut self) -> ExitStatus {
-        until("the program to end", || self.child.try_wait().unwrap(), Option::is_some).unwrap()
+        until_seen("the program to end", || self.child.try_wait().unwrap(), Option::is_some).unwrap()
     }
 
     #[track_caller]

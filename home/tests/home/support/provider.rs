@@ -6,13 +6,13 @@ use std::path::Path;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::until_seen;
 
 use super::house::{Devices, LEVEL};
 use super::http::Api;
 use super::module::{Module, address, start_server};
 use super::process::{Process, program};
 use super::relay::{Relay, Route};
-use super::until;
 
 pub(crate) struct Provider {
     process: Process,
@@ -68,7 +68,7 @@ impl Provider {
 
     #[track_caller]
     pub(crate) fn await_log(&self, words: &str) {
-        until(words, || self.process.stderr(), |log| log.contains(words));
+        until_seen(words, || self.process.stderr(), |log| log.contains(words));
     }
 
     /// Returns whether any file in its folder has a text. Closing a file drops this process's locks of SQLite.
@@ -88,7 +88,7 @@ impl Provider {
         let (mut devices, meter, api) = (Devices::connect(&module), format!("{name}-meter"), self.api(&module));
         devices.lamp(&format!("{name}-lamp"));
         devices.meter(&meter);
-        until("the owner's key", || api.status("GET", "/api/session"), |&status| status == 200);
+        until_seen("the owner's key", || api.status("GET", "/api/session"), |&status| status == 200);
         api.await_point(&meter, LEVEL, &json!({ "available": true }));
         Household { module, devices, password: created["password"].as_str().unwrap().to_owned() }
     }

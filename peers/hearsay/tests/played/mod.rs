@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 
 use gossip_core::{Config, Input, Node, Setup};
 use rustix::process::{Pid, Signal, kill_process};
-
-const PATIENCE: Duration = Duration::from_secs(20);
+use test_support::TIMEOUT;
 
 pub(crate) struct Member {
     pub(crate) node: Node<SocketAddr>,
@@ -34,7 +33,7 @@ impl Member {
         let begin = Instant::now();
         let mut buffer = [0; 2048];
         while !done(&self.node) {
-            assert!(begin.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
+            assert!(begin.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
             while let Some(transmit) = self.node.poll_transmit(self.now(), &mut buffer) {
                 let _ = self.socket.send_to(&buffer[..transmit.len], transmit.to);
             }
