@@ -41,7 +41,7 @@ pub const MOUNTS: Need = Need { what: "the right to mount (root)", probe: "unsha
 /// `ip`, and the right to create network namespaces with veth and macvlan interfaces.
 pub const INTERFACES: Need = Need {
     what: "ip (iproute2) and the right to create veth and macvlan interfaces (root)",
-    probe: "unshare --net sh -c 'ip link add a type veth peer name b && ip link add link a name c type macvlan'",
+    probe: "unshare --net sh -c 'ip link add name v1 type veth peer name v2 && ip link add link v1 type macvlan'",
 };
 /// `ip`, and a network namespace inside a user namespace, for which most systems do not ask for root.
 pub const USER_NAMESPACES: Need =
