@@ -38,7 +38,6 @@ fn the_master_expects_the_outages_that_applications_ask_for() {
     if !require(&[need::CURL]) {
         return;
     }
-    let _turn = one_at_a_time();
     let place = place("out", "");
     succeed(&mut place.master("local"));
     assert_outages(&place.log());
@@ -49,7 +48,7 @@ fn an_application_runs_in_its_image() {
     if !require(&[need::INTERFACES, need::DOCKER_ENGINE, need::CURL]) {
         return;
     }
-    let _turn = one_at_a_time();
+    let _turn = turn_at_docker();
     let image = format!("hearsay-application:t{}", std::process::id());
     let place = place("img", &format!("image = \"{image}\""));
     let import = "set -- /bin/sh $(command -v curl); { echo $@; ldd $@ | grep -o '/[^ :]* '; } | tr ' ' '\\n' | sort -u | \

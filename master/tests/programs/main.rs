@@ -1,7 +1,7 @@
 //! Tests `gossip-master` with real agents, on each backend that this machine allows.
 //!
-//! The tests run one after the other and under instance names of their own, so that they do not disturb an
-//! experiment on the same machine.
+//! The tests mostly wait, so they run side by side. Their instance names and addresses keep them apart from each other,
+//! and from an experiment on the same machine.
 
 mod application;
 mod engines;
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use event_log::read::Log;
@@ -37,20 +37,22 @@ const PLAN: &str = "name = \"short\"\n[cluster]\nsizes = [3, 5]\n[protocol]\npre
 const LONG_PLAN: &str = "name = \"long\"\n[cluster]\nsizes = [4]\n[protocol]\npreset = \"local\"\n\
                          [events]\ncount = 1000\nquiet = \"200ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n";
 
-/// A plan whose events leave time for the work that they cause.
+/// A plan that leaves time for applications to start on a busy machine, and for the work that its events cause.
 const WORK_PLAN: &str = "name = \"work\"\n[cluster]\nsizes = [3]\n[protocol]\npreset = \"local\"\n\
-                         [events]\ncount = 4\nquiet = \"1s\"\nlimit = \"20s\"\nidle = \"200ms\"\n";
+                         [events]\ncount = 4\nquiet = \"1s\"\nlimit = \"20s\"\nidle = \"10s\"\n";
 
 /// A plan with constant loss, a killed node, and a second run for which it is started again.
 const LOSSY_PLAN: &str = "name = \"lossy\"\n[cluster]\nsizes = [8]\n[protocol]\npreset = \"local\"\n\
-                          [record]\ninputs = true\n[events]\ncount = 3\nquiet = \"300ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n\
+                          [record]\ninputs = true\n\
+                          [events]\ncount = 3\nquiet = \"300ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n\
                           [[setting]]\nname = \"crash\"\n[[setting.fault]]\nloss = { probability = 0.2 }\n\
-                          [[setting.fault]]\ncrash = {}\nnodes = { named = [\"n004\"] }\n\
-                          at = \"1s\"\n[[setting]]\nname = \"loss\"\n[[setting.fault]]\nloss = { probability = 0.2 }\n";
+                          [[setting.fault]]\ncrash = {}\nnodes = { named = [\"n004\"] }\nat = \"1s\"\n\
+                          [[setting]]\nname = \"loss\"\n[[setting.fault]]\nloss = { probability = 0.2 }\n";
 
-fn one_at_a_time() -> MutexGuard<'static, ()> {
+/// The images of all instances share their layers, so one test must not remove them while another builds.
+fn turn_at_docker() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the agent's program beside the tested master. Builds it if `cargo test` built only this package.
@@ -59,8 +61,8 @@ fn node_program() -> &'static Path {
     PROGRAM.get_or_init(|| {
         let path = Path::new(MASTER_PROGRAM).with_file_name("hearsay-node");
         let target = Path::new(MASTER_PROGRAM).ancestors().nth(2).expect("programs are built below the target folder");
-        // An integration test of the agent needs its program. Building that test gives the packages the same features as
-        // `cargo test --workspace`, which has then built everything already.
+        // An integration test of the agent needs its program. Building that test gives the packages the same
+        // features as `cargo test --workspace`, which has then built everything already.
         let mut build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         build.args(["test", "--no-run", "--workspace", "--test", "snapshot"]);
         if path.parent().is_some_and(|folder| folder.ends_with("release")) {
@@ -83,7 +85,12 @@ impl Place {
     fn new(tag: &str, plan: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         fs::write(folder.path().join("plan.toml"), plan).expect("written");
-        Self { folder, instance: format!("t{}-{tag}", std::process::id()) }
+        Self { folder, instance: unused_instance(tag) }
+    }
+
+    /// Returns the second octet of the instance's addresses.
+    fn octet(&self) -> u8 {
+        octet(&self.instance)
     }
 
     fn master(&self, backend: &str) -> Command {
@@ -131,8 +138,7 @@ impl Place {
 
     /// Returns the command lines of this instance's running agents, which are recognised by their addresses.
     fn agents(&self) -> Vec<String> {
-        let octet = master::backend::Instance::parse(&self.instance).expect("the name is valid").octet();
-        let address = format!("127.{octet}.0.");
+        let address = format!("127.{}.0.", self.octet());
         let mut found = Vec::new();
         for entry in fs::read_dir("/proc").expect("/proc is there").flatten() {
             let command = fs::read(entry.path().join("cmdline")).unwrap_or_default();
@@ -143,6 +149,18 @@ impl Place {
         }
         found
     }
+}
+
+/// Returns an instance name whose addresses no other test of this process has.
+fn unused_instance(tag: &str) -> String {
+    static TAKEN: Mutex<BTreeSet<u8>> = Mutex::new(BTreeSet::new());
+    let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut names = (0..1000).map(|number| format!("t{}-{tag}{number}", std::process::id()));
+    names.find(|name| taken.insert(octet(name))).expect("there are more octets than tests")
+}
+
+fn octet(instance: &str) -> u8 {
+    master::backend::Instance::parse(instance).expect("the name is valid").octet()
 }
 
 /// Runs a command that must succeed, and returns its output.
@@ -224,7 +242,6 @@ fn lives(count: usize) -> BTreeMap<String, End> {
 
 #[test]
 fn what_the_nodes_of_a_lossy_cluster_were_given_replays_to_the_same_datagrams() {
-    let _turn = one_at_a_time();
     let place = Place::new("rec", LOSSY_PLAN);
     let output = place.master("local").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
@@ -237,7 +254,6 @@ fn what_the_nodes_of_a_lossy_cluster_were_given_replays_to_the_same_datagrams() 
 
 #[test]
 fn local_processes_run_a_plan_to_its_end() {
-    let _turn = one_at_a_time();
     let place = Place::new("run", PLAN);
     let output = place.master("local").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
@@ -256,7 +272,6 @@ fn the_applications_of_a_cluster_do_their_work_together() {
     if !require(&[need::PYTHON]) {
         return;
     }
-    let _turn = one_at_a_time();
     let place = Place::new("app", &format!("application = [\"python3\", \"worker.py\"]\n{WORK_PLAN}"));
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/plans/worker.py");
     fs::copy(program, place.folder.path().join("worker.py")).expect("it is there");
@@ -283,7 +298,6 @@ fn the_applications_of_a_cluster_do_their_work_together() {
 
 #[test]
 fn after_a_kill_of_the_master_its_agents_are_found_and_its_records_can_be_read() {
-    let _turn = one_at_a_time();
     let place = Place::new("kill", LONG_PLAN);
     let mut master = place.master("local").spawn().expect("it starts");
     place.await_events(&mut master, 1);
@@ -302,7 +316,6 @@ fn after_a_kill_of_the_master_its_agents_are_found_and_its_records_can_be_read()
 
 #[test]
 fn a_signal_ends_the_experiment_in_good_order() {
-    let _turn = one_at_a_time();
     let place = Place::new("term", LONG_PLAN);
     let mut master = place.master("local").spawn().expect("it starts");
     place.await_events(&mut master, 1);
@@ -319,7 +332,6 @@ fn namespaces_run_a_plan_to_its_end_and_leave_nothing() {
     if !require(&[need::INTERFACES, need::MOUNTS]) {
         return;
     }
-    let _turn = one_at_a_time();
     let place = Place::new("ns", PLAN);
     let mut master = place.master("netns");
     let output = master.arg("--record-inputs").output().expect("it starts");
@@ -334,7 +346,7 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
     if !require(&[need::INTERFACES, need::DOCKER_ENGINE]) {
         return;
     }
-    let _turn = one_at_a_time();
+    let _turn = turn_at_docker();
     let place = Place::new("dk", PLAN);
     let output = place.master("docker").arg("--record-inputs").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));

@@ -71,7 +71,6 @@ fn between_namespaces() {
     if !require(&[need::INTERFACES, need::MOUNTS]) {
         return;
     }
-    let _turn = one_at_a_time();
     the_network_carries_out_all_faults("netns");
 }
 
@@ -80,7 +79,7 @@ fn between_containers() {
     if !require(&[need::INTERFACES, need::DOCKER_ENGINE]) {
         return;
     }
-    let _turn = one_at_a_time();
+    let _turn = turn_at_docker();
     remove_images(&the_network_carries_out_all_faults("docker"), &[]);
 }
 
@@ -89,7 +88,6 @@ fn an_echo_pair_suffers_the_faults_and_tcp_passes() {
     if !require(&[need::INTERFACES, need::MOUNTS, need::IPV6, need::PYTHON]) {
         return;
     }
-    let _turn = one_at_a_time();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/reflector.py");
     let output = succeed(Command::new("python3").arg(script).args([MASTER_PROGRAM, "--count=12000", "--rate=3000"]));
     assert!(output.contains("loss: asked 10.00 %") && output.contains("delay: asked 20.000 ms"), "{output}");
@@ -111,7 +109,6 @@ fn places_without_a_reflector_are_refused_by_name() {
 
 #[test]
 fn nodes_lose_in_bursts_themselves() {
-    let _turn = one_at_a_time();
     let place = Place::new("burst", PLAN);
     succeed(&mut place.master("local"));
     let counts = counts(&place.log(), "n0");

@@ -7,17 +7,17 @@ use super::*;
 const TOKEN: &str = "0123456789abcdef";
 
 /// Returns an address whose port and the next one are free.
-fn free_address() -> String {
-    let host = format!("127.84.{}.1", std::process::id() % 251);
+fn free_address(place: &Place) -> String {
+    let host = format!("127.{}.0.1", place.octet());
     let port =
         (17_402..).step_by(2).find(|port| [0, 1].iter().all(|next| TcpListener::bind((&*host, port + next)).is_ok()));
     format!("{host}:{}", port.unwrap())
 }
 
 /// Starts a standby behind the words of `wrapper`.
-fn standby(master: &str, number: u8, token: &str, wrapper: &[&str]) -> Child {
+fn standby(place: &Place, master: &str, number: u8, token: &str, wrapper: &[&str]) -> Child {
     let mut command = Command::new("env");
-    let bind = format!("127.84.{}.{}:7400", std::process::id() % 251, 10 + number);
+    let bind = format!("127.{}.0.{}:7400", place.octet(), 10 + number);
     command.args(wrapper).args([MASTER_PROGRAM, "standby", "--master", master, "--bind", &bind, "--timeout", "60s"]);
     command.arg("--node-binary").arg(node_program()).env("HEARSAY_TOKEN", token);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
@@ -31,19 +31,20 @@ fn master(place: &Place, address: &str) -> Command {
 
 #[test]
 fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
-    let _turn = one_at_a_time();
     let settings = "[[setting]]\nname = \"crash\"\nfault = [{ crash = {}, nodes = { named = [\"n002\"] } }]\n\
                     [[setting]]\nname = \"after\"\n";
-    let (place, address) = (Place::new("sb", &(PLAN.replace("3, 5", "4") + settings)), free_address());
+    let place = Place::new("sb", &(PLAN.replace("3, 5", "4") + settings));
+    let address = free_address(&place);
     let shifted = ["unshare", "--time", "--boottime", "1000", "--fork"];
     let has_time_namespaces = require(&[need::TIME_NAMESPACES]);
     let wrapper = |number| if number == 4 && has_time_namespaces { &shifted[..] } else { &[] };
     // The standbys come first, as they may under any engine.
-    let mut standbys: Vec<Child> = (1..=3).map(|number| standby(&address, number, TOKEN, wrapper(number))).collect();
+    let mut standbys: Vec<Child> =
+        (1..=3).map(|number| standby(&place, &address, number, TOKEN, wrapper(number))).collect();
     let master = master(&place, &address).spawn().unwrap();
-    let stranger = standby(&address, 9, "fedcba9876543210", &[]).wait_with_output().unwrap();
+    let stranger = standby(&place, &address, 9, "fedcba9876543210", &[]).wait_with_output().unwrap();
     assert!(!stranger.status.success() && text(&stranger).contains("token differs"), "{}", text(&stranger));
-    standbys.push(standby(&address, 4, TOKEN, wrapper(4)));
+    standbys.push(standby(&place, &address, 4, TOKEN, wrapper(4)));
 
     for process in [master].into_iter().chain(standbys) {
         let output = process.wait_with_output().unwrap();
@@ -71,10 +72,10 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
 
 #[test]
 fn too_few_standbys_are_an_error_for_both_sides() {
-    let _turn = one_at_a_time();
-    let (place, address) = (Place::new("few", PLAN), free_address());
+    let place = Place::new("few", PLAN);
+    let address = free_address(&place);
     refuse(master(&place, &address).env_remove("HEARSAY_TOKEN"), "--token-file");
-    let twins = [1, 1].map(|number| standby(&address, number, TOKEN, &[]));
+    let twins = [1, 1].map(|number| standby(&place, &address, number, TOKEN, &[]));
     refuse(master(&place, &address).args(["--await-timeout", "5s"]), "only 1 have connected");
     let outputs = twins.map(|twin| twin.wait_with_output().unwrap());
     assert!(outputs.iter().all(|output| !output.status.success()));

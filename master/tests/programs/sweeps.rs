@@ -11,7 +11,6 @@ fn complete_runs(log: &Log) -> Vec<u32> {
 
 #[test]
 fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
-    let _turn = one_at_a_time();
     let place = Place::new("res", &format!("repeat = 2\n{PLAN}"));
     let result = place.folder.path().join("out/latest");
     let resume = || {
@@ -46,7 +45,6 @@ fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
 
 #[test]
 fn parts_of_real_runs_merge_into_the_whole() {
-    let _turn = one_at_a_time();
     let place = Place::new("part", &PLAN.replace("3, 5", "3, 4, 5"));
     let out = place.folder.path().join("out");
     let parts = ["2/2", "1/2"].map(|part| {
@@ -60,7 +58,6 @@ fn parts_of_real_runs_merge_into_the_whole() {
 
 #[test]
 fn a_failed_run_of_a_sweep_is_tried_once_more() {
-    let _turn = one_at_a_time();
     let application = "application = [\"sh\", \"-c\", \"! mkdir once\"]\nrepeat = 2\n";
     let place = Place::new("retry", &format!("{application}{}", PLAN.replace("3, 5", "3")));
     succeed(&mut place.master("local"));
@@ -79,7 +76,6 @@ fn a_failed_run_of_a_sweep_is_tried_once_more() {
 
 #[test]
 fn real_and_simulated_runs_have_the_same_origins_and_victims() {
-    let _turn = one_at_a_time();
     let fault = "[[setting]]\nname = \"s\"\nfault = [{ loss = { probability = 0.1 }, nodes = { random = 2 } }, \
                  { leave = {}, nodes = { random = 1 } }]\n";
     let place = Place::new("same", &format!("{}{fault}", PLAN.replace("3, 5", "6").replace("count = 3", "count = 8")));
@@ -121,7 +117,6 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
 
 #[test]
 fn idle_traffic_is_measured_after_the_news_of_the_joins() {
-    let _turn = one_at_a_time();
     let plan = "name = \"idle\"\n[cluster]\nsizes = [12]\n[events]\ncount = 1\nquiet = \"200ms\"\nidle = \"2s\"\n\
                 [[setting]]\nname = \"first\"\n[[setting]]\nname = \"later\"\n";
     let place = Place::new("idle", plan);
