@@ -4,7 +4,6 @@ use std::fs;
 use std::io::Read as _;
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
 use test_support::until;
 
@@ -113,11 +112,13 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
     };
     let json = start(&["--json", "job", "submit", &job]);
     until("the job", || demo.run(&["job", "show", "2"]).out.contains("RUNNING"));
-    let log = start(&["job", "log", "2", "--follow"]);
-    std::thread::sleep(Duration::from_secs(1));
+    let mut log = start(&["job", "log", "2", "--follow"]);
+    let mut beginning = [0; 4];
+    log.stdout.as_mut().unwrap().read_exact(&mut beginning).unwrap();
+    assert_eq!(&beginning, b"1\n2\n");
     stop(&demo, "server");
     demo.print(&["demo", "up", "1"]);
-    assert_eq!(Ended::from(log.wait_with_output().unwrap()).out, "1\n2\n3\n4\n5\n6\n7\n8\n");
+    assert_eq!(Ended::from(log.wait_with_output().unwrap()).out, "3\n4\n5\n6\n7\n8\n");
     let ended = Ended::from(json.wait_with_output().unwrap());
     let job: serde_json::Value = serde_json::from_str(&ended.out).unwrap();
     assert_eq!((&job["id"], &job["state"], ended.code), (&2.into(), &"SUCCESSFUL".into(), Some(0)));
