@@ -136,6 +136,8 @@ standard_library() {
     folder=$(in_repository rustc --print sysroot 2>/dev/null)/share/doc/rust || true
     heading 'The Rust standard library'
     printf '%s\n' 'Licence: MIT OR Apache-2.0' 'Copyright: The Rust Project Developers'
+    # The toolchain's list omits these.
+    echo 'For backtraces it links addr2line, object, miniz_oxide and adler2 (Apache-2.0), and memchr (Unlicense).'
     if [ ! -f "$folder/COPYRIGHT-library.html" ]; then
         missing+=("parts of Rust's standard library: their notices come with a toolchain from rustup")
         return
