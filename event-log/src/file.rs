@@ -42,6 +42,13 @@ pub fn read_to_string(path: &Path) -> io::Result<String> {
     io::read_to_string(open(path)?)
 }
 
+/// Reads a regular file that a person wrote, in UTF-8 or UTF-16. Its line ends stay, because a stored result compares
+/// the texts of its plan with those of the file.
+#[doc(hidden)]
+pub fn read_text(path: &Path) -> io::Result<String> {
+    Ok(base::text::decode_keeping_line_ends(&read(path)?)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -52,6 +59,8 @@ mod tests {
         let [file, pipe] = ["file", "pipe"].map(|name| folder.path().join(name));
         std::fs::write(&file, "text").unwrap();
         assert_eq!(read_to_string(&file).unwrap(), "text");
+        std::fs::write(&file, b"\xff\xfea\0\r\0\n\0").unwrap();
+        assert_eq!(read_text(&file).unwrap(), "a\r\n");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         for (path, part) in [(folder.path(), "folder"), (&pipe, "pipe"), (Path::new("/dev/zero"), "device")] {
             assert!(read(path).unwrap_err().to_string().contains(part), "{}", path.display());

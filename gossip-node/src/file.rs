@@ -1,7 +1,7 @@
 //! Reads and replaces files that a user names, and preserves those that cannot be read.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Write as _};
+use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use rand::TryRng as _;
@@ -17,28 +17,6 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
         return Ok(file);
     }
     Err(io::Error::other("this is a folder, a pipe or a device, not a file"))
-}
-
-/// Reads at most `max` bytes of UTF-8, without a byte order mark.
-///
-/// # Errors
-/// If the text is longer, has another encoding, or cannot be read.
-pub fn read_text(file: impl Read, max: u64) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    if file.take(max + 1).read_to_end(&mut bytes)? as u64 > max {
-        return Err(io::Error::other(format!("it is longer than {max} bytes")));
-    }
-    if matches!(
-        bytes[..],
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=127, 0, 1..=127, 0, ..] | [0, 1..=127, 0, 1..=127, ..]
-    ) {
-        return Err(io::Error::other("it is encoded in UTF-16: save it as UTF-8"));
-    }
-    let text = str::from_utf8(&bytes).map_err(|error| {
-        let line = bytes[..error.valid_up_to()].split(|&byte| byte == b'\n').count();
-        io::Error::other(format!("line {line} is not valid UTF-8: save the file as UTF-8"))
-    })?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 /// Returns whether a path is certainly absent. A dangling link is not.
@@ -122,7 +100,7 @@ pub fn keep_replaced(path: &Path) -> io::Result<PathBuf> {
 #[cfg(feature = "serf")]
 pub(crate) fn copy_replaced(path: &Path) -> io::Result<PathBuf> {
     let (target, mut bytes) = (unused_name(path, "replaced")?, Vec::new());
-    open(path)?.read_to_end(&mut bytes)?;
+    io::copy(&mut open(path)?, &mut bytes)?;
     swap(&target, &bytes).map(|()| target)
 }
 

@@ -56,6 +56,8 @@ mod transport;
 mod warnings;
 
 pub use agent::Agent;
+#[doc(hidden)]
+pub use base::text::read as read_text;
 pub use builder::Builder;
 #[allow(deprecated)]
 pub use compat::keyring;
@@ -63,7 +65,7 @@ pub use config::{Config, Key, PORT};
 pub use driver::{Counters, Driver};
 pub use error::Error;
 #[doc(hidden)]
-pub use file::{keep_replaced, read_text, set_aside};
+pub use file::{keep_replaced, set_aside};
 pub use frame::Tags;
 pub use gossip_core;
 pub use gossip_core::protocol::{Preset, Protocol};

@@ -39,7 +39,7 @@ fn keep_edits(path: &Path, loaded: [&Tags; 2]) -> io::Result<()> {
 }
 
 fn read(path: &Path) -> Option<Tags> {
-    let text = file::read_text(file::open(path).ok()?, BYTES_MAX).ok()?;
+    let text = base::text::read(file::open(path).ok()?, BYTES_MAX).ok()?;
     if text.trim().is_empty() {
         return Some(Tags::new());
     }

@@ -17,7 +17,20 @@ pub(crate) fn read(path: &Path) -> io::Result<Option<String>> {
 
 /// Like [`read`], but also returns `None` for what an interrupted write leaves: an empty or zero-filled file.
 pub(crate) fn read_unless_blank(path: &Path) -> io::Result<Option<String>> {
-    Ok(read(path)?.filter(|text| !text.trim_matches('\0').trim().is_empty()))
+    Ok(read(path)?.filter(|text| !is_blank(text)))
+}
+
+/// Like [`read_unless_blank`], for a file that a person may have saved again. See [`base::text::decode`].
+pub(crate) fn read_edited(path: &Path) -> io::Result<Option<String>> {
+    if is_missing(path) {
+        return Ok(None);
+    }
+    let bytes = fs::read(path)?;
+    if str::from_utf8(&bytes).is_ok_and(is_blank) { Ok(None) } else { Ok(Some(base::text::decode(&bytes)?)) }
+}
+
+fn is_blank(text: &str) -> bool {
+    text.trim_matches('\0').trim().is_empty()
 }
 
 /// Atomically replaces a file with one that only its owner may read.

@@ -1,7 +1,7 @@
 //! The secrets in the module's data folder.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use server_base::folder::{is_missing, write_secret};
 use server_base::identity::Identity;
@@ -65,7 +65,7 @@ pub(crate) fn keep_replaced(data: &Path, name: &str, text: &str) -> Result<PathB
             synced.map_err(|error| Error(format!("cannot write {}: {error}", path.display())))?;
             return Ok(path);
         }
-        if fs::read_to_string(&path).is_ok_and(|kept| kept == text) {
+        if read_text(&path).is_ok_and(|kept| kept == text) {
             return Ok(path);
         }
     }
@@ -76,13 +76,18 @@ pub(crate) fn random_text() -> Result<String, Error> {
     Ok(format!("{:032x}", u128::from_le_bytes(secret::draw()?)))
 }
 
+/// Reads a secret's file, which the owner may have written with any editor.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    Ok(base::text::decode(&fs::read(path)?)?)
+}
+
 pub(crate) fn read_or_create(path: &Path, min_length: usize) -> Result<String, Error> {
     if is_missing(path) {
         write_secret(path, &format!("{}\n", random_text()?))?;
     }
     let invalid = |problem: String| Error(format!("{}: {problem}. Delete it to get a new secret", path.display()));
-    let text = fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
-    let secret = text.trim_start_matches('\u{feff}').trim();
+    let text = read_text(path).map_err(|error| invalid(error.to_string()))?;
+    let secret = text.trim();
     if secret.len() < min_length || !secret.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return Err(invalid(format!("it must be one line of {min_length} or more printable ASCII characters")));
     }

@@ -84,8 +84,9 @@ impl Control for Sessions {
         answer.await.map_err(|_| busy())?.map_err(status)?;
         let gossip_key = match &self.keyring {
             // The operator may have changed the keys.
-            Some(keyring) => tokio::fs::read_to_string(keyring)
+            Some(keyring) => tokio::fs::read(keyring)
                 .await
+                .and_then(|bytes| Ok(base::text::decode(&bytes)?))
                 .map_err(|error| Status::unavailable(format!("the server cannot read its keys: {error}")))?,
             None => String::new(),
         };

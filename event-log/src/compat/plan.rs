@@ -42,7 +42,7 @@ pub fn first_removed(text: &str) -> Option<(usize, Retired)> {
 
 /// Writes a warning to standard error for each retired setting in a plan that was loaded from `path`.
 pub fn warn(path: &Path) {
-    for (line, setting) in retired(&crate::file::read_to_string(path).unwrap_or_default()) {
+    for (line, setting) in retired(&crate::file::read_text(path).unwrap_or_default()) {
         let _ = writeln!(std::io::stderr(), "warning: {}:{line}: {}", path.display(), setting.message());
     }
 }

@@ -110,10 +110,8 @@ impl ExtendedPlan {
 fn read_text(path: &Path) -> Result<String, PlanError> {
     let file = path.display().to_string();
     let bytes = crate::file::read(path).map_err(|source| PlanError::Io { file: file.clone(), source })?;
-    String::from_utf8(bytes).map_err(|error| {
-        let line = line_of(error.as_bytes(), error.utf8_error().valid_up_to());
-        PlanError::Invalid { file, line, message: "this is not text (UTF-8)".to_owned() }
-    })
+    let invalid = |line| PlanError::Invalid { file, line, message: "this is not text (UTF-8)".to_owned() };
+    base::text::decode_keeping_line_ends(&bytes).map_err(|error| invalid(error.line))
 }
 
 /// The keys that a plan may have.
@@ -151,7 +149,7 @@ fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> 
 }
 
 fn located(path: &Path, fail: Fail) -> PlanError {
-    let text = crate::file::read_to_string(path).unwrap_or_default();
+    let text = crate::file::read_text(path).unwrap_or_default();
     PlanError::Invalid { file: path.display().to_string(), line: locate(&text, &fail.path), message: fail.message }
 }
 

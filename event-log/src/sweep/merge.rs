@@ -47,7 +47,7 @@ pub enum MergeError {
 pub fn merge(parts: &[PathBuf], out: &Path) -> Result<PathBuf, MergeError> {
     let sources = parts::read(parts)?;
     let mut manifest = whole_manifest(&sources);
-    let plan_text = file::read_to_string(&sources[0].log.with_file_name(PLAN)).unwrap_or_default();
+    let plan_text = file::read_text(&sources[0].log.with_file_name(PLAN)).unwrap_or_default();
     let folder = create_folder(out, &mut manifest, &plan_text, SystemTime::now())?;
     let path = folder.join(RECORDS);
     write(&sources, manifest, &path).map_err(|source| StoreError { path, source })?;

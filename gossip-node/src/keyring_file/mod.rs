@@ -152,12 +152,12 @@ fn read_private(path: &Path, readers: Readers) -> Result<(String, u32), Problem>
     let mode = metadata.mode() & 0o777;
     let is_read_only = fstatvfs(&file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY));
     check_mode(mode, metadata.uid(), is_read_only, readers)?;
-    Ok((file::read_text(file, FILE_MAX)?, mode))
+    Ok((base::text::read(file, FILE_MAX)?, mode))
 }
 
 #[cfg(not(unix))]
 fn read_private(path: &Path, _readers: Readers) -> Result<(String, u32), Problem> {
-    Ok((file::read_text(file::open(path)?, FILE_MAX)?, 0))
+    Ok((base::text::read(file::open(path)?, FILE_MAX)?, 0))
 }
 
 #[cfg(unix)]

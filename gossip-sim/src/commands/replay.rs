@@ -68,7 +68,7 @@ pub(super) fn read(what: &str) -> Result<Plan, String> {
     if let Ok(seed) = what.parse() {
         return Ok(plan_of(seed));
     }
-    let text = event_log::file::read_to_string(Path::new(what)).map_err(|error| format!("{what}: {error}"))?;
+    let text = event_log::file::read_text(Path::new(what)).map_err(|error| format!("{what}: {error}"))?;
     let plan = Plan::parse(&text).map_err(|error| format!("{what}: {error}"))?;
     compat::plan::warn(Path::new(what));
     Ok(plan)
@@ -76,7 +76,7 @@ pub(super) fn read(what: &str) -> Result<Plan, String> {
 
 /// Returns the text of a checked plan. One with retired settings is returned as written, since `Plan` would drop them.
 fn text_of(what: &str) -> Result<String, String> {
-    match event_log::file::read_to_string(Path::new(what)) {
+    match event_log::file::read_text(Path::new(what)) {
         Ok(text) if what.parse::<u64>().is_err() && !compat::plan::retired(&text).is_empty() => {
             let plan: Plan = compat::plan::from_str(&text).map_err(|error| format!("{what}: {error}"))?;
             plan.check().map_err(|error| format!("{what}: {error}"))?;

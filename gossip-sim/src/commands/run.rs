@@ -64,7 +64,7 @@ pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
             if folder.is_symlink() { folder.canonicalize().unwrap_or_else(|_| folder.clone()) } else { folder.clone() };
         sweep.resume(&folder).map_err(|error| error.to_string())?
     } else {
-        let text = event_log::file::read_to_string(source).map_err(|error| error.to_string())?;
+        let text = event_log::file::read_text(source).map_err(|error| error.to_string())?;
         sweep.start(&arguments.out, &text).map_err(|error| error.to_string())?
     };
     summarise(&finished);

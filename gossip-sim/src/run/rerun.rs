@@ -81,7 +81,7 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
     }
     let mut warnings = warnings(&manifest, &build);
     let io = |source| RerunError::Io { path: path.clone(), source };
-    let text = event_log::file::read_to_string(&path.with_file_name(PLAN)).unwrap_or_default();
+    let text = event_log::file::read_text(&path.with_file_name(PLAN)).unwrap_or_default();
     let (expected, _) = event_log::trace::hash_of(&path).map_err(io)?;
     if expected != stated {
         warnings.push(format!("its records were altered: their hash is {expected}, and the manifest states {stated}"));

@@ -36,29 +36,10 @@ pub(super) fn script(path: &Path) -> Result<String, Error> {
     Ok(text)
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark. The result has no such mark, and its lines end with LF.
+/// Decodes the bytes of a file. See [`base::text::decode`].
 pub(super) fn decode(bytes: &[u8], path: &Path) -> Result<String, Error> {
-    let invalid = |line: String| Error::Usage(format!("{}{line}: this is not UTF-8: save it as such", path.display()));
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (units, []) = bytes.as_chunks() else { return Err(invalid(String::new())) };
-        char::decode_utf16(units.iter().copied().map(unit))
-            .collect::<Result<_, _>>()
-            .map_err(|_| invalid(String::new()))
-    };
-    let text: String = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        _ => {
-            let line = |at: usize| format!(":{}", bytes[..at].split(|&byte| byte == b'\n').count());
-            let text = str::from_utf8(bytes).map_err(|error| invalid(line(error.valid_up_to())))?;
-            if let Some(at) = text.find('\0') {
-                return Err(invalid(line(at)));
-            }
-            text.trim_start_matches('\u{feff}').to_owned()
-        }
-    };
-    // In a text that has line feeds, a lone CR is a character that somebody meant.
-    Ok(if text.contains('\n') { text.replace("\r\n", "\n") } else { text.replace('\r', "\n") })
+    base::text::decode(bytes)
+        .map_err(|error| Error::Usage(format!("{}:{}: {}", path.display(), error.line, error.reason)))
 }
 
 /// Returns whether standard input is a pipe or a file with bytes that nobody has read. It reads none.
@@ -80,13 +61,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_means_the_same_however_it_was_saved() {
-        let utf16 = |unit: fn(u16) -> [u8; 2]| "\u{feff}ä\r\nb\r\n".encode_utf16().flat_map(unit).collect::<Vec<_>>();
-        let variants = ["ä\nb\n", "ä\r\nb\r\n", "ä\rb\r", "\u{feff}ä\r\nb\n"].map(|text| text.as_bytes().to_vec());
-        for bytes in variants.into_iter().chain([utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]) {
-            assert_eq!(decode(&bytes, Path::new("f")).unwrap(), "ä\nb\n");
-        }
+    fn an_error_names_the_file_and_the_line() {
         let error = decode(b"a\n\xe4\n", Path::new("f")).unwrap_err();
-        assert_eq!(error.to_string(), "f:2: this is not UTF-8: save it as such");
+        assert_eq!(error.to_string(), "f:2: this is not UTF-8: save the file as UTF-8");
     }
 }

@@ -308,7 +308,7 @@ impl Own {
 
 /// Reads a file with settings. It may be a pipe.
 pub(super) fn read_text(path: &Path) -> Result<String, Error> {
-    let text = File::open(path).and_then(|file| gossip_node::read_text(file, FILE_MAX));
+    let text = File::open(path).and_then(|file| base::text::read(file, FILE_MAX));
     text.map_err(|error| Error::Usage(format!("cannot read {}: {error}", path.display())))
 }
 

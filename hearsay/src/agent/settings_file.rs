@@ -148,3 +148,20 @@ fn unknown(key: &str) -> String {
         None => format!("there is no setting `{key}`: \"hearsay agent --help\" lists them, and tags go below [tags]"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_in_utf_16_has_the_same_settings_and_lines() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read_utf_16 = |text: &str| {
+            let bytes: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+            std::fs::write(&file, bytes).unwrap();
+            read(file.path()).map(|settings| settings.config.name).map_err(|error| error.to_string())
+        };
+        assert_eq!(read_utf_16("# Küche\r\nname = \"n1\"\r\n"), Ok(Some("n1".to_owned())));
+        assert!(read_utf_16("# Küche\r\nnam = 1\r\n").is_err_and(|error| error.contains(":2: ")));
+    }
+}

@@ -12,9 +12,6 @@ use std::str::Chars;
 pub(super) use compat::parse;
 
 const NO_ASSIGNMENT: &str = "this is no line NAME=value";
-const NOT_UTF_8: &str = "this line is not UTF-8: save the file as UTF-8";
-const NUL: &str = "this line has a NUL character, as in UTF-16 without a byte order mark: save the file as UTF-8";
-const BAD_UTF_16: &str = "the file begins like UTF-16, but is not: save it as UTF-8";
 const UNCLOSED: &str =
     "a quote of this value is not closed: close it, or put the whole value in the other kind of quotes";
 const TRAILING: &str = "only a comment may follow a quoted value: put the whole value in quotes";
@@ -50,7 +47,7 @@ fn parse_as_sh(bytes: &[u8]) -> Result<EnvFile, Note> {
     let text = decode(bytes)?;
     let (mut rest, mut line, mut file) = (text.as_str(), 1, EnvFile::default());
     loop {
-        let entry = rest.trim_start_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
+        let entry = rest.trim_start_matches(|it: char| it.is_whitespace() || it == base::text::MARK);
         line += rest[..rest.len() - entry.len()].matches('\n').count();
         if entry.is_empty() {
             return Ok(file);
@@ -85,28 +82,8 @@ impl EnvFile {
 
 /// Returns the text of a file, with `\n` for each kind of line end.
 fn decode(bytes: &[u8]) -> Result<String, Note> {
-    let utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, odd) = bytes.as_chunks();
-        let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
-        text.ok().filter(|_| odd.is_empty()).ok_or(Note { line: 1, text: BAD_UTF_16 })
-    };
-    let unify = |text: &str| text.replace("\r\n", "\n").replace('\r', "\n");
-    let after = |before: &str, text| Note { line: before.matches('\n').count() + 1, text };
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => unify(&utf_16(rest, u16::from_le_bytes)?),
-        [0xfe, 0xff, rest @ ..] => unify(&utf_16(rest, u16::from_be_bytes)?),
-        _ => {
-            let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-            if valid.len() < bytes.len() && !valid.contains('\0') {
-                return Err(after(&unify(valid), NOT_UTF_8));
-            }
-            unify(valid)
-        }
-    };
-    match text.split_once('\0') {
-        Some((before, _)) => Err(after(before, NUL)),
-        None => Ok(text),
-    }
+    let text = base::text::decode(bytes).map_err(|error| Note { line: error.line, text: error.reason })?;
+    Ok(text.replace('\r', "\n"))
 }
 
 /// Reads the value at the start of a text.

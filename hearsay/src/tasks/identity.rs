@@ -132,7 +132,7 @@ impl Identity {
             let machine = machine(&data, machine_id(&data).await?)?;
             let EnrolReply { gossip_key } = identity.ask(name, machine, orders.last()).await?;
             let keyring = data.join("keyring");
-            if stored::read_unless_blank(&keyring).map_err(failed)?.is_some_and(|former| former != gossip_key) {
+            if stored::read_edited(&keyring).map_err(failed)?.is_some_and(|former| former != gossip_key) {
                 warn!(
                     "the former gossip keys are now in {}",
                     gossip_node::keep_replaced(&keyring).map_err(failed)?.display()
@@ -232,7 +232,7 @@ pub(crate) fn join_network(token: &str, config: &mut Config) {
 
 /// Fails if the key file that an enrolment would replace is unreadable.
 fn check_keyring(file: &Path) -> Result<(), Error> {
-    if stored::read_unless_blank(file).map_err(|error| unreadable(file, &error))?.is_some() {
+    if stored::read_edited(file).map_err(|error| unreadable(file, &error))?.is_some() {
         keyring_file::read(file).map_err(|error| Error::Failed(format!("{error}. {REMEDY}")))?;
     }
     Ok(())

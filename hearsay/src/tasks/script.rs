@@ -35,7 +35,7 @@ pub(super) struct Script {
 impl Script {
     /// Saves the script of the order with this folder.
     pub(super) fn save(name: &str, text: &str, user: Option<&Account>, order: &Path) -> Result<Self, String> {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let text = base::text::strip_mark(text);
         let interpreter = interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
         let file = file_name(name);
         let save = |place: &str| {

@@ -64,7 +64,7 @@ impl Path {
             let encrypted = endpoint.tls_config_with_verifier(tls, Arc::new(Trust::read(trust)?));
             endpoint = encrypted.map_err(|error| Error(format!("cannot use TLS for {url}: {error}")))?;
         }
-        let authorization = format!("Bearer {}", key.trim_start_matches('\u{feff}').trim()).parse();
+        let authorization = format!("Bearer {}", base::text::strip_mark(key).trim()).parse();
         Ok(Self {
             url: url.to_string().trim_end_matches('/').to_owned(),
             client: HomeClient::new(endpoint.connect_lazy()).max_decoding_message_size(RESPONSE_MAX),

@@ -13,14 +13,13 @@ use crate::model::point::Value;
 
 pub(super) type Object = Map<String, Json>;
 
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// Longest text that is tried as a number.
 const NUMBER_BYTES: usize = 64;
 /// Stands for an empty text in [`Extract::finds_empty`].
 const FILLER: &str = "filler";
 
 fn trim(payload: &[u8]) -> &[u8] {
-    payload.strip_prefix(BYTE_ORDER_MARK).unwrap_or(payload).trim_ascii()
+    base::text::strip_utf_8_mark(payload).trim_ascii()
 }
 
 /// Parses a description.

@@ -127,7 +127,7 @@ impl Test {
     }
 
     async fn operate(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
-        self.call(self.options.key.trim_start_matches('\u{feff}').trim(), method, path, body).await
+        self.call(base::text::strip_mark(&self.options.key).trim(), method, path, body).await
     }
 
     async fn measure(&self) -> Result<Report, Error> {

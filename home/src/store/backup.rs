@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::{FILE, PROVIDER_FILE, open_reader, version};
 use crate::Error;
-use crate::folder::{SECRETS, keep_replaced};
+use crate::folder::{SECRETS, keep_replaced, read_text};
 
 /// Writes a backup of a data folder, whether or not a server is running there.
 pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
@@ -34,7 +34,7 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
     }
     let mut secrets = Vec::new();
     for name in SECRETS {
-        match fs::read_to_string(data.join(name)) {
+        match read_text(&data.join(name)) {
             Ok(text) => secrets.push((name, text)),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(Error(format!("cannot read {}: {error}", data.join(name).display()))),
@@ -83,8 +83,9 @@ fn restore_secret(data: &Path, name: &str, text: &str) -> Result<(), Error> {
     let path = data.join(name);
     if !is_missing(&path) {
         let unreadable = |error| Error(format!("cannot read {}: {error}. Move it away", path.display()));
-        let present = fs::read_to_string(&path).map_err(unreadable)?;
-        if present != text {
+        let present = read_text(&path).map_err(unreadable)?;
+        // Earlier releases stored a secret with its byte order mark and its line ends.
+        if base::text::decode(text.as_bytes()).as_ref() != Ok(&present) {
             let kept = keep_replaced(data, name, &present)?;
             warn!("the backup has another {name}: the folder's own is now {}", kept.display());
         }

@@ -47,7 +47,7 @@ impl Folder {
             (path.clone(), lock, store, done)
         } else {
             let started = SystemTime::now();
-            let text = event_log::file::read_to_string(&request.plan).map_err(fail)?;
+            let text = event_log::file::read_text(&request.plan).map_err(fail)?;
             let part = job.part.map(|part| format!("-part-{}-of-{}", part.number(), part.count())).unwrap_or_default();
             let name = format!("{}-{kind}-{}{part}", job.plan.plan.name, circumstances::stamp(started));
             let path = store::create_folder(&request.out, &name, &text)?;

@@ -27,14 +27,12 @@ const TOKEN_MIN: usize = 16;
 pub(crate) fn shared_token(file: Option<&Path>) -> Result<Token, BackendError> {
     let advice = "make one with `openssl rand -hex 16 > FILE`, and give master and standbys --token-file FILE";
     let (source, secret) = match file {
-        Some(file) => {
-            (file.display().to_string(), event_log::file::read_to_string(file).map_err(|why| why.to_string()))
-        }
+        Some(file) => (file.display().to_string(), event_log::file::read_text(file).map_err(|why| why.to_string())),
         None => (token::VARIABLE.to_owned(), std::env::var(token::VARIABLE).map_err(|why| why.to_string())),
     };
     let fail = |why| BackendError::new(format!("read the token from {source}"), format!("{why}: {advice}"));
     let secret = secret.map_err(fail)?;
-    let secret = secret.trim_start_matches('\u{feff}').trim();
+    let secret = base::text::strip_mark(&secret).trim();
     if secret.len() < TOKEN_MIN || secret.contains(char::is_control) {
         return Err(fail(format!("a token is one line of {TOKEN_MIN} characters or more")));
     }

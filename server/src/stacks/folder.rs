@@ -50,7 +50,7 @@ impl Folder {
         manifest.check().map_err(|detail| format!("{MANIFEST}: {detail}"))?;
         manifest.roles.iter().try_for_each(|role| check_role(&files, &role.name))?;
         for (path, content) in files.iter().filter(|(path, _)| path.ends_with(".sh")) {
-            check_script(path, content.as_deref().unwrap_or_default())?;
+            base::text::check_script(path, content.as_deref().unwrap_or_default())?;
         }
         Ok(Self { manifest, files })
     }
@@ -107,9 +107,8 @@ fn unpack(mut archive: impl BufRead) -> io::Result<Files> {
 /// Returns the content of a text file, as Windows saves it too.
 fn text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
     let content = content.ok_or_else(|| format!("{path} is a link: replace it by a copy"))?;
-    let text = str::from_utf8(content).ok().filter(|text| !text.contains('\0'));
-    let text = text.ok_or_else(|| format!("{path} is not UTF-8: save it as UTF-8"))?;
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+    let text = base::text::decode(content).map_err(|error| format!("{path}:{}: {}", error.line, error.reason))?;
+    Ok(text.replace('\r', "\n"))
 }
 
 /// Refuses missing scripts, and files that were probably meant as optional scripts or as templates.
@@ -140,16 +139,6 @@ fn check_role(files: &Files, role: &str) -> Result<(), String> {
         if let Some(path) = files.keys().find(is_meant) {
             return Err(format!("the stack has {path}, but templates belong in {folder}: rename the folder"));
         }
-    }
-    Ok(())
-}
-
-fn check_script(path: &str, content: &[u8]) -> Result<(), String> {
-    if [&b"\xef\xbb\xbf"[..], b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| content.starts_with(mark)) {
-        return Err(format!("{path} begins with a byte order mark: save it as UTF-8 without one"));
-    }
-    if content.split(|&byte| byte == b'\n').next().is_some_and(|line| line.ends_with(b"\r")) {
-        return Err(format!("{path} has Windows line endings (CRLF): convert it with `dos2unix`"));
     }
     Ok(())
 }

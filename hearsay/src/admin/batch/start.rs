@@ -97,7 +97,7 @@ fn read_list(path: &Path) -> Result<String, Error> {
         false => input::read(File::open(path), name, LIST_BYTES_MAX, remedy)?,
     };
     // UTF-16 has such bytes too, but begins with a mark.
-    if bytes.contains(&0) && !matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+    if bytes.contains(&0) && !base::text::is_utf_16(&bytes) {
         let remedy = r"write an item on each line, as UTF-8. `tr '\0' '\n'` converts the output of `find -print0`";
         return Err(Error::Usage(format!("{} has NUL characters: {remedy}", name.display())));
     }

@@ -48,7 +48,7 @@ struct Stored {
 impl Login {
     /// Reads a login, or returns `None` if its file is missing or blank.
     pub(super) fn find(path: &Path) -> Result<Option<Self>, Error> {
-        let text = stored::read_unless_blank(path).map_err(|error| error.to_string());
+        let text = stored::read_edited(path).map_err(|error| error.to_string());
         text.and_then(|text| text.as_deref().map(Self::parse).transpose()).map_err(|problem| {
             Error::Failed(format!(
                 "cannot read {}: {problem}. Move it away and log in again, or name another file with HEARSAY_LOGIN",
@@ -59,7 +59,7 @@ impl Login {
 
     fn parse(text: &str) -> Result<Self, String> {
         let wrong = |error: toml::de::Error| error.message().to_owned();
-        let table: toml::Table = text.trim_start_matches('\u{feff}').parse().map_err(wrong)?;
+        let table: toml::Table = text.parse().map_err(wrong)?;
         if let Some(version) = table.get("version").and_then(toml::Value::as_integer).filter(|&it| it > VERSION) {
             return Err(format!("it has version {version}, which needs a newer release of this program"));
         }
@@ -112,7 +112,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_login_is_read_as_it_was_written_also_with_crlf_and_a_bom() {
+    fn each_login_is_read_as_it_was_written_also_as_windows_saves_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
         let certificate = || CertificateDer::from(vec![48, 1]);
         for (url, trust, is_version_1) in [
             ("http://h1:7480", Trust::System, true),
@@ -126,7 +127,11 @@ mod tests {
             let text = login.text().unwrap();
             assert_eq!(!text.starts_with("version = 2\n"), is_version_1, "{text}");
             assert_eq!(Login::parse(&text).as_ref(), Ok(&login));
-            assert_eq!(Login::parse(&format!("\u{feff}{}", text.replace('\n', "\r\n"))), Ok(login));
+            let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+            for bytes in [windows.encode_utf16().flat_map(u16::to_le_bytes).collect(), windows.into_bytes()] {
+                std::fs::write(&file, bytes).unwrap();
+                assert_eq!(Login::find(file.path()).unwrap().as_ref(), Some(&login));
+            }
         }
     }
 

@@ -16,7 +16,7 @@ type Assignment = (usize, (String, String));
 pub(in crate::tasks) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
     // Not decoded where possible: a carriage return within a line belongs to a literal value.
     let text = str::from_utf8(bytes).map_or_else(|_| decode(bytes), |text| Ok(text.to_owned()))?;
-    let text = text.trim_start_matches('\u{feff}');
+    let text = base::text::strip_mark(&text);
     let file = |literal: Vec<Assignment>, warnings| EnvFile {
         variables: literal.into_iter().map(|(_, variable)| variable).collect(),
         warnings,

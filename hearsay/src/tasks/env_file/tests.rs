@@ -1,5 +1,7 @@
 use std::process::Command;
 
+use base::text::{BAD_UTF_16, NOT_UTF_8, NUL};
+
 use super::{parse_as_sh as parse, *};
 
 fn values(text: &str) -> Vec<String> {

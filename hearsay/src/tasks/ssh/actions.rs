@@ -40,7 +40,7 @@ fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut T
     let mut files = vec![("stdin", options.stdin.as_deref().unwrap_or_default())];
     let mut file_name = "";
     if let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let text = base::text::strip_mark(text);
         let interpreter = script::interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
         words.splice(..1, interpreter.into_iter().map(quote).chain([r#""$dir/run/$script""#.to_owned()]));
         files.push(("script", text.as_bytes()));

@@ -32,7 +32,9 @@ pub(super) fn check(folder: &Path) -> Result<(), String> {
             return Err(format!("{name} may not run: the agent's folder needs a file system without `noexec`"));
         }
         let start = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
-        check_encoding(name, &start)?;
+        if !start.starts_with(ELF) {
+            base::text::check_script(name, &start)?;
+        }
         // The installation may bring the interpreter of the health check.
         if name != CHECK {
             check_interpreter(name, &start)?;
@@ -60,19 +62,6 @@ fn start(path: &Path) -> io::Result<Vec<u8>> {
 
 fn first_line(start: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(start.split(|&byte| byte == b'\n').next().unwrap_or_default())
-}
-
-fn check_encoding(name: &str, start: &[u8]) -> Result<(), String> {
-    if start.starts_with(ELF) {
-        return Ok(());
-    }
-    if [&b"\xef\xbb\xbf"[..], b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| start.starts_with(mark)) {
-        return Err(format!("{name} begins with a byte order mark: save it as UTF-8 without one"));
-    }
-    if first_line(start).ends_with('\r') {
-        return Err(format!("{name} has Windows line endings (CRLF): convert it with `dos2unix`"));
-    }
-    Ok(())
 }
 
 fn check_interpreter(name: &str, start: &[u8]) -> Result<(), String> {

@@ -135,7 +135,7 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
 
 fn read_file(path: &Path) -> Result<Settings, String> {
     let file = path.display();
-    let text = event_log::file::read_to_string(path).map_err(|error| format!("{file}: {error}"))?;
+    let text = event_log::file::read_text(path).map_err(|error| format!("{file}: {error}"))?;
     if let Some((line, setting)) = plan::first_removed(&text) {
         return Err(format!("{file}:{line}: {}", setting.message()));
     }

@@ -61,7 +61,8 @@ fn fields(bytes: &[u8], format: Format) -> Result<Map<String, Value>, Problem> {
         let detail = format!("the message has more than {BYTES_MAX} bytes: send files as artifacts");
         return Err(Problem::new(413, "too long", detail));
     }
-    let text = decode(bytes).ok_or_else(|| not_valid("the message is not UTF-8: save it as such"))?;
+    let text = base::text::decode(bytes)
+        .map_err(|error| not_valid(format_args!("the message is not UTF-8 at line {}: save it as such", error.line)))?;
     let value = match format {
         Format::Json => serde_json::from_str(&text).map_err(|error| format!("the message is not JSON: {error}")),
         // The whole error would quote the line, which may hold a secret.
@@ -74,20 +75,6 @@ fn fields(bytes: &[u8], format: Format) -> Result<Map<String, Value>, Problem> {
         Value::Object(fields) => Ok(fields),
         _ => Err(not_valid("the message is not a JSON object: send one job, such as {\"stage\":[…]}")),
     }
-}
-
-/// Decodes UTF-8, or UTF-16 with a byte order mark. The result has no such mark, and its lines end with LF.
-fn decode(bytes: &[u8]) -> Option<String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (units, []) = bytes.as_chunks() else { return None };
-        char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>().ok()
-    };
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        _ => str::from_utf8(bytes).ok()?.trim_start_matches('\u{feff}').to_owned(),
-    };
-    Some(if text.contains('\n') { text.replace("\r\n", "\n") } else { text.replace('\r', "\n") })
 }
 
 fn wish(mut fields: Map<String, Value>) -> Result<Wish, Problem> {

@@ -1,0 +1,187 @@
+//! Text that people write. It means the same however an editor saved it.
+//!
+//! The encoding is UTF-8, or UTF-16 with a byte order mark. Lines end with LF, CRLF or CR.
+
+use std::fmt;
+use std::io::{self, Read};
+
+/// The byte order mark, as a character.
+pub const MARK: char = '\u{feff}';
+
+/// The [reason](NotText::reason) for bytes in another encoding.
+pub const NOT_UTF_8: &str = "this is not UTF-8: save the file as UTF-8";
+/// The [reason](NotText::reason) for a NUL character.
+pub const NUL: &str = "this has a NUL character, like UTF-16 without a byte order mark: save the file as UTF-8";
+/// The [reason](NotText::reason) for damaged UTF-16.
+pub const BAD_UTF_16: &str = "the file begins like UTF-16, but is not: save it as UTF-8";
+
+const UTF_8_MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// Reason why bytes are no text. It never quotes them, since they may be secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NotText {
+    /// The line, from 1.
+    pub line: usize,
+    /// The problem and its remedy.
+    pub reason: &'static str,
+}
+
+/// Reads and [decodes](decode) at most `max` bytes. More are an error.
+pub fn read(source: impl Read, max: u64) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if source.take(max.saturating_add(1)).read_to_end(&mut bytes)? as u64 > max {
+        return Err(io::Error::other(format!("it is longer than {max} bytes")));
+    }
+    Ok(decode(&bytes)?)
+}
+
+/// Returns the text without its byte order mark, and with LF as the end of each line.
+pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+    decode_keeping_line_ends(bytes).map(|text| unify_line_ends(&text))
+}
+
+/// Returns the text without its byte order mark.
+pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> {
+    let (text, is_whole) = match utf_16_units(bytes) {
+        Some(units) => {
+            let text = String::from_utf16(&units).ok().filter(|_| bytes.len().is_multiple_of(2));
+            (text.ok_or(NotText { line: 1, reason: BAD_UTF_16 })?, true)
+        }
+        None => {
+            let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+            (valid.to_owned(), valid.len() == bytes.len())
+        }
+    };
+    let after = |before: &str, reason| NotText { line: unify_line_ends(before).matches('\n').count() + 1, reason };
+    match text.split_once('\0') {
+        Some((before, _)) => Err(after(before, NUL)),
+        None if is_whole => Ok(strip_mark(&text).to_owned()),
+        None => Err(after(&text, NOT_UTF_8)),
+    }
+}
+
+/// Like [`decode`], but refuses nothing: it replaces damaged UTF-16, and takes any other encoding for Latin-1.
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    let bytes = strip_utf_8_mark(bytes);
+    let text = match utf_16_units(bytes) {
+        Some(units) => String::from_utf16_lossy(&units),
+        None => String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect()),
+    };
+    unify_line_ends(strip_mark(&text))
+}
+
+/// Removes the byte order mark from a text that is already decoded, such as the value of a flag.
+pub fn strip_mark(text: &str) -> &str {
+    text.trim_start_matches(MARK)
+}
+
+/// Removes the byte order mark from bytes that may or may not be UTF-8.
+pub fn strip_utf_8_mark(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(UTF_8_MARK).unwrap_or(bytes)
+}
+
+/// Returns whether bytes begin with a byte order mark of UTF-16.
+pub fn is_utf_16(bytes: &[u8]) -> bool {
+    matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
+}
+
+/// Refuses a script that runs as it was saved, if the kernel could not read its first line.
+pub fn check_script(name: &str, start: &[u8]) -> Result<(), String> {
+    if start.starts_with(UTF_8_MARK) || is_utf_16(start) {
+        return Err(format!("{name} begins with a byte order mark: save it as UTF-8 without one"));
+    }
+    if start.split(|&byte| byte == b'\n').next().is_some_and(|line| line.ends_with(b"\r")) {
+        return Err(format!("{name} has Windows line endings (CRLF): convert it with `dos2unix`"));
+    }
+    Ok(())
+}
+
+/// Returns the code units of UTF-16, with its mark and without an odd last byte.
+fn utf_16_units(bytes: &[u8]) -> Option<Vec<u16>> {
+    is_utf_16(bytes).then(|| {
+        let unit = if bytes[0] == 0xff { u16::from_le_bytes } else { u16::from_be_bytes };
+        bytes.as_chunks().0.iter().copied().map(unit).collect()
+    })
+}
+
+fn unify_line_ends(text: &str) -> String {
+    // In a text that has line feeds, a lone CR is a character that somebody meant.
+    if text.contains('\n') { text.replace("\r\n", "\n") } else { text.replace('\r', "\n") }
+}
+
+impl fmt::Display for NotText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}: {}", self.line, self.reason)
+    }
+}
+
+impl std::error::Error for NotText {}
+
+impl From<NotText> for io::Error {
+    fn from(error: NotText) -> Self {
+        Self::new(io::ErrorKind::InvalidData, error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn utf_16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(unit).collect()
+    }
+
+    #[test]
+    fn a_text_means_the_same_however_it_was_saved() {
+        let windows = "\u{feff}ä\r\n😀\r\n";
+        let utf_8 = ["ä\n😀\n", "ä\r\n😀\n", "ä\r😀\r", windows].map(|text| text.as_bytes().to_vec());
+        for bytes in utf_8.into_iter().chain([utf_16(windows, u16::to_le_bytes), utf_16(windows, u16::to_be_bytes)]) {
+            assert_eq!(decode(&bytes).unwrap(), "ä\n😀\n");
+            assert_eq!(decode_lossy(&bytes), "ä\n😀\n");
+        }
+        assert_eq!(decode_keeping_line_ends(&utf_16(windows, u16::to_le_bytes)).unwrap(), "ä\r\n😀\r\n");
+    }
+
+    #[test]
+    fn a_carriage_return_within_a_line_stays() {
+        assert_eq!(decode(b"a\rb\r\n").unwrap(), "a\rb\n");
+    }
+
+    #[test]
+    fn an_error_names_its_line_and_its_cause() {
+        for (bytes, line, reason) in [
+            (&b"a\r\n\xe4\n"[..], 2, NOT_UTF_8),
+            (b"a\rb\r\xe4", 3, NOT_UTF_8),
+            (b"a\n\0", 2, NUL),
+            (b"a\0\xe4\0", 1, NUL),
+            (b"\xff\xfe\0\0a\0\0\0", 1, NUL),
+            (b"\xff\xfea\0b", 1, BAD_UTF_16),
+            (b"\xfe\xff\xd8\x00", 1, BAD_UTF_16),
+        ] {
+            assert_eq!(decode(bytes), Err(NotText { line, reason }), "{}", bytes.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn the_lossy_reading_takes_latin_1_and_damaged_utf_16() {
+        assert_eq!(decode_lossy(b"\xef\xbb\xbf\xe4\r\n"), "ä\n");
+        assert_eq!(decode_lossy(b"\xff\xfea\0\x00\xd8\x1a"), "a\u{fffd}");
+    }
+
+    #[test]
+    fn the_limit_counts_bytes() {
+        assert_eq!(read("äb".as_bytes(), 3).unwrap(), "äb");
+        assert_eq!(read("äb".as_bytes(), 2).unwrap_err().to_string(), "it is longer than 2 bytes");
+    }
+
+    #[test]
+    fn a_script_needs_a_plain_first_line() {
+        assert_eq!(check_script("a.sh", b"#!/bin/sh\necho '\r'\r\n"), Ok(()));
+        for (start, cause) in
+            [(&b"\xef\xbb\xbf#!"[..], "byte order"), (b"\xff\xfe#\0", "byte order"), (b"#!/bin/sh\r\n", "CRLF")]
+        {
+            assert!(check_script("a.sh", start).is_err_and(|error| error.contains(cause)), "{cause}");
+        }
+    }
+}
