@@ -4,4 +4,6 @@
 
 #![forbid(unsafe_code)]
 
+pub mod atomic;
+pub mod stored;
 pub mod text;

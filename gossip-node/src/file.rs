@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
+use base::atomic::{Draft, folder_of};
+use base::stored::is_missing;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 
@@ -19,15 +21,10 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     Err(io::Error::other("this is a folder, a pipe or a device, not a file"))
 }
 
-/// Returns whether a path is certainly absent. A dangling link is not.
-pub(crate) fn is_missing(path: &Path) -> bool {
-    path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
-}
-
 /// Checks the permissions for [`replace`]. A file without any write permission is read-only for root too.
 pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
     if is_missing(path) {
-        return os::check_write_access(folder(path));
+        return os::check_write_access(folder_of(path));
     }
     if open(path)?.metadata()?.permissions().readonly() {
         return Err(io::Error::other("it is read-only"));
@@ -52,18 +49,13 @@ pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
 fn swap(path: &Path, text: &[u8]) -> io::Result<()> {
     // Several agents may share the file.
     let new = path.with_added_extension(format!("new-{:x}", SysRng.try_next_u64().map_err(io::Error::other)?));
-    let mut file = os::create_private(&new)?;
-    let mut finish = || {
-        if let Ok(old) = path.metadata() {
-            os::copy_owner(&old, &file)?;
-            file.set_permissions(old.permissions())?;
-        }
-        file.write_all(text)?;
-        file.sync_all()?;
-        fs::rename(&new, path)
-    };
-    finish().inspect_err(|_| drop(fs::remove_file(&new)))?;
-    os::sync_folder(folder(path))
+    let draft = Draft::named(new, path)?;
+    if let Ok(old) = path.metadata() {
+        os::copy_owner(&old, draft.file())?;
+        draft.file().set_permissions(old.permissions())?;
+    }
+    draft.file().write_all(text)?;
+    draft.commit()
 }
 
 /// One write covers all of the old text, so the file is valid even if the process dies before it is truncated.
@@ -74,10 +66,6 @@ fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
     file.write_all(&padded)?;
     file.sync_all()?;
     file.set_len(text.len() as u64)
-}
-
-fn folder(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Renames an unreadable file to `NAME.unreadable-N`, with the first unused N, and returns that path.

@@ -1,7 +1,6 @@
 //! The file with the snapshot that a restarted agent restores.
 
-use std::fs;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -10,7 +9,7 @@ use tokio::sync::Mutex;
 use tracing::warn;
 
 use crate::handle::WeakHandle;
-use crate::{Driver, file, os};
+use crate::{Driver, file};
 
 /// Name of the file in the agent's folder.
 const NAME: &str = "snapshot";
@@ -84,7 +83,7 @@ impl SnapshotFile {
         let lock = Arc::clone(&self.writing).lock_owned().await;
         let path = self.path.clone();
         let write = move || {
-            if let Err(error) = replace(&path, &bytes) {
+            if let Err(error) = base::atomic::write(&path, &bytes) {
                 warn!(file = %path.display(), %error, "no snapshot");
             }
             drop(lock);
@@ -113,21 +112,9 @@ impl SnapshotFile {
     }
 }
 
-/// Writes a file beside the old one and renames it.
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let beside = path.with_added_extension("hearsay-new");
-    // Only the agent's user may read it. A file that an earlier attempt left may have other rights.
-    let _ = fs::remove_file(&beside);
-    let mut file = os::create_private(&beside)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&beside, path)?;
-    let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    os::sync_folder(folder)
-}
-
 #[cfg(all(test, unix))]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;

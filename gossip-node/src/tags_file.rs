@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use base::stored::is_missing;
 use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -30,7 +31,7 @@ pub(crate) async fn save(agent: &Agent, former: Tags, tags: Tags) -> Result<(), 
 
 /// Copies the file if it has tags that the agent has not loaded.
 fn keep_edits(path: &Path, loaded: [&Tags; 2]) -> io::Result<()> {
-    if file::is_missing(path) || read(path).is_some_and(|tags| tags.is_empty() || loaded.contains(&&tags)) {
+    if is_missing(path) || read(path).is_some_and(|tags| tags.is_empty() || loaded.contains(&&tags)) {
         return Ok(());
     }
     let copy = file::copy_replaced(path)?;

@@ -13,7 +13,6 @@ mod handlers;
 mod help;
 mod output;
 mod socket;
-mod stored;
 #[cfg(feature = "tasks")]
 mod tasks;
 mod tls;

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use server_base::folder::{is_missing, write_secret};
+use base::stored::is_missing;
+use server_base::folder::write_secret;
 use server_base::identity::Identity;
 use server_base::secret;
 
@@ -61,8 +62,6 @@ pub(crate) fn keep_replaced(data: &Path, name: &str, text: &str) -> Result<PathB
         let path = data.join(format!("{name}.replaced-{number}"));
         if is_missing(&path) {
             write_secret(&path, text)?;
-            let synced = fs::File::open(data).and_then(|folder| folder.sync_all());
-            synced.map_err(|error| Error(format!("cannot write {}: {error}", path.display())))?;
             return Ok(path);
         }
         if read_text(&path).is_ok_and(|kept| kept == text) {

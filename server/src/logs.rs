@@ -147,7 +147,7 @@ impl Log {
         for &piece in &self.pieces {
             File::open(self.piece(piece))?.sync_all()?;
         }
-        if self.pieces.is_empty() { Ok(()) } else { File::open(&self.folder)?.sync_all() }
+        if self.pieces.is_empty() { Ok(()) } else { base::atomic::sync_folder(&self.folder) }
     }
 
     /// Reads at most `max` bytes from an offset on.

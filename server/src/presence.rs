@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Returns the file with the keys of the server's own network. It is made if it is missing.
 pub(crate) fn own_keyring(data: &Path) -> Result<PathBuf, Error> {
     let keyring = data.join("keyring");
-    if folder::is_missing(&keyring) {
+    if base::stored::is_missing(&keyring) {
         let key = secret::hash(&secret::text(&secret::draw()?));
         folder::write_secret(&keyring, &format!("1 {key}\n"))?;
     }

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use base::stored::is_missing;
 use gossip_core::{Key, Keyring};
 use tracing::warn;
 
@@ -70,12 +71,12 @@ impl Store {
             Self::File(path, _) if path.as_os_str().is_empty() => {
                 return Err("the value is empty: name a key file, or remove the setting".to_owned());
             }
-            Self::File(path, _) if file::is_missing(path) && path.to_str().is_some_and(looks_like_key) => {
+            Self::File(path, _) if is_missing(path) && path.to_str().is_some_and(looks_like_key) => {
                 return Err("this looks like a key: save it in a file, and name that file".to_owned());
             }
             Self::File(path, readers) => KeyFile::read(path, *readers),
             // Kubernetes opens the files of a data volume to the pod's group.
-            Self::Setting(_, Some(path)) if !file::is_missing(path) => KeyFile::read(path, Readers::Anybody),
+            Self::Setting(_, Some(path)) if !is_missing(path) => KeyFile::read(path, Readers::Anybody),
             Self::Setting(key, _) => return Ok(KeyFile::unsaved(key.clone())),
         };
         read.map_err(|error| error.to_string())

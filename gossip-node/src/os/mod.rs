@@ -6,8 +6,6 @@ mod unix;
 mod windows;
 
 #[cfg(unix)]
-pub(crate) use unix::{check_write_access, copy_owner, create_private, host_name, open_without_waiting, sync_folder};
+pub(crate) use unix::{check_write_access, copy_owner, host_name, open_without_waiting};
 #[cfg(not(unix))]
-pub(crate) use windows::{
-    check_write_access, copy_owner, create_private, host_name, open_without_waiting, sync_folder,
-};
+pub(crate) use windows::{check_write_access, copy_owner, host_name, open_without_waiting};

@@ -8,21 +8,12 @@ pub(crate) fn open_without_waiting(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-pub(crate) fn create_private(path: &Path) -> io::Result<File> {
-    File::create_new(path)
-}
-
 /// Checks only that the path exists. The write reports a lack of rights.
 pub(crate) fn check_write_access(path: &Path) -> io::Result<()> {
     path.metadata().map(drop)
 }
 
 pub(crate) fn copy_owner(_from: &Metadata, _to: &File) -> io::Result<()> {
-    Ok(())
-}
-
-/// A folder cannot be opened like a file.
-pub(crate) fn sync_folder(_folder: &Path) -> io::Result<()> {
     Ok(())
 }
 

@@ -121,9 +121,7 @@ impl Store {
             threads,
         });
         log.finish_extended(manifest)?;
-        // After a power failure the new name must not lead to an empty file.
-        File::open(&sorted)?.sync_data()?;
-        fs::rename(&sorted, self.folder.join(RECORDS))?;
+        base::atomic::rename(&sorted, &self.folder.join(RECORDS))?;
         tidy(&self.folder)
     }
 }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command as Process, Stdio};
 use std::time::Duration;
 
+use base::stored;
 use clap::Subcommand;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
@@ -22,8 +23,8 @@ use tokio::time::{Instant, sleep};
 use super::login;
 use crate::client::{Client, Url, parse};
 use crate::error::Error;
+use crate::output;
 use crate::tls::Trust;
-use crate::{output, stored};
 
 /// Longest time until everything runs, or has ended.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -168,7 +169,8 @@ impl Demo {
             sleep(LOOK).await;
         }
         if is_changed {
-            stored::write(&file, json!(flags).to_string().as_bytes()).map_err(|error| self.cannot_write(&error))?;
+            base::atomic::write(&file, json!(flags).to_string().as_bytes())
+                .map_err(|error| self.cannot_write(&error))?;
         }
         Ok(())
     }

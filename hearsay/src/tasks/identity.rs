@@ -16,6 +16,8 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use base::atomic::{self, write};
+use base::stored;
 use control::host::Orders;
 use control::session::grpc::proto::{EnrolReply, EnrolRequest};
 use control::session::token::JoinToken;
@@ -29,7 +31,6 @@ use tracing::{info, warn};
 use super::machine::Machine;
 use super::session;
 use crate::error::Error;
-use crate::stored::{self, write};
 
 /// Time between two attempts to enrol.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -139,7 +140,7 @@ impl Identity {
                 );
             }
             write(&keyring, gossip_key.as_bytes()).map_err(failed)?;
-            fs::rename(new, file).map_err(failed)?;
+            atomic::rename(&new, &file).map_err(failed)?;
         }
         if let Err(error) = identity.note_address(&saved) {
             warn!(%error, "cannot write the file `address` in {}: tasks cannot transfer files", data.display());

@@ -7,11 +7,11 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use base::stored;
 use control::host::System;
 use rustix::process::Signal;
 
 use super::{facts, log, processes, reboot, runner, wake};
-use crate::stored;
 
 /// This machine.
 #[derive(Debug, Clone, Copy)]
@@ -19,11 +19,6 @@ pub(super) struct Machine;
 
 /// The folder of an order on this machine.
 pub(super) type Folder<'a> = control::host::Folder<'a, Machine>;
-
-/// Makes the names in a folder safe.
-pub(super) fn sync(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
-}
 
 impl System for Machine {
     type File = File;
@@ -81,7 +76,7 @@ impl System for Machine {
     }
 
     fn sync(&self, folder: &Path) -> io::Result<()> {
-        sync(folder)
+        base::atomic::sync_folder(folder)
     }
 
     fn remove(&self, file: &Path) -> io::Result<()> {

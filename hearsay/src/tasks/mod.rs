@@ -106,7 +106,7 @@ impl Proxy {
 
 /// Returns whether the agent with this folder is, or may be, that of a host by SSH.
 fn is_by_ssh(data: &Path) -> bool {
-    !crate::stored::is_missing(&data.join(SSH_FILE))
+    !base::stored::is_missing(&data.join(SSH_FILE))
 }
 
 impl Tasks {

@@ -4,11 +4,12 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use base::stored;
+
 use super::command::Launch;
-use super::machine::{Folder, sync};
+use super::machine::Folder;
 use super::processes;
 use super::task::{Stop, Task};
-use crate::stored;
 
 /// Returns only if the machine does not restart: the exit code of `reboot`, or another reason.
 pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
@@ -43,7 +44,7 @@ fn save(folder: &Folder<'_>) -> io::Result<()> {
     let mut file = File::create_new(folder.path().join("start"))?;
     file.write_all(processes::machine_start()?.as_bytes())?;
     file.sync_all()?;
-    sync(folder.path())
+    base::atomic::sync_folder(folder.path())
 }
 
 /// Returns whether the machine has restarted since an order for that. Returns nothing if this is another order, or has not come so far.

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use base::stored::is_missing;
 use gossip_node::http::Problem;
-use server_base::folder::{is_missing, write_secret};
+use server_base::folder::write_secret;
 use server_base::identity::Identity;
 use tracing::warn;
 

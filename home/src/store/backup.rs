@@ -7,8 +7,10 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use base::atomic::{folder_of, sync_folder};
+use base::stored::is_missing;
 use rusqlite::{Connection, OptionalExtension as _};
-use server_base::folder::{is_missing, lock, write_secret};
+use server_base::folder::{lock, write_secret};
 use tracing::warn;
 
 use super::{FILE, PROVIDER_FILE, open_reader, version};
@@ -144,7 +146,7 @@ impl Draft {
         // Unlike a rename, a link never replaces a file that appeared meanwhile. Some file systems have no links.
         fs::hard_link(&self.0, target)
             .or_else(|error| if is_missing(target) { fs::rename(&self.0, target) } else { Err(error) })?;
-        self.0.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+        sync_folder(folder_of(target))
     }
 }
 

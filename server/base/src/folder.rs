@@ -1,8 +1,8 @@
 //! A server's data folder.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{ErrorKind, Read as _, Seek as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::io::{Read as _, Seek as _, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use rustix::fs::{FlockOperation, flock};
@@ -33,19 +33,8 @@ pub fn lock(data: &Path) -> Result<File, Error> {
     Ok(file)
 }
 
-/// Returns whether a path is certainly absent. A dangling link, or a path that cannot be examined, is not.
-pub fn is_missing(path: &Path) -> bool {
-    fs::symlink_metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound)
-}
-
 /// Writes a file that only its owner may read. It is there as a whole, or not at all.
 pub fn write_secret(path: &Path, text: &str) -> Result<(), Error> {
-    let new = path.with_extension("new");
-    let write = || {
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, path)
-    };
-    write().map_err(|error| Error(format!("cannot write {}: {error}", path.display())))
+    let written = base::atomic::write(path, text.as_bytes());
+    written.map_err(|error| Error(format!("cannot write {}: {error}", path.display())))
 }

@@ -3,12 +3,13 @@
 use std::fs;
 use std::path::Path;
 
+use base::stored::is_missing;
 use pem::{EncodeConfig, LineEnding, Pem};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
 
 use crate::Error;
 use crate::certificate::Certificate;
-use crate::folder::{is_missing, write_secret};
+use crate::folder::write_secret;
 
 /// Name in every certificate that a server makes for itself.
 pub const SERVER_NAME: &str = "hearsay";

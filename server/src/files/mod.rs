@@ -12,10 +12,11 @@ pub(crate) mod parts;
 pub(crate) mod sink;
 
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base::atomic::{Draft, sync_folder};
 use control::engine::Answer;
 use control::model::digest::Digest;
 use gossip_node::http::Problem;
@@ -75,14 +76,15 @@ impl App {
         to_the_end(async move {
             let _held = app.artifacts.catalogue.lock().await;
             let (size, path) = (content.len() as u64, app.artifacts.path(&sha256));
-            let new = app.artifacts.folder.join("new");
+            let folder = app.artifacts.folder.clone();
             let write = move || {
                 if fs::metadata(&path).is_ok_and(|file| file.len() == size) {
                     return Ok(());
                 }
-                new.parent().map_or(Ok(()), fs::create_dir_all)?;
-                fs::write(&new, content).and_then(|()| File::open(&new)?.sync_all())?;
-                fs::rename(&new, &path).and_then(|()| sync_names(&path, 2))
+                fs::create_dir_all(&folder)?;
+                let draft = Draft::named(folder.join("new"), &path)?;
+                draft.file().write_all(&content)?;
+                draft.commit().and_then(|()| sync_names(&folder, 1))
             };
             blocking(write).await.map_err(|error| disk_problem(&error))?;
             app.change_artifact(Change::Add { sha256, size, account: String::new(), at: wall() }).await.map(drop)
@@ -167,5 +169,5 @@ fn remove(path: &Path) -> io::Result<()> {
 
 /// Makes the name of a file safe, and those of the folders above it that may be new.
 fn sync_names(path: &Path, levels: usize) -> io::Result<()> {
-    path.ancestors().skip(1).take(levels).try_for_each(|folder| File::open(folder)?.sync_all())
+    path.ancestors().skip(1).take(levels).try_for_each(sync_folder)
 }

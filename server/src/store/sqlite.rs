@@ -67,12 +67,11 @@ impl database::Connection for Connection {
         let _ = fs::remove_file(&new);
         self.query("VACUUM INTO ?1", params![new])?;
         let save = || {
-            File::open(&new)?.sync_all()?;
             // A migration that fails at each start makes equal copies.
             if fs::exists(&copy)? && !have_equal_content(&new, &copy)? {
                 gossip_node::keep_replaced(Path::new(&copy))?;
             }
-            fs::rename(&new, &copy)
+            base::atomic::rename(Path::new(&new), Path::new(&copy))
         };
         save().map_err(|error| Failure(format!("cannot save its copy {copy}: {error}")))
     }

@@ -13,6 +13,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
+use base::stored;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
@@ -20,7 +21,6 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::client::Url;
 use crate::error::Error;
-use crate::stored;
 use crate::tls::Trust;
 
 const VERSION: i64 = 2;
@@ -101,7 +101,7 @@ impl Login {
         let (text, folder) = (self.text()?, path.parent().unwrap_or(Path::new(".")));
         let write = || {
             DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-            stored::write(path, text.as_bytes())
+            base::atomic::write(path, text.as_bytes())
         };
         write().map_err(|error: io::Error| Error::Failed(format!("cannot write {}: {error}", path.display())))
     }

@@ -93,7 +93,7 @@ impl Files {
 
 /// Reads a `tags_file`. It need not exist yet.
 pub(super) fn read_tags(path: &Path) -> Result<Tags, Error> {
-    if crate::stored::is_missing(path) {
+    if base::stored::is_missing(path) {
         return Ok(Tags::new());
     }
     to_tags(read_object(path)?).map_err(|reason| Error::Usage(format!("{}: {reason}", path.display())))

@@ -12,13 +12,13 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use base::stored;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::attributes;
 use super::lock::Lock;
 use super::target::{Old, Target, Wanted, remove};
-use crate::stored;
 use crate::tasks::account::{group_name, user_name};
 use crate::tasks::names;
 

@@ -8,11 +8,11 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use base::stored;
 use rustix::fs::OFlags;
 use rustix::process::geteuid;
 
 use super::target::{Target, is_same, open_plainly, remove};
-use crate::stored;
 
 /// Most bytes of a journal that are read.
 const JOURNAL_MAX: u64 = 4096;

@@ -9,7 +9,7 @@ use rustix::fs::{Mode, OFlags};
 use sha2::{Digest as _, Sha256};
 
 use crate::tasks::account::Owner;
-use crate::tasks::{machine, names};
+use crate::tasks::names;
 
 /// Mode of a new file.
 const MODE: u32 = 0o644;
@@ -76,7 +76,7 @@ impl Target {
 
     /// Makes the names in its folder safe.
     pub(super) fn sync(&self) -> io::Result<()> {
-        machine::sync(self.folder())
+        base::atomic::sync_folder(self.folder())
     }
 
     /// Returns the path of a hidden file beside it.

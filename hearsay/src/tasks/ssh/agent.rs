@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::stored;
 use gossip_node::Config;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -12,7 +13,6 @@ use tracing::{info, warn};
 use super::Remote;
 use super::probe::Probe;
 use crate::error::Error;
-use crate::stored;
 use crate::tasks::{Identity, Input, Proxy, SSH_FILE, Tasks, session};
 
 /// Time between two probes, and between two of a machine that does not answer.

@@ -24,7 +24,6 @@ use std::process::Command;
 use serde::{Deserialize, Serialize};
 
 use super::SSH_FILE;
-use crate::stored;
 
 /// The variables of the agent that `ssh` gets. A runner has no environment of its own.
 const VARIABLES: [&str; 4] = ["PATH", "HOME", "SSH_AUTH_SOCK", "KRB5CCNAME"];
@@ -65,7 +64,7 @@ impl Remote {
     }
 
     fn save(&self, data: &Path) -> io::Result<()> {
-        stored::write(&data.join(SSH_FILE), &serde_json::to_vec(self)?)
+        base::atomic::write(&data.join(SSH_FILE), &serde_json::to_vec(self)?)
     }
 
     /// Returns the command for a shell on the machine. The login shell, whichever it is, sees only the word `sh`.

@@ -21,12 +21,12 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use base::atomic::sync_folder;
 use control::installer::{FORMAT, Record, Verdict};
 use control::model::release::check_name;
 use serde_json::Value;
 
 use super::{cannot, lock, reserved};
-use crate::tasks::machine::sync;
 
 #[derive(Debug, Clone)]
 pub(super) struct Component {
@@ -159,7 +159,7 @@ pub(super) fn create_folder(path: &Path, mode: u32) -> Result<(), String> {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
         created => created.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode))),
     };
-    created.and_then(|()| sync(path.parent().unwrap_or(path))).map_err(cannot("create", path))
+    created.and_then(|()| sync_folder(path.parent().unwrap_or(path))).map_err(cannot("create", path))
 }
 
 /// Deletes a file, or a folder with all that is in it. It may be missing.

@@ -4,11 +4,12 @@
 //! before then boots the old one.
 
 use std::fs::{self, File, Permissions};
-use std::io::Read as _;
+use std::io::{self, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::atomic::Draft;
 use control::installer::{Findings, Phase, Record, Side};
 use control::model::release::Release;
 use control::model::step::Ticket;
@@ -228,14 +229,13 @@ fn is_same(one: &Path, other: &Path) -> bool {
 /// Copies a module atomically and durably.
 fn place(source: &Path, target: &Path) -> Result<(), String> {
     create_folder(target.parent().unwrap_or(target), 0o755)?;
-    let partial = target.with_extension("hearsay-new");
     let copy = || {
-        fs::copy(source, &partial)?;
-        fs::set_permissions(&partial, Permissions::from_mode(0o644))?;
-        File::open(&partial)?.sync_all()?;
-        fs::rename(&partial, target)
+        let draft = Draft::named(target.with_extension("hearsay-new"), target)?;
+        io::copy(&mut File::open(source)?, &mut draft.file())?;
+        draft.file().set_permissions(Permissions::from_mode(0o644))?;
+        draft.commit()
     };
-    copy().inspect_err(|_| drop(fs::remove_file(&partial))).map_err(cannot("write", target))
+    copy().map_err(cannot("write", target))
 }
 
 #[cfg(test)]

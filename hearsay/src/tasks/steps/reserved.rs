@@ -8,12 +8,11 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use base::atomic::sync_folder;
+use base::stored;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::stored;
-use crate::tasks::machine::sync;
 
 /// Number of bytes by which the first content may grow.
 const GROWTH: usize = 2048;
@@ -36,7 +35,7 @@ pub(super) fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let length = length.filter(|&length| length >= content.len());
     content.resize(length.unwrap_or((content.len() + GROWTH).next_multiple_of(4096)), b' ');
     // The last writer may have died before its exchange was durable.
-    sync(folder)?;
+    sync_folder(folder)?;
     overwrite(&spare, &content)?;
     if renameat_with(CWD, &spare, CWD, path, RenameFlags::EXCHANGE).is_err() {
         // The file is new, or its file system cannot exchange names.
@@ -44,7 +43,7 @@ pub(super) fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
         fs::rename(&spare, path)?;
         overwrite(&spare, &content).or_else(|error| if is_new { Err(error) } else { Ok(()) })?;
     }
-    sync(folder)
+    sync_folder(folder)
 }
 
 pub(super) fn remove(path: &Path) -> io::Result<()> {

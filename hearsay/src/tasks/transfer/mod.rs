@@ -3,13 +3,13 @@
 mod download;
 mod upload;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use base::atomic::Draft;
 use control::model::digest::Digest;
 use control::session::grpc::KEY;
 use control::session::grpc::transfer::transfer_client::TransferClient;
@@ -20,7 +20,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use super::task::{Stop, Task};
-use super::{identity, machine, session};
+use super::{identity, session};
 use download::{check_room, download};
 pub(super) use upload::get;
 
@@ -57,17 +57,11 @@ pub(super) async fn connect(data: &Path) -> Result<Client, Status> {
 /// Fetches an artifact that a running task of this host uses. The file `to` appears once it is verified and safe. It
 /// blocks, and must not be called on a runtime.
 pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, say: &mut dyn FnMut(&str)) -> Result<(), String> {
-    let part = to.with_added_extension("part");
     let cannot_write = |error: io::Error| format!("cannot write {}: {error}", to.display());
-    let mut fetch = || {
-        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&part);
-        let file = file.map_err(cannot_write)?;
-        let admit = |size| check_room(&file, size, to);
-        runtime()?.block_on(download(data, artifact, &file, admit, say))?;
-        let folder = to.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        file.sync_all().and_then(|()| fs::rename(&part, to)).and_then(|()| machine::sync(folder)).map_err(cannot_write)
-    };
-    fetch().inspect_err(|_| drop(fs::remove_file(&part)))
+    let draft = Draft::named(to.with_added_extension("part"), to).map_err(cannot_write)?;
+    let admit = |size| check_room(draft.file(), size, to);
+    runtime()?.block_on(download(data, artifact, draft.file(), admit, say))?;
+    draft.commit().map_err(cannot_write)
 }
 
 /// Writes an artifact into an open file, within a runner. `path` is for messages. An error leaves invalid content.

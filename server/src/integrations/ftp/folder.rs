@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use base::atomic::sync_folder;
 use control::model::time::Time;
 use rustix::fs::OFlags;
 
@@ -41,10 +42,6 @@ fn read_plain(path: &Path) -> io::Result<Vec<u8>> {
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
     let (file, mut bytes) = (OpenOptions::new().read(true).custom_flags(flags).open(path)?, Vec::new());
     file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
-}
-
-fn sync(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
 }
 
 impl Folder {
@@ -146,7 +143,7 @@ impl Folder {
     /// Deletes a marker, and makes that and the move of its job survive a power failure.
     pub(super) fn unmark(&self, marker: &str) -> io::Result<()> {
         remove(&self.0.join("in").join(marker))?;
-        sync(&self.0.join("work")).and_then(|()| sync(&self.0.join("in")))
+        sync_folder(&self.0.join("work")).and_then(|()| sync_folder(&self.0.join("in")))
     }
 
     pub(super) fn read(&self, work: &Work) -> Content {
@@ -198,11 +195,11 @@ impl Draft {
         for file in files {
             let (from, to) = (self.folder.join(&file), self.out.join(&file));
             fs::set_permissions(&from, Permissions::from_mode(0o640))?;
-            sync(&from)?;
+            File::open(&from)?.sync_all()?;
             // A folder may be in the way.
             fs::rename(&from, &to).or_else(|_| remove(&to).and_then(|()| fs::rename(&from, &to)))?;
         }
-        sync(&self.out)?;
+        sync_folder(&self.out)?;
         fs::remove_dir(&self.folder)
     }
 }

@@ -10,12 +10,12 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use base::stored;
 use control::model::step::transfer::Put;
 
 use super::lock::Lock;
 use super::target::Target;
 use super::{check, wait_for_lock};
-use crate::stored;
 use crate::tasks::account::Owner;
 use crate::tasks::task::{Stop, Task};
 use crate::tasks::{transfer, unpack};

@@ -22,8 +22,8 @@ use crate::tasks::account::Owner;
 use crate::tasks::file::change::{self, Journal, WayBack};
 use crate::tasks::file::lock::Lock;
 use crate::tasks::file::target::{Old, Target, open_plainly, remove};
+use crate::tasks::names;
 use crate::tasks::task::{Stop, Task};
-use crate::tasks::{machine, names};
 
 /// The data needed to undo a change. Paths begin below the top, since hosts may mount a shared folder anywhere.
 #[derive(Serialize, Deserialize)]
@@ -131,7 +131,7 @@ impl Plan {
     fn sync(&self, root: &Path) -> io::Result<()> {
         let entries = self.folders.iter().chain(self.files.iter().map(|(path, _)| path));
         let folders: std::collections::BTreeSet<&Path> = entries.filter_map(|path| Path::new(path).parent()).collect();
-        folders.into_iter().try_for_each(|folder| match machine::sync(&root.join(folder)) {
+        folders.into_iter().try_for_each(|folder| match base::atomic::sync_folder(&root.join(folder)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             result => result,
         })

@@ -52,8 +52,7 @@ pub(in crate::tasks::steps) fn supervise(path: &Path) -> Result<(), Failure> {
     let reason = run(&folder).unwrap_or_else(|error| error);
     let exit = folder.state("exit");
     // The last output is in the log before this file appears.
-    let written =
-        fs::write(exit.with_extension("new"), reason).and_then(|()| fs::rename(exit.with_extension("new"), &exit));
+    let written = base::atomic::write(&exit, reason.as_bytes());
     signal(&processes::below(getpid()).unwrap_or_default());
     while wait(WaitOptions::empty()).is_ok() {}
     Ok(written.map_err(cannot("write", &exit))?)

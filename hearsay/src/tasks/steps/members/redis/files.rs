@@ -5,11 +5,10 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use base::atomic::{Draft, sync_folder};
 use control::services::lineage::{FORMAT, Files, Log, Note, Snapshot, WRITES_MAX};
 use rustix::fs::{Mode, OFlags};
 use sha2::{Digest as _, Sha256};
-
-use crate::tasks::machine::sync;
 
 pub(super) const SNAPSHOT: &str = "dump.rdb";
 pub(in crate::tasks::steps::members) const NOTE: &str = "hearsay-lineage.json";
@@ -159,17 +158,12 @@ pub(super) fn adopt_snapshot(storage: &Path) -> io::Result<()> {
 }
 
 /// Writes a file of the storage's owner, atomically and durably.
-fn replace(storage: &Path, name: &str, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-    let partial = storage.join(format!("{NOTE}.{}", std::process::id()));
-    let write = || {
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let mut file = File::from(rustix::fs::open(&partial, flags, Mode::RUSR | Mode::WUSR)?);
-        // Only root may give it away, and only root runs a member as another user.
-        let _ = fchown(&file, Some(fs::metadata(storage)?.uid()), None);
-        fill(&mut file).and_then(|()| file.sync_all())?;
-        fs::rename(&partial, storage.join(name)).and_then(|()| sync(storage))
-    };
-    write().inspect_err(|_| drop(fs::remove_file(&partial)))
+fn replace(storage: &Path, name: &str, fill: impl FnOnce(&mut &File) -> io::Result<()>) -> io::Result<()> {
+    let draft = Draft::named(storage.join(format!("{NOTE}.{}", std::process::id())), &storage.join(name))?;
+    // Only root may give it away, and only root runs a member as another user.
+    let _ = fchown(draft.file(), Some(fs::metadata(storage)?.uid()), None);
+    fill(&mut draft.file())?;
+    draft.commit()
 }
 
 /// Moves files into a new folder, and returns that. It is within the storage, which may be a disk of its own.
@@ -181,5 +175,5 @@ pub(super) fn set_aside(storage: &Path, names: &[&str]) -> io::Result<PathBuf> {
     for name in names.iter().filter(|name| storage.join(name).exists()) {
         rustix::fs::renameat(rustix::fs::CWD, storage.join(name), &target, *name)?;
     }
-    sync(&folder).and_then(|()| sync(storage)).map(|()| folder)
+    sync_folder(&folder).and_then(|()| sync_folder(storage)).map(|()| folder)
 }
