@@ -5,5 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod atomic;
+#[cfg(feature = "pem")]
+pub mod pem;
 pub mod stored;
 pub mod text;

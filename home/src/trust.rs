@@ -1,6 +1,5 @@
 //! The certificates that a client trusts.
 
-use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +12,6 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use tokio_rustls::rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{self, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
@@ -41,7 +39,7 @@ impl Trust {
             name.is_some_and(|(name, parsed)| verify_server_name(&parsed, &name).is_ok())
         });
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        roots.add_parsable_certificates(base::pem::system_authorities());
         roots.add_parsable_certificates(authorities);
         Self { pinned, roots, algorithms: provider().signature_verification_algorithms }
     }
@@ -113,9 +111,7 @@ impl Connector {
 }
 
 fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let invalid = |reason: &dyn Display| Error(format!("cannot use --trust {}: {reason}", file.display()));
-    let bytes = std::fs::read(file).map_err(|error| invalid(&error))?;
-    let sections = CertificateDer::pem_slice_iter(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes));
-    let certificates = sections.collect::<Result<Vec<_>, _>>().map_err(|error| invalid(&error))?;
-    if certificates.is_empty() { Err(invalid(&"it has no certificate in the format PEM")) } else { Ok(certificates) }
+    base::pem::read_certificates(file).map_err(|error| {
+        Error(format!("cannot use --trust {}: {error}. Name a PEM file with a certificate", file.display()))
+    })
 }

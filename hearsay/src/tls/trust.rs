@@ -8,8 +8,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, U
 use webpki::{EndEntityCert, Error, KeyUsage, anchor_from_trusted_cert};
 
 /// The system's authorities, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. Reading them takes longer than a request.
-static SYSTEM: LazyLock<Vec<CertificateDer<'static>>> =
-    LazyLock::new(|| rustls_native_certs::load_native_certs().certs);
+static SYSTEM: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(base::pem::system_authorities);
 
 /// The reason to believe a certificate. None accepts one outside of its period of validity.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,3 +16,4 @@ mod samples;
 mod settings;
 mod support;
 mod uplink;
+mod windows;

@@ -10,8 +10,7 @@ use sha2::{Digest as _, Sha256};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::pem::{self, PemObject as _};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::{self, CertificateError, RootCertStore, ServerConfig};
 use tracing::warn;
@@ -57,13 +56,8 @@ impl Certificate {
     /// Reads certificates and a key from texts in the format PEM. `place` names them in errors.
     pub fn new(certificates: &[u8], key: &[u8], place: &str) -> Result<Self, Error> {
         let wrong = |error: &dyn Display| Error(format!("{place}: {error}. Both must be PEM, and belong together"));
-        let chain: Vec<_> =
-            CertificateDer::pem_slice_iter(certificates).collect::<Result<_, _>>().map_err(|error| wrong(&error))?;
-        let der = chain.first().cloned().ok_or_else(|| wrong(&"there is no certificate"))?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| match error {
-            pem::Error::NoItemsFound => wrong(&"there is no unencrypted key"),
-            error => wrong(&error),
-        })?;
+        let chain = base::pem::certificates(certificates).map_err(|error| wrong(&error))?;
+        let (der, key) = (chain[0].clone(), base::pem::key(key).map_err(|error| wrong(&error))?);
         let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
         let config = config.and_then(|config| config.with_no_client_auth().with_single_cert(chain, key));
         Ok(Self { acceptor: Arc::new(config.map_err(|error| wrong(&error))?).into(), der })

@@ -34,8 +34,8 @@ impl Identity {
         }
         let unreadable =
             |problem: &str| wrong(format!("{problem}: restore it from a backup, or delete it and {after_loss}"));
-        let pem = fs::read_to_string(path).map_err(|error| unreadable(&error.to_string()))?;
-        Self::from_pem(pem).map_err(|error| unreadable(&error.0))
+        let pem = fs::read(path).map_err(|error| unreadable(&error.to_string()))?;
+        Self::from_pem(base::pem::normalise(&pem)).map_err(|error| unreadable(&error.0))
     }
 
     /// Makes a new identity, which is also valid for `host`.

@@ -1,5 +1,6 @@
 //! Connections to outside services, with or without TLS.
 
+use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::address::Address;
@@ -30,12 +30,13 @@ pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
     }
     let mut roots = RootCertStore::empty();
     if let Some(path) = address.options.get("ca") {
-        let certificates = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let certificates = certificates.map_err(|error| format!("cannot read {path}: {error}"))?;
+        let wrong =
+            |problem: &dyn Display| format!("ca={path}: {problem}. Name a PEM file with an authority's certificate");
+        let certificates = base::pem::read_certificates(path.as_ref()).map_err(|error| wrong(&error))?;
         if roots.add_parsable_certificates(certificates).0 == 0 {
-            return Err(format!("{path} has no certificate: name a file in the format PEM"));
+            return Err(wrong(&"there is no valid certificate in it"));
         }
-    } else if roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs).0 == 0 {
+    } else if roots.add_parsable_certificates(base::pem::system_authorities()).0 == 0 {
         return Err("this system has no certificate authorities: install ca-certificates, or add ?ca=FILE".to_owned());
     }
     let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();

@@ -4,7 +4,6 @@ use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
 use crate::client::{Url, certificates};
 use crate::error::Error;
@@ -80,15 +79,9 @@ fn warn(url: &Url, chain: &Chain, reason: &Distrust) {
 }
 
 fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let wrong = |problem: String| {
-        Error::Usage(format!("--ca {}: {problem}. Name a PEM file with an authority's certificate", file.display()))
-    };
-    let text = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
-    match CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>() {
-        Ok(all) if all.is_empty() => Err(wrong("there is no certificate in it".to_owned())),
-        all => all.map_err(|error| wrong(error.to_string())),
-    }
+    base::pem::read_certificates(file).map_err(|error| {
+        Error::Usage(format!("--ca {}: {error}. Name a PEM file with an authority's certificate", file.display()))
+    })
 }
 
 /// Reads a fingerprint in either case, with or without colons, also as `openssl x509 -fingerprint` prints it.

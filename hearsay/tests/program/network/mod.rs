@@ -2,6 +2,7 @@
 
 mod address;
 mod logins;
+mod windows;
 
 use std::fs::{self, File};
 use std::io::Write as _;

@@ -14,7 +14,6 @@ use tokio::time::timeout;
 use tokio_postgres::config::{Host, SslMode};
 use tokio_postgres::{Client, Config};
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
 use tls::Connector;
 use verify::Verifier;
@@ -165,7 +164,7 @@ impl Target {
         let default = || Some(std::env::home_dir()?.join(".postgresql/root.crt")).filter(|file| file.exists());
         let file = match self.roots.as_deref() {
             _ if self.mode == Mode::Disable => return Ok(None),
-            Some(SYSTEM) => return Ok(Some(rustls_native_certs::load_native_certs().certs)),
+            Some(SYSTEM) => return Ok(Some(base::pem::system_authorities())),
             named => named.map(PathBuf::from).or_else(default),
         };
         if file.is_none() && self.mode >= Mode::VerifyCa {
@@ -176,13 +175,9 @@ impl Target {
 }
 
 fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let wrong = |problem: String| {
-        Failure(format!("sslrootcert {}: {problem}. Name a PEM file with the database's authority", file.display()))
-    };
-    match CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<std::result::Result<Vec<_>, _>>) {
-        Ok(all) if all.is_empty() => Err(wrong("there is no certificate in it".to_owned())),
-        all => all.map_err(|error| wrong(error.to_string())),
-    }
+    base::pem::read_certificates(file).map_err(|error| {
+        Failure(format!("sslrootcert {}: {error}. Name a PEM file with the database's authority", file.display()))
+    })
 }
 
 /// Returns a URL without some parameters, and their last values.

@@ -1,0 +1,129 @@
+//! Certificates and keys with a byte order mark and CRLF, in each place that takes one.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpListener;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{ServerConfig, ServerConnection};
+
+use super::Site;
+use crate::support::{Process, hearsay};
+
+const FREE_PORTS: [&str; 4] = ["--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"];
+
+fn as_windows(text: &str) -> String {
+    format!("\u{feff}{}", text.replace('\n', "\r\n"))
+}
+
+fn pem(label: &str, der: &[u8]) -> String {
+    as_windows(&format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(der)))
+}
+
+/// A certificate for 127.0.0.1 from an intermediate authority. Its files are `ca.pem`, `chain.pem` and `key.pem`.
+struct Issued {
+    site: Site,
+    chain: Vec<CertificateDer<'static>>,
+    key: KeyPair,
+}
+
+impl Issued {
+    fn new() -> Self {
+        let authority = |name: &str| {
+            let mut params = CertificateParams::default();
+            params.distinguished_name.push(DnType::CommonName, name);
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            params
+        };
+        let [root_key, middle_key, key] = [(); 3].map(|()| KeyPair::generate().unwrap());
+        let root = authority("root").self_signed(&root_key).unwrap();
+        let middle = authority("middle").signed_by(&middle_key, &Issuer::new(authority("root"), root_key)).unwrap();
+        let own = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        let own = own.signed_by(&key, &Issuer::new(authority("middle"), middle_key)).unwrap();
+        let (site, chain) = (Site::new(0), vec![own.der().clone(), middle.der().clone()]);
+        site.place.write("ca.pem", &pem("CERTIFICATE", root.der()));
+        site.place.write("chain.pem", &chain.iter().map(|der| pem("CERTIFICATE", der)).collect::<String>());
+        site.place.write("key.pem", &pem("PRIVATE KEY", key.serialized_der()));
+        Self { site, chain, key }
+    }
+
+    /// Plays a service, and checks that a server with these flags completes a handshake of TLS with it.
+    fn assert_trusted(&self, flag: &str, url: &str, more: &[&str]) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = url.replace("HOST", &listener.local_addr().unwrap().to_string()) + &self.site.file("ca.pem");
+        let key = PrivateKeyDer::try_from(self.key.serialized_der().to_vec()).unwrap();
+        #[allow(deprecated, reason = "the program has no other library of this kind")]
+        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let config = config.with_safe_default_protocol_versions().unwrap();
+        let config = config.with_no_client_auth().with_single_cert(self.chain.clone(), key).unwrap();
+        let (is_postgres, (report, handshake)) = (url.starts_with("postgres"), mpsc::channel());
+        std::thread::spawn(move || {
+            let (mut socket, _) = listener.accept().unwrap();
+            if is_postgres {
+                socket.read_exact(&mut [0; 8]).and_then(|()| socket.write_all(b"S")).unwrap();
+            }
+            report.send(ServerConnection::new(Arc::new(config)).unwrap().complete_io(&mut socket))
+        });
+        let mut server = hearsay(&["server", "--data", &self.site.file("server"), flag, &url]);
+        let log = std::fs::File::create(self.site.file("log")).unwrap();
+        let _server = Process(server.args(FREE_PORTS).args(more).stderr(log).spawn().unwrap());
+        let handshake = handshake.recv_timeout(Duration::from_secs(60));
+        assert!(matches!(handshake, Ok(Ok(_))), "{handshake:?}: {}", self.site.read("log"));
+    }
+}
+
+#[test]
+fn the_api_presents_such_a_chain_and_a_login_trusts_such_an_authority() {
+    let site = Issued::new().site;
+    let files = ["--certificate", &site.file("chain.pem"), "--certificate-key", &site.file("key.pem")];
+    let _server = site.serve(&[FREE_PORTS, files].concat());
+    let log = site.read("log");
+    let url = log.split("api=").nth(1).unwrap().split(' ').next().unwrap();
+    site.print("ca", &["login", url, "--ca", &site.file("ca.pem")]);
+    site.print("ca", &["host", "ls"]);
+    site.expect("pinned", &["login", url], 0, "nothing confirms this certificate");
+    site.place.write("system.pem", &site.read("ca.pem"));
+    site.print("system", &["login", url]);
+}
+
+#[test]
+fn a_server_opens_such_an_identity() {
+    let site = Site::new(0);
+    drop(site.serve(&FREE_PORTS));
+    let identity = as_windows(&site.read("server/identity.pem"));
+    site.place.write("server/identity.pem", &identity);
+    let _server = site.serve(&FREE_PORTS);
+    assert_eq!(site.read("server/identity.pem"), identity);
+}
+
+#[test]
+#[cfg(feature = "redis")]
+fn redis_is_trusted_by_such_an_authority() {
+    Issued::new().assert_trusted("--redis", "rediss://HOST?ca=", &["--redis-account", "admin"]);
+}
+
+#[test]
+#[cfg(feature = "kafka")]
+fn kafka_is_trusted_by_such_an_authority() {
+    Issued::new().assert_trusted("--kafka", "kafkas://HOST?ca=", &["--kafka-account", "admin"]);
+}
+
+#[test]
+#[cfg(feature = "postgres")]
+fn postgresql_is_trusted_by_such_an_authority() {
+    Issued::new().assert_trusted("--database", "postgres://user@HOST/name?sslmode=verify-full&sslrootcert=", &[]);
+}
+
+#[test]
+#[cfg(feature = "advice")]
+fn a_server_starts_with_such_an_authority_for_its_model() {
+    let site = Issued::new().site;
+    let url = format!("https://127.0.0.1:1/v1?ca={}", site.file("ca.pem"));
+    let _server = site.serve(&[FREE_PORTS, ["--llm", &url, "--llm-model", "a"]].concat());
+    assert!(site.read("log").contains("api="));
+}

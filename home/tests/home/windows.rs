@@ -1,0 +1,124 @@
+//! Certificates, keys and secrets with a byte order mark and CRLF, in each place that takes one.
+
+use std::fs;
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use server_base::identity::Identity;
+use tempfile::TempDir;
+use tokio_rustls::rustls::ServerConnection;
+
+use crate::support::module::{Module, module_command};
+use crate::support::mqtt::Mqtt;
+use crate::support::process::{Process, program, run};
+
+fn as_windows(text: &str) -> String {
+    format!("\u{feff}{}", text.replace('\n', "\r\n"))
+}
+
+/// A self-signed certificate for 127.0.0.1, in the files `certificate.pem` and `key.pem`.
+struct Issued {
+    folder: TempDir,
+    identity: Identity,
+}
+
+/// A service that takes one connection.
+struct Service {
+    address: String,
+    handshake: mpsc::Receiver<io::Result<()>>,
+}
+
+impl Issued {
+    fn new() -> Self {
+        let (folder, identity) = (tempfile::tempdir().unwrap(), Identity::generate(Some("127.0.0.1")).unwrap());
+        let (key, certificate) = identity.pem.split_at(identity.pem.find("-----BEGIN CERTIFICATE").unwrap());
+        fs::write(folder.path().join("certificate.pem"), as_windows(certificate)).unwrap();
+        fs::write(folder.path().join("key.pem"), as_windows(key)).unwrap();
+        Self { folder, identity }
+    }
+
+    fn file(&self, name: &str) -> String {
+        self.folder.path().join(name).to_str().unwrap().to_owned()
+    }
+
+    /// Plays a service up to the end of its handshake of TLS. `begin` is the part of its protocol before that.
+    fn serve(&self, begin: impl FnOnce(&mut TcpStream) -> io::Result<()> + Send + 'static) -> Service {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, (report, handshake)) = (listener.local_addr().unwrap().to_string(), mpsc::channel());
+        let mut tls = ServerConnection::new(Arc::clone(self.identity.certificate.acceptor().config())).unwrap();
+        std::thread::spawn(move || {
+            let (mut socket, _) = listener.accept().unwrap();
+            report.send(begin(&mut socket).and_then(|()| tls.complete_io(&mut socket).map(drop)))
+        });
+        Service { address, handshake }
+    }
+}
+
+impl Service {
+    #[track_caller]
+    fn assert_trusted_by(&self, client: &Process) {
+        let handshake = self.handshake.recv_timeout(Duration::from_secs(60));
+        assert!(matches!(handshake, Ok(Ok(()))), "{handshake:?}: {}", client.stderr());
+    }
+}
+
+#[test]
+fn a_module_presents_such_a_certificate_and_its_client_trusts_it() {
+    let issued = Issued::new();
+    let certificate = issued.file("certificate.pem");
+    let module = Module::with(&["--certificate", &certificate, "--certificate-key", &issued.file("key.pem")]);
+    run(&mut module.client(&["devices"])).failure(1, "certificate");
+    run(&mut module.client(&["devices", "--trust", &certificate])).success();
+}
+
+#[test]
+fn a_module_opens_such_secrets() {
+    let mut module = Module::start();
+    module.stop();
+    let certificate = fs::read(module.file("certificate.pem")).unwrap();
+    let saved_again = |name| as_windows(&fs::read_to_string(module.file(name)).unwrap());
+    fs::write(module.file("identity.pem"), saved_again("identity.pem")).unwrap();
+    let login = module.login();
+    let password: Vec<u8> = saved_again("mqtt-password").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    fs::write(module.file("mqtt-password"), password).unwrap();
+    module.resume();
+    assert_eq!(fs::read(module.file("certificate.pem")).unwrap(), certificate);
+    assert!(Mqtt::connect(module.address("mqtt"), login).is_ok());
+}
+
+#[test]
+fn a_broker_is_trusted_by_such_a_certificate() {
+    let issued = Issued::new();
+    let broker = issued.serve(|_| Ok(()));
+    let flags = ["--broker".to_owned(), format!("mqtts://{}", broker.address)];
+    let mut module = module_command(issued.file("data").as_ref(), &flags);
+    broker.assert_trusted_by(&Process::start(module.env("SSL_CERT_FILE", issued.file("certificate.pem"))));
+}
+
+/// A provider connects to Valkey and InfluxDB only when it has a database, but reads their authorities first.
+#[test]
+fn the_engines_of_a_provider_are_trusted_by_such_a_certificate() {
+    let issued = Issued::new();
+    let ca = issued.file("certificate.pem");
+    let nats = issued.serve(|socket| socket.write_all(b"INFO {\"tls_required\":true}\r\n"));
+    // The provider ends when its database does, so that one answers last.
+    let (release, released) = mpsc::channel();
+    let postgres = issued.serve(move |socket| {
+        socket.read_exact(&mut [0; 8])?;
+        released.recv().map_err(io::Error::other)?;
+        socket.write_all(b"S")
+    });
+    let mut provider = program();
+    provider.args(["provider", "--data", &issued.file("data")]).args([
+        format!("--nats=tls://{}?ca={ca}", nats.address),
+        format!("--database=postgres://user@{}/name?sslmode=verify-full&sslrootcert={ca}", postgres.address),
+        format!("--cache=rediss://127.0.0.1:1?ca={ca}"),
+        format!("--series=default=https://127.0.0.1:1/name?ca={ca}"),
+    ]);
+    let provider = Process::start(&mut provider);
+    nats.assert_trusted_by(&provider);
+    release.send(()).unwrap();
+    postgres.assert_trusted_by(&provider);
+}
