@@ -73,7 +73,7 @@ impl Stage {
         let active = count(|task| task.state.is_open() && task.start_by.is_some());
         let failed = count(|task| !task.state.is_open() && task.state != State::Successful);
         let skipped = count(|task| task.state == State::Canceled && task.start_by.is_none());
-        Self { step: Step::from_action(&row.action), row, tasks, next: 0, open, active, failed, skipped }
+        Self { step: row.action.view().into_step(), row, tasks, next: 0, open, active, failed, skipped }
     }
 
     /// Returns whether a task that has started keeps all its time although it is cancelled.

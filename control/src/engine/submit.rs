@@ -6,7 +6,7 @@ use super::tasks::clock;
 use super::{
     Answer, Change, Engine, Host, Job, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob, Stage, Submission, refuse,
 };
-use crate::model::action::Action;
+use crate::model::action::{Action, ActionView};
 use crate::model::event::What;
 use crate::model::job::{self, JobId, NewJob, NewStage, State, Task};
 use crate::model::options::{HostOptions, JobOptions, LEVEL};
@@ -123,13 +123,15 @@ impl Engine {
 
     /// Refuses what the agent of a host does not implement. One that has not sent its facts refuses the order.
     fn check_agents(&self, hosts: &[String], action: &Action, options: &HostOptions) -> Result<(), Refusal> {
-        let (fact, level, what) = match (Step::from_action(action), options.names()) {
-            (Some(step), _) => {
+        let (fact, level, what) = match action.view() {
+            ActionView::Step(step, _) => {
                 self.check_own_agents(hosts, &format!("`{step}`"))?;
                 ("steps", step::LEVEL, step.to_string())
             }
-            (None, names) if names.is_empty() => return Ok(()),
-            (None, names) => ("options", LEVEL, names.join("`, `")),
+            ActionView::Command(_) | ActionView::File(_) | ActionView::Reboot => match options.names() {
+                names if names.is_empty() => return Ok(()),
+                names => ("options", LEVEL, names.join("`, `")),
+            },
         };
         let is_old = |name: &&str| {
             let facts = self.hosts.get(*name).and_then(|host| serde_json::from_str(&host.row.facts).ok());
@@ -165,7 +167,7 @@ impl Engine {
         old_options: &JobOptions,
     ) -> Result<Answer, Refusal> {
         let SavedJob { job: old, stages: old_stages, tasks } = old;
-        if let Some(step) = old_stages.iter().filter_map(|it| Step::from_action(&it.action)).find(Step::is_update) {
+        if let Some(step) = old_stages.iter().filter_map(|it| it.action.view().into_step()).find(Step::is_update) {
             let owner = match step {
                 Step::Service(_) => "a service: repeat the `hearsay service` command",
                 _ => "an update: start a new one with `hearsay update`",

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::step::Step;
 use super::text;
 
-/// Something that a task does. Its JSON is in the API, in the database and in orders: `{"exec":{"command":["uname","-r"]}}`.
+/// Something that a task does. Its JSON is in the API, in the database and in orders:
+/// `{"exec":{"command":["uname","-r"]}}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Action {
@@ -56,9 +57,39 @@ pub struct File {
 #[serde(deny_unknown_fields)]
 pub struct Reboot {}
 
+/// The meaning of an [`Action`]. A step travels as an `exec`, so a match on the action itself would take it for a
+/// command.
+///
+/// It is exhaustive on purpose: the compiler then lists each place that a new kind of action concerns.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ActionView<'a> {
+    /// A command that is no step.
+    Command(&'a Exec),
+    /// A file whose content is in the action.
+    File(&'a File),
+    /// A restart of the machine.
+    Reboot,
+    /// Work of the agent's own program, with the command that carries it.
+    Step(Step, &'a Exec),
+}
+
 impl Action {
     /// Longest action: the bytes of all its texts.
     pub const BYTES_MAX: usize = 128 * 1024;
+
+    /// Returns its meaning.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn view(&self) -> ActionView<'_> {
+        match self {
+            Self::Exec(exec) => {
+                Step::of_command(exec).map_or(ActionView::Command(exec), |it| ActionView::Step(it, exec))
+            }
+            Self::File(file) => ActionView::File(file),
+            Self::Reboot(_) => ActionView::Reboot,
+        }
+    }
 
     /// Returns the name of its kind.
     #[must_use]
@@ -73,10 +104,10 @@ impl Action {
     /// Returns whether a job with this action waits for other exclusive jobs, unless it says otherwise.
     #[must_use]
     pub fn is_exclusive(&self) -> bool {
-        match self {
-            Self::Exec(_) => matches!(Step::from_action(self), Some(Step::Put(put)) if !put.file.dry_run),
-            Self::File(file) => !file.dry_run,
-            Self::Reboot(_) => true,
+        match self.view() {
+            ActionView::Command(_) => false,
+            ActionView::Reboot => true,
+            view @ (ActionView::File(_) | ActionView::Step(..)) => view.file().is_some_and(|file| !file.dry_run),
         }
     }
 
@@ -95,6 +126,27 @@ impl Action {
             Self::Exec(exec) => exec.check(),
             Self::File(file) => file.check(),
             Self::Reboot(_) => Ok(()),
+        }
+    }
+}
+
+impl ActionView<'_> {
+    /// Returns the file that it writes, whether the content is in the action or in an artifact.
+    #[must_use]
+    pub fn file(&self) -> Option<&File> {
+        match self {
+            Self::File(file) => Some(file),
+            Self::Step(Step::Put(put), _) => Some(&put.file),
+            Self::Command(_) | Self::Reboot | Self::Step(..) => None,
+        }
+    }
+
+    /// Returns its step, if it is one.
+    #[must_use]
+    pub fn into_step(self) -> Option<Step> {
+        match self {
+            Self::Step(step, _) => Some(step),
+            Self::Command(_) | Self::File(_) | Self::Reboot => None,
         }
     }
 }
@@ -150,4 +202,25 @@ pub(super) fn check_path(what: &str, path: &str) -> Result<(), String> {
         return Err(format!("{what} is {path:?}: write the whole path of a file, such as /etc/motd"));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_valid_step_is_seen_as_one() {
+        let exec =
+            |words: &[&str]| Exec { command: words.iter().map(|&word| word.to_owned()).collect(), env_file: None };
+        let body = json!({ "name": "web", "version": "2", "ticket": "0123456789abcdef" }).to_string();
+        let carrier = exec(&["/proc/self/exe", "step", "install", &body]);
+        let step = Step::parse("install", &body).unwrap();
+        assert_eq!(Action::Exec(carrier.clone()).view(), ActionView::Step(step, &carrier));
+        for other in [exec(&["hearsay", "step", "install", &body]), exec(&["/proc/self/exe", "step", "install", "{}"])]
+        {
+            assert_eq!(Action::Exec(other.clone()).view(), ActionView::Command(&other));
+        }
+    }
 }

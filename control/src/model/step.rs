@@ -75,8 +75,11 @@ impl Step {
     /// Returns the step that an action runs, if it is a valid one.
     #[must_use]
     pub fn from_action(action: &Action) -> Option<Self> {
-        let Action::Exec(Exec { command, .. }) = action else { return None };
-        let [program, subcommand, verb, body] = command.as_slice() else { return None };
+        action.view().into_step()
+    }
+
+    pub(super) fn of_command(exec: &Exec) -> Option<Self> {
+        let [program, subcommand, verb, body] = exec.command.as_slice() else { return None };
         ([program, subcommand] == PREFIX).then(|| Self::parse(verb, body).ok()).flatten()
     }
 

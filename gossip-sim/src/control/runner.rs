@@ -8,7 +8,7 @@ use std::time::Duration;
 use control::host::{Folder, without_code};
 use control::installer::Failure;
 use control::model::options::Work;
-use control::model::step::{LATER, Step};
+use control::model::step::LATER;
 use control::session::{Order, Outcome, TaskResult};
 
 use super::base::Base;
@@ -148,7 +148,7 @@ impl Runner {
         base.checkers.note("ended", verdict);
         base.checkers.note("exclusive", Exclusive::start(&command, machine.commands.values()));
         machine.commands.insert(self.folder.clone(), command);
-        if let Some(step) = Work::from_json(&self.order.action).ok().and_then(|work| Step::from_action(&work.action)) {
+        if let Some(step) = Work::from_json(&self.order.action).ok().and_then(|work| work.action.view().into_step()) {
             self.state = State::Steps(now, !step.is_uninterruptible());
             return machine.site.start(&self.folder.to_string_lossy(), step);
         }

@@ -1,6 +1,6 @@
 //! `hearsay job show`
 
-use control::model::action::Action;
+use control::model::action::ActionView;
 use control::model::step::Step;
 
 use super::view::{Job, Options, Stage, Task};
@@ -28,24 +28,25 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
 
 fn print_stage(stage: &Stage) -> Result<(), Error> {
     let Options { user, cwd, owner, env_names, stdin_bytes, script_bytes, script } = &stage.options;
-    let put = if let Some(Step::Put(put)) = Step::from_action(&stage.action) { Some(put) } else { None };
-    let (env_file, mode, check) = match (&stage.action, put.as_ref().map(|put| &put.file)) {
-        (Action::File(file), _) | (_, Some(file)) => (None, file.mode.clone(), file.check.clone()),
-        (Action::Exec(exec), _) => (exec.env_file.clone(), None, None),
-        (Action::Reboot(_), _) => (None, None, None),
+    let view = stage.action.view();
+    let (env_file, put) = match &view {
+        ActionView::Step(Step::Put(put), _) => (None, Some(put)),
+        ActionView::Command(exec) | ActionView::Step(_, exec) => (exec.env_file.clone(), None),
+        ActionView::File(_) | ActionView::Reboot => (None, None),
     };
+    let (mode, check) = view.file().map(|file| (file.mode.clone(), file.check.clone())).unwrap_or_default();
     let count = |count: u32| (count > 0).then(|| count.to_string());
     let hidden = |bytes: &Option<u64>| bytes.map(|bytes| format!("{bytes} bytes, hidden"));
     let settings = [
         ("run", Some(stage.command())),
-        ("artifact", put.as_ref().map(|put| put.artifact.to_string())),
+        ("artifact", put.map(|put| put.artifact.to_string())),
         ("user", user.clone()),
         ("cwd", cwd.clone()),
         ("env", Some(env_names.join(" ")).filter(|names| !names.is_empty())),
         ("env file", env_file),
         ("stdin", hidden(stdin_bytes)),
         ("mode", mode),
-        ("owner", owner.clone().or_else(|| put?.owner)),
+        ("owner", owner.clone().or_else(|| put?.owner.clone())),
         ("check", check),
         ("parallel", count(stage.parallel)),
         ("tolerate", count(stage.tolerate)),

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use control::model::spec::JobSpec;
-use control::model::step::Step;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 use serde::Deserialize;
@@ -169,7 +168,7 @@ pub(super) async fn plan(client: &Client, spec: &JobSpec, json: bool) -> Result<
     let Plan { hosts, waits_for } = parse(&text)?;
     for ((index, stage), hosts) in spec.job.stage.iter().enumerate().zip(hosts) {
         let name = spec.options.stage(index).name.as_ref().map(|name| format!(" ({})", output::escape(name)));
-        let step = Step::from_action(&stage.action).map(|step| output::escape(&step.to_string()));
+        let step = stage.action.view().into_step().map(|step| output::escape(&step.to_string()));
         let (number, action) = (index + 1, step.as_deref().unwrap_or(stage.action.name()));
         output::print(format_args!("{number} {action}{}  {}", name.unwrap_or_default(), hosts.join(" ")))?;
     }

@@ -1,6 +1,6 @@
 //! A job as the server shows it.
 
-use control::model::action::Action;
+use control::model::action::{Action, ActionView};
 use control::model::job::{JobId, State};
 use control::model::step::Step;
 use control::model::time::Time;
@@ -113,9 +113,9 @@ impl Stage {
 
     /// Returns the kind of its action, in one word.
     pub(super) fn kind(&self) -> &str {
-        match (Step::from_action(&self.action), &self.step) {
-            (Some(Step::Put(_)), _) => "file",
-            (Some(Step::Restore(_)), _) => "rollback",
+        match (self.action.view(), &self.step) {
+            (ActionView::Step(Step::Put(_), _), _) => "file",
+            (ActionView::Step(Step::Restore(_), _), _) => "rollback",
             (_, Some(step)) => step.split(' ').next().unwrap_or(step),
             (_, None) => self.action.name(),
         }
@@ -126,10 +126,13 @@ impl Stage {
         if let Some(step) = &self.step {
             return step.clone();
         }
-        match &self.action {
-            Action::Exec(exec) => exec.command.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "),
-            Action::File(file) => format!("put {}{}", quote(&file.to), if file.dry_run { " (dry run)" } else { "" }),
-            Action::Reboot(_) => "reboot".to_owned(),
+        match self.action.view() {
+            ActionView::Step(step, _) => step.to_string(),
+            ActionView::Command(exec) => exec.command.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "),
+            ActionView::File(file) => {
+                format!("put {}{}", quote(&file.to), if file.dry_run { " (dry run)" } else { "" })
+            }
+            ActionView::Reboot => "reboot".to_owned(),
         }
     }
 }

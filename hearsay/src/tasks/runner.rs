@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use control::model::action::Action;
+use control::model::action::ActionView;
 use control::model::options::Work;
 use control::model::step::Step;
 use control::session::Order;
@@ -58,21 +58,17 @@ fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
         return Err(format!("{} is a host by SSH: build this program with the feature `ssh`", data.display()).into());
     }
     let Work { action, options, .. } = work;
-    if let (Some(step), Action::Exec(exec)) = (Step::from_action(&action), &action) {
-        return match step {
-            // The runner does these itself, as it does `file`, so it could not honour an option such as `user`.
-            Step::Put(_) | Step::Get(_) if !options.names().is_empty() => {
-                Err(format!("`{step}` takes no options of `exec`: remove them").into())
-            }
-            Step::Put(put) => file::put(&put, task).map(|()| 0),
-            Step::Get(get) => transfer::get(&get, task).map(|()| 0),
-            step => exec::run_step(step, exec, &options, task),
-        };
-    }
-    match action {
-        Action::Exec(exec) => exec::run(&exec, &options, task),
-        Action::File(file) => file::run(&file, None, options.owner.as_deref(), task).map(|()| 0),
-        Action::Reboot(_) => reboot::run(task),
+    match action.view() {
+        ActionView::Command(exec) => exec::run(exec, &options, task),
+        ActionView::File(file) => file::run(file, None, options.owner.as_deref(), task).map(|()| 0),
+        ActionView::Reboot => reboot::run(task),
+        // The runner does these itself, as it does `file`, so it could not honour an option such as `user`.
+        ActionView::Step(step @ (Step::Put(_) | Step::Get(_)), _) if !options.names().is_empty() => {
+            Err(format!("`{step}` takes no options of `exec`: remove them").into())
+        }
+        ActionView::Step(Step::Put(put), _) => file::put(&put, task).map(|()| 0),
+        ActionView::Step(Step::Get(get), _) => transfer::get(&get, task).map(|()| 0),
+        ActionView::Step(step, exec) => exec::run_step(step, exec, &options, task),
     }
 }
 
@@ -88,13 +84,11 @@ pub(super) fn recover(folder: &Folder<'_>) -> Result<(), String> {
         return Ok(());
     }
     let order = folder.read_order().map_err(|error| format!("cannot read the order to undo it: {error}"))?;
-    let work = Work::from_json(&order.action);
-    if let Some(Step::Put(put)) = work.as_ref().ok().and_then(|work| Step::from_action(&work.action)) {
-        return file::recover_put(&put, folder.path());
-    }
-    match work {
-        Ok(Work { action: Action::File(file), .. }) if !file.dry_run => file::recover(&file, folder.path()),
-        Ok(Work { options, .. }) if options.script.is_some() => script::remove_left(folder.path()),
-        _ => Ok(()),
+    let Ok(Work { action, options, .. }) = Work::from_json(&order.action) else { return Ok(()) };
+    match action.view() {
+        ActionView::Step(Step::Put(put), _) => file::recover_put(&put, folder.path()),
+        ActionView::File(file) if !file.dry_run => file::recover(file, folder.path()),
+        ActionView::Command(_) | ActionView::Step(..) if options.script.is_some() => script::remove_left(folder.path()),
+        ActionView::Command(_) | ActionView::File(_) | ActionView::Reboot | ActionView::Step(..) => Ok(()),
     }
 }

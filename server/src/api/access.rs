@@ -11,7 +11,6 @@ use control::model::action::Action;
 use control::model::host::Host;
 use control::model::job::JobId;
 use control::model::select::Select;
-use control::model::step::Step;
 use gossip_node::http::Problem;
 
 use super::{App, Shares, problem};
@@ -41,9 +40,7 @@ pub(crate) enum Sight {
 impl Sight {
     /// Returns whether the output of an action is hidden. A dry run prints the content of files.
     pub(crate) fn hides_output(self, action: &Action) -> bool {
-        self == Self::Viewer
-            && (matches!(action, Action::File(file) if file.dry_run)
-                || matches!(Step::from_action(action), Some(Step::Put(put)) if put.file.dry_run))
+        self == Self::Viewer && action.view().file().is_some_and(|file| file.dry_run)
     }
 }
 

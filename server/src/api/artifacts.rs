@@ -73,7 +73,7 @@ impl App {
     /// Checks the artifacts of all stages.
     pub(super) async fn check_artifacts(self: &Arc<Self>, account: &Account, job: &NewJob) -> Result<(), Problem> {
         for (i, stage) in job.stage.iter().enumerate() {
-            let Some(step) = Step::from_action(&stage.action) else { continue };
+            let Some(step) = stage.action.view().into_step() else { continue };
             let field = if matches!(step, Step::Put(_)) { "file.artifact" } else { "exec.command" };
             for sha256 in step.artifacts() {
                 self.check_artifact(account, sha256, &format!("stage[{i}].{field}")).await?;

@@ -4,7 +4,6 @@ use control::engine::SavedJob;
 use control::model::action::Action;
 use control::model::job::{Job, Stage, Task};
 use control::model::options::{HostOptions, JobOptions};
-use control::model::step::Step;
 use serde::Serialize;
 
 use super::access::Sight;
@@ -86,7 +85,7 @@ impl StageView {
             script_bytes: script.as_ref().map(String::len),
             script: script.clone().filter(|_| sight == Sight::Operator),
         };
-        let step = Step::from_action(&stage.action).map(|step| step.to_string());
+        let step = stage.action.view().into_step().map(|step| step.to_string());
         Self {
             name: options.name.clone(),
             step,

@@ -1,6 +1,7 @@
 //! Artifacts: who uploaded them, and which stages use them.
 
 use control::engine::{Problem, Refusal};
+use control::model::action::{Action, ActionView};
 use control::model::digest::Digest;
 use control::model::job::{JobId, Stage, State, Task};
 use control::model::step::Step;
@@ -80,7 +81,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
 /// Notes the artifacts of a stage that has been written.
 pub(super) fn write_uses(database: &Database, stage: &Stage) -> Result<()> {
     let sql = "INSERT INTO artifact_use VALUES (?1, ?2, ?3) ON CONFLICT (job_id, stage, sha256) DO NOTHING";
-    let step = Step::from_action(&stage.action);
+    let step = stage.action.view().into_step();
     let mut artifacts = step.iter().flat_map(Step::artifacts);
     artifacts.try_for_each(|sha256| database.execute(sql, params![word(stage.job), stage.number, sha256.as_str()]))
 }
@@ -124,8 +125,8 @@ impl Store {
     /// Returns whether a task is that of a `get`.
     pub(crate) fn is_get(&self, task: &Task) -> Result<bool> {
         let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = ?2";
-        let action = self.one(sql, params![word(task.job), task.stage], |row| from_json(row, 0))?;
-        Ok(matches!(action.as_ref().and_then(Step::from_action), Some(Step::Get(_))))
+        let action: Option<Action> = self.one(sql, params![word(task.job), task.stage], |row| from_json(row, 0))?;
+        Ok(action.is_some_and(|action| matches!(action.view(), ActionView::Step(Step::Get(_), _))))
     }
 
     /// Returns the task of an order, if it is a running `get`.

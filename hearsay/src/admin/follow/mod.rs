@@ -12,9 +12,8 @@ pub(super) mod via;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use control::model::action::Action;
+use control::model::action::{Action, ActionView};
 use control::model::job::{JobId, State};
-use control::model::step::Step;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
@@ -199,7 +198,7 @@ async fn finish_unseen(client: &Client, job: &Job, is_own: bool) -> Result<Progr
 }
 
 fn is_plain_command(action: &Action) -> bool {
-    matches!(action, Action::Exec(_)) && Step::from_action(action).is_none()
+    matches!(action.view(), ActionView::Command(_))
 }
 
 /// Prints the output that a job has, in groups.

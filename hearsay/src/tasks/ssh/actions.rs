@@ -3,9 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use control::model::action::{Action, Exec, File};
+use control::model::action::{ActionView, Exec, File};
 use control::model::options::{HostOptions, Work};
-use control::model::step::Step;
 
 use super::Remote;
 use super::probe::Probe;
@@ -19,14 +18,13 @@ const RESTART_PAUSE: Duration = Duration::from_secs(2);
 
 /// Runs the order of the agent with this folder. Returns the exit code of its action.
 pub(in crate::tasks) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, Stop> {
-    if let Some(step) = Step::from_action(&work.action) {
-        return Err(format!("`{step}` needs an agent on the host itself, and this one is reached by SSH").into());
-    }
-    let remote = Remote::read(data)?;
-    match &work.action {
-        Action::Exec(exec) => run_command(&remote, exec, &work.options, task),
-        Action::File(file) => put(&remote, file, work.options.owner.as_deref(), task),
-        Action::Reboot(_) => restart(&remote, task),
+    match work.action.view() {
+        ActionView::Command(exec) => run_command(&Remote::read(data)?, exec, &work.options, task),
+        ActionView::File(file) => put(&Remote::read(data)?, file, work.options.owner.as_deref(), task),
+        ActionView::Reboot => restart(&Remote::read(data)?, task),
+        ActionView::Step(step, _) => {
+            Err(format!("`{step}` needs an agent on the host itself, and this one is reached by SSH").into())
+        }
     }
 }
 

@@ -8,11 +8,10 @@ use std::sync::{Arc, PoisonError};
 use control::engine::SavedJob;
 use control::fleet::{Event, HostComponent};
 use control::model::account::Role;
-use control::model::action::Action;
+use control::model::action::{Action, ActionView};
 use control::model::component::Health;
 use control::model::host::Host;
 use control::model::job::{JobId, State, Task};
-use control::model::step::Step;
 use control::services::{self, Member, Report, Service, Wanted};
 use gossip_node::http::Problem;
 use tokio::task::spawn_blocking;
@@ -124,11 +123,11 @@ async fn about_job(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<S
 
 /// Describes an action without the content of files.
 fn action(action: &Action) -> String {
-    match (Step::from_action(action), action) {
-        (Some(step), _) => step.to_string(),
-        (None, Action::Exec(exec)) => format!("{:?}", exec.command),
-        (None, Action::File(file)) => format!("write the file {}", file.to),
-        (None, Action::Reboot(_)) => "reboot".to_owned(),
+    match action.view() {
+        ActionView::Step(step, _) => step.to_string(),
+        ActionView::Command(exec) => format!("{:?}", exec.command),
+        ActionView::File(file) => format!("write the file {}", file.to),
+        ActionView::Reboot => "reboot".to_owned(),
     }
 }
 
