@@ -1,4 +1,4 @@
-//! The fleet: the [engine], and the updates and [batches] that run on it.
+//! The fleet: the [engine], and the updates, services and [batches] that run on it.
 //!
 //! An update is one exclusive job: prepare everywhere, install on the canaries, install on the rest, verify everywhere.
 //! The fleet reads what the engine saves. If the job fails, each host that was told to install *owes* a restore, and
@@ -10,34 +10,44 @@ mod api;
 pub mod batches;
 mod compat;
 mod components;
+mod driving;
 mod requests;
 mod restores;
 mod rollout;
 mod services;
+#[cfg(test)]
+mod tests;
 
 pub use api::{Change, Event, HostComponent, Request, Start};
+pub use driving::{Decisions, Input, Save, Saved};
 pub use services::{Begin, ServiceChange};
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::iter::from_fn;
 use std::time::Duration;
 
-use crate::engine::{self, Call, Effect, Engine, Input};
+use crate::engine::{self, Effect, Engine};
 use crate::model::event::What;
 use crate::model::job::JobId;
-use crate::model::options::JobOptions;
 use crate::model::time::Now;
-use crate::model::update::SavedUpdate;
-use crate::services::{Operation, Service};
+use batches::Wanted;
 use rollout::Rollout;
 
 /// The fleet.
 ///
 /// # How to drive it
-/// Like an [`Engine`]. Also take all changes with [`poll_change`](Self::poll_change), and write them in the same
-/// transaction as the engine's.
+/// 1. Call [`handle_input`](Self::handle_input) with every input that waits.
+/// 2. Call [`drain`](Self::drain). For as long as it wants items, pass them as [`Input::Items`] and call it again.
+/// 3. Write its [`saves`](Decisions::saves) in one transaction.
+/// 4. Only then carry out its [`effects`](Decisions::effects).
+/// 5. Wait for an input. At the time that [`poll_timeout`](Self::poll_timeout) returns, pass
+///    [`engine::Input::Timeout`].
+///
+/// If the transaction fails, throw the fleet away, end all sessions, refuse the requests that wait, and
+/// [`resume`](Self::resume) from the database. Nothing was sent, so nothing is lost.
 ///
 /// # What it keeps
-/// The open updates, and the components of all hosts.
+/// The rows of [`Saved`], and those of its engine.
 #[derive(Debug, Default)]
 pub struct Fleet {
     engine: Engine,
@@ -56,22 +66,11 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Returns a fleet that goes on from the open updates and the components that were saved. The engine must just have
-    /// been loaded from the same transaction.
+    /// Returns a fleet that goes on from what was saved. The engine must just have been loaded from the same
+    /// transaction.
     #[must_use]
-    pub fn load(now: Now, engine: Engine, updates: Vec<SavedUpdate>, components: Vec<HostComponent>) -> Self {
-        Self::load_with_services(now, engine, updates, components, (Vec::new(), Vec::new()))
-    }
-
-    /// Like [`load`](Self::load), with all services and their open operations.
-    #[must_use]
-    pub fn load_with_services(
-        now: Now,
-        engine: Engine,
-        updates: Vec<SavedUpdate>,
-        components: Vec<HostComponent>,
-        (services, operations): (Vec<Service>, Vec<Operation>),
-    ) -> Self {
+    pub fn resume(now: Now, engine: Engine, saved: Saved) -> Self {
+        let Saved { updates, components, services, operations, batches, last_batch } = saved;
         let mut fleet = Self { engine, ..Self::default() };
         fleet.add_services(services, operations);
         for row in components {
@@ -79,48 +78,43 @@ impl Fleet {
         }
         updates.into_iter().for_each(|update| fleet.add(update));
         fleet.settle(now);
+        fleet.add_batches(batches, last_batch);
+        fleet.settle(now);
         fleet
     }
 
-    /// Like [`Engine::handle`].
-    pub fn handle(&mut self, now: Now, input: Input) {
-        match &input {
-            Input::Request { request: engine::Request::Open { host, hello, .. }, .. } => {
-                let is_ahead = self.engine.host_row(host).is_some_and(|row| hello.last_order >= row.next_order);
-                let (host, was_absent) = (host.clone(), self.engine.absent_since(host).is_some());
-                self.engine.handle(now, input);
-                if is_ahead && was_absent && self.engine.absent_since(&host).is_none() {
-                    self.on_old_database(now, &host);
-                    self.cancel_batches_for_old_database(now, &host);
-                }
-            }
-            Input::Facts { host, .. } => {
-                let host = host.clone();
-                self.engine.handle(now, input);
-                self.on_facts(now, &host);
-                self.on_service_facts(now, &host);
-                self.batches.on_facts(&host);
-            }
-            _ => self.engine.handle(now, input),
+    /// Processes something that happened at `now`.
+    pub fn handle_input(&mut self, now: Now, input: impl Into<Input>) {
+        match input.into() {
+            Input::Engine(input) => self.on_engine_input(now, input),
+            Input::Call(id, call) => self.engine.call(now, id, call),
+            Input::Update(id, request) => self.on_update_request(now, id, request),
+            Input::Service(id, begin) => self.on_service_request(now, id, *begin),
+            Input::Batch(id, request) => self.on_batch_request(now, id, request),
+            Input::Items(wanted, items) => self.on_items(&wanted, items),
         }
         self.settle(now);
     }
 
-    /// Like [`Engine::call`].
-    pub fn call(&mut self, now: Now, id: u64, call: Call) {
-        self.engine.call(now, id, call);
-        self.settle(now);
-    }
-
-    /// Processes a request about an update. [`Effect::Answer`] answers it once, with this `id`.
-    pub fn request(&mut self, now: Now, id: u64, request: Request) {
-        let update = match request {
-            Request::Start(start) => self.start(now, *start),
-            Request::Cancel { who, update } => self.cancel(now, &who, update),
-            Request::RollBack { who, update, later } => self.roll_back(now, &who, *update, &later),
-        };
-        self.engine.answer(id, update.map(engine::Answer::Job));
-        self.settle(now);
+    /// Takes all that the fleet has decided.
+    ///
+    /// # Errors
+    /// It first needs items from the database, and asks for the same ones until it gets them. Nothing is taken.
+    pub fn drain(&mut self) -> Result<Decisions, Wanted> {
+        if let Some(wanted) = self.batches.wanted() {
+            return Err(wanted);
+        }
+        let (mut saves, mut effects) = (Vec::new(), Vec::new());
+        while let Some(effect) = self.next_effect() {
+            match effect {
+                Effect::Save(change) => saves.push(Save::Engine(change)),
+                effect => effects.push(effect),
+            }
+        }
+        saves.extend(from_fn(|| self.engine.poll_options()).map(|(job, options)| Save::Options(job, options)));
+        saves.extend(from_fn(|| self.next_change()).map(Save::Fleet));
+        saves.extend(from_fn(|| self.services.next_change()).map(Save::Service));
+        Ok(Decisions { saves, effects })
     }
 
     /// Adds a line of history whose kind [`What`] cannot express, and returns its number.
@@ -130,28 +124,53 @@ impl Fleet {
         id
     }
 
-    /// Like [`Engine::poll_effect`].
-    pub fn poll_effect(&mut self) -> Option<Effect> {
-        self.seen = self.seen.saturating_sub(1);
-        self.batches.seen = self.batches.seen.saturating_sub(1);
-        self.engine.poll_effect()
-    }
-
-    /// Like [`Engine::poll_options`].
-    pub fn poll_options(&mut self) -> Option<(JobId, JobOptions)> {
-        self.engine.poll_options()
-    }
-
-    /// Returns the next change of updates, components and batches.
-    pub fn poll_change(&mut self) -> Option<Change> {
-        self.changes.pop_front().or_else(|| self.batches.poll_change().map(Change::Batch))
-    }
-
     /// Like [`Engine::poll_timeout`].
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
         let times = self.rollouts.values().filter_map(|rollout| rollout.wake_at).chain(self.services.poll_timeout());
         times.chain(self.batches.poll_timeout()).chain(self.engine.poll_timeout()).min()
+    }
+
+    fn on_engine_input(&mut self, now: Now, input: engine::Input) {
+        match &input {
+            engine::Input::Request { request: engine::Request::Open { host, hello, .. }, .. } => {
+                let is_ahead = self.engine.host_row(host).is_some_and(|row| hello.last_order >= row.next_order);
+                let (host, was_absent) = (host.clone(), self.engine.absent_since(host).is_some());
+                self.engine.handle(now, input);
+                if is_ahead && was_absent && self.engine.absent_since(&host).is_none() {
+                    self.on_old_database(now, &host);
+                    self.cancel_batches_for_old_database(now, &host);
+                }
+            }
+            engine::Input::Facts { host, .. } => {
+                let host = host.clone();
+                self.engine.handle(now, input);
+                self.on_facts(now, &host);
+                self.on_service_facts(now, &host);
+                self.batches.on_facts(&host);
+            }
+            _ => self.engine.handle(now, input),
+        }
+    }
+
+    fn on_update_request(&mut self, now: Now, id: u64, request: Request) {
+        let update = match request {
+            Request::Start(start) => self.start(now, *start),
+            Request::Cancel { who, update } => self.cancel(now, &who, update),
+            Request::RollBack { who, update, later } => self.roll_back(now, &who, *update, &later),
+        };
+        self.engine.answer(id, update.map(engine::Answer::Job));
+    }
+
+    /// Takes an effect from the engine. The positions from which the fleet reads the others move with it.
+    fn next_effect(&mut self) -> Option<Effect> {
+        self.seen = self.seen.saturating_sub(1);
+        self.batches.seen = self.batches.seen.saturating_sub(1);
+        self.engine.poll_effect()
+    }
+
+    fn next_change(&mut self) -> Option<Change> {
+        self.changes.pop_front().or_else(|| self.batches.poll_change().map(Change::Batch))
     }
 
     /// Lets each update go on for which something has changed. That may give the engine more to save.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use control::engine::{Answer, Call, Change, Effect, Engine, Enrolment, Input, Problem, Refusal, Request};
-use control::fleet::{self, Fleet};
+use control::fleet::{self, Decisions, Fleet, Save};
 use control::model::job::{State, Task};
 use control::session::{FromHost, Hello, Log, LogSaved, ToHost, Welcome};
 
@@ -64,11 +64,10 @@ impl Server {
                 return;
             }
             let engine = Engine::load_with(base.now, self.store.saved(), self.store.open_options());
-            let (updates, components) = self.store.updates.saved();
-            let (batches, last) = self.store.batches.saved();
-            self.engine
-                .insert(Fleet::load(base.now, engine, updates, components))
-                .load_batches(base.now, batches, last);
+            let mut saved = fleet::Saved::default();
+            (saved.updates, saved.components) = self.store.updates.saved();
+            (saved.batches, saved.last_batch) = self.store.batches.saved();
+            self.engine = Some(Fleet::resume(base.now, engine, saved));
         }
         for (link, host, key) in network.at_server() {
             let mut is_new = false;
@@ -97,7 +96,7 @@ impl Server {
 
     pub(super) fn input(&mut self, base: &Base, input: Input) {
         if let Some(engine) = &mut self.engine {
-            engine.handle(base.now, input);
+            engine.handle_input(base.now, input);
         }
     }
 
@@ -114,28 +113,24 @@ impl Server {
 
     /// A person asks for something that has options.
     pub(super) fn call(&mut self, base: &Base, call: Call) {
-        if let Some(engine) = &mut self.engine {
-            self.requests += 1;
-            self.waiting.insert(self.requests, Waiting::Person);
-            engine.call(base.now, self.requests, call);
-        }
+        self.ask_fleet(base, Waiting::Person, |id| fleet::Input::Call(id, call));
     }
 
     /// A person asks for something about an update.
     pub(super) fn request_update(&mut self, base: &Base, request: fleet::Request) {
-        if let Some(engine) = &mut self.engine {
-            self.requests += 1;
-            self.waiting.insert(self.requests, Waiting::Person);
-            engine.request(base.now, self.requests, request);
-        }
+        self.ask_fleet(base, Waiting::Person, |id| fleet::Input::Update(id, request));
     }
 
     /// A person asks for something about a batch.
     pub(super) fn request_batch(&mut self, base: &Base, request: fleet::batches::Request) {
+        self.ask_fleet(base, Waiting::Batch, |id| fleet::Input::Batch(id, request));
+    }
+
+    fn ask_fleet(&mut self, base: &Base, waiting: Waiting, request: impl FnOnce(u64) -> fleet::Input) {
         if let Some(engine) = &mut self.engine {
             self.requests += 1;
-            self.waiting.insert(self.requests, Waiting::Batch);
-            engine.request_batch(base.now, self.requests, request);
+            self.waiting.insert(self.requests, waiting);
+            engine.handle_input(base.now, request(self.requests));
         }
     }
 
@@ -210,21 +205,31 @@ impl Server {
     /// Saves all that the engine decided, and carries out the rest. The server may die at any moment of it.
     pub(super) fn flush(&mut self, base: &mut Base, network: &mut Network) {
         let Some(engine) = &mut self.engine else { return };
-        while let Some(wanted) = engine.poll_wanted() {
-            engine.supply(base.now, &wanted, self.store.batches.wanted(&wanted, base.draw.between(1, 5) as usize));
-        }
-        let effects: Vec<Effect> = std::iter::from_fn(|| engine.poll_effect()).collect();
+        let Decisions { saves, effects, .. } = loop {
+            match engine.drain() {
+                Ok(decisions) => break decisions,
+                Err(wanted) => {
+                    let items = self.store.batches.wanted(&wanted, base.draw.between(1, 5) as usize);
+                    engine.handle_input(base.now, fleet::Input::Items(wanted, items));
+                }
+            }
+        };
         if base.fault(3) {
             base.count("the server's database cannot write", "");
             return self.crash(base, network, Duration::from_secs(1));
         }
-        self.store.options.extend(std::iter::from_fn(|| engine.poll_options()));
-        let said: Vec<fleet::Change> = std::iter::from_fn(|| engine.poll_change()).collect();
-        let (changes, others): (Vec<Effect>, _) =
-            effects.into_iter().partition(|effect| matches!(effect, Effect::Save(_)));
+        let (mut changes, mut said) = (Vec::new(), Vec::new());
+        for save in saves {
+            match save {
+                Save::Engine(change) => changes.push(change),
+                Save::Options(job, options) => drop(self.store.options.insert(job, options)),
+                Save::Fleet(change) => said.push(change),
+                other => unreachable!("nobody in this world causes {other:?}"),
+            }
+        }
         self.save(base, changes, said);
-        let end = if base.fault(4) { base.draw.below(others.len() as u64 + 1) as usize } else { usize::MAX };
-        for effect in others.into_iter().take(end) {
+        let end = if base.fault(4) { base.draw.below(effects.len() as u64 + 1) as usize } else { usize::MAX };
+        for effect in effects.into_iter().take(end) {
             self.carry_out(base, network, effect);
         }
         if end != usize::MAX {
@@ -234,10 +239,9 @@ impl Server {
     }
 
     /// Writes one transaction, and checks it.
-    fn save(&mut self, base: &mut Base, changes: Vec<Effect>, said: Vec<fleet::Change>) {
+    fn save(&mut self, base: &mut Base, changes: Vec<Change>, said: Vec<fleet::Change>) {
         let (mut jobs, mut new_jobs, mut verdicts) = (Vec::new(), Vec::new(), Vec::new());
         for change in changes {
-            let Effect::Save(change) = change else { continue };
             if let Change::Task(task @ Task { state: State::Successful, .. }) = &change {
                 verdicts.push(batches::check_success(&mut self.store, task, base.now.steady));
             }

@@ -1,6 +1,7 @@
 //! Requests about batches, completed with what the database has.
 
 use control::engine::{Answer, Problem, Refusal};
+use control::fleet::Input;
 use control::fleet::batches::Request;
 use control::model::batch::BatchId;
 use control::model::job::JobId;
@@ -47,18 +48,7 @@ impl Driver {
             Request::Remove { .. } => self.cleaned = None,
             _ => {}
         }
-        self.last += 1;
-        self.waiting.insert(self.last, Waiting::Reply(reply));
-        self.fleet.request_batch(self.now(), self.last, request);
-        Ok(())
-    }
-
-    /// Gives the fleet the waiting items that it asks for.
-    pub(super) fn supply_items(&mut self) -> store::Result<()> {
-        while let Some(wanted) = self.fleet.poll_wanted() {
-            let items = self.store.wanted_items(&wanted)?;
-            self.fleet.supply(self.now(), &wanted, items);
-        }
+        self.pass_request(Waiting::Reply(reply), |id| Input::Batch(id, request));
         Ok(())
     }
 

@@ -18,7 +18,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use control::engine::{self, Answer, Call, Effect, Input, Problem, Refusal, Request};
-use control::fleet::Fleet;
+use control::fleet::{self, Decisions, Fleet};
 use control::model::job::{Job, JobId, State};
 use control::model::time::{Now, Time};
 use control::session::ToHost;
@@ -138,7 +138,7 @@ impl Driver {
                     self.recover(&error);
                 }
             }
-            self.fleet.handle(self.now(), Input::Timeout);
+            self.fleet.handle_input(self.now(), Input::Timeout);
             self.flush();
         }
     }
@@ -168,7 +168,7 @@ impl Driver {
                     return Ok(());
                 }
                 if let Some((what, detail)) = change.event() {
-                    self.fleet.handle(self.now(), Input::Note { who, what, detail });
+                    self.fleet.handle_input(self.now(), Input::Note { who, what, detail });
                 }
                 self.writes.push((Write::Access(change), reply));
             }
@@ -193,7 +193,7 @@ impl Driver {
             Message::Members(members) => {
                 self.store.check()?;
                 for (host, is_alive) in members {
-                    self.fleet.handle(self.now(), Input::Membership { host, is_alive });
+                    self.fleet.handle_input(self.now(), Input::Membership { host, is_alive });
                 }
                 self.clean();
             }
@@ -201,7 +201,7 @@ impl Driver {
             Message::Closed(id) => {
                 if self.is_current(&id) {
                     self.forget_session(&id.host);
-                    self.fleet.handle(self.now(), Input::Closed { host: id.host.to_string() });
+                    self.fleet.handle_input(self.now(), Input::Closed { host: id.host.to_string() });
                 }
             }
         }
@@ -209,15 +209,18 @@ impl Driver {
     }
 
     fn ask(&mut self, request: Request, waiting: Waiting) {
-        self.last += 1;
-        self.waiting.insert(self.last, waiting);
-        self.fleet.handle(self.now(), Input::Request { id: self.last, request });
+        self.pass_request(waiting, |id| Input::Request { id, request }.into());
     }
 
     fn call(&mut self, call: Call, reply: Reply<Answer>) {
+        self.pass_request(Waiting::Reply(reply), |id| fleet::Input::Call(id, call));
+    }
+
+    /// Gives the fleet a request with a new number, by which the answer finds who waits for it.
+    fn pass_request(&mut self, waiting: Waiting, request: impl FnOnce(u64) -> fleet::Input) {
         self.last += 1;
-        self.waiting.insert(self.last, Waiting::Reply(reply));
-        self.fleet.call(self.now(), self.last, call);
+        self.waiting.insert(self.last, waiting);
+        self.fleet.handle_input(self.now(), request(self.last));
     }
 
     fn change_artifact(&mut self, change: store::artifacts::Change, reply: Reply<Answer>) -> store::Result<()> {
@@ -256,26 +259,17 @@ impl Driver {
 
     /// Saves all that the engine decided, and then carries it out.
     fn flush(&mut self) {
-        if let Err(error) = self.supply_items() {
-            return self.recover(&error);
-        }
-        let (mut changes, mut others) = (Vec::new(), Vec::new());
-        while let Some(effect) = self.fleet.poll_effect() {
-            match effect {
-                Effect::Save(change) => changes.push(Write::Change(change)),
-                other => {
-                    if let Effect::Answer { id, answer: Ok(_) } = &other
-                        && let Some(Waiting::Enrol(token, _)) = self.waiting.get(id)
-                    {
-                        changes.push(Write::UseToken(token.clone()));
-                    }
-                    others.push(other);
-                }
+        let (mut changes, effects) = match self.drain() {
+            Ok(drained) => drained,
+            Err(error) => return self.recover(&error),
+        };
+        for effect in &effects {
+            if let Effect::Answer { id, answer: Ok(_) } = effect
+                && let Some(Waiting::Enrol(token, _)) = self.waiting.get(id)
+            {
+                changes.push(Write::UseToken(token.clone()));
             }
         }
-        changes.extend(std::iter::from_fn(|| self.fleet.poll_options()).map(|(job, it)| Write::Options(job, it)));
-        changes.extend(std::iter::from_fn(|| self.fleet.poll_change()).map(Write::Fleet));
-        changes.extend(self.service_writes());
         let (writes, replies): (Vec<Write>, Vec<Reply<Answer>>) = self.writes.drain(..).unzip();
         changes.extend(writes);
         if let Err(error) = self.store.write(&changes) {
@@ -295,8 +289,23 @@ impl Driver {
         for reply in replies {
             let _ = reply.send(Ok(Answer::Done));
         }
-        for effect in others {
+        for effect in effects {
             self.carry_out(effect);
+        }
+    }
+
+    /// Takes the fleet's decisions, after giving it the waiting items that it asks for.
+    fn drain(&mut self) -> store::Result<(Vec<Write>, Vec<Effect>)> {
+        loop {
+            match self.fleet.drain() {
+                Ok(Decisions { saves, effects, .. }) => {
+                    return Ok((saves.into_iter().map(Write::try_from).collect::<store::Result<_>>()?, effects));
+                }
+                Err(wanted) => {
+                    let items = self.store.wanted_items(&wanted)?;
+                    self.fleet.handle_input(self.now(), fleet::Input::Items(wanted, items));
+                }
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! Requests about stacks and services.
 
 use control::engine::Answer;
-use control::fleet::Begin;
+use control::fleet::{Begin, Input};
 use control::services::stack::Stack;
 
 use super::{Driver, Reply, Waiting};
@@ -23,16 +23,9 @@ impl Driver {
                 if let Some((key, _)) = &begin.key {
                     begin.former = self.store.request(&begin.draft.author, key)?;
                 }
-                self.last += 1;
-                self.waiting.insert(self.last, Waiting::Reply(reply));
-                self.fleet.begin_operation(self.now(), self.last, *begin);
+                self.pass_request(Waiting::Reply(reply), |id| Input::Service(id, begin));
             }
         }
         Ok(())
-    }
-
-    /// Takes the fleet's changes of services.
-    pub(super) fn service_writes(&mut self) -> impl Iterator<Item = Write> {
-        std::iter::from_fn(|| self.fleet.poll_service_change()).map(|change| Write::Service(Change::Fleet(change)))
     }
 }

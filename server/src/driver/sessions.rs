@@ -91,7 +91,7 @@ impl Driver {
                 Input::Result { host: host.to_owned(), result, saved, former }
             }
         };
-        self.fleet.handle(self.now(), input);
+        self.fleet.handle_input(self.now(), input);
         Ok(())
     }
 
@@ -124,7 +124,7 @@ impl Driver {
     pub(super) fn hang_up(&mut self, host: &str, reason: Status) {
         if let Some(session) = self.forget_session(host) {
             let _ = session.outgoing.try_send(Err(reason));
-            self.fleet.handle(self.now(), Input::Closed { host: host.to_owned() });
+            self.fleet.handle_input(self.now(), Input::Closed { host: host.to_owned() });
         }
     }
 

@@ -1,7 +1,7 @@
 //! Requests about updates, completed with what the database has.
 
 use control::engine::{Answer, Problem, Refusal};
-use control::fleet::Request;
+use control::fleet::{Input, Request};
 use control::model::job::JobId;
 
 use super::{Driver, Reply, Waiting};
@@ -18,9 +18,7 @@ impl Driver {
         {
             start.former = self.store.request(&start.author, key)?;
         }
-        self.last += 1;
-        self.waiting.insert(self.last, Waiting::Reply(reply));
-        self.fleet.request(self.now(), self.last, request);
+        self.pass_request(Waiting::Reply(reply), |id| Input::Update(id, request));
         Ok(())
     }
 

@@ -18,15 +18,12 @@ pub(crate) mod updates;
 use std::collections::BTreeMap;
 
 use control::engine::{Change, Engine, Former, Saved, SavedJob};
-use control::fleet::batches::SavedBatch;
-use control::fleet::{self, Event, Fleet, HostComponent};
+use control::fleet::{self, Event, Fleet};
 use control::model::batch::BatchId;
 use control::model::host::Host;
 use control::model::job::{Job, JobId, State, Task};
 use control::model::options::JobOptions;
 use control::model::time::{Now, Time};
-use control::model::update::SavedUpdate;
-use control::services::{Operation, Service};
 use serde::{Deserialize as _, Deserializer, de};
 
 use crate::Error;
@@ -80,23 +77,30 @@ pub(crate) enum Write {
     UseToken(String),
 }
 
-/// The rows that the engine needs after a start.
+impl TryFrom<fleet::Save> for Write {
+    type Error = Failure;
+
+    fn try_from(save: fleet::Save) -> Result<Self> {
+        match save {
+            fleet::Save::Engine(change) => Ok(Self::Change(change)),
+            fleet::Save::Options(job, options) => Ok(Self::Options(job, options)),
+            fleet::Save::Fleet(change) => Ok(Self::Fleet(change)),
+            fleet::Save::Service(change) => Ok(Self::Service(services::Change::Fleet(change))),
+            other => Err(Failure(format!("there is no table for {other:?}"))),
+        }
+    }
+}
+
+/// The rows that the engine and the fleet need after a start.
 pub(crate) struct Loaded {
     saved: Saved,
     options: BTreeMap<JobId, JobOptions>,
-    updates: Vec<SavedUpdate>,
-    components: Vec<HostComponent>,
-    services: (Vec<Service>, Vec<Operation>),
-    /// With the highest number that a batch ever had.
-    batches: (Vec<SavedBatch>, BatchId),
+    fleet: fleet::Saved,
 }
 
 impl Loaded {
     pub(crate) fn into_fleet(self, now: Now) -> Fleet {
-        let engine = Engine::load_with(now, self.saved, self.options);
-        let mut fleet = Fleet::load_with_services(now, engine, self.updates, self.components, self.services);
-        fleet.load_batches(now, self.batches.0, self.batches.1);
-        fleet
+        Fleet::resume(now, Engine::load_with(now, self.saved, self.options), self.fleet)
     }
 }
 
@@ -281,9 +285,11 @@ impl Store {
         let last = |sql| self.one(sql, &[], |row| some_number(row, 0)).map(|last| last.flatten().unwrap_or(0));
         let (last_job, last_event) = (last("SELECT max(id) FROM job")?, last("SELECT max(id) FROM event")?);
         let saved = Saved { hosts: self.hosts()?, jobs, last_job, last_event };
-        let services = (self.services()?, self.open_operations()?);
-        let batches = self.open_batches()?;
-        Ok(Loaded { saved, options, updates: self.open_updates()?, components: self.components()?, services, batches })
+        let mut fleet = fleet::Saved::default();
+        (fleet.updates, fleet.components) = (self.open_updates()?, self.components()?);
+        (fleet.services, fleet.operations) = (self.services()?, self.open_operations()?);
+        (fleet.batches, fleet.last_batch) = self.open_batches()?;
+        Ok(Loaded { saved, options, fleet })
     }
 
     pub(crate) fn hosts(&self) -> Result<Vec<Host>> {

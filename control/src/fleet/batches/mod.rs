@@ -3,10 +3,6 @@
 //! Waiting items stay in the database. The fleet holds only the next few of each batch, those that run, and those that
 //! wait for a further attempt. The jobs of items leave no events, so a batch of any size is a few lines of history.
 //!
-//! # How to drive them
-//! Load them with [`Fleet::load_batches`]. Before each transaction, answer [`Fleet::poll_wanted`] with
-//! [`Fleet::supply`] until nothing is wanted.
-//!
 //! `tests/batches.rs` has a case for each rule.
 
 mod api;
@@ -84,6 +80,13 @@ impl Batches {
         Some(Change::Progress(id, self.open.get(&id)?.progress.clone()))
     }
 
+    /// Returns items that must come from the database before the next transaction.
+    pub(super) fn wanted(&self) -> Option<Wanted> {
+        let run = self.open.values().find(|run| run.is_dry() && !run.counts())?;
+        let list = run.row.list.clone().filter(|_| run.read >= run.progress.fresh);
+        Some(Wanted { batch: run.row.id, from: run.read, list })
+    }
+
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
         self.alarms.first().map(|&(at, _)| at)
     }
@@ -127,9 +130,8 @@ impl Run {
 }
 
 impl Fleet {
-    /// Goes on with the open batches that were saved. Call it right after [`load`](Self::load), with rows of the same
-    /// transaction. `last` is the highest number of a batch that ever existed.
-    pub fn load_batches(&mut self, now: Now, batches: Vec<SavedBatch>, last: BatchId) {
+    /// Goes on with the open batches that were saved, before the driver has taken any effect.
+    pub(super) fn add_batches(&mut self, batches: Vec<SavedBatch>, last: BatchId) {
         // Loading the engine may have ended tasks of items, so its effects are read again.
         self.batches = Batches { last, ..Batches::default() };
         for SavedBatch { batch, progress, open_items } in batches {
@@ -145,19 +147,9 @@ impl Fleet {
                 }
             }
         }
-        self.settle(now);
     }
 
-    /// Returns items that the fleet needs. It asks for the same ones until it gets them.
-    #[must_use]
-    pub fn poll_wanted(&self) -> Option<Wanted> {
-        let run = self.batches.open.values().find(|run| run.is_dry() && !run.counts())?;
-        let list = run.row.list.clone().filter(|_| run.read >= run.progress.fresh);
-        Some(Wanted { batch: run.row.id, from: run.read, list })
-    }
-
-    /// Takes the items that were just wanted, with their numbers.
-    pub fn supply(&mut self, now: Now, wanted: &Wanted, items: Vec<(u32, String)>) {
+    pub(super) fn on_items(&mut self, wanted: &Wanted, items: Vec<(u32, String)>) {
         let Some(run) = self.batches.open.get_mut(&wanted.batch).filter(|run| run.is_dry()) else { return };
         run.ahead = items.into_iter().filter(|(number, _)| (wanted.from..run.row.count).contains(number)).collect();
         match run.ahead.back() {
@@ -166,7 +158,6 @@ impl Fleet {
             None => self.lose_items(wanted.batch),
         }
         self.batches.is_stirred = true;
-        self.settle(now);
     }
 
     /// Lets the batches go on after an input.

@@ -14,9 +14,7 @@ const OPEN_MAX: usize = 100;
 const TEXT_MAX: usize = 256;
 
 impl Fleet {
-    /// Processes a request about a batch. [`Effect::Answer`](crate::engine::Effect::Answer) answers it once, with this
-    /// `id`.
-    pub fn request_batch(&mut self, now: Now, id: u64, request: Request) {
+    pub(in crate::fleet) fn on_batch_request(&mut self, now: Now, id: u64, request: Request) {
         let batch = match request {
             Request::Start(start) => self.start_batch(now, *start),
             Request::Cancel { who, batch } => self.cancel_batch(now, &who, batch, &format!("cancelled by {who}")),
@@ -28,7 +26,6 @@ impl Fleet {
             }),
         };
         self.engine.answer(id, batch.map(Answer::Job));
-        self.settle(now);
     }
 
     fn start_batch(&mut self, now: Now, start: Start) -> Result<BatchId, Refusal> {

@@ -91,6 +91,10 @@ struct Open {
 }
 
 impl Services {
+    pub(super) fn next_change(&mut self) -> Option<ServiceChange> {
+        self.changes.pop_front()
+    }
+
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
         self.open.values().filter_map(|open| open.wake_at).min()
     }
@@ -176,11 +180,6 @@ impl Fleet {
             self.services.touched.insert(row.id);
             self.services.open.insert(row.id, Open { row, job, retry_at: Duration::ZERO, attempts: 0, wake_at: None });
         }
-    }
-
-    /// Returns the next change of services. The driver writes it in the same transaction as the engine's.
-    pub fn poll_service_change(&mut self) -> Option<ServiceChange> {
-        self.services.changes.pop_front()
     }
 
     /// Reads what the engine saves in one of its waiting effects.

@@ -16,11 +16,9 @@ fn conflict(detail: &str) -> Refusal {
 }
 
 impl Fleet {
-    /// Begins an operation. [`Effect::Answer`](crate::engine::Effect::Answer) answers once, with this `id`.
-    pub fn begin_operation(&mut self, now: Now, id: u64, begin: Begin) {
+    pub(in crate::fleet) fn on_service_request(&mut self, now: Now, id: u64, begin: Begin) {
         let operation = self.begin(now, begin);
         self.engine.answer(id, operation.map(Answer::Job));
-        self.settle(now);
     }
 
     fn begin(&mut self, now: Now, begin: Begin) -> Result<JobId, Refusal> {

@@ -7,7 +7,7 @@ const AGENT_RUNS: &str = "if grep -qs '/hearsay-host.service$' /proc/self/cgroup
                           ! systemctl --quiet is-active hearsay-host; then echo the agent does not run; exit 1; fi";
 
 /// Adds a check of the agent to an update of Hearsay itself. Later agents also check that by themselves.
-pub(super) fn for_hosts(release: &Release) -> Release {
+pub(in crate::fleet) fn for_hosts(release: &Release) -> Release {
     let check = format!("{AGENT_RUNS}; {}", release.check.as_deref().unwrap_or("true"));
     let checked = Release { check: Some(check), ..release.clone() };
     if release.is_hearsay() && checked.check().is_ok() { checked } else { release.clone() }
