@@ -6,6 +6,7 @@ use super::{Answer, Change, Effect, Engine, Job, Place, Problem, Refusal, Stage,
 use crate::model::event::What;
 use crate::model::job::{self, JobId, State, Task};
 use crate::model::options::JobOptions;
+use crate::model::reason;
 use crate::model::step::Step;
 use crate::model::time::Now;
 
@@ -167,7 +168,7 @@ impl Engine {
     fn skip_dropped_hosts(&mut self, now: Now, id: JobId) {
         let job = &self.jobs[&id];
         let skip = |(task, row): (usize, &Task)| {
-            let reason = format!("skipped: {} failed in stage {}", row.host, job.dropped.get(&row.host)?);
+            let reason = reason::skipped(&row.host, *job.dropped.get(&row.host)?);
             Some((Place { job: id, stage: job.at, task }, reason))
         };
         let skipped: Vec<_> = job.stages[job.at].tasks.iter().enumerate().filter_map(skip).collect();

@@ -12,6 +12,7 @@ pub mod host;
 pub mod job;
 pub mod options;
 mod ranges;
+pub(crate) mod reason;
 pub mod release;
 pub mod select;
 pub mod spec;

@@ -2,7 +2,7 @@
 
 use control::engine::SavedJob;
 use control::model::action::Action;
-use control::model::job::{Job, Stage, Task};
+use control::model::job::{Job, JobId, Stage, Task};
 use control::model::options::{HostOptions, JobOptions};
 use serde::Serialize;
 
@@ -13,6 +13,8 @@ pub(crate) struct View {
     #[serde(flatten)]
     job: Job,
     keep_going: bool,
+    /// The update that it installs or restores.
+    update: Option<JobId>,
     /// True in the response to a submission whose key had this job already.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) replayed: bool,
@@ -23,7 +25,15 @@ pub(crate) struct View {
 struct StageWithTasks {
     #[serde(flatten)]
     stage: StageView,
-    tasks: Vec<Task>,
+    tasks: Vec<TaskView>,
+}
+
+#[derive(Serialize)]
+pub(super) struct TaskView {
+    #[serde(flatten)]
+    task: Task,
+    skipped: bool,
+    common_reason: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -58,14 +68,22 @@ struct OptionsView {
 }
 
 impl View {
-    pub(super) fn new(saved: SavedJob, options: &JobOptions, sight: Sight) -> Self {
+    pub(super) fn new(saved: SavedJob, options: &JobOptions, update: Option<JobId>, sight: Sight) -> Self {
         let SavedJob { job, stages, tasks } = saved;
         let mut tasks = tasks.into_iter().peekable();
         let view = |stage: Stage| {
-            let tasks = std::iter::from_fn(|| tasks.next_if(|task| task.stage == stage.number)).collect();
+            let tasks =
+                std::iter::from_fn(|| tasks.next_if(|task| task.stage == stage.number)).map(TaskView::from).collect();
             StageWithTasks { stage: StageView::new(stage, options, sight), tasks }
         };
-        Self { job, keep_going: options.keep_going, replayed: false, stages: stages.into_iter().map(view).collect() }
+        let stages = stages.into_iter().map(view).collect();
+        Self { job, keep_going: options.keep_going, update, replayed: false, stages }
+    }
+}
+
+impl From<Task> for TaskView {
+    fn from(task: Task) -> Self {
+        Self { skipped: task.is_skipped(), common_reason: task.common_reason(), task }
     }
 }
 

@@ -40,8 +40,13 @@ pub(super) fn job_id(text: &str) -> Result<JobId, Problem> {
 
 impl App {
     pub(crate) async fn job(self: &Arc<Self>, id: JobId, sight: Sight) -> Result<Json<View>, Problem> {
-        let (saved, options) = self.read(move |store| Ok((store.job(id)?, store.options(id)?))).await?;
-        Ok(Json(View::new(saved.ok_or_else(|| problem(no_job(id)))?, &options, sight)))
+        let read = move |store: &Store| {
+            let Some(saved) = store.job(id)? else { return Ok(None) };
+            let (options, update) = (store.options(id)?, store.update_of(&saved)?);
+            Ok(Some((saved, options, update)))
+        };
+        let (saved, options, update) = self.read(read).await?.ok_or_else(|| problem(no_job(id)))?;
+        Ok(Json(View::new(saved, &options, update, sight)))
     }
 
     /// Refuses a new job that the account may not start, and narrows its hosts to those that it may operate.

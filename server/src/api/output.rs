@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use control::engine::SavedJob;
 use control::model::account::Role;
-use control::model::job::{Job, JobId, Task};
+use control::model::job::{Job, JobId};
 use control::model::options::JobOptions;
 use futures_util::stream::try_unfold;
 use gossip_node::http::{Parameters, Problem, Segment};
@@ -22,7 +22,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 
 use super::access::{Account, Sight};
-use super::job_view::StageView;
+use super::job_view::{StageView, TaskView};
 use super::jobs::job_id;
 use super::streams::{HEARTBEAT, NDJSON, abort, respond};
 use super::{App, Shares, broken, problem};
@@ -69,7 +69,7 @@ enum Frame {
         view: StageView,
         hosts: usize,
     },
-    Task(Task),
+    Task(TaskView),
     Output {
         stage: u32,
         host: String,
@@ -247,7 +247,7 @@ impl Reader {
             Item::Stage(stage, hosts) => {
                 Frame::Stage { view: StageView::new(stage, options, self.sight).without_script(), hosts }
             }
-            Item::Task(task) => Frame::Task(task),
+            Item::Task(task) => Frame::Task(task.into()),
             Item::Output { stage, host, offset, data } => {
                 let base64 = |error: std::string::FromUtf8Error| Data::Base64(STANDARD.encode(error.as_bytes()));
                 Frame::Output { stage, host, offset, data: String::from_utf8(data).map_or_else(base64, Data::Text) }

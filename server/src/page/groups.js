@@ -5,17 +5,6 @@ import { inOrder, isOpen } from './texts.js'
 // Outcomes in the order of their display.
 const OUTCOMES = ['FAILED', 'SUCCESSFUL', 'RUNNING', 'CANCELED', 'SKIPPED', 'PENDING']
 
-const outcome = ({ state, reason }) => state === 'CANCELED' && reason?.startsWith('skipped: ') ? 'SKIPPED' : state
-
-// The server's reasons that name a host.
-const NAMED = /^(skipped: |outcome unknown: |no answer from )?(\S+) ((?:is|was|has|failed|refused|since) .*)/s
-
-// Returns a task's reason without the name of its host, so that it is equal for hosts with the same fate.
-function reasonOf({ host, reason }) {
-  const [, before = '', name, after] = NAMED.exec(reason ?? '') ?? []
-  return name === host ? `${before.replace('skipped: ', '')}the host ${after}` : reason ?? ''
-}
-
 // A group's `kind` says what is known about its output:
 //   none      there is none, so far or for good
 //   hidden    this account may not read it
@@ -81,7 +70,7 @@ export class Groups {
   }
 
   #describe({ task, output }, kind) {
-    const [state, reason] = [outcome(task), reasonOf(task)]
+    const [state, reason] = [task.skipped ? 'SKIPPED' : task.state, task.common_reason ?? '']
     const result = JSON.stringify([state, reason, task.exit_code, task.started_at === null])
     const hasText = output.length > 0 && kind !== 'loading'
     return { key: `${result} ${hasText ? `of ${task.host}` : kind}`, result, state, reason, kind, output, hasText }

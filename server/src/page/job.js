@@ -2,7 +2,6 @@
 import { computed, ref } from './vendor/vue.js'
 import { attempt, send } from './api.js'
 import { progress } from './progress.js'
-import { updateOf } from './rollout.js'
 import { JobStage } from './stage.js'
 import { clean } from './terminal.js'
 import { ago, isOpen, moment, taskWord, took, word } from './texts.js'
@@ -54,19 +53,18 @@ export const Job = {
         room: Math.max(ROOM_LEAST, Math.floor(ROOM / stages.value.length)),
       }
     })
-    const update = computed(() => updateOf(job.value, stages.value[0]?.row.step))
     const { failure, isBusy, act } = attempt()
     const order = what => act(async () => {
       const { id } = await send('POST', `${path}/${what}`)
       if (id !== job.value.id) location.hash = `#/jobs/${id}`
     })
-    return { job, stages, problem, search, shape, update, failure, isBusy, order, ago, clean, isOpen, moment, took, word }
+    return { job, stages, problem, search, shape, failure, isBusy, order, ago, clean, isOpen, moment, took, word }
   },
   template: `
     <div class="title">
       <h1>{{ clean(job?.name || 'Job ' + id) }}</h1>
       <template v-if="job">
-        <a v-if="update" class="button second" :href="'#/updates/' + update">Show update {{ update }}</a>
+        <a v-if="job.update" class="button second" :href="'#/updates/' + job.update">Show update {{ job.update }}</a>
         <button v-else-if="isOpen(job)" class="danger" :disabled="!!job.cancelled_at" @click="order('cancel')">
           {{ job.cancelled_at ? 'Ending' : 'Cancel' }}</button>
         <button v-else-if="job.state !== 'SUCCESSFUL'" :disabled="isBusy" @click="order('retry')">Retry</button>

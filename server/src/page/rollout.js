@@ -64,9 +64,3 @@ export function replaces(later, earlier) {
   const hosts = new Set(earlier.hosts.map(({ host }) => host))
   return later.id > earlier.id && hasStayed && later.hosts.some(({ host }) => hosts.has(host))
 }
-
-// Returns the number of the update to which a job belongs, if there is one. Only its name tells that of a restore.
-export function updateOf({ id, name }, step = '') {
-  if (step.startsWith('prepare ') && name.startsWith('update ')) return id
-  if (step.startsWith('roll back ')) return /\(update (\d+)\)$/.exec(name)?.[1]
-}

@@ -1,7 +1,9 @@
 //! Updates and components.
 
+use control::engine::SavedJob;
 use control::fleet::{Change, Event, HostComponent};
 use control::model::job::JobId;
+use control::model::step::Step;
 use control::model::time::Time;
 use control::model::update::{SavedUpdate, Update};
 
@@ -60,6 +62,19 @@ impl Store {
         let mut saved = SavedUpdate::new(serde_json::from_str(update).map_err(damaged)?, hosts);
         saved.hosts.sort_by(|a, b| a.host.cmp(&b.host));
         Ok(Some(saved))
+    }
+
+    /// Returns the update that a job installs or restores. The first step of such a job has the update's ticket.
+    pub(crate) fn update_of(&self, saved: &SavedJob) -> Result<Option<JobId>> {
+        let id = saved.job.id;
+        let (name, ticket, earliest) = match saved.stages.first().and_then(|stage| stage.action.view().into_step()) {
+            Some(Step::Prepare(ticket, release)) => (release.name, ticket, id),
+            Some(Step::Restore(target)) => (target.name, target.ticket, 0),
+            _ => return Ok(None),
+        };
+        let sql = "SELECT content FROM rollout WHERE name = ?1 AND id BETWEEN ?2 AND ?3";
+        let updates: Vec<Update> = self.all(sql, params![name, word(earliest), word(id)], |row| from_json(row, 0))?;
+        Ok(updates.iter().find(|update| update.ticket == ticket).map(|update| update.id))
     }
 
     pub(super) fn open_updates(&self) -> Result<Vec<SavedUpdate>> {

@@ -2,6 +2,7 @@
 
 #[path = "../../../released/answers.rs"]
 mod answers;
+mod fields;
 #[path = "../../../released/times.rs"]
 mod times;
 

@@ -1,0 +1,95 @@
+//! The facts in the reason of a task.
+//!
+//! [`Task`] cannot gain a field, and releases have stored only the text. So the wordings here are a stored format:
+//! add new ones, and keep the old ones.
+
+use super::job::{State, Task};
+
+const SKIPPED: &str = "skipped: ";
+
+/// What stands before and after the name of the host, in the reasons that the server writes.
+const AROUND_HOST: [(&str, &str); 9] = [
+    ("", " is "),
+    ("", " was "),
+    ("", " has "),
+    ("", " failed "),
+    ("", " refused "),
+    ("no answer from ", " since "),
+    ("outcome unknown: ", " has "),
+    ("outcome unknown: the server's database is older than the last order of ", ""),
+    ("cancelled before it reached ", ""),
+];
+
+/// Returns the reason of a task that [is skipped](Task::is_skipped).
+pub(crate) fn skipped(host: &str, failed_stage: u32) -> String {
+    format!("{SKIPPED}{host} failed in stage {failed_stage}")
+}
+
+impl Task {
+    /// Returns whether it never had its turn because its host failed in an earlier stage of a job that keeps going.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_skipped(&self) -> bool {
+        let says_so = self.reason.as_ref().is_some_and(|reason| reason.starts_with(SKIPPED));
+        self.state == State::Canceled && self.start_by.is_none() && says_so
+    }
+
+    /// Returns its reason with `the host` in place of the name, so that it is equal for hosts with the same fate.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn common_reason(&self) -> Option<String> {
+        let reason = self.reason.as_deref()?;
+        let reason = reason.strip_prefix(SKIPPED).filter(|_| self.is_skipped()).unwrap_or(reason);
+        let without_name = |(before, after): (&str, &str)| {
+            let rest = reason.strip_prefix(before)?.strip_prefix(&self.host)?;
+            rest.starts_with(after).then(|| format!("{before}the host{rest}"))
+        };
+        Some(AROUND_HOST.into_iter().find_map(without_name).unwrap_or_else(|| reason.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::model::time::Time;
+
+    fn cancelled(host: &str, reason: &str) -> Task {
+        let row = json!({ "job": 1, "stage": 2, "host": host, "state": "CANCELED", "reason": reason, "log_bytes": 0 });
+        serde_json::from_value(row).unwrap()
+    }
+
+    #[test]
+    fn only_the_server_skips_a_task() {
+        let stored = cancelled("h1", "skipped: h1 failed in stage 1");
+        assert!(stored.is_skipped() && cancelled("h1", &skipped("h1", 1)).is_skipped());
+        assert!(!cancelled("h1", "stage 1 failed").is_skipped());
+        assert!(!Task { start_by: Some(Time(1)), ..stored }.is_skipped(), "its host gave that reason");
+    }
+
+    #[test]
+    fn the_reasons_that_releases_stored_lose_the_name_of_their_host() {
+        for common in [
+            "the host is not connected, last seen 10:42:07 UTC",
+            "the host is dead",
+            "the host was removed",
+            "the host refused the order: no room",
+            "no answer from the host since 10:42:07 UTC",
+            "outcome unknown: the host has lost order 1",
+            "outcome unknown: the server's database is older than the last order of the host",
+            "cancelled before it reached the host",
+        ] {
+            assert_eq!(cancelled("h1", &common.replace("the host", "h1")).common_reason().unwrap(), common);
+        }
+        let common = cancelled("h1", "skipped: h1 failed in stage 1").common_reason();
+        assert_eq!(common.unwrap(), "the host failed in stage 1");
+    }
+
+    #[test]
+    fn a_word_that_only_resembles_the_host_stays() {
+        for (host, reason) in [("exit", "exit code 1"), ("h1", "h10 is dead"), ("db", "cannot connect to db")] {
+            assert_eq!(cancelled(host, reason).common_reason().unwrap(), reason);
+        }
+    }
+}

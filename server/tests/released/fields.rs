@@ -1,0 +1,56 @@
+//! The fields that tell programs what the name of a job and the reason of a task tell people.
+
+use serde_json::{Value, json};
+use server::Server;
+
+use super::{answers, select};
+use crate::support::{Agent, Client, sqlite_config, start};
+
+#[tokio::test]
+async fn the_jobs_of_a4a1164_name_their_update_whatever_their_names_are() {
+    let data = tempfile::tempdir().unwrap();
+    let file = data.path().join("hearsay.db");
+    answers::load("server/database.sql", &file);
+    rusqlite::Connection::open(file).unwrap().execute("UPDATE job SET name = 'roll back a (update 5)'", []).unwrap();
+    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let client = Client { http: server.http(), token: String::new() }.log_in("sample", "sample-password-1").await;
+    // A command, a `put`, two updates, the restore of the second one, and the operation of a service.
+    for (job, update) in [(1, None), (3, None), (4, Some(4)), (6, Some(6)), (7, Some(6)), (8, None)] {
+        assert_eq!(client.get(&format!("/api/jobs/{job}")).await.get("update"), Some(&json!(update)), "job {job}");
+    }
+    server.end().await;
+}
+
+#[tokio::test]
+async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start(data.path()).await;
+    let client = Client::login(&server, data.path()).await;
+    let agent = Agent::new(client.join_token(json!({})).await, "h1");
+    agent.enrol().await.unwrap();
+    let mut session = agent.session(0, &[]).await.unwrap();
+    let stage = json!({ "on": "all", "exec": { "command": ["true"] } });
+    client.send("POST", "/api/jobs", &[], &json!({ "keep_going": true, "stage": [stage, stage] })).await;
+    let order = session.order().await;
+    session.fail(order.number, "skipped: by the command").await;
+
+    let job = client.ended(1).await;
+    let tasks = json!([job["stages"][0]["tasks"][0], job["stages"][1]["tasks"][0]]);
+    assert_eq!(
+        select(&tasks, &["state", "skipped", "common_reason"]),
+        json!([["FAILED", false, "skipped: by the command"], ["CANCELED", true, "the host failed in stage 1"]])
+    );
+    let (_, stream) = client.text("GET", "/api/jobs/1/stream", &[], &Value::Null).await;
+    let frames = stream.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    assert_eq!(frames.filter_map(|frame| frame.get("task").cloned()).collect::<Value>(), tasks);
+
+    let schemas = client.get("/api/openapi.json").await["components"]["schemas"].take();
+    let described = |schema: &Value, key: &String| schema["properties"].get(key).is_some();
+    for key in tasks[0].as_object().unwrap().keys() {
+        assert!(described(&schemas["Task"], key), "{key}");
+    }
+    for key in job.as_object().unwrap().keys() {
+        assert!(described(&schemas["Job"], key) || described(&schemas["JobWithStages"]["allOf"][1], key), "{key}");
+    }
+    server.end().await;
+}
