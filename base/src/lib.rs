@@ -8,4 +8,5 @@ pub mod atomic;
 #[cfg(feature = "pem")]
 pub mod pem;
 pub mod stored;
+pub mod terminal;
 pub mod text;

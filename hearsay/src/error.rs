@@ -64,3 +64,13 @@ impl Error {
         }
     }
 }
+
+#[cfg(feature = "tasks")]
+impl From<crate::tasks::Error> for Error {
+    fn from(error: crate::tasks::Error) -> Self {
+        match error {
+            crate::tasks::Error::Failed(text) => Self::Failed(text),
+            crate::tasks::Error::Usage(text) => Self::Usage(text),
+        }
+    }
+}

@@ -57,9 +57,9 @@ fn main() -> ExitCode {
 fn run() -> Result<ExitCode, Error> {
     #[cfg(feature = "tasks")]
     if let Some(end) = tasks::steps::from_agent() {
-        return end;
-    } else if let Some(runner) = tasks::runner::Arguments::from_agent() {
-        return runner.run().map(|()| ExitCode::SUCCESS);
+        return Ok(end?);
+    } else if let Some(end) = tasks::runner::from_agent() {
+        return Ok(end.map(|()| ExitCode::SUCCESS)?);
     }
     let Arguments { api, json, command } = help::parse();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Error::failed)?;

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io::{self, Write as _};
 
+pub(crate) use base::terminal::{escape, is_unsafe};
 use serde_json::value::RawValue;
 
 use crate::error::Error;
@@ -56,17 +57,6 @@ pub(crate) fn table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> String 
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns a text without control characters, which could change the terminal of the reader.
-pub(crate) fn escape(text: &str) -> String {
-    let escape = |c: char| if is_unsafe(c) { c.escape_default().collect() } else { c.to_string() };
-    text.chars().map(escape).collect()
-}
-
-/// Returns whether a character controls a terminal, or reorders the text around it.
-pub(crate) fn is_unsafe(character: char) -> bool {
-    character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -76,10 +66,5 @@ mod tests {
         let rows = [["NAME", "STATE", "TAGS"], ["n1", "alive", ""], ["länger", "dead", "rack=1"]];
         let text = table(&rows.map(|row| row.map(str::to_owned)));
         assert_eq!(text, "NAME    STATE  TAGS\nn1      alive\nlänger  dead   rack=1");
-    }
-
-    #[test]
-    fn control_characters_are_escaped() {
-        assert_eq!(escape("ä\t\u{1b}[2J\u{9b}"), "ä\\t\\u{1b}[2J\\u{9b}");
     }
 }

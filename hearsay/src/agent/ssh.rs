@@ -17,7 +17,7 @@ pub(super) async fn run(settings: &Settings, destination: &str, signals: &mut Si
     }
     let file = settings.own.ssh_config.as_deref();
     tokio::select! {
-        ended = tasks::ssh::agent::run(token, destination, file, &settings.config) => ended,
+        ended = tasks::ssh::agent::run(token, destination, file, &settings.config) => Ok(ended?),
         _ = signals.interrupt.recv() => Ok(()),
         _ = signals.terminate.recv() => Ok(()),
     }

@@ -87,7 +87,10 @@ pub(crate) enum Command {
     /// Run an order. Only an agent starts this.
     #[cfg(feature = "tasks")]
     #[command(hide = true)]
-    Runner(tasks::runner::Arguments),
+    Runner {
+        /// Folder of the order.
+        folder: PathBuf,
+    },
 }
 
 impl Command {
@@ -124,7 +127,7 @@ impl Command {
             Self::Keygen(arguments) => arguments.run(),
             Self::Completions(arguments) => arguments.run(),
             #[cfg(feature = "tasks")]
-            Self::Runner(arguments) => arguments.run(),
+            Self::Runner { folder } => Ok(tasks::runner::run_order(folder)?),
         }
     }
 }

@@ -30,7 +30,7 @@ use tracing::{info, warn};
 
 use super::machine::Machine;
 use super::session;
-use crate::error::Error;
+use crate::tasks::Error;
 
 /// Time between two attempts to enrol.
 const PAUSE: Duration = Duration::from_secs(2);

@@ -19,6 +19,7 @@
 mod account;
 mod command;
 mod env_file;
+mod error;
 mod exec;
 mod facts;
 mod file;
@@ -54,7 +55,7 @@ use gossip_node::Config;
 use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender, channel};
 use tokio::time::timeout;
 
-use crate::error::Error;
+pub(crate) use error::Error;
 use identity::Identity;
 pub(crate) use identity::join_network;
 use machine::Machine;

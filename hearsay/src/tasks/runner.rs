@@ -13,37 +13,28 @@ use rustix::process::setsid;
 use super::machine::{Folder, Machine};
 use super::task::{Stop, Task};
 use super::{exec, file, reboot, script, transfer};
-use crate::error::Error;
+use crate::tasks::Error;
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
-    /// Folder of the order.
-    folder: PathBuf,
+/// Runs `hearsay runner FOLDER`, if that is the command line. Each task would otherwise pay for the parser of all
+/// commands and for a runtime.
+pub(crate) fn from_agent() -> Option<Result<(), Error>> {
+    let [_, command, folder] = <[_; 3]>::try_from(std::env::args_os().collect::<Vec<_>>()).ok()?;
+    (command == "runner" && !folder.as_encoded_bytes().starts_with(b"-")).then(|| run_order(folder.into()))
 }
 
-impl Arguments {
-    /// Recognises the command line with which an agent starts a runner. Each task would otherwise pay for the parser of
-    /// all commands and for a runtime.
-    pub(crate) fn from_agent() -> Option<Self> {
-        let [_, command, folder] = <[_; 3]>::try_from(std::env::args_os().collect::<Vec<_>>()).ok()?;
-        (command == "runner" && !folder.as_encoded_bytes().starts_with(b"-")).then(|| Self { folder: folder.into() })
-    }
-
-    /// Runs the order that standard input has, and writes its result.
-    pub(crate) fn run(self) -> Result<(), Error> {
-        let order: Order = serde_json::from_reader(io::stdin().lock()).map_err(|error| {
-            Error::Usage(format!("standard input is no order: {error}. Only an agent starts a runner"))
-        })?;
-        // A terminal's Ctrl-C is for the agent alone.
-        let _ = setsid();
-        let folder = Folder::new(&Machine, self.folder);
-        let mut task = Task::new(&order, &folder);
-        let end = run(&mut task);
-        folder.write_result(&task.result(end)).map_err(Error::failed)?;
-        // The exit wakes the agent, and may do so before it releases the lock.
-        let _ = flock(io::stdin(), FlockOperation::Unlock);
-        Ok(())
-    }
+/// Runs the order that standard input has, and writes its result into its folder.
+pub(crate) fn run_order(folder: PathBuf) -> Result<(), Error> {
+    let order: Order = serde_json::from_reader(io::stdin().lock())
+        .map_err(|error| Error::Usage(format!("standard input is no order: {error}. Only an agent starts a runner")))?;
+    // A terminal's Ctrl-C is for the agent alone.
+    let _ = setsid();
+    let folder = Folder::new(&Machine, folder);
+    let mut task = Task::new(&order, &folder);
+    let end = run(&mut task);
+    folder.write_result(&task.result(end)).map_err(Error::failed)?;
+    // The exit wakes the agent, and may do so before it releases the lock.
+    let _ = flock(io::stdin(), FlockOperation::Unlock);
+    Ok(())
 }
 
 /// Returns the exit code of the action.

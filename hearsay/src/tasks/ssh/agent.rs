@@ -12,7 +12,7 @@ use tracing::{info, warn};
 
 use super::Remote;
 use super::probe::Probe;
-use crate::error::Error;
+use crate::tasks::Error;
 use crate::tasks::{Identity, Input, Proxy, SSH_FILE, Tasks, session};
 
 /// Time between two probes, and between two of a machine that does not answer.
@@ -78,7 +78,7 @@ async fn reach(remote: &Remote) -> Probe {
         match probe(remote).await {
             Ok(probe) => return probe,
             Err(reason) if reason != trouble => {
-                warn!("{}", crate::output::escape(&reason));
+                warn!("{}", base::terminal::escape(&reason));
                 trouble = reason;
             }
             Err(_) => {}
@@ -93,7 +93,7 @@ async fn watch(remote: &Remote, proxy: &Proxy) {
         sleep(PAUSE).await;
         match probe(remote).await {
             Ok(probe) => *proxy.facts() = probe.facts(&remote.destination).to_string(),
-            Err(reason) => break warn!("ending the session: {}", crate::output::escape(&reason)),
+            Err(reason) => break warn!("ending the session: {}", base::terminal::escape(&reason)),
         }
     }
     let until = Instant::now() + LINGER;

@@ -29,6 +29,7 @@ mod site;
 pub(super) mod tracker;
 
 use std::ffi::OsString;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::ExitCode;
@@ -39,7 +40,7 @@ use control::model::step::{LATER, Step};
 use control::model::text;
 
 use super::processes::MARK;
-use crate::error::Error;
+use crate::tasks::Error;
 use component::Component;
 use site::Site;
 
@@ -68,7 +69,7 @@ pub(crate) fn from_agent() -> Option<Result<ExitCode, Error>> {
         members::GUARD => members::guard(Path::new(&body)),
         members::SUPERVISE => members::supervise(Path::new(&body)),
         DRAIN => {
-            output::drain(std::io::stdin(), Path::new(&body));
+            output::drain(io::stdin(), Path::new(&body));
             Ok(())
         }
         verb => match (Step::parse(verb, &body.to_string_lossy()), std::env::var_os(MARK)) {
@@ -81,7 +82,7 @@ pub(crate) fn from_agent() -> Option<Result<ExitCode, Error>> {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(Failure::Failed(reason)) => Err(Error::Failed(text::clean(&output::one_line(&reason), REASON_MAX))),
         Err(_) => {
-            crate::output::complain("this step cannot run now, and has to be repeated");
+            let _ = io::stderr().write_all(b"hearsay: this step cannot run now, and has to be repeated\n");
             Ok(LATER.into())
         }
     })

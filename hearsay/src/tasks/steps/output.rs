@@ -53,7 +53,7 @@ impl Output {
         let Some(&last) = bytes.last() else { return };
         self.is_at_line_start = last == b'\n';
         if self.has_task {
-            let _ = crate::output::write(bytes);
+            print(bytes);
         } else {
             let _ = append(&self.file, bytes);
         }
@@ -99,8 +99,14 @@ fn append(file: &Path, bytes: &[u8]) -> io::Result<()> {
     File::options().append(true).create(true).open(file)?.write_all(bytes)
 }
 
+/// Writes to the log of the task, if its runner still takes it.
+pub(super) fn print(bytes: &[u8]) {
+    let mut out = io::stdout().lock();
+    let _ = out.write_all(bytes).and_then(|()| out.flush());
+}
+
 /// Returns a text without line breaks and control characters.
 pub(super) fn one_line(text: &str) -> String {
-    let words = text.split(crate::output::is_unsafe).map(str::trim).filter(|part| !part.is_empty());
+    let words = text.split(base::terminal::is_unsafe).map(str::trim).filter(|part| !part.is_empty());
     words.collect::<Vec<_>>().join(" ")
 }

@@ -99,6 +99,11 @@ impl Survey<'_> {
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (verb, path) = (if self.exists { "replace" } else { "create " }, self.path.display().to_string());
-        write!(f, "{verb} {}{}", crate::output::escape(&path), if matches!(self.kind, Kind::Folder) { "/" } else { "" })
+        write!(
+            f,
+            "{verb} {}{}",
+            base::terminal::escape(&path),
+            if matches!(self.kind, Kind::Folder) { "/" } else { "" }
+        )
     }
 }

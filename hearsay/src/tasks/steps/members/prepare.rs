@@ -50,7 +50,7 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
 }
 
 fn say(line: &str) {
-    let _ = crate::output::print(line);
+    crate::tasks::steps::output::print(format!("{line}\n").as_bytes());
 }
 
 fn read_bundle(shared: &Folder, artifact: &Digest) -> Result<Bundle, String> {
