@@ -66,11 +66,11 @@ impl Error {
 }
 
 #[cfg(feature = "tasks")]
-impl From<crate::tasks::Error> for Error {
-    fn from(error: crate::tasks::Error) -> Self {
+impl From<host::Error> for Error {
+    fn from(error: host::Error) -> Self {
         match error {
-            crate::tasks::Error::Failed(text) => Self::Failed(text),
-            crate::tasks::Error::Usage(text) => Self::Usage(text),
+            host::Error::Failed(text) => Self::Failed(text),
+            host::Error::Usage(text) => Self::Usage(text),
         }
     }
 }

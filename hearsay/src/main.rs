@@ -13,8 +13,6 @@ mod handlers;
 mod help;
 mod output;
 mod socket;
-#[cfg(feature = "tasks")]
-mod tasks;
 mod tls;
 
 use std::path::PathBuf;
@@ -56,9 +54,9 @@ fn main() -> ExitCode {
 
 fn run() -> Result<ExitCode, Error> {
     #[cfg(feature = "tasks")]
-    if let Some(end) = tasks::steps::from_agent() {
+    if let Some(end) = host::steps::from_agent() {
         return Ok(end?);
-    } else if let Some(end) = tasks::runner::from_agent() {
+    } else if let Some(end) = host::runner::from_agent() {
         return Ok(end.map(|()| ExitCode::SUCCESS)?);
     }
     let Arguments { api, json, command } = help::parse();

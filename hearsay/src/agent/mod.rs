@@ -31,8 +31,6 @@ pub(crate) use crate::agent::settings::Sources;
 use crate::agent::settings::{Own, Settings};
 use crate::error::Error;
 use crate::socket;
-#[cfg(feature = "tasks")]
-use crate::tasks::{self, Tasks};
 
 /// A running agent and the places from which it has its settings.
 #[derive(Debug, Clone)]
@@ -115,7 +113,7 @@ async fn start(
     let (tasks, settings) = match &settings.own.server {
         Some(token) => tokio::select! {
             // The server may not be there yet. It may say how to join its gossip network.
-            tasks = Tasks::prepare(token, &settings.config) => (Some(tasks?), sources.read()?),
+            tasks = host::Tasks::prepare(token, &settings.config) => (Some(tasks?), sources.read()?),
             _ = signals.interrupt.recv() => return Ok(None),
             _ = signals.terminate.recv() => return Ok(None),
         },
@@ -212,7 +210,7 @@ impl Program {
         let routes = Router::new().route("/api/reload", post(reload)).with_state(self.clone());
         #[cfg(feature = "tasks")]
         let routes =
-            routes.merge(tasks::relay::routes(own.server.as_ref().and(self.settings.borrow().config.data.clone())));
+            routes.merge(host::relay::routes(own.server.as_ref().and(self.settings.borrow().config.data.clone())));
         let api = http::serve(&self.agent, listen, routes).await.map_err(explain)?;
         let mut access = rpc::Access::default();
         (access.token, access.keys_without_token) = (own.rpc_auth.or(own.token), own.serf_keys);

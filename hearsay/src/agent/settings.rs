@@ -201,7 +201,7 @@ impl Sources {
         }
         #[cfg(feature = "tasks")]
         if let Some(token) = &settings.own.server {
-            crate::tasks::join_network(token, &mut settings.config);
+            host::join_network(token, &mut settings.config);
         }
         Ok(settings)
     }

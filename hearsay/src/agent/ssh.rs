@@ -2,8 +2,8 @@
 
 use super::Signals;
 use super::settings::Settings;
+use crate::destination;
 use crate::error::Error;
-use crate::{destination, tasks};
 
 /// Runs the agent of a host by SSH, until a signal ends it.
 pub(super) async fn run(settings: &Settings, destination: &str, signals: &mut Signals) -> Result<(), Error> {
@@ -17,7 +17,7 @@ pub(super) async fn run(settings: &Settings, destination: &str, signals: &mut Si
     }
     let file = settings.own.ssh_config.as_deref();
     tokio::select! {
-        ended = tasks::ssh::agent::run(token, destination, file, &settings.config) => Ok(ended?),
+        ended = host::ssh::agent::run(token, destination, file, &settings.config) => Ok(ended?),
         _ = signals.interrupt.recv() => Ok(()),
         _ = signals.terminate.recv() => Ok(()),
     }

@@ -29,8 +29,6 @@ use clap::Subcommand;
 
 use crate::client::Client;
 use crate::error::Error;
-#[cfg(feature = "tasks")]
-use crate::tasks;
 use crate::{admin, agent};
 
 /// Longest payload of a datagram that is read from standard input, bytes. The agent has its own limit and names it.
@@ -127,7 +125,7 @@ impl Command {
             Self::Keygen(arguments) => arguments.run(),
             Self::Completions(arguments) => arguments.run(),
             #[cfg(feature = "tasks")]
-            Self::Runner { folder } => Ok(tasks::runner::run_order(folder)?),
+            Self::Runner { folder } => Ok(host::runner::run_order(folder)?),
         }
     }
 }

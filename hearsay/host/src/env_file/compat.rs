@@ -1,0 +1,102 @@
+//! The literal reading of release 5318529, and the choice between it and that of sh.
+
+use std::collections::HashSet;
+
+use super::{EnvFile, NO_ASSIGNMENT, Note, decode, is_name, parse_as_sh};
+
+const DIFFERS: &str = "this value is read as sh would, but release 5318529 took it literally: to choose, add the line \
+                       `# hearsay: sh` or `# hearsay: literal`";
+const ONLY_LITERAL: &str = "sh could not read this line, so the whole file is read literally, as in release 5318529: \
+                            correct its quotes, or add the line `# hearsay: literal`";
+
+/// A variable with the number of its line.
+type Assignment = (usize, (String, String));
+
+/// Reads a file as its line `# hearsay: …` says. Without one, it is read as sh would if that is possible.
+pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
+    // Not decoded where possible: a carriage return within a line belongs to a literal value.
+    let text = str::from_utf8(bytes).map_or_else(|_| decode(bytes), |text| Ok(text.to_owned()))?;
+    let text = base::text::strip_mark(&text);
+    let file = |literal: Vec<Assignment>, warnings| EnvFile {
+        variables: literal.into_iter().map(|(_, variable)| variable).collect(),
+        warnings,
+    };
+    for line in text.split(['\n', '\r']) {
+        match line.replace(char::is_whitespace, "").to_ascii_lowercase().as_str() {
+            "#hearsay:sh" => return parse_as_sh(bytes),
+            "#hearsay:literal" if text.contains('\n') => return Ok(file(read_literally(text)?, Vec::new())),
+            "#hearsay:literal" => return Ok(file(read_literally(&text.replace('\r', "\n"))?, Vec::new())),
+            _ => {}
+        }
+    }
+    match (parse_as_sh(bytes), read_literally(text)) {
+        (as_sh, Err(_)) => as_sh,
+        (Err(Note { line, .. }), Ok(literal)) => Ok(file(literal, vec![Note { line, text: ONLY_LITERAL }])),
+        (Ok(mut as_sh), Ok(literal)) => {
+            let same: HashSet<_> = as_sh.variables.iter().collect();
+            let changed = literal.iter().filter(|(_, variable)| !same.contains(variable));
+            as_sh.warnings.extend(changed.map(|&(line, _)| Note { line, text: DIFFERS }));
+            as_sh.warnings.sort_by_key(|note| note.line);
+            Ok(as_sh)
+        }
+    }
+}
+
+/// Reads one assignment per line. A value loses only a pair of equal quotes around all of it.
+fn read_literally(text: &str) -> Result<Vec<Assignment>, Note> {
+    let read = |(line, text): (usize, &str)| {
+        let assignment = text.split_once('=').filter(|(name, value)| is_name(name) && !value.contains('\0'));
+        let (name, value) = assignment.ok_or(Note { line, text: NO_ASSIGNMENT })?;
+        let inner = ['"', '\''].iter().find_map(|&quote| value.strip_prefix(quote)?.strip_suffix(quote));
+        Ok((line, (name.to_owned(), inner.unwrap_or(value).to_owned())))
+    };
+    (1..)
+        .zip(text.lines().map(str::trim))
+        .filter(|(_, text)| !text.is_empty() && !text.starts_with('#'))
+        .map(read)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::encodings;
+    use super::*;
+
+    /// Returns the values, and the first warning.
+    fn read(bytes: impl AsRef<[u8]>) -> Option<(String, Option<Note>)> {
+        let EnvFile { variables, warnings } = parse(bytes.as_ref()).ok()?;
+        let values: Vec<String> = variables.into_iter().map(|(_, value)| value).collect();
+        Some((values.join("|"), warnings.first().copied()))
+    }
+
+    #[test]
+    fn each_file_of_5318529_opens_and_a_changed_value_is_named() {
+        for (text, literal, as_sh) in [
+            (r#"A="{"user":"ann"}""#, r#"{"user":"ann"}"#, Some("{user:ann}")),
+            ("A='k7'x'p2'", "k7'x'p2", Some("k7xp2")),
+            (r#"A="q9"zz"#, r#""q9"zz"#, Some("q9zz")),
+            (r#"A="\\files\share""#, r"\\files\share", Some(r"\files\share")),
+            ("A='x7\nB=9k'", "'x7|9k'", Some("x7\nB=9k")),
+            ("A='x7!kq\nB='a'b", "'x7!kq|'a'b", None),
+            (r#"A="Ops" <ops@example.org>"#, r#""Ops" <ops@example.org>"#, None),
+            ("A=\"", "\"", None),
+        ] {
+            let warning = Note { line: 2, text: if as_sh.is_some() { DIFFERS } else { ONLY_LITERAL } };
+            assert_eq!(
+                read(format!("# secrets\n{text}\n")),
+                Some((as_sh.unwrap_or(literal).to_owned(), Some(warning)))
+            );
+            assert_eq!(read(format!("{text}\n#Hearsay: SH")), as_sh.map(|value| (value.to_owned(), None)));
+            for bytes in encodings(&format!("# hearsay: literal\n{text}\n")) {
+                assert_eq!(read(bytes), Some((literal.to_owned(), None)), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_file_with_one_reading_needs_no_choice() {
+        assert_eq!(read("A='a b'\nB=\"c\"\nC=$d\n"), Some(("a b|c|$d".to_owned(), None)));
+        assert_eq!(read("export A='a'b\n"), Some(("ab".to_owned(), None)));
+        assert_eq!(read("export A='a\n"), None);
+    }
+}

@@ -1,0 +1,249 @@
+//! The replacement of a file. After a crash at any step, the file is either the old one or the complete new one.
+//!
+//! ```text
+//! /etc/.motd.hearsay-lock         the lock, with the journal
+//! /etc/.motd.hearsay-RANDOM.new   the new file until it is complete
+//! /etc/.motd.hearsay-RANDOM.old   the old file until the check has succeeded
+//! /etc/.motd.hearsay-RANDOM.bak   what somebody wrote during a check that failed; it stays
+//! ```
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+
+use base::stored;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use super::attributes;
+use super::lock::Lock;
+use super::target::{Old, Target, Wanted, remove};
+use crate::account::{group_name, user_name};
+use crate::names;
+
+/// A change of a target, under its lock.
+#[derive(Debug)]
+pub(super) struct Change<'a> {
+    target: &'a Target,
+    lock: Lock,
+    /// Set once the lock has it.
+    journal: Option<Journal>,
+    /// True once the new file is in its place.
+    is_installed: bool,
+}
+
+/// The data needed to undo a change.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Journal {
+    /// The random part of the temporary names.
+    pub(super) id: String,
+    pub(super) way_back: WayBack,
+    /// SHA-256 of the new content.
+    pub(super) content: [u8; 32],
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum WayBack {
+    /// There is no check, so the new file is final.
+    None,
+    /// The old file is kept.
+    Restore,
+    /// There was no old file.
+    Remove,
+}
+
+impl<'a> Change<'a> {
+    pub(super) fn new(target: &'a Target, lock: Lock) -> Self {
+        Self { target, lock, journal: None, is_installed: false }
+    }
+
+    /// Puts the new file in its place, and returns its mode. `fill` writes its content. Only with `has_check` can
+    /// that be undone.
+    pub(super) fn install(
+        &mut self,
+        old: Option<&Old>,
+        wanted: &Wanted<'_>,
+        has_check: bool,
+        fill: impl FnOnce(&mut File) -> io::Result<()>,
+    ) -> io::Result<u32> {
+        let way_back = match (has_check, old) {
+            (false, _) => WayBack::None,
+            (true, Some(_)) => WayBack::Restore,
+            (true, None) => WayBack::Remove,
+        };
+        let journal = Journal { id: names::random()?, way_back, content: wanted.content.digest() };
+        self.lock.write(&serde_json::to_vec(&journal)?)?;
+        let journal = self.journal.insert(journal);
+        if let (WayBack::Restore, Some(old)) = (way_back, old) {
+            journal.keep(self.target, old, wanted)?;
+        }
+        let [new, _] = journal.paths(self.target);
+        let mode = create(&new, fill, old, wanted)?;
+        if has_check {
+            self.target.sync()?;
+        }
+        put_in_place(&new, &self.target.path)?;
+        self.is_installed = true;
+        Ok(mode)
+    }
+
+    /// Makes the new file final.
+    pub(super) fn commit(self) -> io::Result<()> {
+        self.journal.iter().try_for_each(|journal| journal.discard(self.target))?;
+        self.lock.release()?;
+        self.target.sync()
+    }
+
+    /// Brings back what was there before `install`. After an error the journal stays for the next change.
+    /// If somebody has written the file since, returns the place at which that content is kept.
+    pub(super) fn undo(self) -> Result<Option<PathBuf>, String> {
+        let Self { target, lock, journal: Some(journal), is_installed } = self else { return Ok(None) };
+        let undo = || {
+            let mut written = None;
+            if is_installed {
+                written = journal.keep_written(target)?;
+                journal.restore(target)?;
+            }
+            journal.discard(target)?;
+            lock.release()?;
+            target.sync().map(|()| written)
+        };
+        undo().map_err(|error| {
+            let [_, kept] = journal.paths(target);
+            let from = if kept.exists() { format!(" from {}", kept.display()) } else { String::new() };
+            format!("cannot bring back {}{from}: {error}", target.path.display())
+        })
+    }
+}
+
+/// Undoes the change of a runner that has died. If somebody has written the file since, it stays, with a warning as
+/// result.
+pub(super) fn undo_abandoned(target: &Target, journal: &[u8]) -> io::Result<Option<String>> {
+    // Nothing happens before the journal is safe.
+    if journal.iter().all(|&byte| byte == 0) {
+        return Ok(None);
+    }
+    let journal = serde_json::from_slice(journal).ok().filter(|journal: &Journal| names::is_part(&journal.id));
+    let journal = journal.ok_or_else(|| io::Error::other("it has an unknown content"))?;
+    journal.undo_unless_written(target)
+}
+
+impl Journal {
+    /// Undoes a change that may have got to any step. A file that somebody has written since stays, with a warning.
+    pub(super) fn undo_unless_written(&self, target: &Target) -> io::Result<Option<String>> {
+        let ([new, kept], now) = (self.paths(target), digest(&target.path)?);
+        let is_open = match self.way_back {
+            WayBack::None => false,
+            WayBack::Restore => !stored::is_missing(&kept),
+            WayBack::Remove => now.is_some(),
+        };
+        let mut warning = None;
+        if is_open && now.is_none_or(|now| now == self.content) {
+            self.restore(target)?;
+        } else if is_open && now != digest(&kept)? {
+            let old = if kept.exists() { format!(": the former file is {}", kept.display()) } else { String::new() };
+            warning = Some(format!("{} was written after an unchecked change, and stays{old}", target.path.display()));
+        }
+        if warning.is_some() { remove(&new) } else { self.discard(target) }?;
+        Ok(warning)
+    }
+
+    /// Gives the old file its temporary name, beside its own.
+    pub(super) fn keep(&self, target: &Target, old: &Old, wanted: &Wanted<'_>) -> io::Result<()> {
+        let [new, kept] = self.paths(target);
+        if fs::hard_link(&target.path, &kept).is_ok() {
+            return Ok(());
+        }
+        // Some file systems have no hard links.
+        let copy = |file: &mut File| io::copy(&mut &old.file, file).map(drop);
+        create(&new, copy, Some(old), &Wanted { mode: None, owner: Default::default(), ..*wanted })?;
+        fs::rename(&new, &kept)
+    }
+
+    /// Returns the temporary paths of the new and the old file.
+    pub(super) fn paths(&self, target: &Target) -> [PathBuf; 2] {
+        ["new", "old"].map(|end| target.beside(&format!("{}.{end}", self.id)))
+    }
+
+    /// Gives the target another name if it has neither the new nor the old content.
+    fn keep_written(&self, target: &Target) -> io::Result<Option<PathBuf>> {
+        let ([_, kept], now) = (self.paths(target), digest(&target.path).ok().flatten());
+        if now.is_none_or(|now| now == self.content) || now == digest(&kept).ok().flatten() {
+            return Ok(None);
+        }
+        let written = target.beside(&format!("{}.bak", self.id));
+        fs::hard_link(&target.path, &written).or_else(|_| fs::rename(&target.path, &written))?;
+        Ok(Some(written))
+    }
+
+    fn restore(&self, target: &Target) -> io::Result<()> {
+        let [_, kept] = self.paths(target);
+        match self.way_back {
+            WayBack::None => return Err(io::Error::other("the old file is gone")),
+            WayBack::Restore => fs::rename(kept, &target.path)?,
+            WayBack::Remove => remove(&target.path)?,
+        }
+        // The journal must not vanish before this is safe.
+        target.sync()
+    }
+
+    /// Removes the temporary files.
+    pub(super) fn discard(&self, target: &Target) -> io::Result<()> {
+        self.paths(target).iter().try_for_each(|path| remove(path))
+    }
+}
+
+/// Creates a complete and safe file, and returns its mode. At no time can more users open it than in the end.
+pub(super) fn create(
+    path: &Path,
+    fill: impl FnOnce(&mut File) -> io::Result<()>,
+    old: Option<&Old>,
+    wanted: &Wanted<'_>,
+) -> io::Result<u32> {
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    fill(&mut file)?;
+    let created = file.metadata()?;
+    let given = (wanted.owner.uid.unwrap_or(created.uid()), wanted.owner.gid.unwrap_or(created.gid()));
+    let (uid, gid) = old.map_or(given, |old| wanted.owner_after(old));
+    // Writing and `chown` clear capabilities and set-id bits, so they come first.
+    if (uid, gid) != (created.uid(), created.gid()) {
+        fchown(&file, Some(uid), Some(gid)).map_err(|error| {
+            io::Error::other(format!("cannot give it to {}:{}: {error}", user_name(uid), group_name(gid)))
+        })?;
+    }
+    let mode = wanted.mode_after(old);
+    old.iter().try_for_each(|old| attributes::copy(&old.file, &file, mode))?;
+    if file.metadata()?.mode() & 0o7777 != mode {
+        file.set_permissions(Permissions::from_mode(mode))?;
+    }
+    // Some file systems ignore both without an error.
+    let result = file.metadata()?;
+    let is_mode_free = old.is_none() && wanted.mode.is_none();
+    if (result.uid(), result.gid()) != (uid, gid) || (result.mode() & 0o7777 != mode && !is_mode_free) {
+        let owner = format!("{}:{}", user_name(uid), group_name(gid));
+        return Err(io::Error::other(format!("the file system does not take the mode {mode:03o} and owner {owner}")));
+    }
+    file.sync_all()?;
+    Ok(result.mode() & 0o7777)
+}
+
+pub(super) fn put_in_place(new: &Path, path: &Path) -> io::Result<()> {
+    fs::rename(new, path).map_err(|error| match error.kind() {
+        ErrorKind::ResourceBusy => io::Error::other("it is a mount point (write the file that is mounted there)"),
+        _ => error,
+    })
+}
+
+/// Returns the SHA-256 of a file, or nothing if it is missing. A link has one that tells it from other links.
+pub(super) fn digest(path: &Path) -> io::Result<Option<[u8; 32]>> {
+    if stored::is_missing(path) {
+        return Ok(None);
+    }
+    if let Ok(target) = fs::read_link(path) {
+        return Ok(Some(Sha256::digest([b"\0link\0", target.as_os_str().as_encoded_bytes()].concat()).into()));
+    }
+    let irregular = || io::Error::other(format!("{} is no regular file", path.display()));
+    Old::open(path)?.ok_or_else(irregular)?.digest().map(Some)
+}

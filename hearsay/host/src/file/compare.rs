@@ -1,0 +1,73 @@
+//! The text of a dry run.
+
+use std::time::Duration;
+
+use control::model::digest::Digest;
+use similar::TextDiff;
+
+use super::target::{Old, Wanted};
+use crate::account::{Owner, group_name, user_name};
+use crate::task::{Stop, Task};
+use crate::transfer;
+
+/// Longest old file that is compared, in bytes.
+const OLD_MAX: u64 = 1 << 20;
+
+/// Time for the shortest difference. After that a longer one does.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Returns the difference between the old content and a text.
+pub(super) fn with_text(path: &str, old: Option<&Old>, text: &str) -> Result<String, String> {
+    let Some(old) = old else { return Ok(difference("/dev/null", "", path, text)) };
+    if old.metadata.len() > OLD_MAX {
+        return Err(format!("{path} has {} bytes, and is compared up to {OLD_MAX}", old.metadata.len()));
+    }
+    let content = old.read().map_err(|error| format!("cannot read {path}: {error}"))?;
+    Ok(difference(path, &String::from_utf8_lossy(&content), path, text))
+}
+
+/// Returns the difference between the old content and another one in an artifact. Unless both are short, and the
+/// artifact is a text, that is their sizes.
+pub(super) fn with_artifact(
+    path: &str,
+    old: Option<&Old>,
+    artifact: &Digest,
+    task: &mut Task<'_>,
+) -> Result<String, Stop> {
+    let before = old.map(|old| old.metadata.len());
+    let (size, content) = transfer::peek(task, artifact, if before > Some(OLD_MAX) { 0 } else { OLD_MAX })?;
+    let text = content.and_then(|bytes| String::from_utf8(bytes).ok());
+    Ok(match (text.filter(|text| !text.contains('\0') && before <= Some(OLD_MAX)), before) {
+        (Some(text), _) => with_text(path, old, &text)?,
+        (None, Some(before)) => format!("the content differs: {before} bytes become {size} bytes\n"),
+        (None, None) => format!("a new file of {size} bytes\n"),
+    })
+}
+
+/// Describes what would change. `text` is the difference of the content.
+pub(super) fn describe(mut text: String, old: Option<&Old>, wanted: &Wanted<'_>) -> String {
+    let mode = wanted.mode_after(old);
+    let Some(old) = old else {
+        if text.is_empty() {
+            text += "a new file without content\n";
+        }
+        if wanted.owner != Owner::default() {
+            let user = wanted.owner.uid.map(user_name).unwrap_or_default();
+            let group = wanted.owner.gid.map(|gid| format!(":{}", group_name(gid))).unwrap_or_default();
+            text += &format!("owner becomes {user}{group}\n");
+        }
+        return text + &format!("would create (mode {mode:03o})\n");
+    };
+    if old.mode() != mode {
+        text += &format!("mode {:o} becomes {mode:o}\n", old.mode());
+    }
+    if old.owner() != wanted.owner_after(old) {
+        let name = |(uid, gid)| format!("{}:{}", user_name(uid), group_name(gid));
+        text += &format!("owner {} becomes {}\n", name(old.owner()), name(wanted.owner_after(old)));
+    }
+    if text.is_empty() { "no change\n".to_owned() } else { text }
+}
+
+fn difference(old_path: &str, old: &str, new_path: &str, new: &str) -> String {
+    TextDiff::configure().timeout(PATIENCE).diff_lines(old, new).unified_diff().header(old_path, new_path).to_string()
+}

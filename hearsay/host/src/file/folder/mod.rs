@@ -1,0 +1,153 @@
+//! Copies a folder: all its differences are applied, or none. No other file is deleted, and no link in it is followed.
+//!
+//! - `survey`: the differences between the unpacked archive and the folder that is there.
+//! - `plan`: the steps of a change, and the way back from each of them.
+
+mod plan;
+mod survey;
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use base::stored;
+use control::model::step::transfer::Put;
+
+use super::lock::Lock;
+use super::target::Target;
+use super::{check, wait_for_lock};
+use crate::account::Owner;
+use crate::task::{Stop, Task};
+use crate::{transfer, unpack};
+use plan::Plan;
+use survey::{Difference, Survey};
+
+/// Most differences that a log names.
+const NAMED_MAX: usize = 200;
+
+/// The archive and its content, in the folder of the order. They go with this value.
+struct Unpacked(PathBuf);
+
+pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
+    let (to, root) = (&put.file.to, Target::find(&put.file.to)?);
+    let is_new = stored::is_missing(&root.path);
+    if is_new && !root.folder().is_dir() {
+        return Err(format!("there is no folder {}: create it first", root.folder().display()).into());
+    }
+    if !is_new && !root.path.is_dir() {
+        return Err(format!("{to} is no folder: name another path").into());
+    }
+    let owner = put.owner.as_deref().map_or(Ok(Owner::default()), Owner::find)?;
+    let unpacked = Unpacked::fetch(put, task)?;
+    let (from, mode) = (unpacked.0.join("content"), put.file.mode_bits()?);
+    let survey = Survey { from: &from, to: &root.path, mode, preserve: put.preserve, owner };
+    if put.file.dry_run {
+        report(&survey.differences(task)?, is_new, true, task);
+        return Ok(());
+    }
+    let is_new = is_new
+        && match plan::create_folder(&root.path, unpacked.top_mode(), owner) {
+            // Another host may share the folder.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
+            created => created.and_then(|()| root.sync()).map(|()| true).map_err(|error| cannot_write(to, &error))?,
+        };
+    change(put, &survey, is_new, task).inspect_err(|_| drop(is_new.then(|| fs::remove_dir(&root.path))))
+}
+
+/// Ends what a runner left that has died.
+pub(super) fn recover(put: &Put, order: &Path) -> Result<(), String> {
+    drop(Unpacked(order.join("unpacked")));
+    let anchor = anchor(&Target::find(&put.file.to)?.path);
+    if put.file.dry_run || !anchor.folder().is_dir() || Lock::is_absent(&anchor) {
+        return Ok(());
+    }
+    let mut is_new = false;
+    match Lock::clear_abandoned(&anchor, |journal| plan::end_abandoned(&anchor, journal, &mut is_new)) {
+        Ok(warning) => {
+            drop(is_new.then(|| fs::remove_dir(anchor.folder())));
+            warning.flatten().map_or(Ok(()), Err)
+        }
+        Err(error) => Err(format!("cannot bring back {}: {error}", put.file.to)),
+    }
+}
+
+/// Returns the name beside which the lock and the plan are. The folder above may be read-only.
+fn anchor(root: &Path) -> Target {
+    Target { path: root.join("hearsay-put") }
+}
+
+fn cannot_write(path: &str, error: &io::Error) -> String {
+    format!("cannot write {path}: {error}")
+}
+
+fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> Result<(), Stop> {
+    let (to, anchor) = (&put.file.to, anchor(survey.to));
+    let lock = wait_for_lock(&anchor, task, |journal| plan::end_abandoned(&anchor, journal, &mut false))?;
+    let mut lock = lock.map_err(|error| cannot_write(to, &error))?;
+    let differences = survey.differences(task)?;
+    let plan = Plan::begin(&anchor, &mut lock, &differences, is_new).map_err(|error| cannot_write(to, &error))?;
+    if let Err(stop) = plan.install(survey, &differences, task).and_then(|()| check(&put.file, task)) {
+        let end = match plan.undo(&anchor).and_then(|warning| lock.release().map(|()| warning)) {
+            Ok(warning) => warning.unwrap_or_else(|| format!("{to} is as before")),
+            Err(error) => format!("cannot bring back {to}: {error}"),
+        };
+        return Err(Stop { reason: format!("{}: {end}", stop.reason), ..stop });
+    }
+    let committed = plan.commit(&anchor).and_then(|()| lock.release()).and_then(|()| anchor.sync());
+    committed.map_err(|error| format!("{to} has the new content, but may lose it again: {error}"))?;
+    report(&differences, is_new, false, task);
+    Ok(())
+}
+
+fn report(differences: &[Difference], is_new: bool, is_dry_run: bool, task: &mut Task<'_>) {
+    if is_dry_run {
+        differences.iter().take(NAMED_MAX).for_each(|difference| task.say(&difference.to_string()));
+        if differences.len() > NAMED_MAX {
+            task.say(&format!("and {} more", differences.len() - NAMED_MAX));
+        }
+    }
+    let replaced = differences.iter().filter(|difference| difference.exists).count();
+    let counts = format!(
+        "{}{} new, {replaced} replaced",
+        if is_new { "new folder, " } else { "" },
+        differences.len() - replaced
+    );
+    task.say(&match (differences.is_empty() && !is_new, is_dry_run) {
+        (true, true) => "no change".to_owned(),
+        (true, false) => "unchanged".to_owned(),
+        (false, true) => format!("would change ({counts})"),
+        (false, false) => format!("changed ({counts})"),
+    });
+}
+
+impl Unpacked {
+    fn fetch(put: &Put, task: &mut Task<'_>) -> Result<Self, Stop> {
+        let unpacked = Self(task.folder.path().join("unpacked"));
+        let (archive, content) = (unpacked.0.join("archive"), unpacked.0.join("content"));
+        let create = || {
+            plan::create_folder(&unpacked.0, 0o700, Owner::default())?;
+            fs::create_dir(&content)?;
+            File::create(&archive)
+        };
+        let file = create().map_err(|error| cannot_write(&archive.display().to_string(), &error))?;
+        transfer::fetch_into(task, &put.artifact, &file, &archive)?;
+        unpack::unpack(&archive, &content)?;
+        Ok(unpacked)
+    }
+
+    /// Returns the mode of the archive's first entry, if that is the folder itself.
+    fn top_mode(&self) -> u32 {
+        let read = || {
+            let mut archive = tar::Archive::new(File::open(self.0.join("archive")).ok()?);
+            let first = archive.entries().ok()?.next()?.ok()?;
+            (first.path().ok()? == Path::new(".")).then(|| first.header().mode().ok())?
+        };
+        read().unwrap_or(0o755) & 0o755 | 0o700
+    }
+}
+
+impl Drop for Unpacked {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}

@@ -1,0 +1,202 @@
+//! The change of a folder. After a crash at any step, all files come back unless the check had succeeded.
+//!
+//! ```text
+//! /srv/app/.hearsay-put.hearsay-lock          the lock. Its journal is RANDOM
+//! /srv/app/.hearsay-put.hearsay-RANDOM.plan   all entries that change. Renaming it to .done makes the change final
+//! /srv/app/a/.b.hearsay-RANDOM.{new,old}      as for a single file
+//! ```
+
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, BufReader, BufWriter, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{fchown, lchown, symlink};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::OFlags;
+use rustix::process::geteuid;
+use serde::{Deserialize, Serialize};
+
+use super::survey::{Difference, Kind, Survey};
+use crate::account::Owner;
+use crate::file::change::{self, Journal, WayBack};
+use crate::file::lock::Lock;
+use crate::file::target::{Old, Target, open_plainly, remove};
+use crate::names;
+use crate::task::{Stop, Task};
+
+/// The data needed to undo a change. Paths begin below the top, since hosts may mount a shared folder anywhere.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Plan {
+    id: String,
+    /// True if the top was created for this change.
+    is_new: bool,
+    /// New folders, each before those in it.
+    folders: Vec<OsString>,
+    files: Vec<(OsString, Journal)>,
+}
+
+/// Returns the paths of a plan before and after its commit.
+fn paths(anchor: &Target, id: &str) -> [PathBuf; 2] {
+    ["plan", "done"].map(|end| anchor.beside(&format!("{id}.{end}")))
+}
+
+impl Plan {
+    /// Makes the plan safe. Nothing has changed yet.
+    pub(super) fn begin(
+        anchor: &Target,
+        lock: &mut Lock,
+        differences: &[Difference],
+        is_new: bool,
+    ) -> io::Result<Self> {
+        let mut plan = Self { id: names::random()?, is_new, folders: Vec::new(), files: Vec::new() };
+        for Difference { path, kind, exists, .. } in differences {
+            let way_back = if *exists { WayBack::Restore } else { WayBack::Remove };
+            match *kind {
+                Kind::Folder => plan.folders.push(path.into()),
+                Kind::File(content) | Kind::Link(content) => {
+                    plan.files.push((path.into(), Journal { id: plan.id.clone(), way_back, content }));
+                }
+            }
+        }
+        lock.write(plan.id.as_bytes())?;
+        let [path, _] = paths(anchor, &plan.id);
+        let mut file = BufWriter::new(File::options().write(true).create_new(true).mode(0o600).open(path)?);
+        serde_json::to_writer(&mut file, &plan)?;
+        file.into_inner()?.sync_all()?;
+        anchor.sync().map(|()| plan)
+    }
+
+    /// Writes all new entries beside the old ones, and only then puts them in place.
+    pub(super) fn install(&self, survey: &Survey<'_>, differences: &[Difference], task: &Task<'_>) -> Result<(), Stop> {
+        let cannot_write = |path: &Path, error| format!("cannot write {}: {error}", path.display());
+        let mut journals = self.files.iter().map(|(_, journal)| journal);
+        for difference in differences {
+            task.check_stop()?;
+            let target = Target { path: survey.to.join(&difference.path) };
+            let written = match difference.kind {
+                Kind::Folder => create_folder(&target.path, difference.mode, survey.owner),
+                _ => journals.next().map_or(Ok(()), |journal| write_beside(survey, difference, &target, journal)),
+            };
+            written.map_err(|error| cannot_write(&target.path, error))?;
+        }
+        self.sync(survey.to).map_err(|error| cannot_write(survey.to, error))?;
+        for (target, journal) in self.targets(survey.to) {
+            let [new, _] = journal.paths(&target);
+            change::put_in_place(&new, &target.path).map_err(|error| cannot_write(&target.path, error))?;
+        }
+        Ok(())
+    }
+
+    /// Makes the change final.
+    pub(super) fn commit(&self, anchor: &Target) -> io::Result<()> {
+        let [plan, done] = paths(anchor, &self.id);
+        self.sync(anchor.folder())?;
+        fs::rename(plan, done)?;
+        anchor.sync()?;
+        self.discard(anchor)
+    }
+
+    /// Removes the old files of a change that is final.
+    fn discard(&self, anchor: &Target) -> io::Result<()> {
+        self.targets(anchor.folder()).try_for_each(|(target, journal)| journal.discard(&target))?;
+        self.sync(anchor.folder())?;
+        remove(&paths(anchor, &self.id)[1])
+    }
+
+    /// Brings back what was there. A file that somebody has written since stays, with a warning as result.
+    pub(super) fn undo(&self, anchor: &Target) -> io::Result<Option<String>> {
+        let mut warnings = Vec::new();
+        for (target, journal) in self.targets(anchor.folder()) {
+            warnings.extend(journal.undo_unless_written(&target)?);
+        }
+        self.sync(anchor.folder())?;
+        let mut kept = None;
+        for folder in self.folders.iter().rev().map(|folder| anchor.folder().join(folder)) {
+            if fs::remove_dir(&folder).is_err_and(|error| error.kind() == ErrorKind::DirectoryNotEmpty) {
+                kept.get_or_insert_with(|| format!("{} has other files now, and stays", folder.display()));
+            }
+        }
+        remove(&paths(anchor, &self.id)[0])?;
+        let more =
+            if warnings.len() > 1 { format!(", as do {} other files", warnings.len() - 1) } else { String::new() };
+        Ok(warnings.into_iter().next().map(|first| first + &more).or(kept))
+    }
+
+    fn targets(&self, root: &Path) -> impl Iterator<Item = (Target, &Journal)> {
+        self.files.iter().map(move |(path, journal)| (Target { path: root.join(path) }, journal))
+    }
+
+    /// Makes the names safe in all folders that change.
+    fn sync(&self, root: &Path) -> io::Result<()> {
+        let entries = self.folders.iter().chain(self.files.iter().map(|(path, _)| path));
+        let folders: std::collections::BTreeSet<&Path> = entries.filter_map(|path| Path::new(path).parent()).collect();
+        folders.into_iter().try_for_each(|folder| match base::atomic::sync_folder(&root.join(folder)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            result => result,
+        })
+    }
+}
+
+/// Undoes or completes the change of a runner that has died. `is_new` is set if the top should go as well.
+pub(super) fn end_abandoned(anchor: &Target, journal: &[u8], is_new: &mut bool) -> io::Result<Option<String>> {
+    // Nothing happens before the journal is safe.
+    if journal.iter().all(|&byte| byte == 0) {
+        return Ok(None);
+    }
+    let id = str::from_utf8(journal).ok().filter(|id| names::is_part(id));
+    let [open, done] = paths(anchor, id.ok_or_else(|| io::Error::other("it has an unknown content"))?);
+    if let Some(plan) = read(&done)? {
+        return plan.discard(anchor).map(|()| None);
+    }
+    let Some(plan) = read(&open)? else { return remove(&open).map(|()| None) };
+    *is_new = plan.is_new;
+    plan.undo(anchor)
+}
+
+/// Reads a plan. Returns nothing if it is missing or incomplete, since nothing happens before it is safe.
+fn read(path: &Path) -> io::Result<Option<Plan>> {
+    let file = match open_plainly(path, OFlags::RDONLY) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file?,
+    };
+    // A plan can name any file.
+    if ![0, geteuid().as_raw()].contains(&file.metadata()?.uid()) {
+        return Err(io::Error::other(format!("{} belongs to another user", path.display())));
+    }
+    match serde_json::from_reader(BufReader::new(file)) {
+        Err(error) if error.is_io() || error.is_data() => Err(error.into()),
+        plan => Ok(plan.ok()),
+    }
+}
+
+/// Keeps the old entry, and writes the new one, under their temporary names.
+fn write_beside(survey: &Survey<'_>, difference: &Difference, target: &Target, journal: &Journal) -> io::Result<()> {
+    let (from, [new, kept]) = (survey.from.join(&difference.path), journal.paths(target));
+    let is_link = target.path.is_symlink();
+    let old = if difference.exists && !is_link { Old::open(&target.path)? } else { None };
+    let wanted = survey.wanted(&target.path, journal.content, difference.mode, old.is_some());
+    if let Some(old) = &old {
+        journal.keep(target, old, &wanted)?;
+    } else if is_link {
+        symlink(fs::read_link(&target.path)?, kept)?;
+    }
+    if matches!(difference.kind, Kind::Link(_)) {
+        symlink(fs::read_link(from)?, &new)?;
+        return lchown(&new, survey.owner.uid, survey.owner.gid);
+    }
+    let copy = |file: &mut File| io::copy(&mut File::open(from)?, file).map(drop);
+    change::create(&new, copy, old.as_ref(), &wanted).map(drop)
+}
+
+/// Creates a folder. It keeps the set-group-ID bit that it inherits.
+pub(super) fn create_folder(path: &Path, mode: u32, owner: Owner) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(path)?;
+    let adjust = || {
+        let folder = open_plainly(path, OFlags::RDONLY | OFlags::DIRECTORY)?;
+        let inherited = folder.metadata()?.mode() & 0o2000;
+        fchown(&folder, owner.uid, owner.gid)?;
+        folder.set_permissions(Permissions::from_mode(mode | inherited))
+    };
+    adjust().inspect_err(|_| drop(fs::remove_dir(path)))
+}

@@ -1,0 +1,109 @@
+//! The differences between an unpacked archive and the folder that is there.
+
+use std::fmt;
+use std::fs::{self, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use crate::account::Owner;
+use crate::file::attributes;
+use crate::file::change::digest;
+use crate::file::target::{Content, Old, Wanted};
+use crate::task::{Stop, Task};
+
+/// Two folders, and the wishes for the files.
+pub(super) struct Survey<'a> {
+    pub(super) from: &'a Path,
+    pub(super) to: &'a Path,
+    pub(super) mode: Option<u32>,
+    pub(super) preserve: bool,
+    pub(super) owner: Owner,
+}
+
+/// An entry that has to be written.
+pub(super) struct Difference {
+    /// Its path below the top.
+    pub(super) path: PathBuf,
+    pub(super) kind: Kind,
+    /// Its mode in the archive.
+    pub(super) mode: u32,
+    /// True if it replaces a file or a link.
+    pub(super) exists: bool,
+}
+
+/// With the checksum of the new content.
+#[derive(Clone, Copy)]
+pub(super) enum Kind {
+    Folder,
+    File([u8; 32]),
+    Link([u8; 32]),
+}
+
+impl Survey<'_> {
+    /// Returns the differences, each folder before its entries.
+    pub(super) fn differences(&self, task: &Task<'_>) -> Result<Vec<Difference>, Stop> {
+        let (mut differences, mut folders) = (Vec::new(), vec![PathBuf::new()]);
+        while let Some(folder) = folders.pop() {
+            let unreadable = |error| format!("cannot read {}: {error}", self.from.join(&folder).display());
+            for entry in fs::read_dir(self.from.join(&folder)).map_err(unreadable)? {
+                task.check_stop()?;
+                let entry = entry.map_err(unreadable)?;
+                let (path, new) = (folder.join(entry.file_name()), entry.metadata().map_err(unreadable)?);
+                let cannot_write = |error| format!("cannot write {}: {error}", self.to.join(&path).display());
+                differences.extend(self.compare(&path, &new).map_err(cannot_write)?);
+                folders.extend(new.is_dir().then_some(path));
+            }
+        }
+        differences.sort_by(|one: &Difference, other| one.path.cmp(&other.path));
+        Ok(differences)
+    }
+
+    fn compare(&self, path: &Path, new: &Metadata) -> io::Result<Option<Difference>> {
+        let to = self.to.join(path);
+        let old = match fs::symlink_metadata(&to) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            old => Some(old?),
+        };
+        let refuse = |what| Err(io::Error::other(format!("it is {what} on this host. Move it away")));
+        match (&old, new.is_dir()) {
+            (Some(old), true) if old.is_dir() => return Ok(None),
+            (Some(_), true) => return refuse("a file or a link, and no folder,"),
+            (Some(old), false) if !old.is_file() && !old.is_symlink() => return refuse("a folder or a special file"),
+            _ => {}
+        }
+        let content = || digest(&self.from.join(path))?.ok_or_else(|| io::Error::from(ErrorKind::NotFound));
+        let (kind, mode) = match new {
+            _ if new.is_dir() => (Kind::Folder, new.mode() & 0o777),
+            _ if new.is_symlink() => (Kind::Link(content()?), 0),
+            _ => (Kind::File(content()?), new.mode() & 0o777),
+        };
+        let is_equal = match (kind, &old) {
+            (Kind::File(content), Some(old)) if old.is_file() && old.len() == new.len() => {
+                Old::open(&to)?.is_some_and(|old| old.is(&self.wanted(&to, content, mode, true)))
+            }
+            (Kind::Link(content), Some(old)) if old.is_symlink() => digest(&to)? == Some(content),
+            _ => false,
+        };
+        Ok((!is_equal).then(|| Difference { path: path.to_owned(), kind, mode, exists: old.is_some() }))
+    }
+
+    /// Returns what a file becomes. As with `scp`, a new one gets the original's mode, and an old one keeps its own.
+    pub(super) fn wanted(&self, path: &Path, content: [u8; 32], mode: u32, has_old: bool) -> Wanted<'static> {
+        let initial = || mode & path.parent().map_or(0o777, attributes::allowed_in);
+        let mode = self.mode.or(self.preserve.then_some(mode)).or_else(|| (!has_old).then(initial));
+        Wanted { content: Content::Hashed(content), mode, allowed: 0o777, owner: self.owner }
+    }
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (verb, path) = (if self.exists { "replace" } else { "create " }, self.path.display().to_string());
+        write!(
+            f,
+            "{verb} {}{}",
+            base::terminal::escape(&path),
+            if matches!(self.kind, Kind::Folder) { "/" } else { "" }
+        )
+    }
+}

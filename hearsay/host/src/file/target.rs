@@ -1,0 +1,200 @@
+//! The file that an order names: where it is, what it is, and what it should become.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, OFlags};
+use sha2::{Digest as _, Sha256};
+
+use crate::account::Owner;
+use crate::names;
+
+/// Mode of a new file.
+const MODE: u32 = 0o644;
+
+/// Most bytes of a file's name in those of its temporary files, which must fit any file system's limit.
+const STEM_MAX: usize = 80;
+
+/// The place of a file.
+#[derive(Debug)]
+pub(super) struct Target {
+    pub(super) path: PathBuf,
+}
+
+/// The file that is there.
+#[derive(Debug)]
+pub(super) struct Old {
+    pub(super) file: File,
+    pub(super) metadata: Metadata,
+}
+
+/// The file that an order asks for.
+#[derive(Debug)]
+pub(super) struct Wanted<'a> {
+    pub(super) content: Content<'a>,
+    pub(super) mode: Option<u32>,
+    /// The permission bits that a new file may have without `mode`.
+    pub(super) allowed: u32,
+    pub(super) owner: Owner,
+}
+
+/// The content of a file.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Content<'a> {
+    Text(&'a str),
+    /// The SHA-256 of content that is elsewhere.
+    Hashed([u8; 32]),
+}
+
+impl Content<'_> {
+    pub(super) fn digest(self) -> [u8; 32] {
+        match self {
+            Self::Text(text) => Sha256::digest(text).into(),
+            Self::Hashed(digest) => digest,
+        }
+    }
+}
+
+impl Target {
+    /// If the path is a symbolic link, the file behind it is the target.
+    pub(super) fn find(path: &str) -> Result<Self, String> {
+        match fs::canonicalize(path) {
+            Ok(path) => Ok(Self { path }),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(format!("cannot find {path}: {error}")),
+            Err(_) if Path::new(path).is_symlink() => {
+                Err(format!("{path} is a symbolic link to nothing: remove it, or name another path"))
+            }
+            Err(_) => Ok(Self { path: path.into() }),
+        }
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        self.path.parent().unwrap_or(Path::new("/"))
+    }
+
+    /// Makes the names in its folder safe.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        base::atomic::sync_folder(self.folder())
+    }
+
+    /// Returns the path of a hidden file beside it.
+    pub(super) fn beside(&self, end: &str) -> PathBuf {
+        let name = self.path.file_name().unwrap_or_default();
+        let stem = name.to_str().filter(|name| name.len() <= STEM_MAX);
+        let stem = stem.map_or_else(|| names::digest(name.as_encoded_bytes()), str::to_owned);
+        self.path.with_file_name(format!(".{stem}.hearsay-{end}"))
+    }
+
+    /// Opens the old file, if there is one.
+    pub(super) fn open(&self) -> Result<Option<Old>, String> {
+        let path = self.path.display();
+        let opened = fs::metadata(&self.path).and_then(|found| {
+            // Opening a device may have an effect.
+            if found.is_file() { Old::open(&self.path) } else { Ok(None) }
+        });
+        match opened {
+            Ok(Some(old)) => Ok(Some(old)),
+            Ok(None) => Err(format!("{path} is no regular file: name another path")),
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                Err(format!("cannot read {path}: {error}. Let the agent read it, or move it away"))
+            }
+            Err(_) if self.folder().exists() => Ok(None),
+            Err(_) => Err(format!("there is no folder {}: create it first", self.folder().display())),
+        }
+    }
+
+    /// Returns whether this file is still in its place.
+    pub(super) fn still_is(&self, old: &Old) -> bool {
+        fs::symlink_metadata(&self.path).is_ok_and(|now| is_same(&now, &old.metadata))
+    }
+}
+
+impl Old {
+    /// Opens a regular file. Returns nothing for another kind.
+    pub(super) fn open(path: &Path) -> io::Result<Option<Self>> {
+        let file = open_plainly(path, OFlags::RDONLY)?;
+        let metadata = file.metadata()?;
+        Ok(metadata.is_file().then_some(Self { file, metadata }))
+    }
+
+    pub(super) fn mode(&self) -> u32 {
+        self.metadata.mode() & 0o7777
+    }
+
+    pub(super) fn owner(&self) -> (u32, u32) {
+        (self.metadata.uid(), self.metadata.gid())
+    }
+
+    pub(super) fn has_other_names(&self) -> bool {
+        self.metadata.nlink() > 1
+    }
+
+    /// Returns its content, which must fit into memory.
+    pub(super) fn read(&self) -> io::Result<Vec<u8>> {
+        let mut content = vec![0; usize::try_from(self.metadata.len()).map_err(io::Error::other)?];
+        self.file.read_exact_at(&mut content, 0)?;
+        Ok(content)
+    }
+
+    /// Returns whether it has the wanted content, mode and owner.
+    pub(super) fn is(&self, wanted: &Wanted<'_>) -> bool {
+        (self.mode(), self.owner()) == (wanted.mode_after(Some(self)), wanted.owner_after(self))
+            && self.has(wanted.content)
+    }
+
+    pub(super) fn has(&self, content: Content<'_>) -> bool {
+        match content {
+            Content::Text(text) => {
+                self.metadata.len() == text.len() as u64 && self.read().is_ok_and(|own| own == text.as_bytes())
+            }
+            Content::Hashed(digest) => self.digest().is_ok_and(|own| own == digest),
+        }
+    }
+
+    /// Returns the SHA-256 of its content.
+    pub(super) fn digest(&self) -> io::Result<[u8; 32]> {
+        let (mut hash, mut buffer, mut offset) = (Sha256::new(), vec![0; 64 << 10], 0);
+        while let length @ 1.. = self.file.read_at(&mut buffer, offset)? {
+            hash.update(&buffer[..length]);
+            offset += length as u64;
+        }
+        Ok(hash.finalize().into())
+    }
+}
+
+impl Wanted<'_> {
+    /// Returns the mode that the file gets. A set-id bit does not pass to another user or group by itself.
+    pub(super) fn mode_after(&self, old: Option<&Old>) -> u32 {
+        let kept = |old: &Old| {
+            let ((uid, gid), (new_uid, new_gid)) = (old.owner(), self.owner_after(old));
+            old.mode() & !(if uid == new_uid { 0 } else { 0o4000 } | if gid == new_gid { 0 } else { 0o2000 })
+        };
+        self.mode.or(old.map(kept)).unwrap_or(MODE & self.allowed)
+    }
+
+    /// Returns the user and the group that an existing file gets.
+    pub(super) fn owner_after(&self, old: &Old) -> (u32, u32) {
+        let (uid, gid) = old.owner();
+        (self.owner.uid.unwrap_or(uid), self.owner.gid.unwrap_or(gid))
+    }
+}
+
+/// Opens a file without following a symbolic link or waiting for a pipe.
+pub(super) fn open_plainly(path: &Path, access: OFlags) -> io::Result<File> {
+    let flags = access | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
+}
+
+pub(super) fn is_same(one: &Metadata, other: &Metadata) -> bool {
+    (one.dev(), one.ino()) == (other.dev(), other.ino())
+}
+
+/// Removes a file, if it is there.
+pub(super) fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}

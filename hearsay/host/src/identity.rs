@@ -1,0 +1,292 @@
+//! The agent's folder, and what makes its machine a host of a server.
+//!
+//! ```text
+//! lock       held by the agent, with its process number
+//! server     join token of the enrolment and key, as `server.new` until the server has granted them
+//! address    the server's present address, if it is not that of the enrolment
+//! keyring    key of the gossip network, as the server sent it
+//! machine    identity of the machine, if /etc/machine-id does not serve
+//! ssh        the way to the machine, if it is a host by SSH. Its runners take turns with the locks `login.N`
+//! orders/    see `control/src/host/orders.rs`
+//! ```
+
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use base::atomic::{self, write};
+use base::stored;
+use control::host::Orders;
+use control::session::grpc::proto::{EnrolReply, EnrolRequest};
+use control::session::token::JoinToken;
+use gossip_node::{Config, keyring_file};
+use rand::TryRng as _;
+use rand::rngs::SysRng;
+use serde::{Deserialize, Serialize};
+use tonic::Code;
+use tracing::{info, warn};
+
+use super::machine::Machine;
+use super::session;
+use crate::Error;
+
+/// Time between two attempts to enrol.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// Longest line with a join token, bytes.
+const LINE_MAX: u64 = 64 << 10;
+
+/// Remedy for an unreadable file that an enrolment can do without.
+const REMEDY: &str = "Restore it, or move it away to enrol without it";
+
+/// The join token on standard input, which can be read only once.
+static PIPED: OnceLock<String> = OnceLock::new();
+
+/// An agent that a server knows.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    data: PathBuf,
+    token: JoinToken,
+    key: String,
+    /// Held until the process ends.
+    _lock: File,
+}
+
+/// Content of the file `server`.
+#[derive(Serialize, Deserialize)]
+struct Saved {
+    token: String,
+    key: String,
+}
+
+impl Saved {
+    fn read(file: &Path) -> io::Result<Option<Self>> {
+        stored::read(file)?.as_deref().map(Self::parse).transpose()
+    }
+
+    /// Reads `server.new`. Older versions wrote it in place, so a crash before the request may have truncated it.
+    fn read_pending(file: &Path) -> Result<Option<Self>, Error> {
+        let parse = |text: String| Self::parse(text.trim_end_matches('\0'));
+        match stored::read(file).and_then(|text| text.map(parse).transpose()) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+            read => read.map_err(|error| unreadable(file, &error)),
+        }
+    }
+
+    fn parse(text: &str) -> io::Result<Self> {
+        let saved: Self = serde_json::from_str(text)?;
+        if saved.token.parse::<JoinToken>().is_err() {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "its join token is damaged"));
+        }
+        Ok(saved)
+    }
+
+    /// Returns the token to use, if the given one is that of this enrolment, with any address.
+    fn continued_by(&self, given: &JoinToken) -> Option<JoinToken> {
+        given.succeeding(&self.token.parse().ok()?)
+    }
+}
+
+impl Identity {
+    /// Locks the agent's folder, and enrols the machine if that has not been done with this token. Waits for as long as the server does not
+    /// answer. Only an enrolment calls `machine_id`, with the folder.
+    pub(crate) async fn enrol(
+        token: &str,
+        config: &Config,
+        machine_id: impl AsyncFnOnce(&Path) -> Result<String, Error>,
+    ) -> Result<Self, Error> {
+        let usage = |reason: &str| Error::Usage(format!("server: {reason}"));
+        let text = if token == "-" { read_line().await? } else { token };
+        let token: JoinToken = text.parse().map_err(|reason: String| usage(&reason))?;
+        let data = config.data.clone().ok_or_else(|| usage("the orders need a folder: name one with --data"))?;
+        let name = config.name.clone().ok_or_else(|| usage("this host needs a name: set one with --name"))?;
+        let failed = |error: io::Error| Error::Failed(format!("cannot use the folder {}: {error}", data.display()));
+        // Commands run in another folder than the agent, and know theirs by its full path.
+        let data = fs::create_dir_all(&data).and_then(|()| fs::canonicalize(&data)).map_err(failed)?;
+        let lock = lock(&data)?;
+        let (file, new) = (data.join("server"), data.join("server.new"));
+        let has_token = |saved: &Saved| saved.continued_by(&token).is_some();
+        let damaged = |error| {
+            let file = file.display();
+            Error::Failed(format!(
+                "cannot read {file}: {error}. Remove it, and enrol {name} again with a token of `hearsay host add {name}`"
+            ))
+        };
+        let known = Saved::read(&file).map_err(damaged)?.filter(has_token);
+        let is_enrolled = known.is_some();
+        let saved = match known {
+            Some(saved) => saved,
+            None => match Saved::read_pending(&new)?.filter(has_token) {
+                Some(saved) => saved,
+                // The server remembers the keys of removed hosts, so each token needs a new one.
+                None => Saved { token: token.to_string(), key: draw()? },
+            },
+        };
+        let identity = Self { data: data.clone(), token, key: saved.key.clone(), _lock: lock };
+        if !is_enrolled {
+            check_keyring(&data.join("keyring"))?;
+            // The request may have to be repeated with the same key. Until it is granted, the former server stays.
+            write(&new, &serde_json::to_vec(&saved).map_err(Error::failed)?).map_err(failed)?;
+            let (orders, _) = Orders::open(Machine, &data).map_err(failed)?;
+            let machine = machine(&data, machine_id(&data).await?)?;
+            let EnrolReply { gossip_key } = identity.ask(name, machine, orders.last()).await?;
+            let keyring = data.join("keyring");
+            if stored::read_edited(&keyring).map_err(failed)?.is_some_and(|former| former != gossip_key) {
+                warn!(
+                    "the former gossip keys are now in {}",
+                    gossip_node::keep_replaced(&keyring).map_err(failed)?.display()
+                );
+            }
+            write(&keyring, gossip_key.as_bytes()).map_err(failed)?;
+            atomic::rename(&new, &file).map_err(failed)?;
+        }
+        if let Err(error) = identity.note_address(&saved) {
+            warn!(%error, "cannot write the file `address` in {}: tasks cannot transfer files", data.display());
+        }
+        Ok(identity)
+    }
+
+    /// Tells the processes of tasks where the server is now.
+    fn note_address(&self, saved: &Saved) -> io::Result<()> {
+        let file = self.data.join("address");
+        if saved.token.parse().is_ok_and(|enrolled: JoinToken| enrolled.server == self.token.server) {
+            return if stored::is_missing(&file) { Ok(()) } else { fs::remove_file(file) };
+        }
+        write(&file, self.token.server.as_bytes())
+    }
+
+    /// Asks the server until it answers.
+    async fn ask(&self, name: String, machine: String, last_order: u64) -> Result<EnrolReply, Error> {
+        let (secret, key) = (self.token.secret_text(), self.key.clone());
+        let request = EnrolRequest { secret, name, machine, key, last_order };
+        loop {
+            let reply = match session::connect(&self.token).await {
+                Ok(mut client) => session::answer(client.enrol(request.clone())).await,
+                Err(status) => Err(status),
+            };
+            let status = match reply {
+                Ok(reply) => {
+                    info!(server = self.token.server, "enrolled");
+                    return Ok(reply.into_inner());
+                }
+                Err(status) => status,
+            };
+            let passes = matches!(
+                status.code(),
+                Code::Unavailable
+                    | Code::Unknown
+                    | Code::Internal
+                    | Code::Cancelled
+                    | Code::DeadlineExceeded
+                    | Code::ResourceExhausted
+            );
+            if !passes {
+                return Err(Error::Failed(format!("{} refuses this host: {}", self.token.server, status.message())));
+            }
+            warn!(server = self.token.server, "cannot enrol yet: {}", status.message());
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    pub(super) fn data(&self) -> &Path {
+        &self.data
+    }
+
+    pub(super) fn token(&self) -> &JoinToken {
+        &self.token
+    }
+
+    pub(super) fn key(&self) -> &str {
+        &self.key
+    }
+}
+
+/// Returns the token and the key with which the agent of this folder reaches its server.
+pub(super) fn credentials(data: &Path) -> Result<(JoinToken, String), String> {
+    let unreadable = |error: io::Error| format!("cannot read the enrolment in {}: {error}", data.display());
+    let saved = Saved::read(&data.join("server")).map_err(unreadable)?;
+    let Saved { token, key } = saved.ok_or_else(|| format!("{} belongs to no host of a server", data.display()))?;
+    let token: JoinToken = token.parse()?;
+    let address = stored::read(&data.join("address")).map_err(unreadable)?;
+    Ok((JoinToken { server: address.unwrap_or(token.server), ..token }, key))
+}
+
+/// Takes the gossip network of the server at which this machine is enrolled, where the settings name no other. `token`
+/// is the setting `server`, which has the server's present address.
+pub fn join_network(token: &str, config: &mut Config) {
+    let Some(data) = &config.data else { return };
+    let Ok(Some(saved)) = Saved::read(&data.join("server")) else { return };
+    if config.join.is_empty() {
+        let given = PIPED.get().filter(|_| token == "-").map_or(token, String::as_str).parse().ok();
+        let token = given.and_then(|given| saved.continued_by(&given)).or_else(|| saved.token.parse().ok());
+        config.join.extend(token.and_then(|token| token.gossip_address()));
+    }
+    if config.keyring.is_none() {
+        // It is empty if the network has no keys.
+        let has_keys =
+            |file: &PathBuf| !stored::is_missing(file) && !fs::metadata(file).is_ok_and(|file| file.len() == 0);
+        config.keyring = Some(data.join("keyring")).filter(has_keys);
+    }
+}
+
+/// Fails if the key file that an enrolment would replace is unreadable.
+fn check_keyring(file: &Path) -> Result<(), Error> {
+    if stored::read_edited(file).map_err(|error| unreadable(file, &error))?.is_some() {
+        keyring_file::read(file).map_err(|error| Error::Failed(format!("{error}. {REMEDY}")))?;
+    }
+    Ok(())
+}
+
+fn unreadable(file: &Path, error: &io::Error) -> Error {
+    Error::Failed(format!("cannot read {}: {error}. {REMEDY}", file.display()))
+}
+
+/// Locks the folder, or names the agent that has it.
+fn lock(data: &Path) -> Result<File, Error> {
+    let path = data.join("lock");
+    let mut open = File::options();
+    let mut file = open.read(true).write(true).create(true).truncate(false).open(&path).map_err(Error::failed)?;
+    if file.try_lock().is_err() {
+        let mut pid = String::new();
+        let _ = file.read_to_string(&mut pid);
+        return Err(Error::Failed(format!(
+            "the folder {} belongs to another agent, pid {}: stop it, or name another folder with --data",
+            data.display(),
+            pid.trim()
+        )));
+    }
+    file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())).map_err(Error::failed)?;
+    Ok(file)
+}
+
+/// Returns the identity of the machine. An image may have an empty /etc/machine-id, so one is drawn for it.
+fn machine(data: &Path, machine_id: String) -> Result<String, Error> {
+    let own = data.join("machine");
+    let saved = stored::read_unless_blank(&own).map_err(|error| unreadable(&own, &error))?;
+    let text = saved.unwrap_or(machine_id);
+    if !text.trim().is_empty() {
+        return Ok(text.trim().to_owned());
+    }
+    let machine = draw()?;
+    write(&own, machine.as_bytes()).map_err(Error::failed)?;
+    Ok(machine)
+}
+
+/// Draws 256 random bits, as hexadecimal digits.
+fn draw() -> Result<String, Error> {
+    let mut bytes = [0; 32];
+    SysRng.try_fill_bytes(&mut bytes).map_err(Error::failed)?;
+    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
+/// Reads a line of standard input, and lets signals end the agent meanwhile.
+async fn read_line() -> Result<&'static str, Error> {
+    let read = || {
+        let mut line = String::new();
+        io::stdin().lock().take(LINE_MAX).read_line(&mut line).map(|_| line)
+    };
+    let line = tokio::task::spawn_blocking(read).await.map_err(Error::failed)?.map_err(Error::failed)?;
+    Ok(PIPED.get_or_init(|| line))
+}

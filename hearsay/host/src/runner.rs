@@ -1,0 +1,85 @@
+//! The process that runs one order. It outlives its agent, and the next agent finds it by the lock of the file `order`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use control::model::action::ActionView;
+use control::model::options::Work;
+use control::model::step::Step;
+use control::session::Order;
+use rustix::fs::{FlockOperation, flock};
+use rustix::process::setsid;
+
+use super::machine::{Folder, Machine};
+use super::task::{Stop, Task};
+use super::{exec, file, reboot, script, transfer};
+use crate::Error;
+
+/// Runs `hearsay runner FOLDER`, if that is the command line. Each task would otherwise pay for the parser of all
+/// commands and for a runtime.
+pub fn from_agent() -> Option<Result<(), Error>> {
+    let [_, command, folder] = <[_; 3]>::try_from(std::env::args_os().collect::<Vec<_>>()).ok()?;
+    (command == "runner" && !folder.as_encoded_bytes().starts_with(b"-")).then(|| run_order(folder.into()))
+}
+
+/// Runs the order that standard input has, and writes its result into its folder.
+pub fn run_order(folder: PathBuf) -> Result<(), Error> {
+    let order: Order = serde_json::from_reader(io::stdin().lock())
+        .map_err(|error| Error::Usage(format!("standard input is no order: {error}. Only an agent starts a runner")))?;
+    // A terminal's Ctrl-C is for the agent alone.
+    let _ = setsid();
+    let folder = Folder::new(&Machine, folder);
+    let mut task = Task::new(&order, &folder);
+    let end = run(&mut task);
+    folder.write_result(&task.result(end)).map_err(Error::failed)?;
+    // The exit wakes the agent, and may do so before it releases the lock.
+    let _ = flock(io::stdin(), FlockOperation::Unlock);
+    Ok(())
+}
+
+/// Returns the exit code of the action.
+fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
+    task.check_cancel("cancelled before it started")?;
+    let work =
+        Work::from_json(&task.order.action).map_err(|error| format!("this version cannot read the action: {error}"))?;
+    if let Some(data) = ssh_agent(task.folder) {
+        #[cfg(feature = "ssh")]
+        return super::ssh::actions::run(data, &work, task);
+        #[cfg(not(feature = "ssh"))]
+        return Err(format!("{} is a host by SSH: build this program with the feature `ssh`", data.display()).into());
+    }
+    let Work { action, options, .. } = work;
+    match action.view() {
+        ActionView::Command(exec) => exec::run(exec, &options, task),
+        ActionView::File(file) => file::run(file, None, options.owner.as_deref(), task).map(|()| 0),
+        ActionView::Reboot => reboot::run(task),
+        // The runner does these itself, as it does `file`, so it could not honour an option such as `user`.
+        ActionView::Step(step @ (Step::Put(_) | Step::Get(_)), _) if !options.names().is_empty() => {
+            Err(format!("`{step}` takes no options of `exec`: remove them").into())
+        }
+        ActionView::Step(Step::Put(put), _) => file::put(&put, task).map(|()| 0),
+        ActionView::Step(Step::Get(get), _) => transfer::get(&get, task).map(|()| 0),
+        ActionView::Step(step, exec) => exec::run_step(step, exec, &options, task),
+    }
+}
+
+/// Returns the folder of the order's agent, if that is one of a host by SSH.
+fn ssh_agent<'a>(folder: &'a Folder<'_>) -> Option<&'a Path> {
+    folder.path().parent()?.parent().filter(|data| super::is_by_ssh(data))
+}
+
+/// Undoes what the dead runner of an order left half done.
+pub(super) fn recover(folder: &Folder<'_>) -> Result<(), String> {
+    // There the end of the connection has done so.
+    if ssh_agent(folder).is_some() {
+        return Ok(());
+    }
+    let order = folder.read_order().map_err(|error| format!("cannot read the order to undo it: {error}"))?;
+    let Ok(Work { action, options, .. }) = Work::from_json(&order.action) else { return Ok(()) };
+    match action.view() {
+        ActionView::Step(Step::Put(put), _) => file::recover_put(&put, folder.path()),
+        ActionView::File(file) if !file.dry_run => file::recover(file, folder.path()),
+        ActionView::Command(_) | ActionView::Step(..) if options.script.is_some() => script::remove_left(folder.path()),
+        ActionView::Command(_) | ActionView::File(_) | ActionView::Reboot | ActionView::Step(..) => Ok(()),
+    }
+}

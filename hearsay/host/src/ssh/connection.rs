@@ -1,0 +1,166 @@
+//! One `ssh`, with a shell at its other end that reads scripts from standard input.
+//!
+//! The shell reports with lines that begin with a random marker. So neither the greeting of a login script nor a daemon
+//! that keeps standard output open can be mistaken for a command's output or delay its end.
+
+use std::io::{Read, Write as _};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::process::{Child, ChildStderr, ChildStdout, Stdio};
+use std::sync::mpsc::{Sender, channel};
+use std::time::{Duration, Instant};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+use super::Remote;
+use crate::names;
+use crate::processes::MARK;
+use crate::task::{Stop, Task};
+
+/// Time until the shell must answer. `ConnectTimeout` covers neither the login nor its scripts.
+const LOGIN: Duration = Duration::from_secs(30);
+
+/// Time for `ssh` to give its reason after its output has ended.
+const FAREWELL: Duration = Duration::from_secs(1);
+
+/// Most bytes that are read at once, and most that are kept of what `ssh` itself says.
+const READ_MAX: usize = 64 << 10;
+const SAID_MAX: usize = 4096;
+
+pub(super) struct Connection {
+    ssh: Child,
+    /// A thread writes it, since the other end may not read. Dropping it closes standard input.
+    input: Option<Sender<String>>,
+    output: Option<ChildStdout>,
+    errors: Option<ChildStderr>,
+    said: Vec<u8>,
+    /// A word that no other connection has. A report is U+0001, this word, a space and a line.
+    pub(super) token: String,
+    /// Output that may be the beginning of a report.
+    held: Vec<u8>,
+}
+
+impl Connection {
+    /// Logs in. After an error nothing has run on the machine.
+    pub(super) fn open(remote: &Remote, mut task: Option<&mut Task<'_>>) -> Result<Self, Stop> {
+        let mut command = remote.command();
+        command.envs(task.as_ref().map(|task| (MARK, task.folder.path())));
+        let token = names::random().map_err(|error| format!("cannot draw a name: {error}"))?;
+        let ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut ssh = ssh.map_err(|error| format!("cannot run `ssh`: {error}. Install OpenSSH's client"))?;
+        let ((input, texts), stdin) = (channel::<String>(), ssh.stdin.take());
+        let (output, errors) = (ssh.stdout.take(), ssh.stderr.take());
+        let mut this = Self { ssh, input: Some(input), output, errors, said: Vec::new(), token, held: Vec::new() };
+        let write = move || stdin.map(|mut stdin| texts.iter().try_for_each(|text| stdin.write_all(text.as_bytes())));
+        std::thread::Builder::new().spawn(write).map_err(|error| format!("cannot start a thread: {error}"))?;
+        this.send(format!("report() {{ printf '\\001%s %s\\n' {} \"$1\"; }}; report ready\n", this.token));
+        let (until, destination) = (Instant::now() + LOGIN, &remote.destination);
+        while this.read(until, task.as_deref_mut()).1.is_none() {
+            task.as_ref().map_or(Ok(()), |task| task.check_stop())?;
+            if this.is_closed() {
+                return Err(format!("cannot log in to {destination}: {}", this.trouble()).into());
+            } else if Instant::now() >= until {
+                return Err(format!("cannot log in to {destination}: no shell within {} s", LOGIN.as_secs()).into());
+            }
+        }
+        Ok(this)
+    }
+
+    pub(super) fn send(&self, script: String) {
+        // The end of the output tells that `ssh` is gone.
+        let _ = self.input.as_ref().map(|input| input.send(script));
+    }
+
+    pub(super) fn close_input(&mut self) {
+        self.input = None;
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.output.is_none()
+    }
+
+    /// Waits for output, but may return earlier. Returns it, and the report that follows it.
+    pub(super) fn read(&mut self, until: Instant, task: Option<&mut Task<'_>>) -> (Vec<u8>, Option<String>) {
+        let time = until.saturating_duration_since(Instant::now());
+        let sources = [self.output.as_ref().map(AsFd::as_fd), self.errors.as_ref().map(AsFd::as_fd)];
+        let [has_output, has_errors] = task.map_or_else(|| wait(time, sources), |task| task.wait(time, sources));
+        if has_output {
+            append(&mut self.output, &mut self.held);
+        }
+        if has_errors {
+            append(&mut self.errors, &mut self.said);
+            self.said.drain(..self.said.len().saturating_sub(SAID_MAX));
+        }
+        split(&mut self.held, format!("\u{1}{} ", self.token).as_bytes())
+    }
+
+    /// Says why the connection has ended.
+    pub(super) fn trouble(&mut self) -> String {
+        let until = Instant::now() + FAREWELL;
+        while self.errors.is_some() && Instant::now() < until {
+            self.read(until, None);
+        }
+        let said = String::from_utf8_lossy(&self.said);
+        let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        if lines.is_empty() {
+            "the connection has ended".to_owned()
+        } else {
+            lines[lines.len().saturating_sub(2)..].join(" ")
+        }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        let _ = self.ssh.kill();
+        let _ = self.ssh.wait();
+    }
+}
+
+/// Like [`Task::wait`], without an order.
+fn wait(time: Duration, sources: [Option<BorrowedFd<'_>>; 2]) -> [bool; 2] {
+    let time = Timespec { tv_sec: time.as_secs().cast_signed(), tv_nsec: time.subsec_nanos().into() };
+    let mut all: Vec<_> =
+        sources.iter().flatten().map(|&source| PollFd::from_borrowed_fd(source, PollFlags::IN)).collect();
+    let _ = poll(&mut all, Some(&time));
+    let mut ready = all.iter().map(|source| !source.revents().is_empty());
+    sources.map(|source| source.is_some() && ready.next() == Some(true))
+}
+
+/// Reads what a pipe has, and closes it at its end.
+fn append(pipe: &mut Option<impl Read>, to: &mut Vec<u8>) {
+    let mut bytes = vec![0; READ_MAX];
+    match pipe.as_mut().map_or(Ok(0), |pipe| pipe.read(&mut bytes)) {
+        Ok(0) | Err(_) => *pipe = None,
+        Ok(length) => to.extend(&bytes[..length]),
+    }
+}
+
+/// Takes the bytes before a report, and the report if it is complete. What may become one stays.
+fn split(bytes: &mut Vec<u8>, marker: &[u8]) -> (Vec<u8>, Option<String>) {
+    let may_begin = |&at: &usize| bytes[at..].iter().zip(marker).all(|(byte, wanted)| byte == wanted);
+    let start = (0..bytes.len()).find(may_begin).unwrap_or(bytes.len());
+    let output = bytes.drain(..start).collect();
+    let end = bytes.iter().position(|&byte| byte == b'\n');
+    let line = end.map(|end| bytes.drain(..=end).take(end).skip(marker.len()).collect::<Vec<u8>>());
+    (output, line.map(|line| String::from_utf8_lossy(&line).into_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::split;
+
+    #[test]
+    fn a_report_is_found_wherever_the_stream_is_cut() {
+        let stream = b"a\x01to\n\x01\x01token 17\nlate";
+        for size in 1..=stream.len() {
+            let (mut held, mut output) = (Vec::new(), Vec::new());
+            let report = stream.chunks(size).find_map(|chunk| {
+                held.extend(chunk);
+                let (bytes, report) = split(&mut held, b"\x01token ");
+                output.extend(bytes);
+                report
+            });
+            assert_eq!((&output[..], report.as_deref()), (&b"a\x01to\n\x01"[..], Some("17")), "{size}");
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Finds out whether the machine takes commands, and what it is.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::Remote;
+use super::connection::Connection;
+use crate::task::{Stop, Task};
+
+/// Time for the answer after the login.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// Longest answer, in bytes.
+const ANSWER_MAX: usize = 16 << 10;
+
+/// The lines of `probe.sh`, by name.
+pub(super) struct Probe(BTreeMap<String, String>);
+
+impl Probe {
+    pub(super) fn run(remote: &Remote, mut task: Option<&mut Task<'_>>) -> Result<Self, Stop> {
+        let mut connection = Connection::open(remote, task.as_deref_mut())?;
+        connection.send(format!("{}probe 2>/dev/null </dev/null; report done; exit\n", include_str!("probe.sh")));
+        let (until, mut answer, destination) = (Instant::now() + PATIENCE, Vec::new(), &remote.destination);
+        loop {
+            let (output, report) = connection.read(until, task.as_deref_mut());
+            answer.extend(output);
+            if report.is_some() {
+                break;
+            } else if connection.is_closed() {
+                return Err(format!("{destination} does not answer: {}", connection.trouble()).into());
+            } else if Instant::now() >= until || answer.len() > ANSWER_MAX {
+                return Err(format!("{destination} does not tell its facts within {} s", PATIENCE.as_secs()).into());
+            }
+        }
+        let probe = Self::parse(&String::from_utf8_lossy(&answer));
+        match probe.text("missing") {
+            "" => Ok(probe),
+            tool => Err(format!("{destination} has no `{tool}`: install coreutils, grep and util-linux there").into()),
+        }
+    }
+
+    fn parse(answer: &str) -> Self {
+        let lines = answer.lines().filter_map(|line| line.split_once('='));
+        Self(lines.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect())
+    }
+
+    fn text(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// Returns the content of its `/etc/machine-id`, which may be empty.
+    pub(super) fn machine(&self) -> &str {
+        self.text("machine")
+    }
+
+    /// Returns a text that changes when the machine restarts.
+    pub(super) fn start(&self) -> &str {
+        self.text("start")
+    }
+
+    /// Returns the facts that an agent on the machine would tell. Without `steps` the server sends none.
+    pub(super) fn facts(&self, destination: &str) -> Value {
+        let word = |name, index| self.text(name).split_whitespace().nth(index).unwrap_or_default();
+        let whole = |name, index| word(name, index).split('.').next()?.parse::<u64>().ok();
+        let bytes = |name, index| whole(name, index)?.checked_mul(1024);
+        let system = Some(self.text("PRETTY_NAME").trim_matches(['"', '\''])).filter(|name| !name.is_empty());
+        json!({
+            "system": system.unwrap_or("Linux"),
+            "kernel": self.text("kernel"),
+            "architecture": self.text("architecture"),
+            "agent": env!("CARGO_PKG_VERSION"),
+            "options": control::model::options::LEVEL,
+            "ssh": destination,
+            "processors": whole("processors", 0),
+            "load": word("load", 0).parse::<f64>().ok(),
+            "memory_bytes": bytes("memory", 1),
+            "disk_bytes": bytes("disk", 1),
+            "disk_free_bytes": bytes("disk", 3),
+            "uptime_seconds": whole("uptime", 0),
+        })
+    }
+}

@@ -1,0 +1,264 @@
+//! The kind `driver`: one kernel module.
+//!
+//! The new module is loaded from the store, and reaches the kernel's folder only after the soak. A machine that crashes
+//! before then boots the old one.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use base::atomic::Draft;
+use control::installer::{Findings, Phase, Record, Side};
+use control::model::release::Release;
+use control::model::step::Ticket;
+use rustix::system::uname;
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Builder;
+use tokio::time::timeout;
+
+use super::cannot;
+use super::component::{create_folder, delete};
+use super::kind::{Bench, Kind, changed, details, findings};
+use super::module::{self, Identity, canonical, field};
+use super::shell::tool;
+use crate::transfer;
+
+/// Time within which the server must answer.
+const REACH_TIME: Duration = Duration::from_secs(10);
+
+pub(super) struct Driver;
+
+#[derive(Serialize, Deserialize)]
+struct Details {
+    /// Release of the kernel.
+    kernel: String,
+    /// The module that was loaded.
+    old: Option<Identity>,
+    new: Identity,
+}
+
+/// The module of an update, and its files.
+struct Files {
+    name: String,
+    new: PathBuf,
+    /// A copy of the file that was at `target`, if there was one.
+    old: PathBuf,
+    /// The place that depmod prefers to the kernel's own modules.
+    target: PathBuf,
+}
+
+impl Files {
+    fn new(at: &Bench, ticket: &Ticket, release: &Release, kernel: &str) -> Self {
+        let (name, store) = (name(release), at.component.releases().join(ticket.as_str()));
+        let target = PathBuf::from(format!("/lib/modules/{kernel}/updates/{name}.ko"));
+        Self { name, new: store.join("new.ko"), old: store.join("old.ko"), target }
+    }
+
+    /// Sets a module aside that somebody else has put at the target since the update was prepared.
+    fn keep_foreign(&self, say: &mut dyn FnMut(&str)) -> Result<(), String> {
+        let Self { new, old, target, .. } = self;
+        if !target.exists() || is_same(new, target) || is_same(old, target) {
+            return Ok(());
+        }
+        let mut names = (1..u32::MAX).map(|number| target.with_extension(format!("set-aside-{number}")));
+        let kept = names.find(|name| !name.exists()).unwrap_or_default();
+        fs::rename(target, &kept).map_err(cannot("set aside", target))?;
+        say(&format!("warning: another module was at {}, and is kept as {}", target.display(), kept.display()));
+        Ok(())
+    }
+
+    fn of(at: &Bench, record: &Record) -> Result<(Self, Details), String> {
+        let details: Details = details(record)?;
+        Ok((Self::new(at, &record.ticket, &record.release, &details.kernel), details))
+    }
+}
+
+impl Kind for Driver {
+    fn prepare(
+        &self,
+        at: &mut Bench,
+        ticket: &Ticket,
+        new: &Release,
+        current: Option<&Record>,
+    ) -> Result<Findings, String> {
+        let kernel = kernel();
+        let files = Files::new(at, ticket, new, &kernel);
+        let old = module::prepare(new, &files.name)?;
+        let download = at.download(new.artifact.as_ref().ok_or("the release has no module")?)?;
+        create_folder(&at.component.releases().join(ticket.as_str()), 0o700)?;
+        fs::rename(&download, &files.new).map_err(cannot("move", &download))?;
+        check_file(at, &files, &kernel)?;
+        let identity = Identity::of_file(&mut at.shell, files.new.as_ref())?;
+        let on_disk = Identity::of_file(&mut at.shell, files.name.as_ref()).ok();
+        let is_loaded = |file: &Identity| old.as_ref().is_some_and(|old| old.matches(file));
+        let ours = current.filter(|record| details::<Details>(record).is_ok_and(|it| is_loaded(&it.new)));
+        let is_identical = !new.force && is_loaded(&identity) && is_same(&files.new, &files.target);
+        if !is_identical {
+            module::refuse_used(&files.name, &new.services)?;
+        }
+        if old.is_some() && !on_disk.is_some_and(|file| is_loaded(&file)) && !new.no_rollback {
+            let name = &files.name;
+            return Err(format!(
+                "the loaded {name} is not the one that modprobe finds, so it could not be restored: reboot, or use \
+                 --no-rollback"
+            ));
+        }
+        if files.target.exists() {
+            fs::copy(&files.target, &files.old).map_err(cannot("copy", &files.target))?;
+        }
+        // Most modules that come with the kernel have no version of their own.
+        let version = |old: &Identity| if old.version.is_empty() { kernel.clone() } else { old.version.clone() };
+        let previous = ours.map(|record| record.release.version.clone()).or_else(|| old.as_ref().map(version));
+        Ok(findings(previous, is_identical, &Details { kernel, old, new: identity }))
+    }
+
+    fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        let (files, details) = Files::of(at, record)?;
+        let is_unchanged = details.kernel == kernel() && details.old == Identity::of_loaded(&files.name);
+        if is_unchanged { Ok(()) } else { Err(changed(record)) }
+    }
+
+    fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        let (Files { name, new, .. }, _) = Files::of(at, record)?;
+        // insmod knows neither dependencies nor the options in /etc/modprobe.d.
+        let needed = field(&mut at.shell, new.as_ref(), "depends")?;
+        if !needed.is_empty() {
+            at.shell.run("modprobe", tool("modprobe", &["-a", "--"]).args(needed.split(',')))?;
+        }
+        let configuration = at.shell.ask("modprobe", &mut tool("modprobe", &["-c"]))?;
+        module::unload(&mut at.shell, &name)?;
+        at.shell.say(&format!("loading {name}"));
+        at.shell.run("insmod", tool("insmod", &[]).arg(new).args(options(&configuration, &name))).map(drop)
+    }
+
+    fn commit(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        let (files, details) = Files::of(at, record)?;
+        files.keep_foreign(&mut |line| at.shell.say(line))?;
+        let Files { name, new, target, .. } = files;
+        at.shell.say(&format!("writing {}", target.display()));
+        place(&new, &target)?;
+        at.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
+        let found = at.shell.ask("modinfo", &mut tool("modinfo", &["-n", &name]))?;
+        if is_same(Path::new(found.trim()), &target) {
+            return Ok(());
+        }
+        Err(format!("the next boot would load {}: remove it, or update its package", found.trim()))
+    }
+
+    fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        let (files, details) = Files::of(at, record)?;
+        files.keep_foreign(&mut |line| at.shell.say(line))?;
+        let Files { name, old, target, .. } = files;
+        match old.exists() {
+            true if is_same(&old, &target) => {}
+            true => place(&old, &target)?,
+            false => delete(&target)?,
+        }
+        // An earlier restore may have ended just before this. The index is only written if it is wrong.
+        let found = at.shell.ask("modinfo", &mut tool("modinfo", &["-k", &details.kernel, "-n", &name]));
+        let is_indexed = !old.exists() && found.is_ok_and(|file| Path::new(file.trim()).exists());
+        if !is_indexed && Path::new("/lib/modules").join(&details.kernel).exists() {
+            at.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
+        }
+        // Another kernel has never loaded the new module.
+        if details.kernel == kernel() { module::restore(&mut at.shell, &name, details.old.as_ref()) } else { Ok(()) }
+    }
+
+    fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
+        let Details { old, new, .. } = details(record)?;
+        module::check(&name(&record.release), &if side == Side::New { new } else { old.unwrap_or_default() })?;
+        // A network driver may cut off its host, which then has to decide alone.
+        if side == Side::New && record.phase == Phase::Installing {
+            reach(at.component.data()).map_err(|error| format!("the server is not reachable: {error}"))?;
+        }
+        Ok(())
+    }
+}
+
+fn name(release: &Release) -> String {
+    canonical(release.module.as_ref().unwrap_or(&release.name))
+}
+
+/// Opens a connection to the server.
+pub(super) fn reach(data: &Path) -> Result<(), String> {
+    let runtime = Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
+    let connected = runtime.block_on(async { timeout(REACH_TIME, transfer::connect(data)).await });
+    // A name server that does not answer must not delay the restore.
+    runtime.shutdown_background();
+    connected.map_err(|_| "no answer".to_owned())?.map(drop).map_err(|status| status.message().to_owned())
+}
+
+fn kernel() -> String {
+    uname().release().to_string_lossy().into_owned()
+}
+
+/// Fails unless the new file is this module for this kernel.
+fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> Result<(), String> {
+    let mut magic = [0; 4];
+    if File::open(new).and_then(|mut file| file.read_exact(&mut magic)).is_err() || magic != *b"\x7fELF" {
+        return Err(
+            "the file is not a kernel module: give a .ko file, and decompress it if it is compressed".to_owned()
+        );
+    }
+    let vermagic = field(&mut at.shell, new.as_ref(), "vermagic")?;
+    let built_for = vermagic.split(' ').next().unwrap_or_default();
+    if built_for != kernel {
+        return Err(format!(
+            "the module's vermagic is for Linux {built_for:?}, and this host runs {kernel}: rebuild it"
+        ));
+    }
+    // Modules of old kernels do not have this field.
+    match canonical(&field(&mut at.shell, new.as_ref(), "name")?) {
+        found if found.is_empty() || found == *name => Ok(()),
+        found => Err(format!("the file has the module {found}, not {name}: add --module {found}")),
+    }
+}
+
+/// Returns a module's options from the output of `modprobe -c`.
+fn options<'a>(configuration: &'a str, name: &str) -> Vec<&'a str> {
+    let lines = configuration.lines().filter_map(|line| line.strip_prefix("options ")?.split_once(' '));
+    lines.filter(|(module, _)| canonical(module) == name).map(|(_, options)| options).collect()
+}
+
+fn is_same(one: &Path, other: &Path) -> bool {
+    fs::read(one).is_ok_and(|one| fs::read(other).is_ok_and(|other| one == other))
+}
+
+/// Copies a module atomically and durably.
+fn place(source: &Path, target: &Path) -> Result<(), String> {
+    create_folder(target.parent().unwrap_or(target), 0o755)?;
+    let copy = || {
+        let draft = Draft::named(target.with_extension("hearsay-new"), target)?;
+        io::copy(&mut File::open(source)?, &mut draft.file())?;
+        draft.file().set_permissions(Permissions::from_mode(0o644))?;
+        draft.commit()
+    };
+    copy().map_err(cannot("write", target))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_module_of_somebody_else_is_set_aside() {
+        let folder = tempfile::tempdir().unwrap();
+        let [new, old, target] = ["new.ko", "old.ko", "a.ko"].map(|name| folder.path().join(name));
+        let files = Files { name: "a".to_owned(), new, old, target };
+        fs::write(&files.new, "new").unwrap();
+        for content in ["new", "one", "two"] {
+            fs::write(&files.target, content).unwrap();
+            files.keep_foreign(&mut |_| {}).unwrap();
+        }
+        let kept = [1, 2].map(|number| fs::read_to_string(folder.path().join(format!("a.set-aside-{number}"))));
+        assert_eq!(kept.map(Result::unwrap), ["one", "two"]);
+    }
+
+    #[test]
+    fn a_module_gets_all_its_configured_options() {
+        let text = "blacklist a_b\noptions a-b x=1 y=\"2 3\"\noptions a_bc z=0\noptions a_b debug\nalias pci:v1 a_b\n";
+        assert_eq!(options(text, "a_b"), ["x=1 y=\"2 3\"", "debug"]);
+    }
+}

@@ -1,0 +1,133 @@
+//! `run.sh` without systemd. A small supervisor keeps its output and its processes together. Nothing restarts it.
+
+use std::fs;
+use std::io;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use control::installer::Failure;
+use control::services::member::Release;
+use rustix::process::{Signal, WaitOptions, getpid, set_child_subreaper, setsid, wait};
+
+use super::folder::Folder;
+use super::site::Exit;
+use super::{STOP_TIMEOUT, SUPERVISE, scripts};
+use crate::command::environment;
+use crate::processes::{self, Process, STEP_MARK};
+use crate::steps::{cannot, hooks, lock, output, shell};
+
+const LOOK: Duration = Duration::from_millis(10);
+
+/// Most bytes at the end of the output that explain an exit.
+const TAIL_MAX: usize = 4096;
+
+/// Returns the mark of the member's processes. No step's mark begins with it.
+fn mark(folder: &Folder) -> String {
+    format!("{}/run/", folder.path().display())
+}
+
+pub(super) fn start(folder: &Folder, release: &Release) -> Result<(), String> {
+    let log = folder.state("output.log");
+    let _ = fs::rename(&log, log.with_added_extension("1"));
+    let _ = fs::remove_file(folder.state("exit"));
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("hearsay").args(["step", SUPERVISE]).arg(folder.path()).current_dir(folder.scripts(release));
+    // Without the mark of this order, it is no leftover of that.
+    command.env_clear().envs(environment()).envs(scripts::variables(folder, release)?).env(STEP_MARK, mark(folder));
+    let failed = |error: io::Error| format!("cannot start run.sh: {error}");
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().map_err(failed)?;
+    while !lock::is_held(&folder.state("running")) && child.try_wait().map_err(failed)?.is_none() {
+        std::thread::sleep(LOOK);
+    }
+    Ok(())
+}
+
+/// Is the supervisor, in the folder of the scripts.
+pub(in crate::steps) fn supervise(path: &Path) -> Result<(), Failure> {
+    let folder = Folder::at(path.to_owned());
+    let _ = setsid();
+    let _running = lock::take(&folder.state("running"))?.ok_or(Failure::Later)?;
+    let reason = run(&folder).unwrap_or_else(|error| error);
+    let exit = folder.state("exit");
+    // The last output is in the log before this file appears.
+    let written = base::atomic::write(&exit, reason.as_bytes());
+    signal(&processes::below(getpid()).unwrap_or_default());
+    while wait(WaitOptions::empty()).is_ok() {}
+    Ok(written.map_err(cannot("write", &exit))?)
+}
+
+/// Runs `run.sh`, and returns how it ended.
+fn run(folder: &Folder) -> Result<String, String> {
+    let failed = |error: io::Error| format!("cannot start run.sh: {error}");
+    set_child_subreaper(Some(getpid())).map_err(|error| failed(error.into()))?;
+    let mut command = hooks::command(&std::env::current_dir().map_err(failed)?, "run.sh")?;
+    let user = std::env::var("HEARSAY_USER").ok().filter(|user| !user.is_empty());
+    let (pipe, child) = scripts::as_user(user.as_deref(), &mut command, |command| {
+        let (pipe, writer) = io::pipe().map_err(failed)?;
+        command.stdout(writer.try_clone().map_err(failed)?).stderr(writer);
+        Ok((pipe, command.spawn().map_err(failed)?.id()))
+    })?;
+    drop(command);
+    let (log, (drained, is_drained)) = (folder.state("output.log"), std::sync::mpsc::channel::<()>());
+    std::thread::spawn(move || {
+        output::drain(pipe, &log);
+        drop(drained);
+    });
+    let status = loop {
+        match wait(WaitOptions::empty()).map_err(|error| failed(error.into()))? {
+            Some((pid, status)) if pid.as_raw_pid().cast_unsigned() == child => break status,
+            _ => {}
+        }
+    };
+    // Another process may still have the pipe.
+    let _ = is_drained.recv_timeout(Duration::from_millis(200));
+    let status = std::process::ExitStatus::from_raw(status.as_raw());
+    Ok(describe(status.code().ok_or(status.signal().unwrap_or_default())))
+}
+
+/// Explains the end of `run.sh`, from its exit code or else its signal.
+pub(super) fn describe(end: Result<i32, i32>) -> String {
+    match end {
+        Ok(0) => "run.sh exited with code 0, but must stay in the foreground".to_owned(),
+        Ok(code) => format!("run.sh exited with code {code}"),
+        Err(signal) => format!("run.sh was ended by signal {signal}"),
+    }
+}
+
+fn signal(processes: &[Process]) {
+    processes.iter().for_each(|process| process.signal(Signal::TERM));
+}
+
+/// Ends the member's processes: with SIGTERM, and after a time with SIGKILL.
+pub(super) fn stop(folder: &Folder) -> Result<(), String> {
+    let (mark, supervisor) = (mark(folder), lock::holder(&folder.state("running")));
+    let find = || processes::of_step(&mark);
+    let mut left = find().map_err(|error| format!("cannot list the processes: {error}"))?;
+    left.sort();
+    left.dedup();
+    // The supervisor exits by itself after the others, whose last output it keeps.
+    let others: Vec<Process> = left.iter().copied().filter(|process| Some(process.pid()) != supervisor).collect();
+    signal(&others);
+    let end = Instant::now() + STOP_TIMEOUT;
+    while left.iter().any(|process| process.is_alive()) && Instant::now() < end {
+        std::thread::sleep(LOOK);
+    }
+    shell::kill(left, find)
+}
+
+/// Returns why `run.sh` is not running, unless it is.
+pub(super) fn exit(folder: &Folder) -> Option<Exit> {
+    let is_supervised = lock::is_held(&folder.state("running"));
+    let reason = match fs::read_to_string(folder.state("exit")) {
+        Ok(reason) => reason,
+        Err(_) if is_supervised => return None,
+        Err(_) => {
+            let reason = format!("not running: start it with `hearsay service start {}`", folder.service());
+            return Some(Exit { reason, output: String::new() });
+        }
+    };
+    let log = fs::read(folder.state("output.log")).unwrap_or_default();
+    Some(Exit { reason, output: String::from_utf8_lossy(&log[log.len().saturating_sub(TAIL_MAX)..]).into_owned() })
+}

@@ -1,0 +1,197 @@
+//! The folder of a member.
+//!
+//! ```text
+//! services/zk/
+//!   .archives/HASH/   the unpacked stacks and packages, which all roles share
+//!   server/           one role
+//!     storage/        HEARSAY_STORAGE, which is never deleted
+//!     root/           HEARSAY_ROOT, for other files of the scripts
+//!     config/HASH/    HEARSAY_CONFIG of each release
+//!     state/          only the agent's user may enter
+//!       record.json
+//!       health        the last verdict
+//!       mark          what Redis has reached since its start
+//!       lock          held by a step
+//!       environment   the variables of the unit
+//!       running       without systemd: held by the supervisor of run.sh, beside `exit` and `output.log`
+//! ```
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use control::model::digest::Digest;
+use control::model::text;
+use control::services::member::{FORMAT, Record, Release, Verdict};
+use serde_json::Value;
+
+use crate::steps::component::{create_folder, delete, list};
+use crate::steps::kind::short;
+use crate::steps::{cannot, reserved};
+
+const RECORD: &str = "record.json";
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Folder {
+    path: PathBuf,
+}
+
+fn name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+impl Folder {
+    pub(super) fn new(data: &Path, service: &str, role: &str) -> Self {
+        Self::at(data.join("services").join(service).join(role))
+    }
+
+    pub(super) fn at(path: PathBuf) -> Self {
+        Self { path }
+    }
+
+    /// Returns the members in the agent's folder. Storage that a removed service has left is none.
+    pub(super) fn all(data: &Path) -> Vec<Self> {
+        let names = |folder: &Path| {
+            list(folder).unwrap_or_default().into_iter().filter(|name| text::check_name("", name).is_ok())
+        };
+        let services = data.join("services");
+        let of = |service: String| names(&services.join(&service)).map(move |role| Self::new(data, &service, &role));
+        names(&services).flat_map(of).filter(|member| member.state(RECORD).exists()).collect()
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(super) fn role(&self) -> &str {
+        name(&self.path)
+    }
+
+    pub(super) fn service(&self) -> &str {
+        name(self.above(1))
+    }
+
+    /// Returns the agent's folder.
+    pub(super) fn data(&self) -> &Path {
+        self.above(3)
+    }
+
+    fn above(&self, levels: usize) -> &Path {
+        self.path.ancestors().nth(levels).unwrap_or(&self.path)
+    }
+
+    /// Returns whether the agent is a host of `hearsay demo`, which must leave its machine as it is.
+    pub(super) fn is_in_demo(&self) -> bool {
+        name(self.above(4)) == "demo" && self.above(4).join("ports").exists()
+    }
+
+    pub(super) fn storage(&self) -> PathBuf {
+        self.path.join("storage")
+    }
+
+    pub(super) fn root(&self) -> PathBuf {
+        self.path.join("root")
+    }
+
+    pub(super) fn config(&self, release: &Release) -> PathBuf {
+        self.path.join("config").join(short(&release.fingerprint))
+    }
+
+    pub(super) fn archive(&self, artifact: &Digest) -> PathBuf {
+        self.archives().join(short(artifact))
+    }
+
+    pub(super) fn archives(&self) -> PathBuf {
+        self.path.with_file_name(".archives")
+    }
+
+    /// Returns the folder with the role's scripts.
+    pub(super) fn scripts(&self, release: &Release) -> PathBuf {
+        self.archive(&release.stack).join(self.role())
+    }
+
+    /// Returns the path of one of the agent's own files.
+    pub(super) fn state(&self, name: &str) -> PathBuf {
+        self.path.join("state").join(name)
+    }
+
+    pub(super) fn lock(&self) -> PathBuf {
+        self.state("lock")
+    }
+
+    /// Creates the folders that all roles of the service share.
+    pub(super) fn create_shared(&self) -> Result<(), String> {
+        [self.above(2), self.above(1), &self.archives()].into_iter().try_for_each(|it| create_folder(it, 0o755))
+    }
+
+    pub(super) fn create(&self) -> Result<(), String> {
+        self.create_shared()?;
+        [self.path.clone(), self.path.join("config")].iter().try_for_each(|folder| create_folder(folder, 0o755))?;
+        [self.storage(), self.root()].iter().try_for_each(|folder| create_folder(folder, 0o750))?;
+        create_folder(&self.path.join("state"), 0o700)
+    }
+
+    /// Returns the record, or that of a new member.
+    pub(super) fn record(&self) -> Result<Record, String> {
+        let path = self.state(RECORD);
+        let unreadable = |error| format!("cannot read {}: {error}. Repair it, or move it away", path.display());
+        let Some(json) = reserved::read::<Value>(&path).map_err(unreadable)? else {
+            let mut record = Record::default();
+            record.format = FORMAT;
+            return Ok(record);
+        };
+        if json["format"].as_u64().is_some_and(|format| format > FORMAT.into()) {
+            return Err(format!("a newer version of Hearsay wrote {}: upgrade this agent", path.display()));
+        }
+        serde_json::from_value(json).map_err(|error| unreadable(error.into()))
+    }
+
+    pub(super) fn write(&self, record: &Record) -> Result<(), String> {
+        let path = self.state(RECORD);
+        reserved::write(&path, record).map_err(cannot("write", &path))
+    }
+
+    /// Returns the last verdict. The next check replaces one that is unreadable.
+    pub(super) fn verdict(&self) -> Verdict {
+        reserved::read(&self.state("health")).ok().flatten().unwrap_or_default()
+    }
+
+    pub(super) fn write_verdict(&self, verdict: &Verdict) -> Result<(), String> {
+        let path = self.state("health");
+        reserved::write(&path, verdict).map_err(cannot("write", &path))
+    }
+
+    /// Deletes all but the storage. The record of half formatted storage stays with it.
+    pub(super) fn remove(&self) -> Result<(), String> {
+        if !self.record()?.is_initialising {
+            delete(&self.path.join("state"))?;
+        }
+        [self.root(), self.path.join("config")].iter().try_for_each(|folder| delete(folder))?;
+        self.prune()?;
+        // These go only if they are empty.
+        for folder in [&self.storage(), &self.path, &self.archives(), self.above(1)] {
+            let _ = fs::remove_dir(folder);
+        }
+        Ok(())
+    }
+
+    /// Deletes the rendered files and the archives that no record of the service needs.
+    pub(super) fn prune(&self) -> Result<(), String> {
+        let mut needed = Vec::new();
+        for member in Self::all(self.data()).iter().filter(|member| member.service() == self.service()) {
+            for release in member.record()?.releases() {
+                let archives = release.package.iter().chain([&release.stack]).map(|it| member.archive(it));
+                needed.extend(archives.chain([member.config(release)]));
+            }
+        }
+        for folder in [self.archives(), self.path.join("config")] {
+            let paths = list(&folder).map_err(cannot("read", &folder))?.into_iter().map(|name| folder.join(name));
+            for path in paths.filter(|path| !needed.contains(path)) {
+                // Half a folder must not keep its name.
+                let doomed = path.with_extension("old");
+                fs::rename(&path, &doomed).map_err(cannot("delete", &path))?;
+                delete(&doomed)?;
+            }
+        }
+        Ok(())
+    }
+}

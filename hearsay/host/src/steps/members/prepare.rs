@@ -1,0 +1,109 @@
+//! The step that stores and installs all that the members of a service on this host need.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Component, Path};
+
+use control::model::digest::Digest;
+use control::model::step::service::ServiceStep;
+use control::services::member::{Bundle, FORMAT, Rendered, Site as _};
+
+use super::folder::Folder;
+use super::site::{Site, sync};
+use crate::steps::cannot;
+use crate::steps::component::{create_folder, delete};
+use crate::transfer;
+use crate::unpack::unpack;
+
+pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), String> {
+    let (shared, host) = (Folder::new(data, &step.service, "any"), std::env::var("HEARSAY_HOST").unwrap_or_default());
+    shared.create_shared()?;
+    let mut members = read_bundle(&shared, &step.config)?.members;
+    members.retain(|member| member.host == host);
+    if members.is_empty() {
+        return Err(format!("the service has no member on {host}"));
+    }
+    let folders: Vec<Folder> = members.iter().map(|member| Folder::new(data, &step.service, &member.role)).collect();
+    let lock = |folder: &Folder| folder.create().and_then(|()| super::wait_for(folder, step));
+    let _locks = folders.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
+    store(&shared, &step.stack, "the stack", true)?;
+    step.package.iter().try_for_each(|package| store(&shared, package, "the package", false))?;
+    for (Rendered { release, files, role, .. }, folder) in members.iter().zip(&folders) {
+        let (mut site, mut record) = (Site::new(folder.clone(), Some(order))?, folder.record()?);
+        if site.is_cancelled() {
+            return Err("cancelled".to_owned());
+        }
+        fill(&folder.config(release), |config| {
+            let write = |(name, content): (&String, &String)| write_file(config, Path::new(name), content);
+            files.iter().try_for_each(write).and_then(|()| open_up(config)).map_err(cannot("write in", config))
+        })?;
+        site.install(release, record.current.as_ref(), step.manner.timeout)?;
+        record.prepared = Some((step.config.clone(), release.clone()));
+        site.write(&record)?;
+        site.say(&format!("prepared {role} for settings version {}", release.settings_version));
+    }
+    for error in folders.iter().filter_map(|folder| folder.prune().err()) {
+        say(&format!("warning: cannot delete older releases: {error}"));
+    }
+    Ok(())
+}
+
+fn say(line: &str) {
+    crate::steps::output::print(format!("{line}\n").as_bytes());
+}
+
+fn read_bundle(shared: &Folder, artifact: &Digest) -> Result<Bundle, String> {
+    let file = shared.archives().join("download");
+    transfer::fetch(shared.data(), artifact, &file, &mut say)?;
+    let content = fs::read(&file).map_err(cannot("read", &file))?;
+    delete(&file)?;
+    let bundle = serde_json::from_slice::<Bundle>(&content).ok().filter(|bundle| bundle.format <= FORMAT);
+    bundle.ok_or_else(|| "this version cannot read the service's files: upgrade this agent".to_owned())
+}
+
+/// Downloads and unpacks an archive, unless it is stored.
+fn store(shared: &Folder, artifact: &Digest, what: &str, is_stack: bool) -> Result<(), String> {
+    fill(&shared.archive(artifact), |folder| {
+        let file = shared.archives().join("download");
+        say(&format!("downloading {what}"));
+        transfer::fetch(shared.data(), artifact, &file, &mut say)?;
+        let unpacked = unpack(&file, folder).map_err(|error| format!("{what}: {error}"));
+        delete(&file).and(unpacked)?;
+        if is_stack { open_up(folder).map_err(cannot("change modes in", folder)) } else { Ok(()) }
+    })
+}
+
+/// Makes a folder unless it exists. It gets its name when it is complete and durable.
+fn fill(folder: &Path, work: impl FnOnce(&Path) -> Result<(), String>) -> Result<(), String> {
+    if folder.exists() {
+        return Ok(());
+    }
+    let partial = folder.with_extension("part");
+    delete(&partial)?;
+    create_folder(&partial, 0o755)?;
+    let filled = work(&partial).and_then(|()| sync(&partial));
+    filled.and_then(|()| fs::rename(&partial, folder).map_err(cannot("create", folder))).inspect_err(|_| {
+        let _ = delete(&partial);
+    })
+}
+
+fn write_file(config: &Path, name: &Path, content: &str) -> io::Result<()> {
+    if !name.components().all(|part| matches!(part, Component::Normal(_))) {
+        return Err(io::Error::other(format!("{} leads out of it", name.display())));
+    }
+    let path = config.join(name);
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    fs::write(path, content)
+}
+
+/// Lets the role's user read all files and run all scripts, whatever modes they had where they were written.
+fn open_up(path: &Path) -> io::Result<()> {
+    let found = fs::symlink_metadata(path)?;
+    if found.is_symlink() {
+        return Ok(());
+    }
+    let is_program = found.permissions().mode() & 0o100 != 0 || path.extension().is_some_and(|end| end == "sh");
+    fs::set_permissions(path, Permissions::from_mode(if found.is_dir() || is_program { 0o755 } else { 0o644 }))?;
+    if found.is_dir() { fs::read_dir(path)?.try_for_each(|entry| open_up(&entry?.path())) } else { Ok(()) }
+}

@@ -1,0 +1,211 @@
+//! Keeps the primary of a Redis service from erasing its replicas. `control::services::lineage` compares them.
+//!
+//! This is in the agent and not in the stack, because a service keeps the version of the stack that it was added with.
+
+mod files;
+mod info;
+
+use std::fs;
+use std::path::Path;
+
+use control::model::step::service::ServiceStep;
+use control::services::lineage::{Extent, Look, Mark, Note, Since, VARIABLE};
+use control::services::member::{Release, Site as _};
+
+use super::folder::Folder;
+use super::site::Site;
+use crate::steps::component::delete;
+use crate::steps::{cannot, reserved};
+pub(super) use files::NOTE;
+
+const MARK: &str = "mark";
+
+/// A member at one moment.
+pub(super) struct Redis {
+    folder: Folder,
+    look: Look,
+    note: Note,
+    mark: Mark,
+}
+
+/// Returns whether a release is of the built-in stack, or of a copy that keeps its data in the same files.
+pub(super) fn is_redis(folder: &Folder, release: &Release) -> bool {
+    let config = fs::read_to_string(folder.config(release).join("redis.conf")).unwrap_or_default();
+    let has = |start: &str| config.lines().any(|line| line.starts_with(start));
+    matches!(folder.role(), "primary" | "replica")
+        && folder.archive(&release.stack).join("redis.sh").exists()
+        && has("appendonly yes")
+        && !["appendfilename", "appenddirname", "dbfilename"].into_iter().any(has)
+}
+
+impl Redis {
+    pub(super) fn read(folder: &Folder, is_running: bool) -> Result<Self, String> {
+        let (storage, is_primary) = (folder.storage(), folder.role() == "primary");
+        let note = files::read_note(&storage).map_err(cannot("read", &storage))?;
+        let mark = reserved::read(&folder.state(MARK)).ok().flatten().unwrap_or_default();
+        let ask = || is_running.then(|| info::ask(&folder.root().join("redis.conf"))).flatten();
+        // In this order, writes between the two readings never make a replica seem ahead.
+        let early = (!is_primary).then(ask);
+        let files = files::read(&storage).map_err(cannot("read", &storage))?;
+        let look = Look { is_primary, is_running, files, live: early.unwrap_or_else(ask) };
+        Ok(Self { folder: folder.clone(), look, note, mark })
+    }
+
+    fn write(&self, note: &Note) -> Result<(), String> {
+        if *note == self.note || note.log.is_none() {
+            return Ok(());
+        }
+        let storage = self.folder.storage();
+        files::sync_log(&storage).and_then(|()| files::write_note(&storage, note)).map_err(cannot("write in", &storage))
+    }
+
+    /// Saves the position of a member that runs, or has just stopped.
+    pub(super) fn save(&self, has_stopped: bool) -> Result<(), String> {
+        if self.mark.is_rewound(&self.look) {
+            return Ok(());
+        }
+        let mut note = self.note.after(&self.look);
+        if has_stopped && note.since != Since::Unlogged {
+            note.since = Since::Stopped;
+        }
+        self.write(&note)?;
+        let (mark, path) = (self.mark.after(&self.look), self.folder.state(MARK));
+        if mark == self.mark { Ok(()) } else { reserved::write(&path, &mark).map_err(cannot("write", &path)) }
+    }
+
+    /// Keeps a snapshot that was restored below a running server, which overwrites it as it exits.
+    pub(super) fn before_stop(&self, site: &mut Site) -> Result<(), String> {
+        let is_replaced = self.mark.is_rewound(&self.look) && self.look.files.snapshot.is_some();
+        if is_replaced || self.note.has_foreign_snapshot(&self.look) {
+            self.set_aside(site, &[files::SNAPSHOT])?;
+        }
+        Ok(())
+    }
+
+    /// Accepts the files as they are, and has a restored snapshot loaded.
+    pub(super) fn before_start(&self, site: &mut Site) -> Result<(), String> {
+        let (storage, mut note) =
+            (self.folder.storage(), Note { since: Since::Unknown, ..self.note.after(&self.look) });
+        if self.note.has_foreign_snapshot(&self.look) {
+            self.set_aside(site, &[files::SNAPSHOT])?;
+        }
+        if self.look.files.log.is_none() {
+            delete(&storage.join(NOTE))?;
+        }
+        if self.look.files.log.is_none() && self.look.files.snapshot.is_some() {
+            site.say(&format!("loading the snapshot {}", files::SNAPSHOT));
+            files::adopt_snapshot(&storage).map_err(cannot("load", &storage.join(files::SNAPSHOT)))?;
+            note.log = files::read(&storage).map_err(cannot("read", &storage))?.log;
+        }
+        // Redis also starts on a full disk.
+        self.write(&note).unwrap_or_else(|error| site.say(&format!("warning: {error}")));
+        delete(&self.folder.state(MARK))
+    }
+
+    /// Refuses a start before which nobody has compared the members.
+    pub(super) fn guard(&self) -> Result<(), String> {
+        let remedy = format!("`hearsay service start {}` compares the members", self.folder.service());
+        if self.mark.is_rewound(&self.look) {
+            return Err(format!("this primary has lost data, and would erase it on its replicas: {remedy}"));
+        }
+        if self.mark.after(&self.look).is_promoted {
+            return Err(format!("this replica was promoted, and the primary would erase its data: {remedy}"));
+        }
+        self.check_snapshot()
+    }
+
+    fn check_snapshot(&self) -> Result<(), String> {
+        let (storage, files) = (self.folder.storage(), &self.look.files);
+        let is_alone = self.look.is_primary && self.look.live.is_some() && files.log.is_none();
+        if !(self.note.has_foreign_snapshot(&self.look) || is_alone && files.snapshot.is_some()) {
+            return Ok(());
+        }
+        Err(format!(
+            "Redis would ignore and overwrite dump.rdb in {}, which is the newest data if appendonly was switched \
+             off. To load it, stop the service, and move all other files there to a safe place. To go on without it, \
+             move it away",
+            storage.display()
+        ))
+    }
+
+    /// Writes the primary's extent to a file, for the replicas.
+    pub(super) fn survey(&self, site: &mut Site, step: &ServiceStep, result: &Path) -> Result<(), String> {
+        self.check_snapshot()?;
+        let extent = self.note.extent(&self.look, &self.mark);
+        self.check_former_role(site, step, &extent)?;
+        let is_new = self.look.files.log.is_none() || self.folder.record()?.current.is_none();
+        if let Some(host) = step.unasked.first().filter(|_| is_new || self.mark.is_rewound(&self.look)) {
+            return Err(format!(
+                "this primary's storage is new, empty or restored, and the replica on {host} may have newer data: \
+                 connect an up-to-date agent there, or stop its Redis and run `hearsay host rm {host}`"
+            ));
+        }
+        if self.look.is_running {
+            self.save(false).unwrap_or_else(|error| site.say(&format!("warning: {error}")));
+        }
+        fs::write(result, serde_json::json!(extent).to_string()).map_err(cannot("write", result))
+    }
+
+    /// Refuses to go on if the primary would erase data of this replica. With `force` it sets that aside.
+    pub(super) fn compare(&self, site: &mut Site, step: &ServiceStep) -> Result<(), String> {
+        let primary: Option<Extent> = std::env::var(VARIABLE).ok().and_then(|it| serde_json::from_str(&it).ok());
+        primary.iter().try_for_each(|primary| self.check_former_role(site, step, primary))?;
+        let (own, record) = (self.note.extent(&self.look, &self.mark), self.folder.record()?);
+        let is_follower = record.current.is_some() && !self.mark.after(&self.look).is_promoted;
+        let problem = match primary {
+            Some(primary) if primary.covers(&own) => return Ok(()),
+            Some(Extent { has_data: true, .. }) => {
+                "has newer data than the primary, or data of unknown age, which the primary would erase"
+            }
+            Some(_) => "has data, which the empty primary would erase",
+            None if is_follower || !own.has_data => return Ok(()),
+            None => "has data of its own, and the primary's agent is absent or too old to compare it",
+        };
+        if !step.manner.force {
+            return Err(format!(
+                "the replica on {} {problem}. --force sets its files aside and uses the primary's. To use the \
+                 replica's instead, stop the service, move the primary's files to a safe place (they may have writes \
+                 of their own), and copy in those of {}",
+                host(),
+                self.folder.storage().display()
+            ));
+        }
+        site.stop()?;
+        self.set_aside(site, &files::ALL)?;
+        record.current.filter(|_| self.look.is_running).map_or(Ok(()), |release| site.start(&release))
+    }
+
+    /// Refuses a new member while its host has newer data under the other role, from a service that was removed.
+    fn check_former_role(&self, site: &mut Site, step: &ServiceStep, primary: &Extent) -> Result<(), String> {
+        let role = if self.look.is_primary { "replica" } else { "primary" };
+        let other = Folder::new(self.folder.data(), self.folder.service(), role);
+        let storage = other.storage();
+        if self.folder.record()?.current.is_some() || other.record()?.prepared.is_some() {
+            return Ok(());
+        }
+        let left = Self::read(&other, false)?;
+        if primary.covers(&left.note.extent(&left.look, &left.mark)) {
+            return Ok(());
+        }
+        let found =
+            format!("the former {role} on {} has data that the primary lacks, in {}", host(), storage.display());
+        if step.manner.force {
+            site.say(&format!("{found}. It stays there"));
+            return Ok(());
+        }
+        Err(format!(
+            "{found}: move the primary's files to a safe place and copy these in, or go on without them with --force"
+        ))
+    }
+
+    fn set_aside(&self, site: &mut Site, names: &[&str]) -> Result<(), String> {
+        let storage = self.folder.storage();
+        let folder = files::set_aside(&storage, names).map_err(cannot("set aside the files in", &storage))?;
+        site.say(&format!("data that would be erased is set aside in {}", folder.display()));
+        Ok(())
+    }
+}
+
+fn host() -> String {
+    std::env::var("HEARSAY_HOST").unwrap_or_default()
+}

@@ -1,0 +1,92 @@
+//! The user, the variables and the command of a stack's scripts.
+
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::fs::chown;
+use std::process::Command;
+
+use control::services::member::Release;
+use rustix::process::geteuid;
+
+use super::folder::Folder;
+use crate::account::Account;
+use crate::env_file::{self, EnvFile, Note};
+use crate::steps::{cannot, hooks};
+
+/// Longest file with secrets, in bytes.
+const SECRETS_MAX: u64 = 1 << 20;
+
+pub(super) type Variables = Vec<(String, OsString)>;
+
+/// Returns the role's user, if this agent switches to it. The folder of a demo is closed to other users.
+pub(super) fn user<'a>(folder: &Folder, release: &'a Release) -> Option<&'a str> {
+    release.user.as_deref().filter(|_| geteuid().is_root() && !folder.is_in_demo())
+}
+
+/// Gives the role's user the folders in which it writes. What is in them stays as it is.
+pub(super) fn hand_over(folder: &Folder, release: &Release) -> Result<(), String> {
+    let Some(user) = user(folder, release).map(Account::find).transpose()? else { return Ok(()) };
+    let give = |path: &std::path::PathBuf| chown(path, Some(user.uid()), None).map_err(cannot("hand over", path));
+    [folder.storage(), folder.root()].iter().try_for_each(give)
+}
+
+/// Returns the variables of all scripts. Secrets come first, so they replace none of the others.
+pub(super) fn variables(folder: &Folder, release: &Release) -> Result<Variables, String> {
+    let own: [(&str, OsString); 11] = [
+        ("HOST", std::env::var_os("HEARSAY_HOST").unwrap_or_default()),
+        ("SERVICE", folder.service().into()),
+        ("ROLE", folder.role().into()),
+        ("VERSION", release.stack_version.clone().into()),
+        ("STACK", folder.archive(&release.stack).into()),
+        ("CONFIG", folder.config(release).into()),
+        ("STORAGE", folder.storage().into()),
+        ("ROOT", folder.root().into()),
+        ("PACKAGE", release.package.as_ref().map(|package| folder.archive(package)).unwrap_or_default().into()),
+        ("USER", user(folder, release).unwrap_or_default().into()),
+        ("DEMO", if folder.is_in_demo() { "1" } else { "" }.into()),
+    ];
+    let secrets = release.env_file.as_deref().map(read_secrets).transpose()?.unwrap_or_default();
+    let secrets = secrets.variables.into_iter().map(|(name, value)| (name, value.into()));
+    Ok(secrets.chain(own.map(|(name, value)| (format!("HEARSAY_{name}"), value))).collect())
+}
+
+/// Checks the file of secrets, and returns its warnings.
+pub(super) fn check_secrets(release: &Release) -> Result<Vec<String>, String> {
+    let Some(path) = &release.env_file else { return Ok(Vec::new()) };
+    Ok(read_secrets(path)?.warnings.iter().map(|Note { line, text }| format!("{path}:{line}: {text}")).collect())
+}
+
+fn read_secrets(path: &str) -> Result<EnvFile, String> {
+    let unreadable = |error| format!("cannot read the secrets in {path}: {error}");
+    let found = fs::metadata(path).map_err(unreadable)?;
+    if !found.is_file() || found.len() > SECRETS_MAX {
+        return Err(format!("{path} is no regular file, or has more than {SECRETS_MAX} bytes: name another one"));
+    }
+    let file = env_file::parse(&fs::read(path).map_err(unreadable)?);
+    file.map_err(|Note { line, text }| format!("{path}:{line}: {text}"))
+}
+
+/// Returns the command of a script, if the role has it.
+pub(super) fn command(folder: &Folder, release: &Release, name: &str) -> Result<Option<Command>, String> {
+    let scripts = folder.scripts(release);
+    if !scripts.is_dir() {
+        return Err(format!("{} is gone: `hearsay service start {}` fetches it", scripts.display(), folder.service()));
+    }
+    if fs::symlink_metadata(scripts.join(name)).is_err() {
+        return Ok(None);
+    }
+    let mut command = hooks::command(&scripts, name)?;
+    command.envs(variables(folder, release)?);
+    Ok(Some(command))
+}
+
+/// Calls a function that starts a command as a user, or as the agent's.
+pub(super) fn as_user<T: Send>(
+    user: Option<&str>,
+    command: &mut Command,
+    start: impl FnOnce(&mut Command) -> Result<T, String> + Send,
+) -> Result<T, String> {
+    let Some(user) = user.map(Account::find).transpose()? else { return start(command) };
+    command.envs(user.variables());
+    user.act(|| start(command))
+}

@@ -1,0 +1,110 @@
+//! The facts about members, and the agent's checks of them. Each check is a child process.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use control::host::FACTS;
+use control::services::member::Verdict;
+use control::services::{Facts, LEVEL, MEMBERS_PER_HOST_MAX, Report, State};
+use tokio::process::Child;
+use tracing::{info, warn};
+
+use super::CHECK;
+use super::folder::Folder;
+use crate::steps::tracker::spawn;
+
+/// Reads the facts from the agent's folder.
+pub(crate) fn facts(data: &Path) -> Facts {
+    let mut facts = Facts::default();
+    (facts.stacks, facts.compares) = (LEVEL, true);
+    facts.services = Folder::all(data).iter().take(MEMBERS_PER_HOST_MAX).map(report).collect();
+    facts
+}
+
+fn report(folder: &Folder) -> Report {
+    match folder.record() {
+        Ok(record) => record.report(folder.service(), folder.role(), &folder.verdict()),
+        Err(error) => Report::new(folder.service(), folder.role(), State::Inconsistent, &error),
+    }
+}
+
+/// The members of an agent.
+#[derive(Debug)]
+pub(in crate::steps) struct Members {
+    data: PathBuf,
+    host: String,
+    all: BTreeMap<Folder, Member>,
+    /// Time of the last look at all members.
+    read_at: Option<Duration>,
+}
+
+#[derive(Debug)]
+struct Member {
+    /// Its entry in the facts at the last look.
+    report: Report,
+    /// Time of the next check, or the start of the one that runs.
+    at: Duration,
+    check: Option<Child>,
+}
+
+impl Member {
+    fn is_waiting(&self) -> bool {
+        self.check.is_none() && !matches!(self.report.state, State::Stopped | State::Inconsistent)
+    }
+}
+
+impl Members {
+    pub(in crate::steps) fn new(data: &Path, host: String) -> Self {
+        Self { data: data.to_owned(), host, all: BTreeMap::new(), read_at: None }
+    }
+
+    /// Makes the next call of [`work`](Self::work) read all members again.
+    pub(in crate::steps) fn forget(&mut self) {
+        self.read_at = None;
+    }
+
+    /// Notes the checks that have ended, and starts those that are due. Returns whether the facts have changed.
+    pub(in crate::steps) fn work(&mut self, now: Duration) -> bool {
+        let is_reading_all = self.read_at.is_none_or(|at| now >= at + FACTS);
+        if is_reading_all {
+            let present = Folder::all(&self.data);
+            self.read_at = Some(now);
+            self.all.retain(|folder, _| present.contains(folder));
+            for folder in present {
+                self.all.entry(folder).or_insert_with_key(|it| Member { report: report(it), at: now, check: None });
+            }
+        }
+        let mut has_changed = false;
+        for (folder, member) in &mut self.all {
+            let has_ended = member.check.take_if(|check| !matches!(check.try_wait(), Ok(None))).is_some();
+            if has_ended {
+                member.at = now + folder.verdict().pause_after(now.saturating_sub(member.at));
+            }
+            if let Some(new) = (has_ended || is_reading_all).then(|| report(folder)).filter(|it| *it != member.report) {
+                info!(service = new.service, role = new.role, detail = new.detail, "{}", new.state.name());
+                (member.report, has_changed) = (new, true);
+            }
+            if member.is_waiting() && member.at <= now {
+                let started = spawn(CHECK, folder.path(), &self.host);
+                member.check = started.inspect_err(|error| warn!("cannot start a health check: {error}")).ok();
+                member.at =
+                    if member.check.is_some() { now } else { now + Verdict::default().pause_after(Duration::ZERO) };
+            }
+        }
+        has_changed
+    }
+
+    /// Returns the time of the next check.
+    pub(in crate::steps) fn due(&self) -> Option<Duration> {
+        self.all.values().filter(|member| member.is_waiting()).map(|member| member.at).min()
+    }
+
+    /// Is ready when a check has ended.
+    pub(in crate::steps) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let mut checks = self.all.values_mut().filter_map(|member| member.check.as_mut());
+        if checks.any(|check| pin!(check.wait()).poll(context).is_ready()) { Poll::Ready(()) } else { Poll::Pending }
+    }
+}

@@ -1,0 +1,165 @@
+//! `run.sh` as a unit of systemd, which restarts it after an exit and after a reboot.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use control::services::member::Release;
+use rustix::process::geteuid;
+
+use super::folder::Folder;
+use super::site::Exit;
+use super::{GUARD, STOP_TIMEOUT, detached, redis, scripts};
+use crate::steps::cannot;
+use crate::steps::component::{create_folder, delete};
+use crate::steps::shell::{Shell, tool};
+
+const UNITS: &str = "/etc/systemd/system";
+const GUARD_FILE: &str = "hearsay-guard.conf";
+
+/// The value of `ExecMainCode` after an exit that no signal caused.
+const EXITED: &str = "1";
+
+pub(super) fn is_available(folder: &Folder) -> bool {
+    !folder.is_in_demo() && geteuid().is_root() && Path::new("/run/systemd/system").is_dir()
+}
+
+/// The name of a role has no `-`, so no two members share a unit.
+fn name(folder: &Folder) -> String {
+    format!("hearsay-service-{}-{}.service", folder.service(), folder.role())
+}
+
+fn file(folder: &Folder) -> PathBuf {
+    Path::new(UNITS).join(name(folder))
+}
+
+fn systemctl(shell: &mut Shell, words: &[&str]) -> Result<String, String> {
+    shell.ask(&format!("systemctl {}", words.join(" ")), tool("systemctl", &["--no-ask-password"]).args(words))
+}
+
+fn write(path: &Path, mode: u32, content: &str) -> Result<(), String> {
+    let file = File::options().write(true).create(true).truncate(true).mode(mode).open(path);
+    file.and_then(|mut file| file.write_all(content.as_bytes()).and_then(|()| file.sync_all()))
+        .map_err(cannot("write", path))
+}
+
+pub(super) fn start(shell: &mut Shell, folder: &Folder, release: &Release) -> Result<(), String> {
+    let variables = scripts::variables(folder, release)?;
+    let lines = variables.iter().map(|(name, value)| format!("{name}={}\n", quote(&value.to_string_lossy())));
+    write(&folder.state("environment"), 0o600, &lines.collect::<String>())?;
+    write(&file(folder), 0o644, &describe(folder, scripts::user(folder, release)))?;
+    if needs_guard(folder, release) {
+        write_guard(folder)?;
+    }
+    // Enabling loads the file.
+    systemctl(shell, &["enable", "--now", &name(folder)]).map(drop)
+}
+
+fn drop_ins(folder: &Folder) -> PathBuf {
+    file(folder).with_added_extension("d")
+}
+
+/// Redis and ZooKeeper start empty, and then erase other members. Other software may have storage that is meant to go.
+fn needs_guard(folder: &Folder, release: &Release) -> bool {
+    redis::is_redis(folder, release) || folder.config(release).join("zoo.cfg").exists()
+}
+
+/// Lets this program refuse a start. The member still starts if the program is gone, or too old to know the step.
+fn write_guard(folder: &Folder) -> Result<(), String> {
+    let program = std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
+    let [program, member] = [&*program, folder.path()].map(|path| {
+        let path = path.display().to_string().replace('\\', r"\\").replace('"', "\\\"");
+        path.trim_end_matches(" (deleted)").replace('%', "%%").replace('$', "$$")
+    });
+    // The role's variables are not for a process of root.
+    let script = format!(r#"/usr/bin/env -i PATH=/usr/bin:/bin "$$0" step {GUARD} "$$1"; [ $$? != 1 ]"#);
+    let content = format!("[Service]\nExecStartPre=+/bin/sh -c '{script}' \"{program}\" \"{member}\"\n");
+    create_folder(&drop_ins(folder), 0o755)?;
+    write(&drop_ins(folder).join(GUARD_FILE), 0o644, &content)
+}
+
+/// Adds the guard to a unit that has none.
+pub(super) fn add_guard(shell: &mut Shell, folder: &Folder) -> Result<(), String> {
+    let is_needed = folder.record()?.current.is_some_and(|release| needs_guard(folder, &release));
+    if !is_needed || !is_available(folder) || !file(folder).exists() || drop_ins(folder).join(GUARD_FILE).exists() {
+        return Ok(());
+    }
+    write_guard(folder)?;
+    systemctl(shell, &["daemon-reload"]).map(drop)
+}
+
+/// Quotes a value of an `EnvironmentFile`.
+fn quote(value: &str) -> String {
+    let escape = |it: char| "\"\\`$".contains(it).then_some('\\').into_iter().chain([it]);
+    format!("\"{}\"", value.chars().flat_map(escape).collect::<String>())
+}
+
+fn describe(folder: &Folder, user: Option<&str>) -> String {
+    let path = |path: PathBuf| path.display().to_string().replace('%', "%%");
+    let (service, role, environment) = (folder.service(), folder.role(), path(folder.state("environment")));
+    let (storage, stop) = (path(folder.storage()), STOP_TIMEOUT.as_secs());
+    let user = user.map(|user| format!("User={user}\n")).unwrap_or_default();
+    format!(
+        r#"# Hearsay writes this file at each start: put changes into a drop-in (`systemctl edit`).
+[Unit]
+Description=Hearsay service {service}, role {role}
+Wants=network-online.target
+After=network-online.target
+RequiresMountsFor="{storage}"
+StartLimitIntervalSec=0
+
+[Service]
+{user}EnvironmentFile={environment}
+ExecStart=/bin/sh -c 'cd "$$HEARSAY_STACK/$$HEARSAY_ROLE" && exec ./run.sh'
+SyslogIdentifier={service}-{role}
+Restart=always
+RestartSec=3
+TimeoutStopSec={stop}
+SuccessExitStatus=143
+LimitNOFILE=131072
+
+[Install]
+WantedBy=multi-user.target
+"#
+    )
+}
+
+/// Stops the unit and deletes it, if there is one.
+pub(super) fn stop(shell: &mut Shell, folder: &Folder) -> Result<(), String> {
+    if !is_available(folder) || fs::symlink_metadata(file(folder)).is_err() {
+        return Ok(());
+    }
+    systemctl(shell, &["disable", "--now", &name(folder)])?;
+    // It fails unless the unit has.
+    let _ = systemctl(shell, &["reset-failed", &name(folder)]);
+    delete(&file(folder))?;
+    delete(&drop_ins(folder).join(GUARD_FILE))?;
+    // It stays if it has drop-ins of the administrator.
+    let _ = fs::remove_dir(drop_ins(folder));
+    delete(&folder.state("environment"))?;
+    systemctl(shell, &["daemon-reload"]).map(drop)
+}
+
+/// Returns why `run.sh` is not running, unless it is.
+pub(super) fn exit(shell: &mut Shell, folder: &Folder) -> Result<Option<Exit>, String> {
+    let (unit, properties) =
+        (name(folder), "--property=ActiveState,SubState,ExecMainCode,ExecMainStatus,ExecStartPre,InvocationID");
+    let shown = systemctl(shell, &["show", properties, &unit])?;
+    let field = |key: &str| shown.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
+    if field("ActiveState=") == "active" {
+        return Ok(None);
+    }
+    if field("SubState=") != "auto-restart" {
+        return Ok(Some(Exit { reason: format!("{unit} is {}", field("ActiveState=")), output: String::new() }));
+    }
+    let status = field("ExecMainStatus=").parse().unwrap_or_default();
+    let reason = if field("ExecStartPre=").contains("status=1") {
+        "its restart is refused".to_owned()
+    } else {
+        detached::describe(if field("ExecMainCode=") == EXITED { Ok(status) } else { Err(status) })
+    };
+    let own = format!("_SYSTEMD_INVOCATION_ID={}", field("InvocationID="));
+    let output = shell.ask("journalctl", &mut tool("journalctl", &["--quiet", "--output=cat", "--lines=10", &own]));
+    Ok(Some(Exit { reason, output: output.unwrap_or_default() }))
+}

@@ -1,0 +1,119 @@
+//! The steps of updates on this machine. `control::installer` decides their order.
+//!
+//! - `site` is the machine as the installer sees it. It hands the work to a `kind`, and to `services`.
+//! - The kinds are `archive` with its `hooks`, `packages`, `container` with `docker`, and `driver` with `module`.
+//! - `component` is the folder with the records, which are `reserved` files, and its `lock`s.
+//! - `shell` runs commands, and `output` takes what they and their daemons write.
+//! - `own` adds the checks for an update of Hearsay itself.
+//! - `members` has the steps and checks of services.
+//! - In the agent, `report` reads the facts, and `tracker` starts health checks and recoveries.
+
+mod archive;
+mod component;
+mod container;
+mod docker;
+mod driver;
+mod hooks;
+mod kind;
+mod lock;
+pub(super) mod members;
+mod module;
+mod output;
+mod own;
+mod packages;
+pub(super) mod report;
+mod reserved;
+mod services;
+mod shell;
+mod site;
+pub(super) mod tracker;
+
+use std::ffi::OsString;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::process::ExitCode;
+use std::task::{Context, Poll, Waker};
+
+use control::installer::{self, Failure};
+use control::model::step::{LATER, Step};
+use control::model::text;
+
+use super::processes::MARK;
+use crate::Error;
+use component::Component;
+use site::Site;
+
+/// Longest reason for a failure, in bytes.
+const REASON_MAX: usize = 2048;
+
+/// The verbs of processes that belong to no order. Their argument is a component's folder or log.
+const CHECK: &str = "check-health";
+const RECOVER: &str = "recover";
+const DRAIN: &str = "keep-output";
+
+/// Runs `hearsay step VERB JSON`, if that is the command line. It needs neither the parser nor a runtime.
+///
+/// The runner takes the reason for a failure from the last line of the output.
+pub fn from_agent() -> Option<Result<ExitCode, Error>> {
+    let mut arguments = std::env::args_os().skip(1);
+    arguments.next().filter(|command| command == "step")?;
+    let usage = |problem: &str| Error::Usage(format!("{problem}. Only an agent starts a step"));
+    let Ok([verb, body]) = <[OsString; 2]>::try_from(arguments.collect::<Vec<_>>()) else {
+        return Some(Err(usage("a step has two arguments")));
+    };
+    let end = match &*verb.to_string_lossy() {
+        CHECK => tracker::check(&Component::at(body.into())),
+        RECOVER => tracker::recover(&Component::at(body.into())),
+        members::CHECK => members::check(Path::new(&body)),
+        members::GUARD => members::guard(Path::new(&body)),
+        members::SUPERVISE => members::supervise(Path::new(&body)),
+        DRAIN => {
+            output::drain(io::stdin(), Path::new(&body));
+            Ok(())
+        }
+        verb => match (Step::parse(verb, &body.to_string_lossy()), std::env::var_os(MARK)) {
+            (Ok(step), Some(order)) => run(&step, &PathBuf::from(order)),
+            (Ok(_), None) => return Some(Err(usage(&format!("{MARK} is not set")))),
+            (Err(error), _) => return Some(Err(usage(&format!("this version cannot read the step: {error}")))),
+        },
+    };
+    Some(match end {
+        Ok(()) => Ok(ExitCode::SUCCESS),
+        Err(Failure::Failed(reason)) => Err(Error::Failed(text::clean(&output::one_line(&reason), REASON_MAX))),
+        Err(_) => {
+            let _ = io::stderr().write_all(b"hearsay: this step cannot run now, and has to be repeated\n");
+            Ok(LATER.into())
+        }
+    })
+}
+
+/// Runs the step of the order with this folder.
+fn run(step: &Step, order: &Path) -> Result<(), Failure> {
+    let data = order.ancestors().nth(2).ok_or_else(|| format!("{MARK} is not the folder of an order"))?;
+    let site = |name: &str| Site::new(Component::new(data, name), Some(order));
+    match step {
+        Step::Prepare(ticket, release) => {
+            let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+            finish(installer::prepare(&mut site(&release.name)?, ticket, &own::complete(release, &groups)))
+        }
+        Step::Install(target) => finish(installer::install(&mut site(&target.name)?, &target.ticket)),
+        Step::Verify(target) => finish(installer::verify(&mut site(&target.name)?, &target.ticket)),
+        Step::Restore(target) => finish(installer::restore(&mut site(&target.name)?, &target.ticket)),
+        Step::Service(step) => members::run(step, data, order),
+        _ => Err(format!("this version cannot {step}").into()),
+    }
+}
+
+/// Runs work of the installer. A [`Site`] blocks and never yields.
+fn finish<T>(work: impl Future<Output = T>) -> T {
+    match pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(end) => end,
+        Poll::Pending => unreachable!("a site never yields"),
+    }
+}
+
+/// Returns a function that explains an error with a file.
+fn cannot<'a, E: std::fmt::Display>(verb: &'a str, path: &'a Path) -> impl Fn(E) -> String + 'a {
+    move |error| format!("cannot {verb} {}: {error}", path.display())
+}

@@ -1,0 +1,96 @@
+//! An update of Hearsay's own package. A host that it cuts off from the server has to roll back by itself.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use control::model::release::Release;
+
+use super::driver::reach;
+use crate::identity;
+
+pub(super) const UNIT: &str = "hearsay-host.service";
+
+/// A connection counts when it has lasted so long. One that the server refuses ends sooner.
+const CONNECTION_AGE_MIN: Duration = Duration::from_secs(2);
+
+/// Least time for connecting. An agent pauses between its attempts.
+const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(15);
+
+/// The state of a connection in `/proc/net/tcp`.
+const ESTABLISHED: &str = "01";
+
+pub(super) fn is_unit(name: &str) -> bool {
+    name == UNIT || UNIT.strip_suffix(".service") == Some(name)
+}
+
+/// Adds the agent's unit to the services of such an update. `groups` is the content of `/proc/self/cgroup`.
+pub(super) fn complete(release: &Release, groups: &str) -> Release {
+    let mut release = release.clone();
+    let is_in_unit = groups.lines().any(|line| line.rsplit('/').next() == Some(UNIT));
+    if release.is_hearsay() && is_in_unit && !release.services.iter().any(|name| is_unit(name)) {
+        release.services.push(UNIT.to_owned());
+    }
+    release
+}
+
+/// Requires the agent to be connected within a time. The server's own update may interrupt that meanwhile.
+pub(super) fn await_connection(data: &Path, ready: Duration) -> Result<(), String> {
+    let (token, _) = identity::credentials(data)?;
+    let port = token.server.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or_default();
+    let find = || connections(fs::read_to_string(data.join("lock")).unwrap_or_default().trim(), port);
+    let end = Instant::now() + ready.max(CONNECT_TIMEOUT_MIN);
+    loop {
+        let before = find();
+        std::thread::sleep(CONNECTION_AGE_MIN);
+        let connected = match reach(data) {
+            Ok(()) if find().iter().any(|socket| before.contains(socket)) => Ok(()),
+            Ok(()) => Err("the new agent does not connect to the server".to_owned()),
+            Err(error) => Err(format!("the server is not reachable: {error}")),
+        };
+        if connected.is_ok() || Instant::now() >= end {
+            return connected;
+        }
+    }
+}
+
+/// Returns the sockets that a process has connected to a port. The kernel knows them for any version of the agent.
+fn connections(pid: &str, port: u16) -> Vec<String> {
+    let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten();
+    let own: Vec<_> = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok()).collect();
+    let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default());
+    let socket = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, _, peer, ESTABLISHED, _, _, _, _, _, inode, ..] if peer.ends_with(&format!(":{port:04X}")) => {
+            Some(format!("socket:[{inode}]"))
+        }
+        _ => None,
+    };
+    tables.concat().lines().filter_map(socket).filter(|socket| own.contains(&socket.into())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use control::model::release::Kind;
+
+    use super::*;
+
+    #[test]
+    fn an_update_of_hearsay_checks_the_agents_unit() {
+        let (own, groups) = (Release::new("hearsay", "2", Kind::Apt), "0::/system.slice/hearsay-host.service\n");
+        assert_eq!(complete(&complete(&own, groups), groups).services, [UNIT]);
+        assert_eq!(complete(&own, "0::/system.slice/other.service\n"), own);
+        assert!(complete(&Release::new("web", "2", Kind::Apt), groups).services.is_empty());
+    }
+
+    #[test]
+    fn only_a_connection_to_the_port_counts() {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = server.local_addr().unwrap();
+        assert!(connections("self", address.port()).is_empty());
+        let _agent = TcpStream::connect(address).unwrap();
+        // The kernel may skip an entry while other sockets come and go.
+        assert!((0..10).any(|_| !connections("self", address.port()).is_empty()));
+    }
+}

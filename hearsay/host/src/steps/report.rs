@@ -1,0 +1,54 @@
+//! The facts that concern updates.
+
+use std::path::Path;
+
+use control::installer::{Record, describe};
+use control::model::component::{self, COMPONENTS_MAX, Facts, Health};
+use control::model::{step, text};
+
+use super::component::Component;
+use super::lock;
+
+/// Longest reason, in bytes.
+const REASON_MAX: usize = 200;
+
+/// Reads them from the agent's folder.
+pub(crate) fn read(data: &Path) -> Facts {
+    let mut facts = Facts::default();
+    facts.steps = step::LEVEL;
+    let Ok(all) = Component::all(data) else { return facts };
+    let (mut components, mut previous) = (Vec::new(), Vec::new());
+    for component in all {
+        let (records, described) = look(&component);
+        components.extend(described);
+        let newest = records.into_iter().max_by_key(|record| record.number);
+        let identical = newest.as_ref().filter(|record| record.findings.is_identical);
+        facts.unchanged.extend(identical.filter(|_| previous.len() < COMPONENTS_MAX).map(|it| it.ticket.clone()));
+        previous.extend(newest.and_then(|record| Some((record.ticket, record.findings.previous?))));
+    }
+    components.truncate(COMPONENTS_MAX);
+    facts.components = Some(components);
+    facts.previous = previous.into_iter().take(COMPONENTS_MAX).collect();
+    facts
+}
+
+/// Returns the records of a component, and its entry in the facts if it has one.
+pub(super) fn look(component: &Component) -> (Vec<Record>, Option<component::Component>) {
+    // A step may begin or end while the records are read.
+    let was_changing = lock::is_held(&component.change_lock());
+    let (records, mut described) = match component.records() {
+        Ok(records) => {
+            let is_changing = was_changing || lock::is_held(&component.change_lock());
+            let described = describe(&records, &component.verdict(), is_changing);
+            (records, described)
+        }
+        Err(error) => {
+            let version = "unknown".to_owned();
+            (Vec::new(), Some(component::Component::new(component.name(), version, Health::Inconsistent, Some(error))))
+        }
+    };
+    if let Some(reason) = described.as_mut().and_then(|described| described.reason.as_mut()) {
+        *reason = text::clean(reason, REASON_MAX);
+    }
+    (records, described)
+}

@@ -1,0 +1,260 @@
+//! Runs the commands of a step, within a time limit.
+
+use std::io::{self, PipeReader, Read as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::path::Path;
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+
+use control::model::{duration, text};
+use rand::TryRng as _;
+use rand::rngs::SysRng;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::ioctl_fionread;
+use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process_group, set_child_subreaper, wait};
+
+use super::output::{Output, one_line};
+use crate::processes::{self, Process, STEP_MARK};
+
+/// Time between two looks for children that have ended. A hook may wait for one of them to be gone.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// Time that killed processes have to disappear.
+const KILL_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Most bytes of a command's output that are kept. The older half goes.
+const KEPT_MAX: usize = 8 << 20;
+
+/// Longest quotation from the output in an error, in bytes.
+const QUOTE_MAX: usize = 300;
+
+pub(super) struct Shell {
+    pub(super) output: Output,
+    mark: String,
+    /// Number of commands so far.
+    count: u64,
+    limit: Duration,
+    deadline: Instant,
+}
+
+/// The treatment of a command's output.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Mode {
+    /// It goes to the log. The command may leave daemons.
+    Shown,
+    /// It is only returned, with standard error apart.
+    Asked,
+    /// It is only returned.
+    Quiet,
+}
+
+/// A command that has exited.
+pub(super) struct Ended {
+    pub(super) status: ExitStatus,
+    pub(super) out: String,
+    pub(super) error: String,
+}
+
+/// A pipe from a command.
+struct Stream {
+    pipe: Option<PipeReader>,
+    bytes: Vec<u8>,
+}
+
+impl Shell {
+    /// Returns a shell whose mark begins with this folder.
+    pub(super) fn new(folder: &Path, output: Output) -> Result<Self, String> {
+        // Orphans stay below this process, so it can end them.
+        set_child_subreaper(Some(getpid())).map_err(|error| format!("cannot watch over processes: {error}"))?;
+        let random = SysRng.try_next_u64().map_err(|error| format!("cannot draw a random number: {error}"))?;
+        let mark = format!("{}/{random:016x}/", folder.display());
+        Ok(Self { output, mark, count: 0, limit: Duration::ZERO, deadline: Instant::now() })
+    }
+
+    pub(super) fn mark(&self) -> &str {
+        &self.mark
+    }
+
+    pub(super) fn say(&mut self, line: &str) {
+        self.output.say(line);
+    }
+
+    /// Sets the time for all commands from now on.
+    pub(super) fn allow(&mut self, limit: Duration) {
+        (self.limit, self.deadline) = (limit, Instant::now() + limit);
+    }
+
+    /// Tries to get the lock of another program, for at most half of the remaining time.
+    pub(super) fn await_lock<T>(
+        &mut self,
+        program: &str,
+        take: impl Fn() -> Result<Option<T>, String>,
+    ) -> Result<T, String> {
+        let end = Instant::now() + self.deadline.saturating_duration_since(Instant::now()) / 2;
+        let mut is_first = true;
+        loop {
+            if let Some(taken) = take()? {
+                return Ok(taken);
+            }
+            if Instant::now() >= end {
+                return Err(format!("another program keeps the lock of {program}: wait for it, or raise --timeout"));
+            }
+            if std::mem::take(&mut is_first) {
+                self.say(&format!("waiting for the lock of {program}"));
+            }
+            std::thread::sleep(LOOK * 10);
+        }
+    }
+
+    /// Runs a command that must succeed, and shows its output.
+    pub(super) fn run(&mut self, name: &str, command: &mut Command) -> Result<String, String> {
+        self.execute(name, command, Mode::Shown)?.success(name)
+    }
+
+    /// Runs a command that must succeed, and returns its standard output.
+    pub(super) fn ask(&mut self, name: &str, command: &mut Command) -> Result<String, String> {
+        self.execute(name, command, Mode::Asked)?.success(name)
+    }
+
+    /// Runs a health check.
+    pub(super) fn probe(&mut self, name: &str, command: &mut Command) -> Result<(), String> {
+        self.execute(name, command, Mode::Quiet)?.success(name).map(drop)
+    }
+
+    /// Runs a command to its end. At the time limit it is killed with all that it started.
+    pub(super) fn execute(&mut self, name: &str, command: &mut Command, mode: Mode) -> Result<Ended, String> {
+        self.count += 1;
+        let mark = format!("{}{}/", self.mark, self.count);
+        // A dead daemon must not look alive to a check.
+        reap(None);
+        let (pid, mut streams) =
+            spawn(command.env(STEP_MARK, &mark), mode).map_err(|error| format!("cannot run {name}: {error}"))?;
+        let status = self.watch(pid, &mut streams, mode);
+        let rest = streams.each_mut().map(|stream| stream.finish(self, mode));
+        self.output.end_line();
+        if status.is_none() || mode == Mode::Quiet && rest[0].is_some() {
+            let below = processes::below(pid).ok().filter(|_| status.is_none()).unwrap_or_default();
+            let marked = processes::of_step(&mark).unwrap_or_default();
+            let _ = kill_process_group(pid, Signal::KILL);
+            kill([below, marked].concat(), || processes::of_step(&mark))?;
+        } else {
+            for pipe in rest.into_iter().flatten() {
+                let kept = self.output.keeper(pipe).env(STEP_MARK, &mark).spawn();
+                kept.map_err(|error| format!("cannot keep the output of the daemons of {name}: {error}"))?;
+            }
+        }
+        let [out, error] = streams.map(|stream| String::from_utf8_lossy(&stream.bytes).into_owned());
+        let late = || format!("{name} did not end within {}{}", duration::format(self.limit), quote(&out));
+        Ok(Ended { status: status.ok_or_else(late)?, out, error })
+    }
+
+    /// Reads a command's output until it exits. Returns `None` at the time limit.
+    fn watch(&mut self, pid: Pid, streams: &mut [Stream; 2], mode: Mode) -> Option<ExitStatus> {
+        let exit = processes::watch_exit(pid).ok();
+        loop {
+            let pipes = streams.iter().filter_map(|stream| stream.pipe.as_ref().map(PipeReader::as_fd));
+            let sources = pipes.chain(exit.as_ref().map(|exit| exit.as_fd()));
+            let mut sources: Vec<_> = sources.map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN)).collect();
+            let _ = poll(&mut sources, Timespec::try_from(LOOK).ok().as_ref());
+            streams.iter_mut().for_each(|stream| stream.read(self, mode));
+            let status = reap(Some(pid));
+            if status.is_some() || Instant::now() >= self.deadline {
+                return status;
+            }
+        }
+    }
+}
+
+/// Starts a command in a process group of its own, so that `kill 0` in a script spares the step.
+fn spawn(command: &mut Command, mode: Mode) -> io::Result<(Pid, [Stream; 2])> {
+    let (out, writer) = io::pipe()?;
+    let error = if mode == Mode::Asked { Some(io::pipe()?) } else { None };
+    let (error, error_writer) = error.unzip();
+    command.stderr(error_writer.map_or_else(|| writer.try_clone(), Ok)?).stdout(writer);
+    let child = command.stdin(Stdio::null()).process_group(0).spawn();
+    // This closes the writing ends here.
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    Ok((Pid::from_child(&child?), [Some(out), error].map(|pipe| Stream { pipe, bytes: Vec::new() })))
+}
+
+impl Stream {
+    /// Reads what the pipe has now, and drops it if it has ended.
+    fn read(&mut self, shell: &mut Shell, mode: Mode) {
+        let Some(pipe) = &mut self.pipe else { return };
+        if poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(&Timespec::default())) != Ok(1) {
+            return;
+        }
+        let mut bytes = vec![0; ioctl_fionread(&*pipe).map_or(1, |length| length.max(1) as usize)];
+        let Ok(length @ 1..) = pipe.read(&mut bytes) else { return self.pipe = None };
+        if mode == Mode::Shown {
+            shell.output.write(&bytes[..length]);
+        }
+        if self.bytes.len() > KEPT_MAX {
+            self.bytes.drain(..KEPT_MAX / 2);
+        }
+        self.bytes.extend(&bytes[..length]);
+    }
+
+    /// Reads the rest of an ended command's output. Returns the pipe if another process still has it.
+    fn finish(&mut self, shell: &mut Shell, mode: Mode) -> Option<PipeReader> {
+        // The second read finds the end.
+        self.read(shell, mode);
+        self.read(shell, mode);
+        self.pipe.take()
+    }
+}
+
+impl Ended {
+    /// Returns the output of a command that succeeded. The error of another has its last line.
+    pub(super) fn success(self, name: &str) -> Result<String, String> {
+        let last = quote(if self.error.trim().is_empty() { &self.out } else { &self.error });
+        match (self.status.code(), self.status.signal()) {
+            (Some(0), _) => Ok(self.out),
+            (Some(code), _) => Err(format!("{name} exited with code {code}{last}")),
+            (_, signal) => Err(format!("{name} was ended by signal {}{last}", signal.unwrap_or_default())),
+        }
+    }
+}
+
+/// Returns the last line after a colon, or nothing.
+fn quote(output: &str) -> String {
+    let line = output.lines().rev().map(one_line).find(|line| !line.is_empty());
+    line.map(|line| format!(": {}", text::clean(&line, QUOTE_MAX))).unwrap_or_default()
+}
+
+/// Reaps all children that have ended. Returns the status of `command` if it is among them.
+fn reap(command: Option<Pid>) -> Option<ExitStatus> {
+    let ended = std::iter::from_fn(|| wait(WaitOptions::NOHANG).ok().flatten());
+    ended.filter(|&(pid, _)| Some(pid) == command).last().map(|(_, status)| ExitStatus::from_raw(status.as_raw()))
+}
+
+/// Kills some processes and all that `find` returns, until they are gone.
+pub(super) fn kill(mut left: Vec<Process>, find: impl Fn() -> io::Result<Vec<Process>>) -> Result<(), String> {
+    let end = Instant::now() + KILL_PATIENCE;
+    loop {
+        left.extend(find().map_err(|error| format!("cannot list the processes: {error}"))?);
+        left.sort();
+        left.dedup();
+        left.retain(|process| process.is_alive());
+        reap(None);
+        let Some(first) = left.first() else { return Ok(()) };
+        if Instant::now() >= end {
+            return Err(format!("process {} does not end although it was killed", first.pid()));
+        }
+        left.iter().for_each(|process| process.signal(Signal::KILL));
+        std::thread::sleep(LOOK);
+    }
+}
+
+/// Returns the command of a system tool, whose messages are not translated.
+pub(super) fn tool(program: &str, arguments: &[&str]) -> Command {
+    let mut command = Command::new(program);
+    command.args(arguments).env("LC_ALL", "C").current_dir("/");
+    command
+}
+
+/// Returns whether a program is installed.
+pub(super) fn has(program: &str) -> bool {
+    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).any(|folder| folder.join(program).is_file())
+}

@@ -1,0 +1,270 @@
+//! This machine, as the installer sees it during one step.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use control::installer::{Findings, Record, Side, Surroundings, unfinished};
+use control::model::component::COMPONENTS_MAX;
+use control::model::release::Release;
+use control::model::step::Ticket;
+use rustix::fs::syncfs;
+use rustix::io::retry_on_intr;
+use rustix::process::getpid;
+use serde::Deserialize;
+
+use super::component::{Component, delete, list};
+use super::kind::{self, Bench, details, short};
+use super::output::Output;
+use super::services::Restarts;
+use super::shell::{self, Shell};
+use super::{cannot, lock, own, report, services};
+use crate::machine::{Folder, Machine};
+use crate::processes;
+
+/// Time for each part of a health check.
+const CHECK_TIME: Duration = Duration::from_secs(10);
+
+/// Longest time for which a step waits for a recovery. The server's restore often comes just after one has begun.
+const RECOVERY_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Places whose file systems are synced after a change. Syncing all would wait for any dead network mount.
+const SYNCED: [&str; 7] = ["/", "/boot", "/etc", "/opt", "/usr", "/usr/local", "/var"];
+
+pub(super) struct Site {
+    at: Bench,
+    /// Folder of the step's order. The agent's own checks and recoveries have none.
+    order: Option<PathBuf>,
+    begin: Instant,
+    locks: Vec<File>,
+}
+
+/// The part of a record's details that all kinds have.
+#[derive(Deserialize)]
+struct Common {
+    /// The services that ran when the update was prepared.
+    running: Vec<String>,
+}
+
+impl Site {
+    pub(super) fn new(component: Component, order: Option<&Path>) -> Result<Self, String> {
+        let shell = Shell::new(component.path(), Output::new(component.state("output.log"), order.is_some()))?;
+        let order = order.map(Path::to_owned);
+        Ok(Self { at: Bench { component, shell, guard: None }, order, begin: Instant::now(), locks: Vec::new() })
+    }
+
+    /// Releases the locks before the process ends.
+    pub(super) fn unlock(&mut self) {
+        self.locks.clear();
+    }
+
+    fn take_agent_lock(&self) -> Result<Option<File>, String> {
+        let (component, end) = (&self.at.component, Instant::now() + RECOVERY_PATIENCE);
+        while self.order.is_some() && lock::is_held(&component.recovery_lock()) && Instant::now() < end {
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        lock::take(&component.agent_lock())
+    }
+
+    fn change(&mut self, record: &Record) -> Result<(), String> {
+        services::stop(&mut self.at.shell, &record.release.services)?;
+        let installed = kind::of(&record.release)?.install(&mut self.at, record);
+        if installed.is_err() && record.release.no_rollback {
+            self.revive_agent(record);
+        }
+        installed?;
+        services::start(&mut self.at.shell, &record.release.services)
+    }
+
+    /// Starts the agent after a failure that would leave it stopped. Nobody could repair this host without it.
+    fn revive_agent(&mut self, record: &Record) {
+        self.at.shell.allow(CHECK_TIME);
+        if record.release.services.iter().any(|name| own::is_unit(name))
+            && let Err(error) = services::start(&mut self.at.shell, &[own::UNIT.to_owned()])
+        {
+            self.say(&format!("warning: {error}"));
+        }
+    }
+
+    /// Makes the changes of commands durable.
+    fn sync(&self) -> Result<(), String> {
+        let mut devices = BTreeSet::new();
+        for path in [self.at.component.path()].into_iter().chain(SYNCED.map(Path::new)) {
+            if let Ok(folder) = File::open(path)
+                && folder.metadata().is_ok_and(|folder| devices.insert(folder.dev()))
+            {
+                retry_on_intr(|| syncfs(&folder)).map_err(cannot("sync the file system of", path))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Surroundings for Site {
+    fn now(&self) -> Duration {
+        self.begin.elapsed()
+    }
+
+    async fn sleep(&mut self, time: Duration) {
+        std::thread::sleep(time);
+    }
+
+    fn say(&mut self, line: &str) {
+        self.at.shell.say(line);
+    }
+
+    fn mark(&self) -> String {
+        self.at.shell.mark().to_owned()
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.order.as_ref().is_some_and(|order| Folder::new(&Machine, order.clone()).is_cancelled())
+    }
+
+    async fn lock(&mut self) -> Result<bool, String> {
+        let component = &self.at.component;
+        // Without a record the step fails before it changes anything.
+        if component.records()?.is_empty() {
+            return Ok(true);
+        }
+        let Some(agent) = self.take_agent_lock()? else { return Ok(false) };
+        self.locks.push(agent);
+        if unfinished(&component.records()?).is_none() {
+            self.locks.extend(lock::take(&component.change_lock())?);
+        }
+        Ok(true)
+    }
+
+    async fn records(&mut self) -> Result<Vec<Record>, String> {
+        self.at.component.records()
+    }
+
+    async fn write(&mut self, record: &Record) -> Result<(), String> {
+        self.at.component.write(record)
+    }
+
+    async fn remove(&mut self, record: &Record) -> Result<(), String> {
+        self.at.component.remove(record)
+    }
+
+    async fn kill(&mut self, mark: &str) -> Result<(), String> {
+        shell::kill(Vec::new(), || processes::of_step(mark))
+    }
+
+    async fn prepare(&mut self, ticket: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String> {
+        let kind = kind::of(new)?;
+        let others = report::read(self.at.component.data()).components.unwrap_or_default();
+        if others.iter().filter(|other| other.name != new.name).count() >= COMPONENTS_MAX {
+            return Err(format!("this host has {COMPONENTS_MAX} components, which is the limit: combine some"));
+        }
+        self.at.component.create()?;
+        self.at.shell.allow(new.timeout);
+        let old = current.iter().flat_map(|record| &record.release.services);
+        let names: Vec<String> =
+            new.services.iter().chain(old.filter(|name| !new.services.contains(name))).cloned().collect();
+        let running = services::running(&mut self.at.shell, &names)?;
+        let findings = kind.prepare(&mut self.at, ticket, new, current);
+        let _ = delete(&self.at.component.state("downloads"));
+        if findings.is_err() {
+            let _ = delete(&self.at.component.releases().join(ticket.as_str()));
+        }
+        let mut findings = findings?;
+        findings.details["running"] = running.into();
+        self.sync()?;
+        Ok(findings)
+    }
+
+    async fn prune(&mut self, kept: &[&Record]) -> Result<(), String> {
+        let versions = kept.iter().flat_map(|record| record.old_release.iter().chain([&record.release]));
+        let artifacts = versions.filter_map(|release| release.artifact.as_ref().map(short));
+        let needed: BTreeSet<&str> = kept.iter().map(|record| record.ticket.as_str()).chain(artifacts).collect();
+        let releases = self.at.component.releases();
+        for name in list(&releases).map_err(cannot("read", &releases))? {
+            if !needed.contains(&*name) {
+                // Half a release must not keep its name.
+                let (path, doomed) = (releases.join(name), releases.join(".deleting"));
+                fs::rename(&path, &doomed).map_err(cannot("delete", &path))?;
+                delete(&doomed)?;
+            }
+        }
+        kept.first().map_or(Ok(()), |record| kind::of(&record.release)?.prune(&mut self.at, kept))
+    }
+
+    async fn confirm(&mut self, record: &Record) -> Result<(), String> {
+        self.at.shell.allow(record.release.timeout);
+        let kind = kind::of(&record.release)?;
+        if !record.findings.is_identical {
+            kind.acquire(&mut self.at)?;
+        }
+        kind.confirm(&mut self.at, record)
+    }
+
+    async fn install(&mut self, record: &Record) -> Result<(), String> {
+        // The time of `confirm` goes on, so that waiting for a lock does not exceed the order's limit.
+        let changed = self.change(record);
+        if changed.is_ok() {
+            self.at.guard = None;
+            self.say("checking health");
+        } else if let Err(error) = shell::kill(Vec::new(), || processes::below(getpid())) {
+            self.say(&format!("warning: {error}"));
+        }
+        changed
+    }
+
+    async fn commit(&mut self, record: &Record) -> Result<(), String> {
+        if record.release.is_hearsay() {
+            own::await_connection(self.at.component.data(), record.release.ready)?;
+        }
+        self.at.shell.allow(record.release.timeout);
+        kind::of(&record.release)?.commit(&mut self.at, record)?;
+        self.sync()
+    }
+
+    async fn confirm_harmless(&mut self, record: &Record) -> Result<(), String> {
+        self.at.shell.allow(record.release.timeout);
+        kind::of(&record.release)?.confirm_harmless(&mut self.at, record)
+    }
+
+    async fn restore(&mut self, record: &Record) -> Result<(), String> {
+        self.at.shell.output.repeat_daemons();
+        self.at.shell.allow(record.release.timeout);
+        let (Common { running }, names) = (details(record)?, &record.release.services);
+        let kind = kind::of(&record.release)?;
+        kind.confirm_way_back(&mut self.at, record)?;
+        kind.acquire(&mut self.at)?;
+        if let Err(error) = services::stop(&mut self.at.shell, names) {
+            self.say(&format!("warning: {error}"));
+        }
+        kind.restore(&mut self.at, record).inspect_err(|_| self.revive_agent(record))?;
+        self.at.guard = None;
+        // The scripts of a package start its services.
+        let stopped: Vec<String> = names.iter().filter(|name| !running.contains(name)).cloned().collect();
+        services::stop(&mut self.at.shell, &stopped)?;
+        match services::start(&mut self.at.shell, &running) {
+            Err(error) if !record.was_healthy => self.say(&format!("warning: {error}")),
+            started => started?,
+        }
+        self.sync()
+    }
+
+    async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
+        let release = record.release_of(side);
+        // A version that no update installed need not have the services of the new one.
+        let is_foreign = side == Side::Old && record.old_release.is_none();
+        let names = if is_foreign { details::<Common>(record)?.running } else { release.services.clone() };
+        self.at.shell.allow(CHECK_TIME);
+        services::check(&mut self.at.shell, &names, &Restarts::of(&self.at.component))?;
+        self.at.shell.allow(CHECK_TIME);
+        kind::of(release)?.check(&mut self.at, record, side)?;
+        let Some(check) = &release.check else { return Ok(()) };
+        let version = record.findings.previous.as_ref().filter(|_| side == Side::Old).unwrap_or(&release.version);
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", "--", check]).current_dir("/");
+        command.env("HEARSAY_VERSION", version).env("HEARSAY_ROOT", self.at.component.root());
+        self.at.shell.allow(CHECK_TIME);
+        self.at.shell.probe("the check", &mut command)
+    }
+}

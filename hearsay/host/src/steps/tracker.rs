@@ -1,0 +1,195 @@
+//! The agent's health checks and recoveries. Each is a child process, and [`Tracker`] says when it is due.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::process::Stdio;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use control::host::FACTS;
+use control::installer::{self, Duty, Failure, Side, Surroundings as _, Tracker, current, unfinished};
+use control::model::component;
+use control::model::step::LATER;
+use rustix::process::setsid;
+use tokio::process::{Child, Command};
+use tracing::{info, warn};
+
+use super::component::Component;
+use super::members::tracker::Members;
+use super::output::one_line;
+use super::site::Site;
+use super::{CHECK, RECOVER, finish, lock, report};
+use crate::command::environment;
+
+/// Time between two looks at a lock whose holder is no child or order of this agent.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// The components of an agent.
+#[derive(Debug)]
+pub(crate) struct Components {
+    data: PathBuf,
+    host: String,
+    tracker: Tracker,
+    children: BTreeMap<String, (Duty, Child)>,
+    /// The entries of the facts at the last look.
+    known: BTreeMap<String, component::Component>,
+    /// Time of the last look at all components.
+    read_at: Option<Duration>,
+    /// True while a step that an earlier agent began has the lock.
+    is_blocked: bool,
+    /// The members of services, whose checks pause during steps as well.
+    members: Members,
+}
+
+impl Components {
+    pub(crate) fn new(data: &Path, host: String) -> Self {
+        let (tracker, children, known) = Default::default();
+        let members = Members::new(data, host.clone());
+        Self { data: data.to_owned(), host, tracker, children, known, read_at: None, is_blocked: false, members }
+    }
+
+    /// Makes the next call of [`work`](Self::work) read all components again.
+    pub(crate) fn forget(&mut self) {
+        self.read_at = None;
+        self.members.forget();
+    }
+
+    /// Notes the children that have ended, and starts those that are due. Returns whether the facts have changed.
+    pub(crate) fn work(&mut self, now: Duration) -> bool {
+        let mut has_changed = self.reap(now) | self.members.work(now);
+        if self.is_blocked && !self.is_locked() {
+            (self.is_blocked, self.read_at) = (false, None);
+        }
+        if self.read_at.is_none_or(|at| now >= at + FACTS) {
+            self.read_at = Some(now);
+            let present = Component::all(&self.data).unwrap_or_default();
+            for name in present.iter().map(Component::name).chain(self.known.keys().cloned()).collect::<Vec<_>>() {
+                has_changed |= self.read(&name, now);
+            }
+        }
+        if self.tracker.due().is_some_and(|due| due <= now) {
+            self.is_blocked = self.is_locked();
+            while let Some((name, duty)) = (!self.is_blocked).then(|| self.tracker.next(now)).flatten() {
+                self.start(name, duty, now);
+            }
+        }
+        has_changed
+    }
+
+    /// Returns the longest time until the next call of [`work`](Self::work), if there is anything to wait for.
+    pub(crate) fn patience(&self, now: Duration) -> Option<Duration> {
+        let due = if self.is_blocked { Some(now + LOOK) } else { self.tracker.due() };
+        due.into_iter().chain(self.members.due()).min().map(|due| due.saturating_sub(now))
+    }
+
+    /// Is ready when a child has ended.
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let has_ended = self.children.values_mut().any(|(_, child)| pin!(child.wait()).poll(context).is_ready());
+        if has_ended { Poll::Ready(()) } else { self.members.poll(context) }
+    }
+
+    fn is_locked(&self) -> bool {
+        lock::is_held(&Component::new(&self.data, "any").agent_lock())
+    }
+
+    fn reap(&mut self, now: Duration) -> bool {
+        let ended = self.children.extract_if(.., |_, (_, child)| !matches!(child.try_wait(), Ok(None)));
+        let mut has_changed = false;
+        for (name, (duty, mut child)) in ended.collect::<Vec<_>>() {
+            let code = child.try_wait().ok().flatten().and_then(|status| status.code());
+            let log = Component::new(&self.data, &name).state("output.log");
+            match (duty, code) {
+                (Duty::Recover, Some(0)) => info!(component = name, "recovered"),
+                (_, Some(code)) if code == 0 || code == i32::from(LATER) => {}
+                _ => warn!(component = name, ?duty, "failed: see {}", log.display()),
+            }
+            self.tracker.end(&name, now);
+            has_changed |= self.read(&name, now);
+        }
+        has_changed
+    }
+
+    /// Reads a component. Returns whether its entry in the facts has changed.
+    fn read(&mut self, name: &str, now: Duration) -> bool {
+        let (records, described) = report::look(&Component::new(&self.data, name));
+        self.tracker.observe(name, &records, now);
+        if self.known.get(name) == described.as_ref() {
+            return false;
+        }
+        match described {
+            Some(described) => {
+                info!(
+                    component = name,
+                    version = described.version,
+                    reason = described.reason,
+                    "{}",
+                    described.state.name()
+                );
+                self.known.insert(name.to_owned(), described)
+            }
+            None => self.known.remove(name),
+        };
+        true
+    }
+
+    fn start(&mut self, name: String, duty: Duty, now: Duration) {
+        let verb = if duty == Duty::Recover { RECOVER } else { CHECK };
+        match spawn(verb, Component::new(&self.data, &name).path(), &self.host) {
+            Ok(child) => drop(self.children.insert(name, (duty, child))),
+            Err(error) => {
+                warn!(component = name, ?duty, "cannot start a process: {error}");
+                self.tracker.end(&name, now);
+            }
+        }
+    }
+}
+
+/// Starts a step that belongs to no order, for the component or member in a folder.
+pub(super) fn spawn(verb: &str, folder: &Path, host: &str) -> std::io::Result<Child> {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("hearsay").args(["step", verb]).arg(folder).current_dir("/");
+    command.env_clear().envs(environment()).env("HEARSAY_HOST", host);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+}
+
+/// Checks the health of a component, and saves the verdict. It takes no lock, so it keeps no step waiting.
+pub(super) fn check(component: &Component) -> Result<(), Failure> {
+    alone(component, |site, component| {
+        let records = component.records()?;
+        let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else { return Ok(()) };
+        let result = finish(site.check(record, Side::New)).map_err(|reason| one_line(&reason));
+        // A step that began meanwhile may have caused a failure.
+        if lock::is_held(&component.agent_lock()) || component.records()? != records {
+            return Err(Failure::Later);
+        }
+        let before = component.verdict();
+        let verdict = before.after(&records, result);
+        Ok(if verdict == before { Ok(()) } else { component.write_verdict(&verdict) }?)
+    })
+}
+
+/// Restores what an interrupted step has left.
+pub(super) fn recover(component: &Component) -> Result<(), Failure> {
+    alone(component, |site, component| {
+        let _recovery = lock::take(&component.recovery_lock())?.ok_or(Failure::Later)?;
+        let ended = finish(installer::recover(site));
+        site.unlock();
+        ended
+    })
+}
+
+/// Does work that outlives the agent, and whose errors go to the component's log.
+fn alone(
+    component: &Component,
+    work: impl FnOnce(&mut Site, &Component) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    // A terminal's Ctrl-C is for the agent alone.
+    let _ = setsid();
+    let mut site = Site::new(component.clone(), None)?;
+    let ended = work(&mut site, component);
+    if let Err(Failure::Failed(reason)) = &ended {
+        site.say(reason);
+    }
+    ended
+}

@@ -1,0 +1,130 @@
+//! The step `get`: a file of this host on its way to the server.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read as _, Seek as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use control::model::digest::Digest;
+use control::model::step::transfer::Get;
+use control::session::grpc::transfer::UploadRequest;
+use futures_util::stream::poll_fn;
+use rustix::fs::{Mode, OFlags};
+use sha2::{Digest as _, Sha256};
+use tokio::sync::mpsc::{Sender, channel};
+
+use super::{Attempts, Trouble, connect, supervise};
+use crate::task::{Stop, Task};
+
+/// Bytes of one message.
+const CHUNK: u64 = 128 << 10;
+
+/// The file may change between two attempts, so each starts at its first byte.
+struct Upload<'a> {
+    path: &'a str,
+    order: u64,
+    /// The most bytes that an attempt has sent. Only more are progress.
+    furthest: u64,
+    attempts: Attempts,
+}
+
+pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), Stop> {
+    let mut upload = Upload { path: &get.path, order: task.order.number, furthest: 0, attempts: Attempts::new() };
+    let size = supervise(task, async |data, say| {
+        loop {
+            match upload.attempt(data).await {
+                Ok(size) => return Ok(size),
+                Err(trouble) => upload.attempts.pause(trouble, say).await?,
+            }
+        }
+    })?;
+    task.say(&format!("sent {size} bytes"));
+    Ok(())
+}
+
+impl Upload<'_> {
+    async fn attempt(&mut self, data: &Path) -> Result<u64, Trouble> {
+        let file = open(self.path).map_err(Trouble::Final)?;
+        let mut client = self.attempts.wait(connect(data)).await?;
+        let (sender, mut messages) = channel(2);
+        let mut call = std::pin::pin!(client.upload(poll_fn(move |context| messages.poll_recv(context))));
+        let size = tokio::select! {
+            biased;
+            size = self.read(&file, sender) => size?,
+            end = &mut call => return Err(end.err().map_or_else(ended_early, Trouble::from)),
+        };
+        self.attempts.wait(call).await?;
+        size.ok_or_else(ended_early)
+    }
+
+    /// Hands the file to the call, and returns its size. Returns nothing if the call has ended.
+    async fn read(&mut self, file: &File, sender: Sender<UploadRequest>) -> Result<Option<u64>, Trouble> {
+        let path = self.path;
+        let unreadable = |error: io::Error| Trouble::Final(format!("cannot read {path}: {error}"));
+        let before = file.metadata().map_err(unreadable)?;
+        // A log may grow faster than it is sent. The files of /proc have no length.
+        let mut source = file.take(if before.len() == 0 { u64::MAX } else { before.len() });
+        let (mut hash, mut sent) = (Sha256::new(), 0);
+        loop {
+            let (order, size, mode) = (self.order, before.len(), before.mode());
+            let mut message = UploadRequest { order, size, mode, ..UploadRequest::default() };
+            let length = source.by_ref().take(CHUNK).read_to_end(&mut message.data).map_err(unreadable)?;
+            hash.update(&message.data);
+            if length == 0 {
+                let digest = hash.clone().finalize().into();
+                if size > 0 && is_rewritten(file, &before, digest, &sender).await.map_err(unreadable)? {
+                    return Err(Trouble::Final(format!("{path} changed while it was read: get a copy of it")));
+                }
+                message.sha256 = Digest::from(digest).to_string();
+            }
+            let is_taken = self.attempts.wait(async { Ok(sender.send(message).await.is_ok()) }).await?;
+            sent += length as u64;
+            if !is_taken || length == 0 {
+                return Ok(is_taken.then_some(sent));
+            }
+            if sent > self.furthest {
+                (self.furthest, self.attempts) = (sent, Attempts::new());
+            }
+        }
+    }
+}
+
+/// Returns whether a file has changed other than by growing. `digest` is that of its first `before.len()` bytes.
+async fn is_rewritten(
+    mut file: &File,
+    before: &Metadata,
+    digest: [u8; 32],
+    sender: &Sender<UploadRequest>,
+) -> io::Result<bool> {
+    let now = file.metadata()?;
+    if now.len() <= before.len() {
+        return Ok(now.len() < before.len() || now.modified().ok() != before.modified().ok());
+    }
+    file.rewind()?;
+    let (mut source, mut hash, mut chunk) = (file.take(before.len()), Sha256::new(), Vec::new());
+    while source.by_ref().take(CHUNK).read_to_end(&mut chunk)? > 0 {
+        hash.update(&chunk);
+        chunk.clear();
+        // Empty messages keep the server waiting. The connection and the check for a cancellation share this thread.
+        let _ = sender.try_send(UploadRequest::default());
+        tokio::task::yield_now().await;
+    }
+    Ok(<[u8; 32]>::from(hash.finalize()) != digest)
+}
+
+fn ended_early() -> Trouble {
+    Trouble::Passing("the server has ended the call early".to_owned())
+}
+
+fn open(path: &str) -> Result<File, String> {
+    let unreadable = |error: io::Error| format!("cannot read {path}: {error}");
+    // Opening a device may have an effect.
+    match fs::metadata(path).map_err(unreadable)? {
+        found if found.is_dir() => Err(format!("{path} is a folder: pack it with tar, and get the archive")),
+        found if !found.is_file() => Err(format!("{path} is no regular file")),
+        _ => {
+            let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+            rustix::fs::open(path, flags, Mode::empty()).map(File::from).map_err(|error| unreadable(error.into()))
+        }
+    }
+}
