@@ -3,6 +3,8 @@
 //! Standard error can be a pipe that nobody reads, a full disk or closed. None of them stops the agent: lines that find
 //! no room are left out and counted.
 
+mod compat;
+
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -83,7 +85,7 @@ pub(crate) fn parse(filter: &str) -> Result<Targets, Error> {
     let level = filter.parse::<LevelFilter>();
     let filter = match level {
         Ok(level) => Ok(Targets::new().with_default(level)),
-        Err(_) if filter.contains('=') => filter.parse::<Targets>().map_err(|error| error.to_string()),
+        Err(_) if filter.contains('=') => filter.parse().map(compat::rename_targets).map_err(|error| error.to_string()),
         Err(_) => Err(format!("{filter:?} is no level")),
     };
     filter.map_err(|reason| {

@@ -2,6 +2,7 @@
 
 mod actions;
 mod files;
+mod log_filter;
 mod options;
 mod released;
 mod server;
