@@ -90,8 +90,8 @@ impl Saved {
 }
 
 impl Identity {
-    /// Locks the agent's folder, and enrols the machine if that has not been done with this token. Waits for as long as the server does not
-    /// answer. Only an enrolment calls `machine_id`, with the folder.
+    /// Locks the agent's folder, and enrols the machine if that has not been done with this token. Waits for as long as
+    /// the server does not answer. Only an enrolment calls `machine_id`, with the folder.
     pub(crate) async fn enrol(
         token: &str,
         config: &Config,

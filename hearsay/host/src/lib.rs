@@ -7,15 +7,16 @@
 //!
 //! - `identity`: the agent's folder, its key, and how a machine becomes a host.
 //! - `session`: the stream to the server, which is opened again whenever it breaks.
-//! - [`Host`] decides what happens to each order. `machine` gives it the files and processes, `log` the output, `facts` what the machine is.
+//! - [`Host`] decides what happens to each order. `machine` gives it the files and processes, `log` the output, `facts`
+//!   what the machine is.
 //! - `runner`: the process that runs one order, its `task`. It and the agent `wake` each other.
 //! - `command` starts and ends a command, perhaps under another `account`. `processes` finds what that started.
 //! - `exec`, `file`, `reboot`: the actions. `env_file` and `script` serve `exec`.
 //! - `steps`: the parts of updates, and the health of what they installed. `unpack` extracts archives.
 //! - `ssh`: the same actions on another machine, which has no agent.
 //!
-//! No order runs twice: one whose runner has died without a result ends as "interrupted". Neither the end of the agent nor that of the server
-//! disturbs a command.
+//! No order runs twice: one whose runner has died without a result ends as "interrupted". Neither the end of the agent
+//! nor that of the server disturbs a command.
 
 #![forbid(unsafe_code)]
 
@@ -114,7 +115,8 @@ fn is_by_ssh(data: &Path) -> bool {
 }
 
 impl Tasks {
-    /// Makes the machine a host of the server with this join token, if it is none yet. Waits for as long as the server does not answer.
+    /// Makes the machine a host of the server with this join token, if it is none yet. Waits for as long as the server
+    /// does not answer.
     pub async fn prepare(token: &str, config: &Config) -> Result<Self, Error> {
         if let Some(data) = config.data.as_deref().filter(|data| data.is_dir() && is_by_ssh(data)) {
             let data = data.display();

@@ -1,8 +1,8 @@
 //! The output of a command on disk, in pieces.
 //!
-//! Each piece is a file that is named by the offset of its first byte: `log.0`, `log.8388608`. The first piece and the last two stay, so a
-//! log takes at most 24 MiB of the disk. What is missing between two pieces is a gap, which the server shows. So is output for which the disk had no
-//! room.
+//! Each piece is a file that is named by the offset of its first byte: `log.0`, `log.8388608`. The first piece and the
+//! last two stay, so a log takes at most 24 MiB of the disk. What is missing between two pieces is a gap, which the
+//! server shows. So is output for which the disk had no room.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -63,7 +63,8 @@ impl Writer {
     }
 }
 
-/// Reads at most `max` bytes at the offset, or at the next one that the log has. Returns the offset with them, or nothing at the end.
+/// Reads at most `max` bytes at the offset, or at the next one that the log has. Returns the offset with them, or
+/// nothing at the end.
 pub(super) fn read(folder: &Path, offset: u64, max: usize) -> io::Result<Option<(u64, Vec<u8>)>> {
     let pieces = find_pieces(folder)?;
     let first = pieces.partition_point(|&begin| begin <= offset).saturating_sub(1);

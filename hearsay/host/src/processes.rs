@@ -80,7 +80,8 @@ impl Process {
     }
 }
 
-/// Returns a text that changes when the machine restarts. Containers have the boot id of their machine, so the start of process 1 counts as well.
+/// Returns a text that changes when the machine restarts. Containers have the boot id of their machine, so the start of
+/// process 1 counts as well.
 pub(super) fn machine_start() -> io::Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     let first = Process::read(1).ok_or_else(|| io::Error::other("cannot read /proc/1/stat"))?;

@@ -27,7 +27,8 @@ pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
     Err(format!("`reboot` succeeded, but the machine still runs after {} s", task.order.timeout_seconds).into())
 }
 
-/// Refuses to restart a machine that several agents share, such as those of `hearsay demo`. They have identities of their own.
+/// Refuses to restart a machine that several agents share, such as those of `hearsay demo`. They have identities of
+/// their own.
 pub(super) fn check_machine(folder: &Folder<'_>, machine: &str) -> Result<(), String> {
     let Some(data) = folder.path().parent().and_then(Path::parent) else { return Ok(()) };
     let own = data.join("machine");
@@ -47,7 +48,8 @@ fn save(folder: &Folder<'_>) -> io::Result<()> {
     base::atomic::sync_folder(folder.path())
 }
 
-/// Returns whether the machine has restarted since an order for that. Returns nothing if this is another order, or has not come so far.
+/// Returns whether the machine has restarted since an order for that. Returns nothing if this is another order, or has
+/// not come so far.
 pub(super) fn is_done(folder: &Folder<'_>) -> io::Result<Option<bool>> {
     match fs::read_to_string(folder.path().join("start")) {
         Ok(start) if start.is_empty() => Ok(None),

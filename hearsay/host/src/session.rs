@@ -17,7 +17,8 @@ use tracing::{info, warn};
 
 use super::{Identity, Input};
 
-/// Time between two signs of life, and the longest wait for an answer to one. So a dead connection ends after twice this time.
+/// Time between two signs of life, and the longest wait for an answer to one. So a dead connection ends after twice
+/// this time.
 const PING: Duration = Duration::from_secs(5);
 
 /// Time for the name server, TCP and TLS together, and for the server's first answer after them. After a restart of the
