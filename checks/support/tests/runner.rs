@@ -1,0 +1,200 @@
+//! The runner behind `.ci/long`, with checks that the tests write, and the script paths that released manuals name.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+use test_support::need::GIT_CHECKOUT;
+use test_support::{require, require_that, until};
+
+fn can_run() -> bool {
+    let probe = Command::new("python3").args(["-c", "import sys; sys.exit(sys.version_info < (3, 11))"]).status();
+    require_that(probe.is_ok_and(|status| status.success()), "Python 3.11") && require(&[GIT_CHECKOUT])
+}
+
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
+}
+
+fn write_script(path: &Path, text: &str) {
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(path, format!("#!/usr/bin/env bash\n{text}\n")).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+/// Returns the exit code and all output.
+fn run(command: &mut Command) -> (i32, String) {
+    let output = command.stdin(Stdio::null()).output().unwrap();
+    (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+/// Returns the names and results of the final table.
+fn table(output: &str) -> Vec<String> {
+    let rows = output.lines().skip_while(|line| !line.starts_with("CHECK ")).skip(1);
+    rows.take_while(|row| !row.is_empty())
+        .map(|row| row.split_whitespace().take(2).collect::<Vec<_>>().join(" "))
+        .collect()
+}
+
+fn is_running(pid: &str) -> bool {
+    fs::read(format!("/proc/{}/cmdline", pid.trim())).is_ok_and(|arguments| !arguments.is_empty())
+}
+
+/// A repository in `source`. Its checks run in the folder above, where each appends its name to `ran`.
+struct Tree(TempDir);
+
+impl Tree {
+    fn new(checks: &[(&str, &str)]) -> Self {
+        let tree = Self(TempDir::new().unwrap());
+        for (name, text) in checks {
+            tree.write(name, text);
+        }
+        fs::create_dir(tree.0.path().join("tmp")).unwrap();
+        let commit = "git init -q && git add . && git -c user.name=test -c user.email=test@localhost commit -qm checks";
+        let mut git = Command::new("sh");
+        git.args(["-c", commit]).current_dir(tree.0.path().join("source")).env("GIT_CONFIG_GLOBAL", "/dev/null");
+        assert_eq!(run(&mut git).0, 0);
+        tree
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        let path = self.0.path().join(format!("source/checks/{name}.sh"));
+        write_script(&path, &format!("# A check.\n# minutes: 1\necho {name} >>ran\n{text}"));
+    }
+
+    fn long(&self, arguments: &[&str]) -> Command {
+        let (mut command, folder) = (Command::new(repository().join(".ci/long")), self.0.path());
+        command.arg("--repository").arg(folder.join("source")).args(arguments).current_dir(folder);
+        command.env("TMPDIR", folder.join("tmp")).env("CARGO_TARGET_DIR", folder.join("target"));
+        command.env_remove("HEARSAY_CI_STRICT");
+        command
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.0.path().join(file)).unwrap_or_default()
+    }
+}
+
+#[test]
+fn the_table_tells_passed_failed_and_skipped_apart() {
+    if !can_run() {
+        return;
+    }
+    let tree = Tree::new(&[("a/bad", "exit 3"), ("a/good", ""), ("b/partly", "echo 'SKIPPED: needs a tape drive'")]);
+    let (code, output) = run(&mut tree.long(&[]));
+    assert_eq!(table(&output), ["a/bad failed", "a/good passed", "b/partly skipped"], "{output}");
+    assert!(code == 1 && output.contains("1 passed, 1 failed, 1 skipped"), "{output}");
+
+    assert_eq!(run(&mut tree.long(&["a/good", "b"])).0, 0);
+    assert_eq!(run(tree.long(&["b"]).env("HEARSAY_CI_STRICT", "1")).0, 1);
+    let (code, output) = run(&mut tree.long(&["a/god"]));
+    assert!(code == 2 && output.contains("only: a/bad a/good"), "{output}");
+}
+
+#[test]
+fn a_check_does_not_pass_without_its_program_or_with_an_unknown_need() {
+    if !can_run() {
+        return;
+    }
+    let tree = Tree::new(&[("a/need", "# needs: dokcer"), ("a/program", "# programs: unknown")]);
+    let (code, output) = run(&mut tree.long(&[]));
+    assert_eq!(table(&output), ["programs/unknown failed", "a/need failed", "a/program not"], "{output}");
+    assert_eq!((code, tree.read("ran")), (1, String::new()));
+}
+
+#[test]
+fn a_run_resumes_only_after_whole_checks_of_the_same_sources() {
+    if !can_run() {
+        return;
+    }
+    let tree = Tree::new(&[("a/first", ""), ("a/second", "[ -e mended ] || { touch mended; exit 1; }")]);
+    let ran = |arguments: &[&str]| {
+        fs::write(tree.0.path().join("ran"), "").unwrap();
+        run(&mut tree.long(arguments));
+        tree.read("ran")
+    };
+    assert_eq!(ran(&["a/first", "--", "one-part"]), "a/first\n");
+    assert_eq!(ran(&["--resume"]), "a/first\na/second\n");
+    assert_eq!(ran(&["--resume"]), "a/second\n");
+    assert_eq!(ran(&["--resume"]), "");
+    tree.write("a/first", "# Changed, and not committed.");
+    assert_eq!(ran(&["--resume"]), "a/first\na/second\n");
+}
+
+#[test]
+fn a_process_that_is_left_behind_fails_its_check_and_is_ended() {
+    if !can_run() {
+        return;
+    }
+    let tree = Tree::new(&[("a/untidy", "(cd / && exec env -i setsid sleep 600) &\necho $! >pid")]);
+    let (code, output) = run(&mut tree.long(&[]));
+    assert!(code == 1 && output.contains("left behind: process sleep 600"), "{output}");
+    assert!(!is_running(&tree.read("pid")));
+}
+
+#[test]
+fn a_running_check_is_left_alone_and_one_of_a_killed_runner_is_cleaned_up() {
+    if !can_run() {
+        return;
+    }
+    let tree =
+        Tree::new(&[("a/first", ""), ("a/slow", "[ -e pid ] || { echo $$ >pid; exec sleep 600; }"), ("b/c", "")]);
+    let mut runner = tree.long(&["a"]).stdout(Stdio::null()).spawn().unwrap();
+    until("the slow check runs", || tree.read("pid").ends_with('\n'));
+    assert_eq!(run(&mut tree.long(&["b"])).0, 0);
+    assert!(is_running(&tree.read("pid")));
+
+    runner.kill().unwrap();
+    runner.wait().unwrap();
+    let (code, output) = run(&mut tree.long(&["--resume"]));
+    assert!(code == 0 && !is_running(&tree.read("pid")), "{output}");
+    assert_eq!(tree.read("ran"), "a/first\na/slow\nb/c\na/slow\n");
+    assert_eq!(fs::read_dir(tree.0.path().join("tmp")).unwrap().count(), 0);
+}
+
+#[test]
+fn each_script_path_of_a_released_manual_leads_to_its_checks() {
+    if !can_run() {
+        return;
+    }
+    // In this copy, `.ci/long` lists the checks that it would run.
+    let (copy, repository) = (TempDir::new().unwrap(), repository());
+    let forward = copy.path().join("checks/lib/forward");
+    write_script(&forward, &fs::read_to_string(repository.join("checks/lib/forward")).unwrap());
+    write_script(&copy.path().join(".ci/long"), "exec \"$REPOSITORY/.ci/long\" --list \"$@\"");
+    for (line, check) in [
+        (".ci/acceptance /bin/true", "agent/clients"),
+        (".ci/compat", "compat/interfaces"),
+        (".ci/field /bin/true dns", "agent/networks"),
+        (".ci/portability", "build/platforms"),
+        (".ci/serf-differential /bin/true", "agent/serf"),
+        (".ci/services/adviser.sh /bin/true", "integrations/adviser"),
+        (".ci/services/batches.sh /bin/true", "services/batches"),
+        (".ci/services/ftp.sh /bin/true", "integrations/ftp"),
+        (".ci/services/kafka.sh /bin/true", "integrations/tansu"),
+        (".ci/services/redis.sh /bin/true", "integrations/valkey"),
+        ("docs/control/acceptance.sh demo", "control/acceptance"),
+        ("docs/control/crash.sh", "control/crash"),
+        ("docs/control/compare-batches.sh /bin/true 1500 3", "benches/control/batches"),
+        ("home/check.sh", "provider/sites"),
+        ("home/check.sh mosquitto clients kills grpc limits openapi installed systemd browser", "home/clock"),
+        ("home/check.sh roles deletion secured messages sites kubernetes benchmark scale", "benches/home/scale"),
+        ("packaging/setup-test.sh /bin/true", "package/setup"),
+    ] {
+        let words: Vec<&str> = line.split(' ').collect();
+        assert_eq!(repository.join(words[0]).canonicalize().unwrap(), repository.join("checks/lib/forward"));
+        let link = copy.path().join(words[0]);
+        fs::create_dir_all(link.parent().unwrap()).unwrap();
+        symlink(&forward, &link).ok();
+        let (code, output) = run(Command::new(link).args(&words[1..]).env("REPOSITORY", &repository));
+        assert!(code == 0 && output.lines().any(|row| row.starts_with(check)), "{line}: {output}");
+    }
+    for path in
+        [".ci/updates/crash.sh", "docs/control/compare.sh", "docs/control/compare-updates.sh", "page/browser.py"]
+    {
+        let (code, output) = run(Command::new(repository.join(path)).arg("--help"));
+        assert!(code == 0 && output.contains("usage:"), "{path}: {output}");
+    }
+}
