@@ -6,7 +6,8 @@
 # shellcheck source=checks/compat/releases.sh
 . "$(dirname "${BASH_SOURCE[0]}")/releases.sh"
 
-internal=(server_base)
+# Only other crates of the workspace use these.
+internal=(hearsay_base hearsay_host server_base test_support)
 
 for release in "${releases[@]}"; do
     old=$1/$release mixed=$work/$release
