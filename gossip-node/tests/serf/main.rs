@@ -377,10 +377,10 @@ fn the_client_for_python_works() {
     }
     let cluster = Cluster::start(2);
     let program = "
-import sys
+import socket, sys
 from serfclient.client import SerfClient
 one, two = (SerfClient('127.0.0.1', int(port)) for port in sys.argv[1:])
-print([(m['Name'], m['Addr']) for m in one.members(status='alive').body['Members']])
+print([(m['Name'], socket.inet_ntoa(m['Addr'])) for m in one.members(status='alive').body['Members']])
 stream = two.stream('user')
 one.event('deploy', 'v2')
 event = next(stream.body).body
@@ -388,5 +388,6 @@ print(event['Name'], event['Payload'], one.stats().body['agent']['name'])
 ";
     let ports = [1, 2].map(|number| cluster.address(number).port().to_string());
     let text = run("python3", &["-c", program, &ports[0], &ports[1]]);
-    assert_eq!(text, "[('n1', b'\\x7f\\x00\\x00\\x01'), ('n2', b'\\x7f\\x00\\x00\\x01')]\ndeploy b'v2' n1\n");
+    let [one, two] = [0, 1].map(|index| cluster.agents[index].0.address().ip());
+    assert_eq!(text, format!("[('n1', '{one}'), ('n2', '{two}')]\ndeploy b'v2' n1\n"));
 }
