@@ -47,8 +47,9 @@ fn routes_are_still_offered() {
 fn routes_without_an_openapi_file_still_have_a_handler() {
     assert_offered(
         "handler",
-        "src",
-        |path| path.ends_with(".rs"),
+        // The sources of the package and of its internal crates, such as `hearsay/host`.
+        "",
+        |path| path.contains("/src/") && path.ends_with(".rs"),
         |text, route| {
             let (method, path) = route.split_once(' ').unwrap();
             let mut calls = text.split(".route(").filter_map(|rest| rest.lines().next());
