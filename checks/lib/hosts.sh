@@ -1,7 +1,8 @@
 # shellcheck shell=bash disable=SC2154
 # Hosts for checks: containers with systemd and this machine's release of Debian. Needs common.sh, root and Docker.
 name=$label
-at_exit remove_containers
+# After all other clean-up, which may still need the hosts.
+clean_ups+=(remove_containers)
 
 bootstrap() {
     local release

@@ -8,6 +8,7 @@ released=${HEARSAY_RELEASED:+$(realpath "$HEARSAY_RELEASED")}
 # shellcheck source=checks/updates/packages.sh
 . "$(dirname "${BASH_SOURCE[0]}")/packages.sh"
 
+kind=apt
 refresh='apt-get clean && rm -rf /var/lib/apt/lists/* && apt-get update --error-on=any'
 install='apt-get install -y'
 install_file='dpkg -i'

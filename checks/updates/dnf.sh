@@ -7,6 +7,7 @@
 # shellcheck source=checks/updates/packages.sh
 . "$(dirname "${BASH_SOURCE[0]}")/packages.sh"
 
+kind=dnf
 refresh='dnf clean all && dnf makecache'
 install='dnf install -y'
 install_file='rpm -i'

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Hosts with systemd, test packages and the checks that apt.sh and dnf.sh share. Those define:
+# Hosts with systemd, test packages and the checks that apt.sh and dnf.sh share. Those set $kind and define:
 #     pack NAME N.0 ['NAME LEAST'...]     packs the folder `tree` and the script `after`, if any, with dependencies
 #     file_of NAME N                      prints the path of such a package
 #     index                               makes the folder `public` a repository
@@ -12,7 +12,7 @@
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/cluster.sh"
 # shellcheck source=checks/lib/containers.sh
 . "$repository/checks/lib/containers.sh"
-declare audit refresh install install_file equals
+declare kind audit refresh install install_file equals
 
 # ---- packages ----
 
