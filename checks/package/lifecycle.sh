@@ -12,7 +12,7 @@ package=$work/new.deb
 packaging/deb.sh --program "$program" "$package"
 cd "$work"
 dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/share/doc/hearsay/copyright >copyright
-for part in vue.js '= tokio ' '= ring '; do grep -qF "$part" copyright || fail "the package lacks '$part'"; done
+for part in vue-license '= tokio ' '= ring '; do grep -qF "$part" copyright || fail "the package lacks '$part'"; done
 ! grep -A 20 ^INCOMPLETE copyright || fail 'the licence notices are incomplete'
 make_hosts '' h1
 
