@@ -20,6 +20,6 @@ sleep 20
 for host in h1 h2; do
     awk '$1 == "VmRSS:" { rss = $2 * 1024 / 1e6 } $1 == "RssAnon:" { private = $2 * 1024 / 1e6 } END {
         printf "enrolled RSS %.1f MB, of which %.2f MB are private\n", rss, private
-        exit !(private > 0 && private <= 2.6) }' "/proc/$(demo_pid "$host")/status" ||
-        fail "$host has more than 2.6 MB of private memory"
+        exit !(private > 0 && private <= 2.2) }' "/proc/$(demo_pid "$host")/status" ||
+        fail "$host has more than 2.2 MB of private memory"
 done
