@@ -40,16 +40,17 @@ fail() {
     exit 1
 }
 
-# Reports what this machine cannot check. With HEARSAY_CI_STRICT=1 that is a failure.
+# Reports what this machine cannot check, and returns. With HEARSAY_CI_STRICT=1 that is a failure.
 skip() {
     [ "${HEARSAY_CI_STRICT:-}" != 1 ] || fail "$*"
     printf 'SKIPPED: %s\n' "$*" >&2
 }
 
-# Runs a command, and shows its output only if it fails.
+# Runs a command, and shows its output only if it fails. What the runner must see is always shown.
 quietly() {
     local output=$work/output.$BASHPID
     "$@" >"$output" 2>&1 || { tail -n 60 "$output" >&2; return 1; }
+    grep -aE '^(FAILED|SKIPPED): ' "$output" >&2 || true
 }
 
 # Prints a range of seeds that depends on the commit, so that a failure can be repeated: commit_seeds COUNT

@@ -279,7 +279,7 @@ def passes(program: Path, check: Callable[[Scene], None]) -> bool:
                 for line in log.read_text(errors="replace").splitlines()[-10:]:
                     print(f"  {log.name}: {line:.300}", flush=True)
             return False
-    print(f"ok {check.__name__}: {check.__doc__} ({time.monotonic() - start:.0f} s)", flush=True)
+    print(f"ok {check.__name__}: {check.__doc__ or 'passed'} ({time.monotonic() - start:.0f} s)", flush=True)
     return True
 
 

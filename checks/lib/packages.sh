@@ -23,7 +23,7 @@ provide() {
             root) [ "$(id -u)" = 0 ] || lacks root ;;
             docker) has_docker || lacks 'root and a Docker engine' ;;
             namespaces) has_namespaces || lacks 'root, and the right to create namespaces' ;;
-            apt:*) apt_install "${value%=*}" "${value#*=}" || lacks "${value%=*}: install the package ${value#*=}" ;;
+            apt:*) from_apt "${value%=*}" "${value#*=}" ;;
             deb:*) from_debian "${value%=*}" "${value#*=}" ;;
             conda:*) from_conda "$value" ;;
             pip:*) from_pip "$value" ;;
@@ -78,6 +78,13 @@ apt_install() {
     }
 }
 
+# Only a machine that cannot install packages may lack one: from_apt COMMAND PACKAGE
+from_apt() {
+    ! apt_install "$@" || return 0
+    if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then fail "cannot install the package $2"; fi
+    lacks "$1: install the package $2"
+}
+
 # Unpacks packages into a folder, since installing them could start daemons: unpack FOLDER PACKAGE...
 unpack() {
     local downloads file
@@ -111,6 +118,7 @@ from_debian() {
     PATH=$PATH$(printf ':%s' "$CHECK_PACKAGES"/usr/{bin,sbin,lib/postgresql/*/bin})
     LD_LIBRARY_PATH=$(printf '%s:' "$CHECK_PACKAGES"/{usr/,}lib/*-linux-gnu*)$CHECK_PACKAGES/usr/lib
     export LD_LIBRARY_PATH
+    command -v "$1" >/dev/null || fail "the package $2 has no command $1"
 }
 
 # ---- other registries ----

@@ -8,7 +8,10 @@ from pathlib import Path
 
 # Folders of checks/ that are no areas.
 NOT_AREAS = {"lib", "runner", "support"}
-FIELD = re.compile(r"^# (programs|needs|minutes):(.*)$", re.MULTILINE)
+BACKUPS = ("~", ".bak", ".orig", ".rej", ".swp")
+FIELDS = ("# programs", "# needs", "# minutes")
+# It also matches misspelt fields, which must not be taken for comments.
+FIELD = re.compile(r"^(#[ \t]*(?:program|need|minute)s?[ \t]*):(.*)$", re.MULTILINE | re.IGNORECASE)
 
 
 class UsageError(Exception):
@@ -29,23 +32,41 @@ class Check:
         return self.name.rpartition("/")[0]
 
 
-def read(path: Path, area: str) -> Check:
-    text = path.read_text()
-    fields: dict[str, list[str]] = {}
-    for name, value in FIELD.findall(text):
-        fields.setdefault(name, []).extend(value.split())
-    minutes = "".join(fields.get("minutes", []))
-    if not minutes.isdigit():
+def read(path: Path, area: str) -> Check | None:
+    """Returns nothing for a helper: a file that is not executable and has no header."""
+    text = path.read_bytes().decode(errors="replace")
+    found = FIELD.findall(text)
+    if not os.access(path, os.X_OK):
+        if any(name == "# minutes" for name, _ in found):
+            raise UsageError(f"{path} has the header of a check, but is not executable: run chmod +x")
+        return None
+    if text.startswith("\ufeff") or "\r\n" in text:
+        raise UsageError(f"{path} has a byte order mark or CRLF line endings, so it cannot run: save it without them")
+    fields: dict[str, list[str]] = {name: [] for name in FIELDS}
+    for name, value in found:
+        if name not in fields:
+            raise UsageError(f"{path} has the unknown field '{name}:'; write one of: {', '.join(FIELDS)}")
+        fields[name] += value.split()
+    programs, needs, minutes = fields.values()
+    if len(minutes) != 1 or not minutes[0].isdecimal():
         raise UsageError(f"{path} is executable, so it needs a header with `# minutes: N`; see checks/README.md")
-    summary = text.splitlines()[1].strip('#" ')
-    programs, needs = tuple(fields.get("programs", [])), tuple(fields.get("needs", []))
-    return Check(f"{area}/{path.stem}", path, summary, programs, needs, int(minutes))
+    summary = text.partition("\n")[2].partition("\n")[0].strip('#" ')
+    return Check(f"{area}/{path.stem}", path, summary, tuple(programs), tuple(needs), int(minutes[0]))
 
 
 def find(folder: Path, prefix: str = "") -> list[Check]:
-    """Returns the executable files in the subfolders of a folder."""
-    paths = sorted(path for path in folder.glob("*/*") if path.parent.name not in NOT_AREAS)
-    return [read(path, prefix + path.parent.name) for path in paths if path.is_file() and os.access(path, os.X_OK)]
+    """Returns the checks in the subfolders of a folder."""
+    checks: dict[str, Check] = {}
+    for path in sorted(folder.glob("*/*")):
+        if path.parent.name in NOT_AREAS or path.name.endswith(BACKUPS) or not path.is_file():
+            continue
+        if (check := read(path, prefix + path.parent.name)) and checks.setdefault(check.name, check) != check:
+            raise UsageError(f"{checks[check.name].path} and {path} are both called {check.name}: rename one")
+    return list(checks.values())
+
+
+def programs(repository: Path) -> set[str]:
+    return {program for check in find(repository / "checks") for program in check.programs}
 
 
 def select(repository: Path, names: Sequence[str]) -> list[Check]:
@@ -56,7 +77,8 @@ def select(repository: Path, names: Sequence[str]) -> list[Check]:
     known = checks + find(repository / "benches", "benches/")
     selected: list[Check] = []
     for name in (name.rstrip("/") for name in names):
-        found = [check for check in known if name in (check.name, check.area)]
+        path = Path(name).resolve()
+        found = [check for check in known if name in (check.name, check.area) or path == check.path.resolve()]
         if not found:
             siblings = [check.name for check in known if check.area == name.rpartition("/")[0]]
             choices = siblings or sorted({check.area for check in known})

@@ -5,6 +5,7 @@ Exits with 1 if a check has failed. With HEARSAY_CI_STRICT=1 a skipped check fai
 
 import argparse
 import os
+import signal
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
@@ -26,6 +27,9 @@ def judge(name: str, outcome: Outcome, is_strict: bool) -> Result:
     if outcome.code != 0:
         reason = said("FAILED: ")[-1:] or [f"exit code {outcome.code}"]
         return Result(name, "failed", outcome.seconds, reason[0][:100])
+    # A command substitution or a background job can fail without ending its script.
+    if failures := [line.removeprefix("FAILED: ") for line in outcome.lines if line.startswith("FAILED: ")]:
+        return Result(name, "failed", outcome.seconds, failures[0][:100])
     if outcome.leftovers:
         return Result(name, "failed", outcome.seconds, f"left behind: {', '.join(outcome.leftovers)}"[:100])
     if skips := said("SKIPPED: "):
@@ -75,6 +79,8 @@ class Run:
             return replace(result, detail=result.detail or "the sources changed during the run")
         if self.is_recorded:
             self.store.save(result)
+        if self.arguments:
+            return replace(result, detail=result.detail or f"with the arguments {' '.join(self.arguments)}")
         return result
 
     def resume(self, check: Check) -> Result:
@@ -114,6 +120,9 @@ def main(words: list[str]) -> int:
     end = words.index("--") if "--" in words else len(words)
     options = parse(words[:end])
     checks = catalogue.select(options.repository, options.names)
+    known = catalogue.programs(options.repository)
+    if unknown := dict(options.program).keys() - known:
+        raise UsageError(f"no check uses the program '{min(unknown)}', only: {' '.join(sorted(known))}")
     if options.list:
         show(checks)
         return 0
@@ -139,3 +148,5 @@ if __name__ == "__main__":
     except UsageError as error:
         print(f".ci/long: {error}", file=sys.stderr)
         sys.exit(2)
+    except BrokenPipeError:
+        os._exit(128 + signal.SIGPIPE)

@@ -18,13 +18,17 @@ SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
 
 
 class Interruption:
-    """Remembers the signal that ends this run."""
+    """Remembers the signal that ends this run, and whether Ctrl-C has followed it."""
 
     def __init__(self) -> None:
-        self.signal = 0
+        self.signal, self.is_urgent = 0, False
         for number in SIGNALS:
             if signal.getsignal(number) != signal.SIG_IGN:
-                signal.signal(number, lambda number, _: setattr(self, "signal", number))
+                signal.signal(number, self.receive)
+
+    def receive(self, number: int, _: object) -> None:
+        self.is_urgent = self.is_urgent or (bool(self.signal) and number == signal.SIGINT)
+        self.signal = number
 
 
 @dataclass(frozen=True)
@@ -49,7 +53,8 @@ def run(command: Sequence[str | Path], log: Path, interruption: Interruption) ->
                 stdout=sink,
                 stderr=sink,
                 env=environment,
-                process_group=0,
+                # A check that prompts on the terminal fails at once, since it has none.
+                start_new_session=True,
                 preexec_fn=label.mark,
             )
             deadline, output = None, bytearray()
@@ -65,7 +70,8 @@ def run(command: Sequence[str | Path], log: Path, interruption: Interruption) ->
                 if interruption.signal and deadline is None:
                     deadline = time.monotonic() + CLEAN_UP_TIMEOUT
                     os.killpg(process.pid, signal.SIGTERM)
-                elif deadline is not None and time.monotonic() > deadline:
+                    print(f"\nThe check has {CLEAN_UP_TIMEOUT} s to clean up. Ctrl-C kills it now.", flush=True)
+                elif deadline is not None and (interruption.is_urgent or time.monotonic() > deadline):
                     os.killpg(process.pid, signal.SIGKILL)
         seconds = time.monotonic() - start
     finally:

@@ -69,7 +69,7 @@ def duration(seconds: float) -> str:
 
 
 def table(results: Sequence[Result]) -> str:
-    width = max(len(result.name) for result in results)
+    width = max(len("CHECK"), *(len(result.name) for result in results))
     lines = [f"{'CHECK':{width}}  RESULT    TIME"]
     areas: dict[str, float] = {}
     for result in results:

@@ -94,6 +94,44 @@ fn the_table_tells_passed_failed_and_skipped_apart() {
 }
 
 #[test]
+fn a_failure_or_skip_counts_although_the_script_goes_on() {
+    if !can_run() {
+        return;
+    }
+    let script = |text| format!(". '{}/checks/lib/common.sh'\n{text}", repository().display());
+    let tree = Tree::new(&[
+        ("a/background", &script("fail late & wait")),
+        ("a/quiet", &script("quietly skip 'needs a tape drive'")),
+        ("a/substitution", &script("echo \"$(fail 'no response')\"")),
+    ]);
+    let (code, output) = run(&mut tree.long(&[]));
+    assert_eq!(table(&output), ["a/background failed", "a/quiet skipped", "a/substitution failed"], "{output}");
+    assert_eq!(code, 1);
+}
+
+#[test]
+fn a_mistake_in_a_check_or_an_option_is_named_before_anything_runs() {
+    if !can_run() {
+        return;
+    }
+    for (mistake, message) in [
+        ("echo '# need: isolated' >>x.sh", "x.sh has the unknown field '# need:'"),
+        ("echo '#Programs: hearsay' >>x.sh", "x.sh has the unknown field '#Programs:'"),
+        ("chmod -x x.sh", "x.sh has the header of a check, but is not executable"),
+        ("cp x.sh x.py", "are both called a/x"),
+        (r"sed -i 's/$/\r/' x.sh", "x.sh has a byte order mark or CRLF"),
+        (r"sed -i '1s/^/\xef\xbb\xbf/' x.sh", "x.sh has a byte order mark or CRLF"),
+        (r"sed -i '2s/$/\xe9/' x.sh && cp x.sh x.sh~", "no check uses the program 'hersay', only: hearsay"),
+    ] {
+        let tree = Tree::new(&[("a/x", "# programs: hearsay")]);
+        let folder = tree.0.path().join("source/checks/a");
+        assert_eq!(run(Command::new("sh").args(["-c", mistake]).current_dir(folder)).0, 0);
+        let (code, output) = run(&mut tree.long(&["--program", "hersay=/bin/sh", "source/checks/a/x.sh"]));
+        assert!(code == 2 && output.contains(message) && tree.read("ran").is_empty(), "{mistake}: {output}");
+    }
+}
+
+#[test]
 fn a_check_does_not_pass_without_its_program_or_with_an_unknown_need() {
     if !can_run() {
         return;
