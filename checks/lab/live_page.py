@@ -19,8 +19,8 @@ EXPERIMENTS = Path(__file__).resolve().parents[2] / "experiments"
 ADDRESS = r"(http://127\.0\.0\.1:\d+/)"
 SIZE = 6
 VICTIM = "n004"
-# A page that took this for markup would lose the name.
-QUESTION = f"How soon do the others learn that <{VICTIM}> has crashed?"
+# A page that took this for markup would lose its end.
+QUESTION = f"How soon do the others learn that {VICTIM} has crashed? Is t<log N?"
 PLAN = f"""name = "page"
 question = "{QUESTION}"
 [cluster]
