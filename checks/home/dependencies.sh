@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Neither experiments nor an installation of hearsay compile the home.
+# Neither experiments nor an installation of hearsay compile the home, which reuses SQLite and tokio of the latter.
 # minutes: 1
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
@@ -12,3 +12,12 @@ ours=$(packages -p hearsay-home)
 [ "$(grep -c "${home[@]}" <<<"$ours")" = 2 ] || fail 'cargo tree does not show the home and its broker'
 others=$(packages && packages -p hearsay-cli --all-features)
 ! grep "${home[@]}" <<<"$others" || fail 'a default member or hearsay-cli depends on these'
+
+# Cargo reuses a build only if the package and all of its dependencies have the same features.
+shared() {
+    cargo tree --locked --edges normal,build --prefix none --no-dedupe --format '{p} {f}' --package "$1" |
+        grep -E '^(cc|libc|libsqlite3-sys|mio|ring|tokio) ' | sort -u
+}
+shared hearsay-cli >"$work/hearsay"
+shared hearsay-home >"$work/home"
+! grep -vxFf "$work/hearsay" "$work/home" || fail 'hearsay has other features of these: adjust home/Cargo.toml'
