@@ -1,6 +1,8 @@
 # shellcheck shell=bash disable=SC2154
 # Hosts for checks: containers with systemd and this machine's release of Debian. Needs common.sh, root and Docker.
 name=$label
+# At its default level, xz takes most of a minute for each package.
+export DPKG_DEB_COMPRESSOR_LEVEL=0
 # After all other clean-up, which may still need the hosts.
 clean_ups+=(remove_containers)
 
