@@ -32,7 +32,9 @@ struct StageWithTasks {
 pub(super) struct TaskView {
     #[serde(flatten)]
     task: Task,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     skipped: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
     common_reason: Option<String>,
 }
 

@@ -38,7 +38,7 @@ async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
     let tasks = json!([job["stages"][0]["tasks"][0], job["stages"][1]["tasks"][0]]);
     assert_eq!(
         select(&tasks, &["state", "skipped", "common_reason"]),
-        json!([["FAILED", false, "skipped: by the command"], ["CANCELED", true, "the host failed in stage 1"]])
+        json!([["FAILED", null, "skipped: by the command"], ["CANCELED", true, "the host failed in stage 1"]])
     );
     let (_, stream) = client.text("GET", "/api/jobs/1/stream", &[], &Value::Null).await;
     let frames = stream.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
