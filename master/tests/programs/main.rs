@@ -62,9 +62,10 @@ fn node_program() -> &'static Path {
         let path = Path::new(MASTER_PROGRAM).with_file_name("hearsay-node");
         let target = Path::new(MASTER_PROGRAM).ancestors().nth(2).expect("programs are built below the target folder");
         // An integration test of the agent needs its program. Building that test gives the packages the same
-        // features as `cargo test --workspace`, which has then built everything already.
+        // features as `cargo test --workspace`, which has then built everything already. `generated` links crates
+        // that macros use too, without which Cargo would compile them and all their users again.
         let mut build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        build.args(["test", "--no-run", "--workspace", "--test", "snapshot"]);
+        build.args(["test", "--no-run", "--workspace", "--test", "snapshot", "--test", "generated"]);
         if path.parent().is_some_and(|folder| folder.ends_with("release")) {
             build.arg("--release");
         }
