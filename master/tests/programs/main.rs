@@ -69,6 +69,12 @@ fn node_program() -> &'static Path {
         if path.parent().is_some_and(|folder| folder.ends_with("release")) {
             build.arg("--release");
         }
+        // Cargo gives these to a test. The build script of ring would take them for a change, and run again.
+        for (name, _) in std::env::vars_os() {
+            if ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+                build.env_remove(name);
+            }
+        }
         let status = build.current_dir(env!("CARGO_MANIFEST_DIR")).env("CARGO_TARGET_DIR", target).status();
         assert!(status.expect("cargo runs").success(), "the agent could not be built");
         assert!(path.is_file(), "there is no {}", path.display());
