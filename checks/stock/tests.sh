@@ -25,7 +25,7 @@ test_as_user() {
     mkdir -p "$root$target" "$work/changes" "$work/overlay"
     mount -t overlay -o "lowerdir=$target,upperdir=$work/changes,workdir=$work/overlay" overlay "$root$target"
     # Cargo and the tests write there. A new owner makes the overlay copy a file, so the programs keep theirs.
-    find "$root$target/debug" -maxdepth 2 \( -type d -o -name '.cargo-*lock' \) -exec chown 1000 {} +
+    find "$root$target/debug" -maxdepth 2 \( -type d -o -name '.cargo-*lock' -o -name '*.d' \) -exec chown 1000 {} +
     chown 1000 "$root$target" "$root$cargo_home"
     mount -t tmpfs tmpfs "$root$target/tmp"
     # A build with other settings would begin anew.
