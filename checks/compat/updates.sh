@@ -9,5 +9,5 @@
 # The first release lacks this.
 for release in "${releases[@]:1}"; do
     step "$release"
-    HEARSAY_RELEASED=$1/$release/hearsay checks/updates/apt.sh "$1/new/hearsay" own
+    HEARSAY_RELEASED=$1/$release/hearsay checks/patching/apt.sh "$1/new/hearsay" own
 done

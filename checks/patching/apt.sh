@@ -5,7 +5,7 @@
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:apt-ftparchive=apt-utils
 # minutes: 6
 released=${HEARSAY_RELEASED:+$(realpath "$HEARSAY_RELEASED")}
-# shellcheck source=checks/updates/packages.sh
+# shellcheck source=checks/patching/packages.sh
 . "$(dirname "${BASH_SOURCE[0]}")/packages.sh"
 
 kind=apt

@@ -21,7 +21,7 @@ build_kernel() {
     unpack . "linux-image-$release" "linux-headers-$release" "${headers[@]}"
     sed -i "s| /usr/src/| $PWD/usr/src/|" "usr/src/linux-headers-$release/Makefile"
     mkdir source modules
-    cp "$repository/checks/updates/module.c" source/hsdemo.c
+    cp "$repository/checks/patching/module.c" source/hsdemo.c
     for version in 1 2 3; do
         printf '%s\n' 'obj-m := hsdemo.o' "ccflags-y := -DVERSION='\"$version.0\"'" >source/Kbuild
         quietly make -C "usr/src/linux-headers-$release" "M=$PWD/source" CONFIG_DEBUG_INFO_BTF_MODULES= modules
@@ -189,7 +189,7 @@ check_power_cut() {
 }
 
 cached qemu unpack_with_dependencies . qemu-system-{x86,common,data} seabios
-kernel=kernel-$(cksum <"$repository/checks/updates/module.c" | cut -d ' ' -f 1)
+kernel=kernel-$(cksum <"$repository/checks/patching/module.c" | cut -d ' ' -f 1)
 cached "$kernel" build_kernel
 qemu=$cache/qemu
 kernel=$cache/$kernel

@@ -4,7 +4,7 @@
 # programs: hearsay
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:rpmbuild=rpm apt:createrepo_c=createrepo-c
 # minutes: 6
-# shellcheck source=checks/updates/packages.sh
+# shellcheck source=checks/patching/packages.sh
 . "$(dirname "${BASH_SOURCE[0]}")/packages.sh"
 
 kind=dnf
