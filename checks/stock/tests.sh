@@ -11,19 +11,24 @@ export root=$work/root work target cargo_home=${CARGO_HOME:-$HOME/.cargo}
 
 # Runs in new namespaces. As their first process it adopts and reaps the daemons of the tests.
 test_as_user() {
-    local toolchain folder settings
+    local toolchain folder layer settings
     toolchain=$(rustc --print sysroot)
     ip link set lo up
     mount -t proc proc "$root/proc"
     mount --rbind /dev "$root/dev"
     # At the same paths, cargo finds its build up to date.
-    for folder in "$toolchain" "$cargo_home/registry" "$PWD"; do
+    for folder in "$toolchain" "$PWD"; do
         mkdir -p "$root$folder"
         mount --bind --read-only "$folder" "$root$folder"
     done
     chmod o+x "$root/root"
-    mkdir -p "$root$target" "$work/changes" "$work/overlay"
-    mount -t overlay -o "lowerdir=$target,upperdir=$work/changes,workdir=$work/overlay" overlay "$root$target"
+    for folder in "$target" "$cargo_home/registry"; do
+        layer=$(mktemp -d -p "$work")
+        mkdir -p "$root$folder" "$layer/changes" "$layer/work"
+        mount -t overlay -o "lowerdir=$folder,upperdir=$layer/changes,workdir=$layer/work" overlay "$root$folder"
+    done
+    # Some crates have files that only their owner may read.
+    find "$root$cargo_home/registry" ! -perm -o=r -exec chmod o+rX {} +
     # Cargo and the tests write there. A new owner makes the overlay copy a file, so the programs keep theirs.
     find "$root$target/debug" -maxdepth 2 \( -type d -o -name '.cargo-*lock' -o -name '*.d' \) -exec chown 1000 {} +
     chown 1000 "$root$target" "$root$cargo_home"
