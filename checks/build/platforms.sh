@@ -5,6 +5,8 @@
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
 
+# RUSTC_BOOTSTRAP reruns build scripts, so in a shared folder the tests would have to be compiled again.
+export CARGO_TARGET_DIR=$target/platforms
 sysroot=$(rustc --print sysroot)
 source=$sysroot/lib/rustlib/src/rust/library
 
