@@ -12,6 +12,9 @@ use crate::output;
 /// Longest time to wait for members.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
+/// Longest time to wait for the names of live members. A member need not have one.
+const NAMES_WAIT_MAX: Duration = Duration::from_secs(3);
+
 /// Time between two looks at the members.
 const LOOK: Duration = Duration::from_millis(100);
 
@@ -62,17 +65,26 @@ impl Arguments {
     }
 }
 
-/// Waits until the agent answers and knows this number of live members.
+/// Waits until the agent answers and knows this number of live members, and then briefly for their names.
 async fn wait(client: &Client, number: usize) -> Result<(), Error> {
     let until = Instant::now() + WAIT_MAX;
+    let mut names_until = None;
     loop {
         let alive = client.read::<Vec<Member>>("/api/members?state=alive").await;
-        if alive.as_ref().is_ok_and(|alive| alive.len() >= number) {
-            return Ok(());
-        }
-        if Instant::now() >= until {
-            let alive = alive?.len();
-            return Err(Error::Failed(format!("after 30 s {alive} of {number} members are alive")));
+        let now = Instant::now();
+        match alive {
+            Ok(alive) if alive.len() >= number => {
+                // The address stands in for a name that has not arrived.
+                let named = alive.iter().filter(|member| member.name != member.address).count();
+                if named >= number || now >= *names_until.get_or_insert(until.min(now + NAMES_WAIT_MAX)) {
+                    return Ok(());
+                }
+            }
+            _ if now >= until => {
+                let alive = alive?.len();
+                return Err(Error::Failed(format!("after 30 s {alive} of {number} members are alive")));
+            }
+            _ => {}
         }
         sleep(LOOK).await;
     }

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
+use std::os::unix::net::UnixListener;
 use std::process::Stdio;
 
 use test_support::until;
@@ -106,6 +107,28 @@ fn a_join_names_the_seeds_that_it_did_not_reach() {
     assert_eq!((ended.code, ended.error.lines().count()), (Some(0), 1), "{ended:?}");
     assert!(ended.error.contains(&format!("not through all seeds: no answer from {}", place.address(9))), "{ended:?}");
     assert_eq!(n2.print(&["join", &place.address(1), &place.address(2)]), "");
+}
+
+#[test]
+fn members_waits_for_late_names_but_not_for_ever() {
+    let address = "127.0.0.1:7400";
+    for (responses_without_name, expected) in [(3, "n1"), (usize::MAX, address)] {
+        let place = Place::new(0);
+        let api = place.path("api.sock");
+        let listener = UnixListener::bind(&api).unwrap();
+        std::thread::spawn(move || {
+            for (index, stream) in listener.incoming().enumerate() {
+                let mut stream = stream.unwrap();
+                BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty);
+                let name = if index < responses_without_name { address } else { "n1" };
+                let body = format!(r#"[{{"name":"{name}","address":"{address}","state":"alive","tags":{{}}}}]"#);
+                write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+            }
+        });
+        let ended = run(&["members", "--api", api.to_str().unwrap(), "--wait", "1"]);
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        assert!(ended.out.lines().nth(1).unwrap().starts_with(expected), "{ended:?}");
+    }
 }
 
 #[test]

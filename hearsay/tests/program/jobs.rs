@@ -18,7 +18,8 @@ pub(crate) struct Demo(pub(crate) Place);
 impl Demo {
     pub(crate) fn up(hosts: &str) -> Self {
         let demo = Self(Place::new(0));
-        assert_eq!(demo.run(&["demo", "up", hosts]).code, Some(0));
+        let ended = demo.run(&["demo", "up", hosts]);
+        assert_eq!(ended.code, Some(0), "{ended:?}");
         demo
     }
 
