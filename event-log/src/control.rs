@@ -6,6 +6,8 @@
 //! deletes a record only when the master has acknowledged it, so a lost connection loses no records.
 
 pub mod datagram;
+#[doc(hidden)]
+pub mod detailed;
 pub mod extended;
 
 use std::net::SocketAddr;

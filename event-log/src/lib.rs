@@ -34,7 +34,7 @@ pub use gossip_node::keyring;
 
 /// Version of everything in this crate that is stored or sent: `major.minor`. A reader refuses an unknown major
 /// version and ignores unknown fields.
-pub const SCHEMA: Version = Version { major: 1, minor: 4 };
+pub const SCHEMA: Version = Version { major: 1, minor: 5 };
 
 /// A schema version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

@@ -1,6 +1,9 @@
 //! The first line of every log: the circumstances under which the records were made.
 
+use std::path::Path;
+
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use crate::Version;
 use crate::plan::{Backend, ExtendedPlan, Extensions, Part, Plan, Run};
@@ -60,13 +63,37 @@ pub struct ExtendedManifest {
     /// [`Manifest::backend`] is then only the closest kind.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub awaited: Option<String>,
+    /// Set if the nodes' program (`--node-binary`) was not Hearsay's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_program: Option<NodeProgram>,
+}
+
+/// A program that took the place of `hearsay-node`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NodeProgram {
+    /// Name of its file.
+    pub name: String,
+    /// SHA-256 of its file, hexadecimal.
+    pub sha256: String,
+}
+
+impl NodeProgram {
+    /// Describes the program at `path`.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn of(path: &Path) -> std::io::Result<Self> {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        Ok(Self { name, sha256: crate::trace::hexadecimal(&Sha256::digest(std::fs::read(path)?)) })
+    }
 }
 
 impl ExtendedManifest {
     /// Combines the parts of a first line.
     #[must_use]
     pub fn new(manifest: Manifest, extensions: Extensions, part: Option<Part>) -> Self {
-        Self { manifest, extensions, part, awaited: None }
+        Self { manifest, extensions, part, awaited: None, node_program: None }
     }
 
     /// Returns the whole plan.

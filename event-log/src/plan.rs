@@ -10,8 +10,11 @@ mod check;
 mod extended;
 pub mod network;
 pub mod origins;
+mod outages;
 mod parse;
 pub mod schedule;
+mod topology;
+mod traffic;
 
 use std::fmt;
 
@@ -19,9 +22,14 @@ use netem::spec::{Delay, DropNext, Loss, Sleep, Span};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-pub use extended::{ExtendedPlan, Extensions, FaultExtensions, Part, Place, Run, SettingExtensions};
+pub use extended::{
+    ExtendedPlan, Extensions, FaultExtensions, FaultOptions, Judge, Part, Place, Repeat, Run, SettingExtensions,
+    SweepPoint,
+};
 pub use network::Network;
 pub use parse::PlanError;
+pub use topology::{EdgeFile, Topology};
+pub use traffic::{Partners, Requests, Traffic};
 
 use crate::protocol::Protocol;
 
@@ -428,6 +436,13 @@ impl Plan {
 #[must_use]
 pub fn node_name(index: u32) -> String {
     format!("n{:03}", index + 1)
+}
+
+/// Returns the index of the node called `name`: the inverse of [`node_name`].
+#[must_use]
+pub fn node_index(name: &str) -> Option<u32> {
+    let index = name.strip_prefix('n')?.parse::<u32>().ok()?.checked_sub(1)?;
+    (node_name(index) == name).then_some(index)
 }
 
 fn default_seed() -> u64 {

@@ -156,13 +156,14 @@ pub fn extended_manifest_from(file: &str, input: impl BufRead) -> Result<Extende
         extensions: Extensions,
         part: Option<Part>,
         awaited: Option<String>,
+        node_program: Option<crate::manifest::NodeProgram>,
     }
     let mut lines = Lines { file, input, buffer: Vec::new() };
     let manifest = lines.first()?;
-    let Rest { extensions, part, awaited } = serde_json::from_slice(&lines.buffer).map_err(|error| {
+    let Rest { extensions, part, awaited, node_program } = serde_json::from_slice(&lines.buffer).map_err(|error| {
         ReadError::Line { file: file.to_owned(), line: 1, message: format!("not a log's manifest: {error}") }
     })?;
-    Ok(ExtendedManifest { manifest, extensions, part, awaited })
+    Ok(ExtendedManifest { manifest, extensions, part, awaited, node_program })
 }
 
 /// Passes the lines of the log at `path` to `visitor`.

@@ -101,7 +101,7 @@ fn an_empty_file_and_one_without_a_manifest_are_no_logs() {
 fn another_major_version_is_refused_before_anything_else_is_read() {
     let bytes = b"{\"schema\":{\"major\":2,\"minor\":3},\"everything\":\"else\"}\nis different\n";
     let error = read_bytes(bytes).expect_err("a later version").to_string();
-    assert_eq!(error, "x.jsonl: schema 2.3, this program reads 1.4 and other minor versions of it");
+    assert_eq!(error, "x.jsonl: schema 2.3, this program reads 1.5 and other minor versions of it");
     let older = with_schema(&text(&[]), Version { major: 0, minor: 9 }, "");
     assert!(matches!(read_bytes(&older), Err(ReadError::Version { found: Version { major: 0, minor: 9 }, .. })));
 }

@@ -325,5 +325,5 @@ fn orders_look_like_this() {
         let (json, again) = through_json(&order);
         assert_eq!((json.as_str(), again), (expected, order));
     }
-    assert_eq!(SCHEMA, Version { major: 1, minor: 4 });
+    assert_eq!(SCHEMA, Version { major: 1, minor: 5 });
 }

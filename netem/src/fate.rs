@@ -34,6 +34,6 @@ pub enum Cause {
     Partitioned,
     /// [`crate::spec::DropNext`].
     DropNext,
-    /// [`crate::spec::Loss`].
+    /// [`crate::spec::Loss`], or the full queue of a [`crate::Bandwidth`].
     Loss,
 }

@@ -40,9 +40,11 @@ pub mod partition;
 pub mod seed;
 pub mod spec;
 
+mod bandwidth;
 mod burst;
 mod counts;
 mod fate;
+mod fault;
 mod loss;
 mod schedule;
 mod shaper;
@@ -53,14 +55,16 @@ use core::time::Duration;
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
+pub use crate::bandwidth::{Bandwidth, BandwidthCounts, Rate};
 pub use crate::burst::{Burst, BurstError};
 pub use crate::counts::Counts;
 pub use crate::fate::{Cause, Endpoint, Fate};
+pub use crate::fault::{Effect, Fault};
 pub use crate::schedule::Impairment;
 pub use crate::shaper::Shaper;
 pub use crate::streams::LINKS_MAX;
 
-use crate::schedule::Schedule;
+use crate::schedule::{Model, Schedule};
 use crate::spec::Direction;
 use crate::streams::Streams;
 
@@ -68,7 +72,7 @@ use crate::streams::Streams;
 ///
 /// Every call takes the time since an origin that the caller chooses. The time must not go back. The models are
 /// applied in this order, and the first that drops the datagram ends it: asleep, partitioned, drop the next, loss.
-/// The delays come last.
+/// Then it waits for the bandwidth, and the delays come last.
 #[derive(Debug, Clone)]
 pub struct Netem {
     /// Parent of the seeds of bursts.
@@ -77,6 +81,7 @@ pub struct Netem {
     loss: Streams,
     delay: Streams,
     counts: Counts,
+    bandwidth: BandwidthCounts,
 }
 
 impl Netem {
@@ -89,6 +94,7 @@ impl Netem {
             loss: Streams::new(seed, local, "loss"),
             delay: Streams::new(seed, local, "delay"),
             counts: Counts::default(),
+            bandwidth: BandwidthCounts::default(),
         }
     }
 
@@ -101,10 +107,27 @@ impl Netem {
     /// Starts a loss that comes in bursts. The bursts affect all links of the node in the direction of the loss.
     /// [`Burst::check`] says whether the loss can reach its probability.
     pub fn impair_in_bursts(&mut self, now: Duration, id: u32, loss: spec::Loss, burst: Burst) {
+        self.start(now, id, &Fault::new(Effect::Loss(loss, Some(burst))));
+    }
+
+    /// Starts a fault as [`Netem::impair`] does. It can affect single links, and can have an end.
+    pub fn start(&mut self, now: Duration, id: u32, fault: &Fault<Endpoint>) {
+        let model = match fault.effect {
+            Effect::Loss(loss, burst) => Model::Loss(loss, burst.map(|burst| self.chain(loss, burst))),
+            Effect::Delay(delay) => Model::Delay(delay),
+            Effect::DropNext(next) => Model::DropNext(next),
+            Effect::Sleep => Model::Sleep,
+            Effect::Block(direction) => Model::Block(direction),
+            Effect::Bandwidth(bandwidth) => Model::Bandwidth(bandwidth::Link::new(bandwidth)),
+        };
+        let peers = fault.peers.as_ref().map(|peers| peers.iter().copied().collect());
+        self.schedule.start_model(now, id, model, peers, fault.duration.map(spec::Span::get));
+    }
+
+    fn chain(&mut self, loss: spec::Loss, burst: Burst) -> burst::Chain {
         // A later fault with the same id must not repeat the draws.
         self.burst_seed = seed::child(self.burst_seed, "next");
-        self.schedule.start(now, id, Impairment::Loss(loss));
-        self.schedule.set_chain(id, burst::Chain::new(self.burst_seed, loss.probability, burst));
+        burst::Chain::new(self.burst_seed, loss.probability, burst)
     }
 
     /// Ends a fault at `end`, unless it ends before. [`Netem::poll_ended`] reports it.
@@ -127,39 +150,61 @@ impl Netem {
             self.counts.on_dropped(cause, len);
             return Fate::Drop(cause);
         }
-        Fate::Deliver { delay: self.delays(direction, peer) }
+        let Some(queued) = self.queues(now, direction, peer, len) else {
+            self.counts.dropped_bytes += len as u64;
+            return Fate::Drop(Cause::Loss);
+        };
+        Fate::Deliver { delay: queued + self.delays(direction, peer) }
+    }
+
+    /// Returns the time until the datagram has passed its links of limited bandwidth. `None` if a queue is full.
+    fn queues(&mut self, now: Duration, direction: Direction, peer: Endpoint, len: usize) -> Option<Duration> {
+        let mut links = self.schedule.links(direction, peer).peekable();
+        if links.peek().is_none() {
+            return Some(Duration::ZERO);
+        }
+        // Each link limits the rate, so the slowest decides.
+        let departure = links.try_fold(now, |latest, link| Some(latest.max(link.enqueue(now, len)?)));
+        let Some(wait) = departure.map(|departure| departure - now) else {
+            self.bandwidth.dropped += 1;
+            return None;
+        };
+        self.bandwidth.passed += 1;
+        self.bandwidth.wait_ns = self.bandwidth.wait_ns.saturating_add(wait.as_nanos() as u64);
+        Some(wait)
     }
 
     fn drops(&mut self, direction: Direction, peer: Endpoint) -> Option<Cause> {
         if self.schedule.is_asleep() {
             return Some(Cause::Asleep);
         }
-        if self.schedule.blocks(peer) {
+        if self.schedule.blocks(direction, peer) {
             return Some(Cause::Partitioned);
         }
-        if self.schedule.take_next(direction) {
+        if self.schedule.take_next(direction, peer) {
             return Some(Cause::DropNext);
         }
-        let probability = loss::combined(self.schedule.losses(direction).map(|loss| loss.probability));
+        let probability = loss::combined(self.schedule.losses(direction, peer).map(|(probability, _)| probability));
         if probability <= 0.0 {
             return None;
         }
         self.counts.on_loss_trial(probability);
-        let in_burst = self.schedule.step_chains(direction);
-        let independent = loss::combined(self.schedule.independent_losses(direction).map(|loss| loss.probability));
+        let in_burst = self.schedule.step_chains(direction, peer);
+        let independent = self.schedule.losses(direction, peer).filter(|(_, has_bursts)| !has_bursts);
+        let independent = loss::combined(independent.map(|(probability, _)| probability));
         let struck = independent > 0.0 && loss::strikes(independent, self.loss.of(peer, direction));
         (in_burst || struck).then_some(Cause::Loss)
     }
 
     fn delays(&mut self, direction: Direction, peer: Endpoint) -> Duration {
-        if self.schedule.delays(direction).next().is_none() {
+        if self.schedule.delays(direction, peer).next().is_none() {
             return Duration::ZERO;
         }
         // One value of the link's stream seeds all draws for this datagram. So the number of draws does not affect
         // the next datagram, and a second model does not change the delays of the first.
         let word = self.delay.of(peer, direction).next_u64();
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(word);
-        let sum = self.schedule.delays(direction).map(|delay| delay::sample(delay, &mut rng)).sum();
+        let sum = self.schedule.delays(direction, peer).map(|delay| delay::sample(delay, &mut rng)).sum();
         self.counts.on_delayed(sum);
         sum
     }
@@ -186,5 +231,11 @@ impl Netem {
     #[must_use]
     pub fn counts(&self) -> &Counts {
         &self.counts
+    }
+
+    /// Returns the counts of the links of limited bandwidth so far.
+    #[must_use]
+    pub fn bandwidth_counts(&self) -> BandwidthCounts {
+        self.bandwidth
     }
 }

@@ -8,9 +8,10 @@
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
+use crate::bandwidth::Link;
 use crate::burst::Chain;
 use crate::fate::Endpoint;
-use crate::spec::{Delay, Direction, DropNext, Loss, Sleep};
+use crate::spec::{Delay, Direction, DropNext, Loss, Probability, Sleep};
 
 /// A fault that a node's network models simulate.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,14 +33,44 @@ pub enum Impairment {
     },
 }
 
+impl Impairment {
+    /// Returns the model, the links that it affects, and the duration.
+    fn into_parts(self) -> (Model, Option<BTreeSet<Endpoint>>, Option<Duration>) {
+        match self {
+            Self::Loss(loss) => (Model::Loss(loss, None), None, None),
+            Self::Delay(delay) => (Model::Delay(delay), None, None),
+            Self::DropNext(next) => (Model::DropNext(next), None, None),
+            Self::Sleep(sleep) => (Model::Sleep, None, Some(sleep.duration.get())),
+            Self::Block { peers, duration } => (Model::Block(None), Some(peers), Some(duration)),
+        }
+    }
+}
+
+/// An [`Effect`](crate::Effect) with its state.
+#[derive(Debug, Clone)]
+pub(crate) enum Model {
+    Loss(Loss, Option<Chain>),
+    Delay(Delay),
+    DropNext(DropNext),
+    Sleep,
+    Block(Option<Direction>),
+    Bandwidth(Link),
+}
+
 #[derive(Debug, Clone)]
 struct Active {
     id: u32,
     /// First instant at which it is no longer active. `None` if it does not end by time.
     end: Option<Duration>,
-    impairment: Impairment,
-    /// Set for a loss in bursts.
-    chain: Option<Chain>,
+    model: Model,
+    /// `None` if it affects all links.
+    peers: Option<BTreeSet<Endpoint>>,
+}
+
+impl Active {
+    fn affects(&self, peer: Endpoint) -> bool {
+        self.peers.as_ref().is_none_or(|peers| peers.contains(&peer))
+    }
 }
 
 /// The active faults, in the order of their start, and those that ended by themselves.
@@ -50,18 +81,27 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Starts `impairment`. An active one with the same id is replaced, so that an order that is repeated after a
-    /// lost connection counts once.
+    /// Same as [`Self::start_model`], for an impairment.
     pub(crate) fn start(&mut self, now: Duration, id: u32, impairment: Impairment) {
+        let (model, peers, duration) = impairment.into_parts();
+        self.start_model(now, id, model, peers, duration);
+    }
+
+    /// Starts a fault. An active one with the same id is replaced, so that an order that is repeated after a lost
+    /// connection counts once.
+    pub(crate) fn start_model(
+        &mut self,
+        now: Duration,
+        id: u32,
+        model: Model,
+        peers: Option<BTreeSet<Endpoint>>,
+        duration: Option<Duration>,
+    ) {
         self.expire(now);
         self.active.retain(|active| active.id != id);
-        let end = match &impairment {
-            Impairment::Sleep(sleep) => Some(now.saturating_add(sleep.duration.get())),
-            Impairment::Block { duration, .. } => Some(now.saturating_add(*duration)),
-            Impairment::DropNext(DropNext { count: 0, .. }) => Some(now),
-            Impairment::DropNext(_) | Impairment::Loss(_) | Impairment::Delay(_) => None,
-        };
-        self.active.push(Active { id, end, impairment, chain: None });
+        let is_used_up = matches!(model, Model::DropNext(DropNext { count: 0, .. }));
+        let end = if is_used_up { Some(now) } else { duration.map(|duration| now.saturating_add(duration)) };
+        self.active.push(Active { id, end, model, peers });
         self.expire(now);
     }
 
@@ -99,20 +139,28 @@ impl Schedule {
         self.active.iter().filter_map(|active| active.end).min()
     }
 
-    pub(crate) fn is_asleep(&self) -> bool {
-        self.active.iter().any(|active| matches!(active.impairment, Impairment::Sleep(_)))
+    /// Returns the models that affect the link to `peer`.
+    fn models(&self, peer: Endpoint) -> impl Iterator<Item = &Model> {
+        self.active.iter().filter(move |active| active.affects(peer)).map(|active| &active.model)
     }
 
-    pub(crate) fn blocks(&self, peer: Endpoint) -> bool {
-        self.active
-            .iter()
-            .any(|active| matches!(&active.impairment, Impairment::Block { peers, .. } if peers.contains(&peer)))
+    fn models_mut(&mut self, peer: Endpoint) -> impl Iterator<Item = &mut Model> {
+        self.active.iter_mut().filter(move |active| active.affects(peer)).map(|active| &mut active.model)
+    }
+
+    pub(crate) fn is_asleep(&self) -> bool {
+        self.active.iter().any(|active| matches!(active.model, Model::Sleep))
+    }
+
+    pub(crate) fn blocks(&self, direction: Direction, peer: Endpoint) -> bool {
+        self.models(peer).any(|model| matches!(model, Model::Block(only) if only.is_none_or(|only| only == direction)))
     }
 
     /// Uses up one datagram of the oldest "drop the next" of this direction. Returns false if there is none.
-    pub(crate) fn take_next(&mut self, direction: Direction) -> bool {
-        let next = self.active.iter_mut().enumerate().find_map(|(index, active)| match &mut active.impairment {
-            Impairment::DropNext(next) if next.direction == direction => Some((index, next)),
+    pub(crate) fn take_next(&mut self, direction: Direction, peer: Endpoint) -> bool {
+        let mut affecting = self.active.iter_mut().enumerate().filter(|(_, active)| active.affects(peer));
+        let next = affecting.find_map(|(index, active)| match &mut active.model {
+            Model::DropNext(next) if next.direction == direction => Some((index, next)),
             _ => None,
         });
         let Some((index, next)) = next else { return false };
@@ -124,41 +172,35 @@ impl Schedule {
         true
     }
 
-    pub(crate) fn losses(&self, direction: Direction) -> impl Iterator<Item = &Loss> {
-        self.active.iter().filter_map(move |active| match &active.impairment {
-            Impairment::Loss(loss) if loss.direction == direction => Some(loss),
+    /// Returns the probabilities of the losses, each with true if it comes in bursts.
+    pub(crate) fn losses(&self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = (Probability, bool)> {
+        self.models(peer).filter_map(move |model| match model {
+            Model::Loss(loss, chain) if loss.direction == direction => Some((loss.probability, chain.is_some())),
             _ => None,
         })
-    }
-
-    pub(crate) fn independent_losses(&self, direction: Direction) -> impl Iterator<Item = &Loss> {
-        self.active.iter().filter_map(move |active| match &active.impairment {
-            Impairment::Loss(loss) if loss.direction == direction && active.chain.is_none() => Some(loss),
-            _ => None,
-        })
-    }
-
-    /// Turns the loss `id` into a loss in bursts.
-    pub(crate) fn set_chain(&mut self, id: u32, chain: Chain) {
-        if let Some(active) = self.active.iter_mut().find(|active| active.id == id) {
-            active.chain = Some(chain);
-        }
     }
 
     /// Advances all chains of this direction by one datagram. Returns true if one of them loses it.
-    pub(crate) fn step_chains(&mut self, direction: Direction) -> bool {
+    pub(crate) fn step_chains(&mut self, direction: Direction, peer: Endpoint) -> bool {
         let mut lost = false;
-        for active in &mut self.active {
-            if let (Impairment::Loss(loss), Some(chain)) = (&active.impairment, &mut active.chain) {
+        for model in self.models_mut(peer) {
+            if let Model::Loss(loss, Some(chain)) = model {
                 lost |= loss.direction == direction && chain.step();
             }
         }
         lost
     }
 
-    pub(crate) fn delays(&self, direction: Direction) -> impl Iterator<Item = &Delay> {
-        self.active.iter().filter_map(move |active| match &active.impairment {
-            Impairment::Delay(delay) if delay.direction == direction => Some(delay),
+    pub(crate) fn delays(&self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = &Delay> {
+        self.models(peer).filter_map(move |model| match model {
+            Model::Delay(delay) if delay.direction == direction => Some(delay),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn links(&mut self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = &mut Link> {
+        self.models_mut(peer).filter_map(move |model| match model {
+            Model::Bandwidth(link) if link.bandwidth.direction == direction => Some(link),
             _ => None,
         })
     }
@@ -216,10 +258,10 @@ mod tests {
         schedule.start(ms(0), 1, drop_next(1, Direction::Out));
         schedule.start(ms(0), 2, drop_next(2, Direction::In));
         schedule.start(ms(0), 3, drop_next(1, Direction::In));
-        let taken: Vec<bool> = (0..4).map(|_| schedule.take_next(Direction::In)).collect();
+        let taken: Vec<bool> = (0..4).map(|_| schedule.take_next(Direction::In, Endpoint(1))).collect();
         assert_eq!(taken, [true, true, true, false]);
         assert_eq!([schedule.poll_ended(), schedule.poll_ended(), schedule.poll_ended()], [Some(2), Some(3), None]);
-        assert!(schedule.take_next(Direction::Out));
+        assert!(schedule.take_next(Direction::Out, Endpoint(1)));
     }
 
     #[test]
@@ -228,7 +270,7 @@ mod tests {
         schedule.start(ms(5), 1, drop_next(0, Direction::In));
         schedule.start(ms(5), 2, sleep(0));
         assert!(!schedule.is_asleep());
-        assert!(!schedule.take_next(Direction::In));
+        assert!(!schedule.take_next(Direction::In, Endpoint(1)));
         assert_eq!([schedule.poll_ended(), schedule.poll_ended()], [Some(1), Some(2)]);
     }
 
@@ -252,9 +294,9 @@ mod tests {
         schedule.end_at(1, ms(30));
         assert_eq!(schedule.next_end(), Some(ms(20)), "the earlier end counts");
         schedule.expire(ms(20) - NS);
-        assert_eq!(schedule.losses(Direction::Out).count(), 1);
+        assert_eq!(schedule.losses(Direction::Out, Endpoint(1)).count(), 1);
         schedule.expire(ms(20));
-        assert_eq!((schedule.losses(Direction::Out).count(), schedule.poll_ended()), (0, Some(1)));
+        assert_eq!((schedule.losses(Direction::Out, Endpoint(1)).count(), schedule.poll_ended()), (0, Some(1)));
     }
 
     #[test]
@@ -265,7 +307,7 @@ mod tests {
         schedule.heal();
         schedule.expire(ms(20));
         assert!(!schedule.is_asleep());
-        assert!(!schedule.take_next(Direction::In));
+        assert!(!schedule.take_next(Direction::In, Endpoint(1)));
         assert_eq!(schedule.poll_ended(), None);
     }
 

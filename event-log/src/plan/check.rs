@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use netem::spec::{Distribution, DropNext};
 
+use super::extended::options;
+use super::outages::{self, Outages};
 use super::{
-    Action, Backend, Churn, Crash, EVENTS_MAX, Extensions, Fault, Nodes, Plan, SIM_SIZE_MAX, SIZE_MAX, Setting, Start,
-    node_name,
+    Action, Backend, Churn, Crash, EVENTS_MAX, ExtendedPlan, Extensions, Fault, FaultOptions, Nodes, Plan,
+    SIM_SIZE_MAX, SIZE_MAX, Setting, Start, node_index, node_name,
 };
+use crate::protocol::{Config, Protocol};
 
 /// A violated rule, and the value that violates it.
 #[derive(Debug, PartialEq)]
@@ -48,7 +51,8 @@ pub(super) fn fail<T>(path: Vec<Step>, message: impl Into<String>) -> Result<T, 
 }
 
 /// Checks the whole plan.
-pub(super) fn check(plan: &Plan, extensions: &Extensions) -> Result<(), Fail> {
+pub(super) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
+    let ExtendedPlan { plan, extensions } = extended;
     if !is_name(&plan.name) {
         return fail(path!["name"], format!("name = {:?} must be 1 to 40 letters, digits, '-' or '_'", plan.name));
     }
@@ -63,11 +67,12 @@ pub(super) fn check(plan: &Plan, extensions: &Extensions) -> Result<(), Fail> {
     if plan.settings.is_empty() {
         return fail(path!["setting"], "an empty list of settings runs nothing: leave it out");
     }
-    let smallest = plan.cluster.sizes.iter().copied().min().unwrap_or(0);
     let mut names = BTreeSet::new();
     for (index, setting) in plan.settings.iter().enumerate() {
         let name = &setting.name;
-        if !(1..=40).contains(&name.chars().count()) || name.chars().any(char::is_control) {
+        let own = extensions.settings.get(index);
+        let written = own.and_then(|own| own.point.as_ref()).map_or(name, |point| &point.series);
+        if !(1..=40).contains(&written.chars().count()) || name.chars().any(char::is_control) {
             let message = format!("name = {name:?}: a setting's name has 1 to 40 printable characters");
             return fail(path!["setting", index, "name"], message);
         }
@@ -75,8 +80,12 @@ pub(super) fn check(plan: &Plan, extensions: &Extensions) -> Result<(), Fail> {
             let message = format!("name = {name:?} appears twice: settings need distinct names");
             return fail(path!["setting", index, "name"], message);
         }
-        let own = extensions.settings.get(index).and_then(|setting| setting.sizes.as_ref()?.iter().min());
-        faults(index, setting, own.copied().unwrap_or(smallest))?;
+        let mut sizes = own.and_then(|own| own.sizes.clone()).unwrap_or_else(|| plan.cluster.sizes.clone());
+        sizes.sort_unstable();
+        // Only a share makes the rules depend on more than the smallest size.
+        let has_share = own.is_some_and(|own| own.options.iter().any(|options| options.share.is_some()));
+        sizes.truncate(if has_share { sizes.len() } else { 1 });
+        sizes.into_iter().try_for_each(|size| faults(extended, index, setting, size))?;
         if let Some(network) = &setting.network {
             network.check().or_else(|(key, message)| {
                 fail(path!["setting", index, "network", key], format!("setting {name:?}: network: {message}"))
@@ -124,7 +133,7 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
         for (number, fault) in setting.faults.iter().enumerate() {
             let key = match fault.action() {
                 Ok(Action::Churn(_)) => "churn",
-                Ok(Action::Crash(Crash { restart: Some(_), .. })) => "crash",
+                Ok(Action::Crash(Crash { snapshot: true, .. })) => "crash",
                 _ => continue,
             };
             let message =
@@ -175,18 +184,23 @@ fn events(plan: &Plan) -> Result<(), Fail> {
     if events.every.is_some_and(|every| every.get().is_zero()) {
         return fail(path!["events", "every"], "every = 0s starts all events at once");
     }
-    let config = plan.protocol.config().or_else(|message| {
+    protocol(plan, &plan.protocol, plan.cluster.sizes.iter().copied().max().unwrap_or(0), &path!["protocol"]).map(drop)
+}
+
+/// Checks the protocol in `section` for clusters of up to `largest` nodes, and returns its configuration.
+pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: &[Step]) -> Result<Config, Fail> {
+    let (events, place) = (&plan.events, |key: &str| [section, &[key.into()]].concat());
+    let config = protocol.config().or_else(|message| {
         // The message begins with the name of the value. If it is not in the file, the path leads to its section.
         let key = message.split([' ', ':']).next().unwrap_or_default().to_owned();
-        fail(path!["protocol", key.as_str()], format!("protocol: {message}"))
+        fail(place(&key), format!("protocol: {message}"))
     })?;
-    let largest = plan.cluster.sizes.iter().copied().max().unwrap_or(0);
     if config.members_max < largest as usize {
         let message = format!(
             "protocol: members_max = {} is less than the {largest} nodes of the largest cluster: raise it in [protocol]",
             config.members_max
         );
-        return fail(path!["protocol", "members_max"], message);
+        return fail(place("members_max"), message);
     }
     let payload_max = gossip_core::event_payload_max::<std::net::SocketAddr>(&config);
     if events.payload_bytes as usize > payload_max {
@@ -194,17 +208,21 @@ fn events(plan: &Plan) -> Result<(), Fail> {
             format!("payload_bytes = {} is more than one datagram carries ({payload_max})", events.payload_bytes);
         return fail(path!["events", "payload_bytes"], message);
     }
-    Ok(())
+    Ok(config)
 }
 
-fn faults(index: usize, setting: &Setting, smallest: u32) -> Result<(), Fail> {
-    let mut gone = Gone::default();
-    for (number, fault) in setting.faults.iter().enumerate() {
+fn faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: u32) -> Result<(), Fail> {
+    let (drawn, mut gone) = (extended.to_draw(setting, size), Gone::default());
+    for (number, (written, fault)) in setting.faults.iter().zip(&drawn.faults).enumerate() {
         let place = |key: &str| path!["setting", index, "fault", number, key];
+        let options = extended.fault_options(&setting.name, number as u32);
+        let refuse = |(key, message)| {
+            fail(place(key), format!("setting {:?}: {}: {message}", setting.name, options.describe(written)))
+        };
+        options::check_fault(written, options, size).or_else(refuse)?;
         let action =
             fault.action().or_else(|message| fail(place(""), format!("setting {:?}: {message}", setting.name)))?;
-        strikes(fault, action, smallest, &mut gone)
-            .or_else(|(key, message)| fail(place(key), format!("setting {:?}: {fault}: {message}", setting.name)))?;
+        strikes(fault, options, action, size, &mut gone).or_else(refuse)?;
     }
     Ok(())
 }
@@ -212,36 +230,40 @@ fn faults(index: usize, setting: &Setting, smallest: u32) -> Result<(), Fail> {
 /// The nodes that the faults of a setting make unreachable, for a while or permanently.
 #[derive(Default)]
 struct Gone<'a> {
-    count: u32,
-    named: BTreeSet<&'a str>,
+    random: u32,
+    named: Outages<'a>,
 }
 
 /// Checks one fault. `gone` has the nodes of this fault and of the earlier ones of the setting. An error is a key
 /// of the fault and a message.
 fn strikes<'a>(
     fault: &'a Fault,
+    options: &FaultOptions,
     action: Action,
     smallest: u32,
     gone: &mut Gone<'a>,
 ) -> Result<(), (&'static str, String)> {
-    let exclusive = matches!(action, Action::Sleep(_) | Action::Partition(_) | Action::Leave | Action::Crash(_));
+    let outage = outages::length(&action);
+    let exclusive = outage.is_some();
     let nodes = |message: String| Err(("nodes", message));
     match &fault.nodes {
         Nodes::Random(0) => return nodes("nodes = { random = 0 } affects no node".into()),
-        Nodes::Random(count) if exclusive => gone.count = gone.count.saturating_add(*count),
+        Nodes::Random(count) if exclusive => gone.random = gone.random.saturating_add(*count),
         Nodes::Random(count) if *count > smallest => {
             return nodes(format!("{count} nodes do not fit into the smallest cluster of {smallest}"));
         }
         Nodes::All if exclusive => return nodes("this would affect all nodes: give nodes = { random = n }".into()),
         Nodes::Named(names) => {
             named(names, smallest).or_else(nodes)?;
-            if exclusive {
-                if let Some(name) = names.iter().find(|name| !gone.named.insert(name.as_str())) {
-                    return nodes(format!(
-                        "{name:?} already has another fault of the setting: at most one sleep, partition, leave or crash per node"
-                    ));
-                }
-                gone.count = gone.count.saturating_add(u32::try_from(names.len()).unwrap_or(u32::MAX));
+            let mut is_free = |name: &'a String| {
+                let mut beginnings = options.beginnings(fault.at.get());
+                outage.is_none_or(|length| beginnings.all(|at| gone.named.add(name, at, length)))
+            };
+            if let Some(name) = names.iter().find(|name| !is_free(name)) {
+                return nodes(format!(
+                    "{name:?} already has another fault of the setting at that time: a sleep, partition, leave or \
+                     crash must begin after the one before has ended"
+                ));
             }
         }
         Nodes::Random(_) | Nodes::All => {}
@@ -249,8 +271,8 @@ fn strikes<'a>(
     if matches!(action, Action::Churn(_)) && fault.nodes != Nodes::All {
         return nodes("the nodes are drawn each time: remove the key nodes".into());
     }
-    if exclusive && gone.count.saturating_add(2) > smallest {
-        let Gone { count, .. } = gone;
+    let count = gone.random.saturating_add(u32::try_from(gone.named.nodes().len()).unwrap_or(u32::MAX));
+    if exclusive && count.saturating_add(2) > smallest {
         return nodes(format!(
             "together with the earlier faults this affects {count} of the smallest cluster's {smallest} nodes: two must stay"
         ));
@@ -295,15 +317,13 @@ fn check_churn(churn: &Churn) -> Result<(), String> {
     Ok(())
 }
 
-fn named(names: &[String], smallest: u32) -> Result<(), String> {
+pub(super) fn named(names: &[String], smallest: u32) -> Result<(), String> {
     if names.is_empty() {
         return Err("nodes = { named = [] } affects no node".into());
     }
     let mut distinct = BTreeSet::new();
     for name in names {
-        let number = name.strip_prefix('n').and_then(|digits| digits.parse::<u32>().ok());
-        let index = number.and_then(|number| number.checked_sub(1)).filter(|index| *index < smallest);
-        if index.is_none_or(|index| &node_name(index) != name) {
+        if node_index(name).is_none_or(|index| index >= smallest) {
             let (first, last) = (node_name(0), node_name(smallest - 1));
             return Err(format!("{name:?} is not a node of every cluster ({first} to {last})"));
         }

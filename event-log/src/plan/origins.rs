@@ -20,6 +20,14 @@ pub fn choose<'a>(seed: u64, key: &RunKey, index: u32, eligible: &[&'a str]) -> 
     Some(eligible[below(&mut rng, eligible.len())])
 }
 
+/// Returns the warning about an event without an origin. `chosen` is the origin that the plan names.
+#[doc(hidden)]
+#[must_use]
+pub fn not_started(index: u32, chosen: Option<&str>) -> String {
+    let reason = chosen.map_or("no node is awake".to_owned(), |name| format!("its origin {name} is not a member now"));
+    format!("event {index} was not started: {reason}")
+}
+
 /// Returns a random part of `stretch` for event `index`.
 #[must_use]
 pub fn phase(seed: u64, key: &RunKey, index: u32, stretch: Duration) -> Duration {

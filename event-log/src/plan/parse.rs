@@ -9,7 +9,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::check::{Fail, Step, check, check_backend};
-use super::{Backend, ExtendedPlan, Extensions, Network, Plan, extended};
+use super::{Backend, ExtendedPlan, Extensions, Network, Plan, Topology, extended};
 use crate::compat;
 
 /// Reason why a plan cannot be used. The text names the place.
@@ -82,9 +82,13 @@ impl ExtendedPlan {
     #[doc(hidden)]
     pub fn inputs(path: &Path) -> Result<Vec<PathBuf>, String> {
         let text = read_text(path).map_err(|error| error.to_string())?;
-        let plan = Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?.plan;
+        let Self { plan, extensions } =
+            Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+        let topologies = extensions.settings.iter().filter_map(|own| own.topology.as_ref()).chain(&extensions.topology);
+        let edges = topologies.filter_map(|it| if let Topology::File(it) = it { Some(it.file.as_str()) } else { None });
         let networks = plan.settings.iter().filter_map(|setting| setting.network.as_ref()).chain(&plan.network);
-        let named = networks.flat_map(|network| network.latency.files()).map(|name| path.with_file_name(name));
+        let named =
+            networks.flat_map(|network| network.latency.files()).chain(edges).map(|name| path.with_file_name(name));
         Ok(named.chain([path.to_owned()]).collect())
     }
 
@@ -92,8 +96,11 @@ impl ExtendedPlan {
     #[doc(hidden)]
     pub fn unchecked(text: &str) -> Result<Self, toml::de::Error> {
         let mut document = DeTable::parse(text)?;
-        let extensions = extended::keys::take(document.get_mut())?;
-        Ok(Self::new(compat::plan::from_document(document)?, extensions))
+        let mut taken = extended::keys::take(document.get_mut())?;
+        let sweep = taken.sweep.take();
+        let mut extended = taken.join(compat::plan::from_document(document)?);
+        sweep.map(|it| extended::sweep::expand(&mut extended, it)).transpose().map_err(serde::de::Error::custom)?;
+        Ok(extended)
     }
 
     /// Checks that `backend` can run everything in this plan, which was read from `path`.
@@ -103,7 +110,21 @@ impl ExtendedPlan {
     pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
         check_backend(&self.plan, &self.extensions, backend)
             .and_then(|()| extended::rules::check_backend(self, backend))
-            .map_err(|fail| located(path, fail))
+            .and_then(|()| extended::options::check_backend(self, backend))
+            .map_err(|fail| located(path, self.before_sweep(fail)))
+    }
+
+    /// Changes the index of a setting in a path to that of the setting in the file.
+    fn before_sweep(&self, mut fail: Fail) -> Fail {
+        if let [Step::Key(key), Step::Index(index), ..] = &mut fail.path[..]
+            && key == "setting"
+        {
+            let names = self.plan.settings[..=*index].iter().map(|setting| &setting.name);
+            let mut written: Vec<_> = names.map(|name| self.sweep_point(name).map_or(name, |it| &it.series)).collect();
+            written.dedup();
+            *index = written.len() - 1;
+        }
+        fail
     }
 }
 
@@ -133,19 +154,42 @@ fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> 
         invalid(line, worded(written, error.message()) + further)
     };
     let mut document = DeTable::parse(text).map_err(unreadable)?;
-    let extensions = match keys {
-        Keys::Basic => Extensions::default(),
+    let mut taken = match keys {
+        Keys::Basic => extended::keys::Taken::default(),
         Keys::Extended => extended::keys::take(document.get_mut()).map_err(unreadable)?,
     };
     let plan = compat::plan::from_document(document).map_err(unreadable)?;
-    let mut extended = ExtendedPlan::new(plan, extensions);
+    let sweep = taken.sweep.take();
+    let mut extended = taken.join(plan);
     let folder = Path::new(file).parent().unwrap_or(Path::new(""));
     let refused = |fail: Fail| invalid(locate(text, &fail.path), fail.message);
     resolve(&mut extended.plan, folder).map_err(refused)?;
-    extended::rules::check_sizes(&extended).map_err(refused)?;
-    check(&extended.plan, &extended.extensions).map_err(refused)?;
-    extended::rules::check(&extended).map_err(refused)?;
+    resolve_topologies(&mut extended.extensions, folder).map_err(refused)?;
+    check_all(&extended).map_err(refused)?;
+    if let Some(sweep) = sweep {
+        let path: Vec<Step> = ["sweep"].into_iter().chain(sweep.keys().map(String::as_str)).map(Step::from).collect();
+        extended::sweep::expand(&mut extended, sweep)
+            .and_then(|()| check_all(&extended).map_err(|fail| fail.message))
+            .map_err(|message| refused(Fail { path, message: format!("sweep: {message}") }))?;
+    }
     Ok(extended)
+}
+
+fn check_all(extended: &ExtendedPlan) -> Result<(), Fail> {
+    extended::rules::check_sizes(extended)?;
+    check(extended)?;
+    extended::rules::check(extended)?;
+    extended::options::check_nodes(extended)
+}
+
+fn resolve_topologies(extensions: &mut Extensions, folder: &Path) -> Result<(), Fail> {
+    let own = extensions.settings.iter_mut().enumerate();
+    let own = own.map(|(index, own)| (path!["setting", index, "topology"], &mut own.topology));
+    for (path, topology) in own.chain([(path!["topology"], &mut extensions.topology)]) {
+        let read = topology.as_mut().map_or(Ok(()), |topology| topology.resolve(folder));
+        read.map_err(|message| Fail { path, message: format!("topology: {message}") })?;
+    }
+    Ok(())
 }
 
 fn located(path: &Path, fail: Fail) -> PlanError {
@@ -226,6 +270,9 @@ fn worded(written: &str, message: &str) -> String {
     }
     if written.starts_with("application") {
         return format!("{written}: expected a list of texts such as [\"python3\", \"worker.py\"]");
+    }
+    if written.starts_with("program") && message.starts_with("invalid type") {
+        return format!("{written}: expected a list of texts such as [\"python3\", \"node.py\"]");
     }
     let message = match message.strip_prefix("missing field ") {
         Some(key) => format!("the key {key} is missing"),

@@ -9,6 +9,7 @@ use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use thiserror::Error;
 
+use super::outages::{self, Outages};
 use super::{Action, Churn, Fault, Nodes, RunKey, Setting};
 
 /// One fault with its nodes.
@@ -69,8 +70,20 @@ pub enum ScheduleError {
 /// # Errors
 /// [`ScheduleError`].
 pub fn draw(seed: u64, key: &RunKey, setting: &Setting, names: &[String]) -> Result<Vec<Strike>, ScheduleError> {
+    draw_sparing(seed, key, setting, names, None)
+}
+
+/// Same as [`draw`], but random outages do not strike `spared`.
+pub(super) fn draw_sparing(
+    seed: u64,
+    key: &RunKey,
+    setting: &Setting,
+    names: &[String],
+    spared: Option<&str>,
+) -> Result<Vec<Strike>, ScheduleError> {
     let known: BTreeSet<&String> = names.iter().collect();
     let mut taken = named_exclusively(setting, &known)?;
+    taken.extend(spared.map(str::to_owned));
     let mut strikes = Vec::with_capacity(setting.faults.len());
     for (fault, index) in setting.faults.iter().zip(0u32..) {
         let action = action_of(fault, setting)?;
@@ -139,9 +152,8 @@ pub fn arrivals(seed: u64, key: &RunKey, index: u32, churn: &Churn) -> Vec<Arriv
         let mut rng = stream(seed, key, &format!("churn/{index}/{name}"));
         let mut seconds = 0.0;
         loop {
-            // A multiple of 2^-53 above 0, and a logarithm in plain Rust, give the same times on every machine.
-            let unit = ((rng.next_u64() >> 11) + 1) as f64 / (1_u64 << 53) as f64;
-            seconds -= libm::log(unit) / rate;
+            // A logarithm in plain Rust gives the same times on every machine.
+            seconds -= libm::log(unit(&mut rng)) / rate;
             if seconds >= churn.duration.get().as_secs_f64() {
                 break;
             }
@@ -152,7 +164,12 @@ pub fn arrivals(seed: u64, key: &RunKey, index: u32, churn: &Churn) -> Vec<Arriv
     arrivals
 }
 
-/// Returns true for faults that make a node unreachable. A node suffers at most one of these in a run.
+/// Draws a number 0 < u ≤ 1: a multiple of 2⁻⁵³, exact on every machine.
+pub(super) fn unit(rng: &mut impl Rng) -> f64 {
+    ((rng.next_u64() >> 11) + 1) as f64 / (1_u64 << 53) as f64
+}
+
+/// Returns true for faults that make a node unreachable. A node suffers at most one of these at a time.
 #[must_use]
 pub fn is_exclusive(action: &Action) -> bool {
     matches!(action, Action::Sleep(_) | Action::Partition(_) | Action::Leave | Action::Crash(_))
@@ -216,10 +233,10 @@ pub fn seeds(seed: u64, name: &str, members: usize) -> Vec<usize> {
 
 /// Returns the nodes that the plan names for a sleep, leave, crash or partition. Random draws exclude them.
 fn named_exclusively(setting: &Setting, known: &BTreeSet<&String>) -> Result<BTreeSet<String>, ScheduleError> {
-    let mut taken = BTreeSet::new();
+    let mut taken = Outages::default();
     for fault in &setting.faults {
         let Nodes::Named(names) = &fault.nodes else { continue };
-        let exclusive = is_exclusive(&action_of(fault, setting)?);
+        let length = outages::length(&action_of(fault, setting)?);
         for name in names {
             let wrong = |reason| ScheduleError::Victim {
                 setting: setting.name.clone(),
@@ -230,12 +247,12 @@ fn named_exclusively(setting: &Setting, known: &BTreeSet<&String>) -> Result<BTr
             if !known.contains(name) {
                 return Err(wrong("is not in the cluster"));
             }
-            if exclusive && !taken.insert(name.clone()) {
-                return Err(wrong("has another sleep, leave, crash or partition as well"));
+            if length.is_some_and(|length| !taken.add(name, fault.at.get(), length)) {
+                return Err(wrong("has another sleep, leave, crash or partition at that time"));
             }
         }
     }
-    Ok(taken)
+    Ok(taken.nodes().map(str::to_owned).collect())
 }
 
 #[cfg(test)]

@@ -47,8 +47,11 @@ pub fn create_folder(
 #[must_use]
 pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<String> {
     let facts = |it: &ExtendedManifest| {
+        let program = it.node_program.as_ref().map(|it| format!("{} (SHA-256 {:.12})", it.name, it.sha256));
         let (backend, it) = (it.awaited.as_ref().map(|_| "--await-nodes".to_owned()), &it.manifest);
-        [it.seed.to_string(), backend.unwrap_or_else(|| it.backend.to_string()), it.version.clone(), it.commit.clone()]
+        let backend = backend.unwrap_or_else(|| it.backend.to_string());
+        let program = program.unwrap_or_else(|| "hearsay-node".to_owned());
+        [it.seed.to_string(), backend, it.version.clone(), it.commit.clone(), program]
     };
     let plan = |it: &ExtendedManifest| {
         let mut plan = it.plan();
@@ -58,7 +61,9 @@ pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<S
     let mut keys = Vec::new();
     differing_keys("", &plan(found), &plan(wanted), &mut keys);
     let plans = (!keys.is_empty()).then(|| format!("another plan ({})", keys[..keys.len().min(3)].join(", ")));
-    let pairs = ["seed", "backend", "version", "commit"].into_iter().zip(facts(found).into_iter().zip(facts(wanted)));
+    let pairs = ["seed", "backend", "version", "commit", "node program"]
+        .into_iter()
+        .zip(facts(found).into_iter().zip(facts(wanted)));
     let others = pairs.filter(|(_, (found, wanted))| found != wanted);
     plans
         .into_iter()

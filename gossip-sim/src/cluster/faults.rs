@@ -80,6 +80,17 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.begin_fault(id, fault, |netem, now| netem.impair_in_bursts(now, fault, loss, burst));
     }
 
+    /// Applies a fault of a plan, as [`impair`](Self::impair) does.
+    pub(crate) fn start_fault(&mut self, id: NodeId, fault: u32, model: &netem::Fault<Endpoint>) {
+        self.begin_fault(id, fault, |netem, now| netem.start(now, fault, model));
+    }
+
+    /// Returns the counts of a host's links of limited bandwidth.
+    pub(crate) fn bandwidth_counts(&self, id: NodeId) -> netem::BandwidthCounts {
+        let netem = self.host(id).faults.as_ref().and_then(|faults| faults.netem.as_ref());
+        netem.map(Netem::bandwidth_counts).unwrap_or_default()
+    }
+
     fn begin_fault(&mut self, id: NodeId, fault: u32, begin: impl FnOnce(&mut Netem, Duration)) {
         let seed = self.host(id).birth.seed.map_or(self.seed, |seed| netem::seed::child(seed, "netem"));
         let now = self.now();

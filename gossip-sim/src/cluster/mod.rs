@@ -46,10 +46,11 @@
 //! purpose (see [`network`](crate::network)). One more draw in one place changes no other.
 //!
 //! # Not simulated
-//! Processor time and bandwidth: a node handles an input at once, unless it is [slowed down](Cluster::slow_down).
+//! Processor time: a node handles an input at once, unless it is [slowed down](Cluster::slow_down).
 
 mod expect;
 mod faults;
+mod requests;
 mod run;
 mod start;
 #[cfg(test)]
@@ -123,6 +124,7 @@ pub struct Cluster<A: Addresses = SocketAddr, O = ()> {
     blocks: Blocks,
     buffer: Box<[u8]>,
     traffic: Option<traffic::Running>,
+    requests: Option<requests::Running>,
     /// Number of calls of [`Cluster::set_traffic`].
     loads: u32,
     stats: Stats,
@@ -147,6 +149,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             blocks: Blocks::default(),
             buffer: vec![0; BUFFER].into(),
             traffic: None,
+            requests: None,
             loads: 0,
             stats: Stats::default(),
             observer,

@@ -25,6 +25,8 @@ pub(super) enum SimEvent<A: Addresses, O> {
     FaultEnd(NodeId),
     /// The application of a host sends a message. Outdated if `load` is not the present one.
     Traffic { id: NodeId, load: u32 },
+    /// The application of a host sends a request.
+    Request { from: NodeId, to: NodeId },
     /// A scheduled action.
     Action(Action<A, O>),
 }
@@ -86,6 +88,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             SimEvent::Release { to, datagram } => self.receive(to, datagram),
             SimEvent::Timer(id) => self.on_timer(id),
             SimEvent::Traffic { id, load } => self.on_traffic(id, load),
+            SimEvent::Request { from, to } => self.on_request(from, to),
             SimEvent::Wake(id) => self.on_wake(id),
             SimEvent::FaultEnd(id) => self.on_fault_end(id),
             SimEvent::Action(action) => action(self),

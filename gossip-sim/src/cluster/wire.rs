@@ -50,6 +50,13 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
                         // An error means that the query was dropped for another one that came with it.
                         answered |= node.handle(local, input).is_ok();
                     }
+                    (Event::Message { from, payload }, _) => {
+                        if let Some(response) = self.requests.as_ref().and_then(|it| it.traffic.response(payload)) {
+                            let input = Input::Command(Command::Send { to: *from, payload: response.into() });
+                            self.observer.on_input(now, local, id, &input);
+                            answered |= node.handle(local, input).is_ok();
+                        }
+                    }
                     _ => {}
                 }
             }

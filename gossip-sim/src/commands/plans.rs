@@ -39,6 +39,13 @@ pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
     if let Some(removed) = event_log::compat::manifest::removed(&plan.plan) {
         return refused(format!("it was made with {removed}, which this version cannot simulate"));
     }
+    if let Some(program) = &manifest.node_program {
+        return refused(format!("its nodes were {}, and the simulator runs only Hearsay's", program.name));
+    }
+    remove_programs(&mut plan);
+    if plan.plan.settings.is_empty() {
+        return refused("its nodes ran a program, and the simulator runs only Hearsay's".to_owned());
+    }
     if is_of_serf(&log) {
         return refused("its nodes were Serf agents, and the simulator runs only Hearsay's".to_owned());
     }
@@ -47,6 +54,18 @@ pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
         set_latency(&mut plan, Span::new(ONE_MACHINE).expect("less than a day"));
     }
     Ok(plan)
+}
+
+/// Removes the settings that run a program.
+fn remove_programs(plan: &mut ExtendedPlan) {
+    for index in (0..plan.plan.settings.len()).rev() {
+        if plan.program(&plan.plan.settings[index].name).is_some() {
+            plan.plan.settings.remove(index);
+            if index < plan.extensions.settings.len() {
+                plan.extensions.settings.remove(index);
+            }
+        }
+    }
 }
 
 /// Looks at the first node that started.

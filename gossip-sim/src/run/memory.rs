@@ -63,7 +63,7 @@ pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
     let events = &plan.plan.events;
     let joins = |action| if let Action::Churn(it) = action { it.joins * it.duration.get().as_secs_f64() } else { 0.0 };
     let nodes = f64::from(run.key.size) + actions(plan, run).map(joins).sum::<f64>();
-    let kept = plan.plan.protocol.config().map_or(0.0, |config| {
+    let kept = plan.protocol(&run.key.setting).config().map_or(0.0, |config| {
         let gap = events.every.unwrap_or(events.quiet).get().as_secs_f64();
         (config.event_lifetime.as_secs_f64() / gap).ceil().min(config.events_max as f64)
     });
@@ -107,7 +107,11 @@ impl Members {
             Self::Joined
         } else if actions(extended, run).any(changes) || plan.setting(&run.key.setting).is_some_and(is_lossy) {
             Self::Copied
-        } else if plan.protocol.config().is_ok_and(|config| config.probe_timeout_min < config.probe_timeout) {
+        } else if extended
+            .protocol(&run.key.setting)
+            .config()
+            .is_ok_and(|config| config.probe_timeout_min < config.probe_timeout)
+        {
             Self::SharedWithRoundTrips
         } else {
             Self::Shared

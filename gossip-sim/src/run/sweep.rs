@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use event_log::circumstances::{Build, describe};
 use event_log::folder::{RECORDS, StoreError};
 use event_log::manifest::ExtendedManifest;
-use event_log::plan::{Action, Backend, ExtendedPlan, Fault, Part, Run};
+use event_log::plan::{Action, Backend, ExtendedPlan, Fault, FaultOptions, Part, Run};
 use event_log::read::{ReadError, extended_manifest_of};
 use event_log::sweep::{create_folder, differences};
 use event_log::{SCHEMA, Version};
@@ -197,8 +197,8 @@ impl<'a> Sweep<'a> {
     fn stretch(&self) -> Result<u64, SimError> {
         let plan = &self.plan.plan;
         let limit = plan.events.limit.get();
-        let fault = |fault: &Fault| {
-            fault.at.get()
+        let fault = |(fault, options): (&Fault, &FaultOptions)| {
+            options.beginnings(fault.at.get()).next_back().unwrap_or_default()
                 + match fault.action() {
                     Ok(Action::Sleep(sleep)) => sleep.duration.get(),
                     Ok(Action::Partition(partition)) => partition.duration.get(),
@@ -207,9 +207,13 @@ impl<'a> Sweep<'a> {
                     _ => Duration::ZERO,
                 }
         };
-        let faults = plan.settings.iter().flat_map(|setting| &setting.faults).map(fault).max().unwrap_or_default();
+        let faults = plan.settings.iter().flat_map(|setting| {
+            (0..).zip(&setting.faults).map(|(index, fault)| (fault, self.plan.fault_options(&setting.name, index)))
+        });
+        let faults = faults.map(fault).max().unwrap_or_default();
         // Each event may need the pause, the wait for a node that is awake, and the wait for the last node.
-        let pause = plan.protocol.config().map_or(Duration::ZERO, |config| config.gossip_interval);
+        let configs = plan.settings.iter().filter_map(|setting| self.plan.protocol(&setting.name).config().ok());
+        let pause = configs.map(|config| config.gossip_interval).max().unwrap_or_default();
         let events =
             (pause + 2 * limit).max(plan.events.every.unwrap_or_default().get()).saturating_mul(plan.events.count);
         let ends = faults + limit + limit.max(Duration::from_secs(60));

@@ -115,10 +115,15 @@ fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
 
 /// Returns what the extensions of a plan do. A missing entry of a setting has the same effect as an empty one.
 fn effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
-    let of = |setting: &Setting| (plan.describe_faults(&setting.name), plan.time_per_byte(&setting.name));
+    let of = |Setting { name, .. }: &Setting| {
+        let program = plan.program(name).map(|program| (program.to_vec(), plan.topology(name).to_string()));
+        let nodes = (plan.protocol(name).clone(), program, plan.traffic(name), plan.origin(name).map(str::to_owned));
+        (plan.describe_faults(name), plan.time_per_byte(name), nodes)
+    };
     (
         plan.runs(),
         plan.extensions.idle,
+        plan.extensions.judge,
         plan.extensions.image.clone(),
         plan.plan.settings.iter().map(of).collect::<Vec<_>>(),
     )

@@ -3,49 +3,128 @@
 use serde::de::DeserializeOwned;
 use toml::de::{DeTable, DeValue, Error, ValueDeserializer};
 
-use super::{Extensions, FaultExtensions, SettingExtensions};
+use super::{ExtendedPlan, Extensions, FaultExtensions, FaultOptions, SettingExtensions, sweep};
+use crate::plan::{Nodes, Plan};
+use crate::protocol::Protocol;
 
 /// The last key of a table in the parser's lists of valid keys, and the keys of that table that this module takes.
-const FURTHER_KEYS: [(&str, &str); 6] = [
-    ("`record`, `setting`", ", `repeat`, `place`, `image`"),
-    ("`limit`, `every`", ", `idle`"),
+const FURTHER_KEYS: [(&str, &str); 9] = [
+    ("`record`, `setting`", ", `repeat`, `place`, `image`, `program`, `topology`, `traffic`, `sweep`, `judge`"),
+    ("`limit`, `every`", ", `idle`, `origin`"),
     ("`mtu`, `drift_ppm`", ", `time_per_byte`"),
-    ("`fault`, `network`", ", `sizes`"),
-    ("`nodes`, `at`", ", `place`"),
-    ("`probability` or `direction`", " or `burst`"),
+    ("`fault`, `network`", ", `sizes`, `protocol`, `program`, `topology`, `traffic`, `origin`"),
+    ("`nodes`, `at`", ", `bandwidth`, `peers`, `repeat`, `place`"),
+    ("`probability` or `direction`", " or `burst` or `duration`"),
+    ("`distribution`, `direction`", ", `duration`"),
+    ("`rate`, `queue`, `direction`", ", `duration`"),
+    ("`all`, `random`, `named`", ", and for nodes `share`"),
 ];
 
 /// Returns the rest of the list, if a message of the parser ends with the valid keys of a table.
 pub(in crate::plan) fn further(message: &str) -> &'static str {
+    if message.starts_with("unknown field `duration`") && message.ends_with("`nodes`, `at`") {
+        return "; a duration stands in the action: loss = { probability = 0.1, duration = \"3s\" }";
+    }
     FURTHER_KEYS.iter().find(|(last, _)| message.ends_with(last)).map_or("", |(_, further)| further)
 }
 
+/// The keys that were taken out of a document.
+#[derive(Default)]
+pub(in crate::plan) struct Taken {
+    extensions: Extensions,
+    /// For each setting, true if its own protocol names a preset.
+    has_preset: Vec<bool>,
+    pub(in crate::plan) sweep: Option<sweep::Section>,
+}
+
+impl Taken {
+    /// Combines the keys with the rest of the document. The sweep is not applied.
+    pub(in crate::plan) fn join(self, mut plan: Plan) -> ExtendedPlan {
+        let mut extensions = self.extensions;
+        for ((setting, own), has_preset) in plan.settings.iter_mut().zip(&mut extensions.settings).zip(self.has_preset)
+        {
+            if let Some(protocol) = &mut own.protocol {
+                *protocol = sweep::overlay(&plan.protocol, protocol, has_preset);
+            }
+            let smallest = own.sizes.as_ref().unwrap_or(&plan.cluster.sizes).iter().copied().min().unwrap_or(0);
+            for (fault, options) in setting.faults.iter_mut().zip(&own.options) {
+                if let Some(count) = options.share_of(smallest) {
+                    fault.nodes = Nodes::Random(count);
+                }
+            }
+        }
+        ExtendedPlan::new(plan, extensions)
+    }
+}
+
 /// Removes the keys from `document` and returns their values.
-pub(in crate::plan) fn take(document: &mut DeTable<'_>) -> Result<Extensions, Error> {
+pub(in crate::plan) fn take(document: &mut DeTable<'_>) -> Result<Taken, Error> {
     let defaults = Extensions::default();
+    let has_preset = tables(document, "setting").map(|setting| has_below(setting, "protocol", "preset")).collect();
     let mut settings = tables(document, "setting").map(take_setting).collect::<Result<Vec<_>, _>>()?;
     trim(&mut settings);
-    Ok(Extensions {
+    let extensions = Extensions {
         repeat: remove(document, "repeat")?.unwrap_or(defaults.repeat),
         idle: remove_below(document, "events", "idle")?.unwrap_or(defaults.idle),
         place: remove(document, "place")?.unwrap_or_default(),
         image: remove(document, "image")?,
         time_per_byte: remove_below(document, "network", "time_per_byte")?.unwrap_or_default(),
         settings,
-    })
+        program: remove(document, "program")?,
+        topology: remove(document, "topology")?,
+        traffic: remove(document, "traffic")?,
+        origin: remove_below(document, "events", "origin")?,
+        judge: remove(document, "judge")?.unwrap_or_default(),
+        sweep: None,
+    };
+    Ok(Taken { extensions, has_preset, sweep: remove(document, "sweep")? })
 }
 
 fn take_setting(setting: &mut DeTable<'_>) -> Result<SettingExtensions, Error> {
     let take_fault = |fault: &mut DeTable<'_>| {
-        Ok(FaultExtensions { place: remove(fault, "place")?, burst: remove_below(fault, "loss", "burst")? })
+        let more = FaultExtensions { place: remove(fault, "place")?, burst: remove_below(fault, "loss", "burst")? };
+        Ok((more, take_options(fault)?))
     };
-    let mut faults = tables(setting, "fault").map(take_fault).collect::<Result<Vec<_>, Error>>()?;
+    let (mut faults, mut options) = tables(setting, "fault").map(take_fault).collect::<Result<_, Error>>()?;
     trim(&mut faults);
+    trim(&mut options);
     Ok(SettingExtensions {
         sizes: remove(setting, "sizes")?,
         time_per_byte: remove_below(setting, "network", "time_per_byte")?.unwrap_or_default(),
         faults,
+        options,
+        protocol: remove::<Protocol>(setting, "protocol")?,
+        program: remove(setting, "program")?,
+        topology: remove(setting, "topology")?,
+        traffic: remove(setting, "traffic")?,
+        origin: remove(setting, "origin")?,
+        point: None,
     })
+}
+
+fn take_options(fault: &mut DeTable<'_>) -> Result<FaultOptions, Error> {
+    #[derive(serde::Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Share {
+        share: f64,
+    }
+    let mut duration = None;
+    for action in ["loss", "delay", "bandwidth"] {
+        duration = duration.or(remove_below(fault, action, "duration")?);
+    }
+    let share = if has_below(fault, "nodes", "share") { remove::<Share>(fault, "nodes")? } else { None };
+    Ok(FaultOptions {
+        bandwidth: remove(fault, "bandwidth")?,
+        duration,
+        direction: remove_below(fault, "partition", "direction")?,
+        peers: remove(fault, "peers")?,
+        share: share.map(|it| it.share),
+        repeat: remove(fault, "repeat")?,
+    })
+}
+
+fn has_below(table: &DeTable<'_>, parent: &str, key: &str) -> bool {
+    matches!(table.get(parent).map(toml::Spanned::get_ref), Some(DeValue::Table(parent)) if parent.contains_key(key))
 }
 
 /// Removes the defaults at the end of a list, so that equal plans have equal extensions.

@@ -1,8 +1,11 @@
 //! Plans with the keys that [`Plan`], an exhaustive public type, has no field for.
 
+mod faults;
 pub(super) mod keys;
+pub(super) mod options;
 mod part;
 pub(super) mod rules;
+pub(super) mod sweep;
 
 use std::fmt;
 use std::time::Duration;
@@ -13,9 +16,11 @@ use netem::spec::Span;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+pub use self::faults::{FaultOptions, Repeat};
 pub use self::part::Part;
-use super::schedule::{self, ScheduleError, Strike};
-use super::{Plan, RunKey};
+pub use self::sweep::SweepPoint;
+use super::{Plan, RunKey, Topology, Traffic};
+use crate::protocol::Protocol;
 
 /// Everything that a plan file says.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -38,13 +43,31 @@ pub struct Extensions {
     pub idle: Span,
     /// Place of the faults that name none.
     pub place: Place,
-    /// Docker image that contains the plan's application.
+    /// Docker image that contains the plan's application or programs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
     /// `[network] time_per_byte`: time that each byte adds to the latency of a simulated datagram.
     pub time_per_byte: Span,
     /// The keys of the settings, in the plan's order. Missing entries have the defaults.
     pub settings: Vec<SettingExtensions>,
+    /// A node for Maelstrom's broadcast workload with its arguments, which runs instead of Hearsay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub program: Option<Vec<String>>,
+    /// The neighbours that programs are told.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topology: Option<Topology>,
+    /// `[traffic]`: requests and responses between Hearsay's nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<Traffic>,
+    /// `[events] origin`: the node that starts all events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
+    /// The packets that faults in the network affect.
+    #[serde(skip_serializing_if = "Judge::is_udp")]
+    pub judge: Judge,
+    /// The key of `[sweep]`. The plan has a setting for each of its values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sweep: Option<String>,
 }
 
 impl Default for Extensions {
@@ -56,6 +79,12 @@ impl Default for Extensions {
             image: None,
             time_per_byte: Span::default(),
             settings: Vec::new(),
+            program: None,
+            topology: None,
+            traffic: None,
+            origin: None,
+            judge: Judge::Udp,
+            sweep: None,
         }
     }
 }
@@ -72,6 +101,27 @@ pub struct SettingExtensions {
     pub time_per_byte: Span,
     /// The keys of the faults, in the setting's order. Missing entries have the defaults.
     pub faults: Vec<FaultExtensions>,
+    /// Their further keys, likewise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub options: Vec<FaultOptions>,
+    /// The plan's protocol with the keys that the setting replaces. A setting with one runs Hearsay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub protocol: Option<Protocol>,
+    /// Replaces [`Extensions::program`]. An empty list means Hearsay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub program: Option<Vec<String>>,
+    /// Replaces [`Extensions::topology`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topology: Option<Topology>,
+    /// Replaces [`Extensions::traffic`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<Traffic>,
+    /// Replaces [`Extensions::origin`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
+    /// Set if the sweep made this setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub point: Option<SweepPoint>,
 }
 
 /// The keys of a fault that [`super::Fault`] has no field for.
@@ -114,6 +164,24 @@ impl std::str::FromStr for Place {
     fn from_str(text: &str) -> Result<Self, String> {
         let found = [Self::Node, Self::Network].into_iter().find(|place| place.to_string().eq_ignore_ascii_case(text));
         found.ok_or_else(|| format!("{text:?} is not a place of faults: expected node or network"))
+    }
+}
+
+/// The packets between nodes that the reflector judges.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Judge {
+    /// UDP datagrams. Other packets pass, and are counted.
+    #[default]
+    Udp,
+    /// All IP packets, such as those of TCP.
+    Ip,
+}
+
+impl Judge {
+    fn is_udp(&self) -> bool {
+        *self == Self::Udp
     }
 }
 
@@ -196,33 +264,54 @@ impl ExtendedPlan {
         self.extensions.place == Place::Network || faults.any(|fault| fault.place == Some(Place::Network))
     }
 
-    /// Describes the faults of the setting called `setting`, as in reports: `loss 10 % at all nodes, in bursts of 5`.
+    /// Returns the protocol of the setting called `setting`: its own, or else the plan's. It has no meaning if the
+    /// setting runs a [program](Self::program), and exclusive [traffic](Self::traffic) replaces its strategy.
     #[must_use]
-    pub fn describe_faults(&self, setting: &str) -> Vec<String> {
-        let faults = self.plan.setting(setting).into_iter().flat_map(|setting| &setting.faults);
-        let describe = |(index, fault): (u32, &super::Fault)| {
-            let burst = self.burst(setting, index).map(|burst| format!(", in bursts of {}", burst.length()));
-            let place = if self.place(setting, index) == Place::Network { ", in the network" } else { "" };
-            format!("{fault}{}{place}", burst.unwrap_or_default())
-        };
-        (0..).zip(faults).map(describe).collect()
+    pub fn protocol(&self, setting: &str) -> &Protocol {
+        self.setting(setting).and_then(|own| own.protocol.as_ref()).unwrap_or(&self.plan.protocol)
     }
 
-    /// Draws the faults of a run as [`schedule::draw`] does, with the texts of [`Self::describe_faults`].
-    ///
-    /// # Errors
-    /// [`ScheduleError`].
-    pub fn strikes(&self, run: &Run, names: &[String]) -> Result<Vec<Strike>, ScheduleError> {
-        let Some(setting) = self.plan.setting(&run.key.setting) else {
-            let reason = "the plan has no such setting".to_owned();
-            return Err(ScheduleError::Fault { setting: run.key.setting.clone(), reason });
+    /// Returns the program with its arguments that the setting called `setting` runs. `None` if it runs Hearsay.
+    #[must_use]
+    pub fn program(&self, setting: &str) -> Option<&[String]> {
+        let program = match self.setting(setting) {
+            Some(own) if own.program.is_some() || own.protocol.is_some() => &own.program,
+            _ => &self.extensions.program,
         };
-        let texts = self.describe_faults(&setting.name);
-        let mut strikes = schedule::draw(run.seed, &run.key, setting, names)?;
-        for strike in &mut strikes {
-            strike.text.clone_from(&texts[strike.fault as usize]);
-        }
-        Ok(strikes)
+        program.as_deref().filter(|program| !program.is_empty())
+    }
+
+    /// Returns true if any setting runs a program.
+    #[must_use]
+    pub fn has_programs(&self) -> bool {
+        self.plan.settings.iter().any(|setting| self.program(&setting.name).is_some())
+    }
+
+    /// Returns the topology for the program of the setting called `setting`.
+    #[must_use]
+    pub fn topology(&self, setting: &str) -> &Topology {
+        let own = self.setting(setting).and_then(|own| own.topology.as_ref());
+        own.or(self.extensions.topology.as_ref()).unwrap_or(&Topology::Total)
+    }
+
+    /// Returns the application traffic of the setting called `setting`. A program has none.
+    #[must_use]
+    pub fn traffic(&self, setting: &str) -> Option<Traffic> {
+        let traffic = self.setting(setting).and_then(|own| own.traffic).or(self.extensions.traffic);
+        traffic.filter(|traffic| traffic.rate > 0.0 && self.program(setting).is_none())
+    }
+
+    /// Returns the node that starts all events of the setting called `setting`, if the plan chooses one.
+    #[must_use]
+    pub fn origin(&self, setting: &str) -> Option<&str> {
+        self.setting(setting).and_then(|own| own.origin.as_deref()).or(self.extensions.origin.as_deref())
+    }
+
+    /// Returns the place of the setting called `setting` in the [sweep](Extensions::sweep). A program has none in a sweep
+    /// of a protocol key.
+    #[must_use]
+    pub fn sweep_point(&self, setting: &str) -> Option<&SweepPoint> {
+        self.setting(setting)?.point.as_ref()
     }
 
     /// Returns the SHA-256 of the canonical JSON of plan and extensions, hexadecimal.

@@ -103,7 +103,8 @@ impl Conductor<'_> {
         let now = self.now();
         let counters = self.cluster.node(id).counters();
         let faults = self.cluster.fault_counts(id).copied();
-        self.cluster.observer_mut().counts(now, id, faults.as_ref(), counters.iter());
+        let counters = counters.iter().chain(self.cluster.bandwidth_counts(id).named());
+        self.cluster.observer_mut().counts(now, id, faults.as_ref(), counters);
     }
 }
 

@@ -46,7 +46,7 @@ impl Conductor<'_> {
     /// warning and returns `None`.
     fn start_event(&mut self, index: u32) -> Result<Option<(usize, Duration)>, RunError> {
         let Some(origin) = self.choose_origin(index)? else {
-            self.warn(format!("event {index} was not started: no node is awake"));
+            self.warn(origins::not_started(index, self.extended.origin(&self.key.setting)));
             return Ok(None);
         };
         let start = self.now();
@@ -96,6 +96,11 @@ impl Conductor<'_> {
     /// Chooses the origin of event `index`: a node that is awake, and has no fault until the quiet time after the
     /// start is over.
     fn choose_origin(&mut self, index: u32) -> Result<Option<NodeId>, RunError> {
+        if let Some(chosen) = self.extended.origin(&self.key.setting).map(|name| self.id(name)) {
+            self.welcome();
+            let host = self.hosts[chosen as usize];
+            return Ok((host.is_living() && host.state != State::Joining).then_some(chosen));
+        }
         let limit = self.now() + self.plan.events.limit.get();
         loop {
             self.welcome();

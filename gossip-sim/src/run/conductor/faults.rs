@@ -7,7 +7,7 @@ use event_log::plan::schedule::{self, Arrival, Strike, Turn, below, stream};
 use event_log::plan::{Action, Crash, node_name};
 use event_log::record::RecordBody;
 use gossip_core::Command;
-use netem::{Endpoint, Impairment};
+use netem::Endpoint;
 
 use super::agenda::Task;
 use super::{Conductor, Host, RunError, State};
@@ -37,20 +37,10 @@ impl Conductor<'_> {
         let victims: Vec<NodeId> = ids.filter(|&id| self.hosts[id as usize].is_living()).collect();
         let now = self.now();
         match strike.action {
-            Action::Loss(loss) => self.impair(strike, &victims, &Impairment::Loss(loss), None),
-            Action::Delay(delay) => self.impair(strike, &victims, &Impairment::Delay(delay), None),
-            Action::DropNext(next) => self.impair(strike, &victims, &Impairment::DropNext(next), None),
-            Action::Sleep(sleep) => {
-                let state = Some((State::Asleep, now + sleep.duration.get()));
-                self.impair(strike, &victims, &Impairment::Sleep(sleep), state);
-            }
+            Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) => self.impair(strike, &victims, None),
+            Action::Sleep(sleep) => self.impair(strike, &victims, Some((State::Asleep, now + sleep.duration.get()))),
             Action::Partition(partition) => {
-                let inside: BTreeSet<NodeId> = victims.iter().copied().collect();
-                let peers = (0..self.hosts.len() as NodeId).filter(|id| !inside.contains(id));
-                let peers = peers.map(|id| Endpoint(id.into())).collect();
-                let duration = partition.duration.get();
-                let state = Some((State::CutOff, now + duration));
-                self.impair(strike, &victims, &Impairment::Block { peers, duration }, state);
+                self.impair(strike, &victims, Some((State::CutOff, now + partition.duration.get())));
             }
             Action::Leave => {
                 for &id in &victims {
@@ -71,19 +61,12 @@ impl Conductor<'_> {
         self.tell(RecordBody::FaultOrdered { fault, text: text.to_owned(), target: node_name(id) });
     }
 
-    fn impair(
-        &mut self,
-        strike: &Strike,
-        victims: &[NodeId],
-        impairment: &Impairment,
-        until: Option<(State, Duration)>,
-    ) {
+    fn impair(&mut self, strike: &Strike, victims: &[NodeId], until: Option<(State, Duration)>) {
+        let model = self.extended.model(self.run, strike, self.hosts.len() as NodeId).expect("it affects datagrams");
+        let model = model.map(|&peer| Endpoint(peer.into()));
         for &id in victims {
             self.order(strike.fault, &strike.text, id);
-            match (impairment, self.extended.burst(&self.key.setting, strike.fault)) {
-                (Impairment::Loss(loss), Some(burst)) => self.cluster.impair_in_bursts(id, strike.fault, *loss, burst),
-                _ => self.cluster.impair(id, strike.fault, impairment.clone()),
-            }
+            self.cluster.start_fault(id, strike.fault, &model);
             if let Some((state, end)) = until {
                 self.hosts[id as usize].state = state;
                 self.put(end, Task::Wake(id));
@@ -95,6 +78,10 @@ impl Conductor<'_> {
         self.count(id);
         self.order(fault, text, id);
         self.hosts[id as usize].state = State::Left;
+        // A goodbye takes some rounds.
+        if self.extended.traffic(&self.key.setting).is_some_and(|traffic| traffic.exclusive) {
+            self.reconfigure(id, self.config.clone());
+        }
         if let Err(error) = self.cluster.command(id, Command::Leave) {
             self.warn(format!("{} does not leave: {error}", node_name(id)));
         }

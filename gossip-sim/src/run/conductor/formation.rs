@@ -6,7 +6,7 @@ use std::time::Duration;
 use event_log::plan::schedule::{self, below, node_seed, stream};
 use event_log::plan::{Start, node_name};
 use event_log::record::RecordBody;
-use gossip_core::MemberTable;
+use gossip_core::{Command, Config, MemberTable};
 
 use super::agenda::Stage;
 use super::{Conductor, Host, RunError, State};
@@ -78,6 +78,21 @@ impl Conductor<'_> {
                 return Ok(());
             }
             self.run_to(self.now() + VIEW_INTERVAL)?;
+        }
+    }
+
+    /// Starts the application traffic, if the setting has any.
+    pub(super) fn start_traffic(&mut self) {
+        let Some(traffic) = self.extended.traffic(&self.key.setting) else { return };
+        if let Some(config) = traffic.config(&self.config) {
+            (0..self.key.size).for_each(|id| self.reconfigure(id, config.clone()));
+        }
+        self.cluster.start_requests(traffic, self.seed);
+    }
+
+    pub(super) fn reconfigure(&mut self, id: NodeId, config: Config) {
+        if let Err(error) = self.cluster.command(id, Command::Reconfigure { config: Box::new(config) }) {
+            self.warn(format!("{} keeps its configuration: {error}", node_name(id)));
         }
     }
 

@@ -140,7 +140,7 @@ impl<'a> Conductor<'a> {
             prelude,
             key,
             setting,
-            config: plan.protocol.config().map_err(RunError::Plan)?,
+            config: extended.protocol(&key.setting).config().map_err(RunError::Plan)?,
             seed,
             cluster,
             hosts: Vec::new(),
@@ -187,6 +187,7 @@ impl<'a> Conductor<'a> {
                 self.warn(warning);
             }
             self.await_end_of_news()?;
+            self.start_traffic();
             self.idle(idle)?;
         }
         let before = self.cluster.observer().reading(self.now());

@@ -1,0 +1,214 @@
+//! Faults with an end, with repetitions, on single links, or at a share of the nodes.
+
+use std::time::Duration;
+
+use netem::spec::{Delay, Direction, Distribution, Span};
+use netem::{Bandwidth, Effect};
+use serde::{Deserialize, Serialize};
+
+use super::{ExtendedPlan, Place, Run};
+use crate::plan::schedule::{self, ScheduleError, Strike};
+use crate::plan::{Action, Fault, Nodes, Setting, node_index, round};
+
+/// The keys of a fault that neither [`Fault`] nor [`FaultExtensions`](super::FaultExtensions), which is `Copy`, has.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct FaultOptions {
+    /// The action `bandwidth`. [`Fault::action`] fails for such a fault.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bandwidth: Option<Bandwidth>,
+    /// Time after which a loss, a delay or a bandwidth ends.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub duration: Option<Span>,
+    /// The only direction that a partition cuts, seen from the fault's nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub direction: Option<Direction>,
+    /// The fault affects only the links between its nodes and these. A partition then makes no node unreachable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peers: Option<Nodes>,
+    /// `nodes = { share }`. [`Fault::nodes`] has the number that this makes of the smallest cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub share: Option<f64>,
+    /// Repetitions at the same nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repeat: Option<Repeat>,
+}
+
+/// See [`FaultOptions::repeat`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "{ every = \"10s\", count = 3 }")]
+#[non_exhaustive]
+pub struct Repeat {
+    /// Time from one beginning to the next.
+    pub every: Span,
+    /// Number of beginnings, including the first.
+    pub count: u32,
+}
+
+/// Stands for the actions that [`Action`] cannot express. Like them, it makes no node unreachable.
+const PLACEHOLDER: Delay = Delay {
+    mean: Span::from_millis(0),
+    jitter: Span::from_millis(0),
+    distribution: Distribution::Fixed,
+    direction: Direction::Out,
+};
+
+impl FaultOptions {
+    /// Returns the times at which a fault begins whose first beginning is `at`.
+    pub fn beginnings(&self, at: Duration) -> impl DoubleEndedIterator<Item = Duration> + use<> {
+        let (every, count) = self.repeat.map_or((Duration::ZERO, 1), |repeat| (repeat.every.get(), repeat.count));
+        (0..count).map(move |number| at + every * number)
+    }
+
+    /// Returns the number of nodes that the share makes of `size`: the nearest, but at least one.
+    pub(super) fn share_of(&self, size: u32) -> Option<u32> {
+        self.share.map(|share| ((share * f64::from(size)).round() as u32).max(1))
+    }
+
+    /// Describes a fault with these options: `loss 10 % for 3s at 25 % of the nodes after 1s`.
+    pub(in crate::plan) fn describe(&self, fault: &Fault) -> String {
+        if *self == Self::default() {
+            return fault.to_string();
+        }
+        let whole = Fault { nodes: Nodes::All, at: Span::default(), ..fault.clone() }.to_string();
+        let mut text = match self.bandwidth {
+            Some(it) => format!("bandwidth {} with a queue of {}", it.rate, it.queue),
+            None => whole.trim_end_matches(" at all nodes").to_owned(),
+        };
+        let mut add = |part: Option<String>| text.extend(part);
+        add(self.duration.map(|duration| format!(" for {duration}")));
+        add(Some(match self.share {
+            Some(share) => format!(" at {} % of the nodes", round(share * 100.0)),
+            None => format!(" at {}", describe_nodes(&fault.nodes)),
+        }));
+        let direction = [fault.loss.map(|it| it.direction), fault.delay.map(|it| it.direction), self.direction];
+        let more = [fault.drop_next.map(|it| it.direction), self.bandwidth.map(|it| it.direction)];
+        add(match (direction.into_iter().chain(more).flatten().next(), &self.peers) {
+            (Some(Direction::Out), Some(peers)) => Some(format!(" to {}", describe_nodes(peers))),
+            (Some(Direction::In), Some(peers)) => Some(format!(" from {}", describe_nodes(peers))),
+            (None, Some(peers)) => Some(format!(" to and from {}", describe_nodes(peers))),
+            (Some(Direction::In), None) => Some(", incoming".to_owned()),
+            (Some(Direction::Out), None) => self.direction.map(|_| ", outgoing".to_owned()),
+            (None, None) => None,
+        });
+        add((!fault.at.get().is_zero()).then(|| format!(" after {}", fault.at)));
+        add(self.repeat.map(|repeat| format!(", {} times, every {}", repeat.count, repeat.every)));
+        text
+    }
+}
+
+fn describe_nodes(nodes: &Nodes) -> String {
+    match nodes {
+        Nodes::All => "all nodes".to_owned(),
+        Nodes::Random(1) => "1 node".to_owned(),
+        Nodes::Random(count) => format!("{count} nodes"),
+        Nodes::Named(names) => names.join(", "),
+    }
+}
+
+impl ExtendedPlan {
+    /// Returns the options of fault `index` of the setting called `setting`. A fault with any of them is not what its
+    /// [`Fault`] alone says.
+    #[must_use]
+    pub fn fault_options(&self, setting: &str, index: u32) -> &FaultOptions {
+        static NONE: FaultOptions =
+            FaultOptions { bandwidth: None, duration: None, direction: None, peers: None, share: None, repeat: None };
+        self.setting(setting).and_then(|setting| setting.options.get(index as usize)).unwrap_or(&NONE)
+    }
+
+    /// Returns the bandwidth, if fault `index` of the setting called `setting` is one.
+    #[must_use]
+    pub fn bandwidth(&self, setting: &str, index: u32) -> Option<Bandwidth> {
+        self.fault_options(setting, index).bandwidth
+    }
+
+    /// Describes the faults of the setting called `setting`, as in reports: `loss 10 % at all nodes, in bursts of 5`.
+    #[must_use]
+    pub fn describe_faults(&self, setting: &str) -> Vec<String> {
+        let faults = self.plan.setting(setting).into_iter().flat_map(|setting| &setting.faults);
+        let describe = |(index, fault): (u32, &Fault)| {
+            let burst = self.burst(setting, index).map(|burst| format!(", in bursts of {}", burst.length()));
+            let place = if self.place(setting, index) == Place::Network { ", in the network" } else { "" };
+            format!("{}{}{place}", self.fault_options(setting, index).describe(fault), burst.unwrap_or_default())
+        };
+        (0..).zip(faults).map(describe).collect()
+    }
+
+    /// Returns the faults of a setting as the draw of their nodes sees them in a cluster of `size`.
+    pub(in crate::plan) fn to_draw(&self, setting: &Setting, size: u32) -> Setting {
+        let convert = |(index, fault): (u32, &Fault)| {
+            let (options, mut fault) = (self.fault_options(&setting.name, index), fault.clone());
+            fault.nodes = options.share_of(size).map_or(fault.nodes, Nodes::Random);
+            if options.bandwidth.is_some() || (options.peers.is_some() && fault.partition.take().is_some()) {
+                fault.delay = Some(PLACEHOLDER);
+            }
+            fault
+        };
+        Setting { name: setting.name.clone(), faults: (0..).zip(&setting.faults).map(convert).collect(), network: None }
+    }
+
+    /// Draws the faults of a run as [`schedule::draw`] does, with the texts of [`Self::describe_faults`], and with a
+    /// strike for each repetition. Random outages spare a chosen origin. A bandwidth and a partition of single links
+    /// have a delay of zero as their action: [`Self::model`] says what to start.
+    ///
+    /// # Errors
+    /// [`ScheduleError`].
+    pub fn strikes(&self, run: &Run, names: &[String]) -> Result<Vec<Strike>, ScheduleError> {
+        let name = &run.key.setting;
+        let Some(setting) = self.plan.setting(name) else {
+            let reason = "the plan has no such setting".to_owned();
+            return Err(ScheduleError::Fault { setting: name.clone(), reason });
+        };
+        let (texts, setting) = (self.describe_faults(name), self.to_draw(setting, run.key.size));
+        let mut strikes = Vec::new();
+        for first in schedule::draw_sparing(run.seed, &run.key, &setting, names, self.origin(name))? {
+            let (text, beginnings) = (&texts[first.fault as usize], self.fault_options(name, first.fault));
+            strikes.extend(beginnings.beginnings(first.at).map(|at| Strike {
+                at,
+                text: text.clone(),
+                ..first.clone()
+            }));
+        }
+        strikes.sort_by_key(|strike| (strike.at, strike.fault));
+        Ok(strikes)
+    }
+
+    /// Returns the fault that each victim of a strike starts, with the indices of its peers among `hosts` nodes. `None`
+    /// for a leave, a crash and a churn.
+    #[must_use]
+    pub fn model(&self, run: &Run, strike: &Strike, hosts: u32) -> Option<netem::Fault<u32>> {
+        let name = &run.key.setting;
+        let options = self.fault_options(name, strike.fault);
+        let written = self.plan.setting(name).and_then(|setting| setting.faults.get(strike.fault as usize));
+        let action = written.and_then(|fault| fault.action().ok()).unwrap_or(strike.action);
+        let (effect, duration) = match (options.bandwidth, action) {
+            (Some(bandwidth), _) => (Effect::Bandwidth(bandwidth), options.duration),
+            (_, Action::Loss(loss)) => (Effect::Loss(loss, self.burst(name, strike.fault)), options.duration),
+            (_, Action::Delay(delay)) => (Effect::Delay(delay), options.duration),
+            (_, Action::DropNext(next)) => (Effect::DropNext(next), None),
+            (_, Action::Sleep(sleep)) => (Effect::Sleep, Some(sleep.duration)),
+            (_, Action::Partition(partition)) => (Effect::Block(options.direction), Some(partition.duration)),
+            (_, Action::Leave | Action::Crash(_) | Action::Churn(_)) => return None,
+        };
+        let others = |size: u32| -> Vec<u32> {
+            let mut victims: Vec<u32> = strike.victims.iter().filter_map(|name| node_index(name)).collect();
+            victims.sort_unstable();
+            (0..size).filter(|node| victims.binary_search(node).is_err()).collect()
+        };
+        let mut fault = netem::Fault::new(effect);
+        fault.duration = duration;
+        fault.peers = match &options.peers {
+            Some(Nodes::Named(names)) => Some(names.iter().filter_map(|name| node_index(name)).collect()),
+            Some(Nodes::Random(count)) => {
+                let (count, size) = (*count as usize, run.key.size);
+                let pool = Some(others(size)).filter(|pool| pool.len() >= count).unwrap_or_else(|| (0..size).collect());
+                let mut rng = schedule::stream(run.seed, &run.key, &format!("peers/{}", strike.fault));
+                Some(schedule::sample(&mut rng, pool.len(), count.min(pool.len())).iter().map(|&at| pool[at]).collect())
+            }
+            Some(Nodes::All) => None,
+            None => matches!(effect, Effect::Block(_)).then(|| others(hosts)),
+        };
+        Some(fault)
+    }
+}

@@ -1,0 +1,121 @@
+//! `[sweep]`: turns each setting into one for each value of a key.
+
+use std::collections::BTreeMap;
+
+use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{ExtendedPlan, SettingExtensions};
+use crate::plan::{Fault, Setting, default_settings, round};
+use crate::protocol::Protocol;
+
+/// Most values of a sweep.
+const VALUES_MAX: usize = 100;
+
+/// The section as it is written.
+pub(in crate::plan) type Section = BTreeMap<String, Vec<Value>>;
+
+/// The place of a setting in a sweep.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SweepPoint {
+    /// Name of the setting in the file. The points of one series differ only in the swept value.
+    pub series: String,
+    /// The value as text: `4`, `growing`, `10 %`, `200ms`.
+    pub value: String,
+    /// The value as a number, if it is one. Times are milliseconds, and a loss is a percentage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub number: Option<f64>,
+    /// Unit of the number: `ms`, `%`, or empty.
+    #[serde(default)]
+    pub unit: String,
+}
+
+/// Returns `base` with the keys that `own` has. Its preset counts only if it was written.
+pub(super) fn overlay(base: &Protocol, own: &Protocol, has_preset: bool) -> Protocol {
+    let as_map = |protocol: &Protocol| match serde_json::to_value(protocol) {
+        Ok(Value::Object(keys)) => keys,
+        _ => unreachable!("a protocol is a table of plain data"),
+    };
+    let mut all = as_map(base);
+    all.extend(as_map(own).into_iter().filter(|(key, _)| has_preset || key != "preset"));
+    serde_json::from_value(Value::Object(all)).expect("each key was read before")
+}
+
+/// Replaces the settings of a plan by those of the sweep. The settings of other programs have no protocol to sweep.
+pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> Result<(), String> {
+    let Ok([(key, values)]) = <[_; 1]>::try_from(Vec::from_iter(section)) else {
+        return Err("give exactly one key with its values, such as fanout = [1, 2, 4]".to_owned());
+    };
+    if !(1..=VALUES_MAX).contains(&values.len()) {
+        return Err(format!("{key} has {} values: give 1 to {VALUES_MAX}", values.len()));
+    }
+    let is_unnamed = extended.plan.settings == default_settings();
+    let mut all: Vec<(Setting, SettingExtensions)> = Vec::new();
+    for setting in &extended.plan.settings {
+        let more = extended.setting(&setting.name).cloned().unwrap_or_default();
+        if extended.program(&setting.name).is_some() && !["loss", "delay"].contains(&key.as_str()) {
+            all.push((setting.clone(), more));
+            continue;
+        }
+        for value in &values {
+            let (mut setting, mut more) = (setting.clone(), more.clone());
+            let point = apply(&key, value, extended.protocol(&setting.name), &mut setting, &mut more);
+            let point = point.map_err(|error| format!("{key} = {value}: {error}"))?;
+            let series = if is_unnamed { String::new() } else { format!("{}, ", setting.name) };
+            setting.name = format!("{series}{key} {}", point.value);
+            if all.iter().any(|(earlier, _)| earlier.name == setting.name) {
+                return Err(format!("{key} = {value} appears twice"));
+            }
+            more.point = Some(point);
+            all.push((setting, more));
+        }
+    }
+    if all.iter().all(|(_, more)| more.point.is_none()) {
+        return Err(format!("no setting runs Hearsay, and a program has no key {key}: sweep loss or delay"));
+    }
+    (extended.plan.settings, extended.extensions.settings) = all.into_iter().unzip();
+    extended.extensions.sweep = Some(key);
+    Ok(())
+}
+
+/// Gives a setting one value of the sweep.
+fn apply(
+    key: &str,
+    value: &Value,
+    protocol: &Protocol,
+    setting: &mut Setting,
+    more: &mut SettingExtensions,
+) -> Result<SweepPoint, String> {
+    let series = setting.name.clone();
+    let point = |value: String, number, unit: &str| SweepPoint { series, value, number, unit: unit.to_owned() };
+    let millis = |time: Span| Some(round(time.get().as_secs_f64() * 1e3));
+    let (direction, time) = (Direction::Out, value.as_str().map(str::parse::<Span>));
+    match key {
+        "loss" => {
+            let probability = value.as_f64().ok_or("expected a probability such as 0.1")?;
+            let loss = Loss { probability: Probability::new(probability).map_err(|it| it.to_string())?, direction };
+            setting.faults.extend((probability > 0.0).then(|| Fault { loss: Some(loss), ..Fault::default() }));
+            let percent = round(probability * 100.0);
+            Ok(point(format!("{percent} %"), Some(percent), "%"))
+        }
+        "delay" => {
+            let mean = time.ok_or("expected a time in quotes such as \"20ms\"")?.map_err(|it| it.to_string())?;
+            let delay = Delay { mean, jitter: Span::default(), distribution: Distribution::Fixed, direction };
+            setting.faults.extend((!mean.get().is_zero()).then(|| Fault { delay: Some(delay), ..Fault::default() }));
+            Ok(point(mean.to_string(), millis(mean), "ms"))
+        }
+        _ => {
+            let own = serde_json::from_value(json!({ key: value })).map_err(|error| match error.to_string() {
+                error if error.starts_with("unknown field") => "expected loss, delay or a key of [protocol]".to_owned(),
+                error => error,
+            })?;
+            more.protocol = Some(overlay(protocol, &own, key == "preset"));
+            Ok(match time {
+                Some(Ok(time)) => point(time.to_string(), millis(time), "ms"),
+                _ => point(value.to_string().replace(['"', '{', '}'], "").replace(':', " "), value.as_f64(), ""),
+            })
+        }
+    }
+}

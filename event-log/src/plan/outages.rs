@@ -1,0 +1,36 @@
+//! The times at which named nodes are unreachable. A node can have several outages, one after the other.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Action;
+
+/// Returns for how long a fault makes its nodes unreachable. `None` if it does not.
+pub(super) fn length(action: &Action) -> Option<Duration> {
+    match action {
+        Action::Sleep(sleep) => Some(sleep.duration.get()),
+        Action::Partition(partition) => Some(partition.duration.get()),
+        Action::Crash(crash) => Some(crash.restart.map_or(Duration::MAX, |after| after.get())),
+        Action::Leave => Some(Duration::MAX),
+        Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) | Action::Churn(_) => None,
+    }
+}
+
+/// For each node, the ends of its outages by their beginnings.
+#[derive(Debug, Default)]
+pub(super) struct Outages<'a>(BTreeMap<&'a str, BTreeMap<Duration, Duration>>);
+
+impl<'a> Outages<'a> {
+    /// Adds an outage. Returns false if it overlaps or touches another one of the node.
+    pub(super) fn add(&mut self, name: &'a str, at: Duration, length: Duration) -> bool {
+        let (own, end) = (self.0.entry(name).or_default(), at.saturating_add(length));
+        let is_free = own.range(..=end).next_back().is_none_or(|(_, until)| *until < at);
+        own.insert(at, end);
+        is_free
+    }
+
+    /// Returns the nodes that have an outage.
+    pub(super) fn nodes(&self) -> impl ExactSizeIterator<Item = &'a str> {
+        self.0.keys().copied()
+    }
+}

@@ -1,0 +1,168 @@
+//! Requests and responses between the applications of the nodes, on which news can travel.
+
+use std::fmt;
+use std::time::Duration;
+
+use gossip_core::{Config, Fanout, Strategy};
+use netem::seed::child;
+use rand_core::SeedableRng as _;
+use rand_xoshiro::Xoshiro256PlusPlus;
+use serde::{Deserialize, Serialize};
+
+use super::schedule::{below, unit};
+
+/// Most requests per node and second.
+const RATE_MAX: f64 = 1_000.0;
+
+/// A skewed request goes to the node of rank ⌊N·U^SKEW⌋, with U uniform.
+const SKEW: f64 = 5.0;
+
+/// First byte of a request and of a response.
+const REQUEST: u8 = 1;
+const RESPONSE: u8 = 2;
+
+/// Each node sends requests as a Poisson process, and responds to those of others at once.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Traffic {
+    /// Mean number of requests per node and second.
+    pub rate: f64,
+    /// The nodes that receive the requests.
+    #[serde(default)]
+    pub partners: Partners,
+    /// Length of a request, bytes.
+    #[serde(default = "default_bytes")]
+    pub request_bytes: u16,
+    /// Length of a response, bytes.
+    #[serde(default = "default_bytes")]
+    pub response_bytes: u16,
+    /// True if news travels only on these messages: see [`Traffic::config`].
+    #[serde(default)]
+    pub exclusive: bool,
+}
+
+fn default_bytes() -> u16 {
+    64
+}
+
+/// Distribution of the receivers of requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Partners {
+    /// All other nodes are equally likely.
+    #[default]
+    Uniform,
+    /// The node of rank ⌊N·U⁵⌋, with U uniform. The first node gets a share of N^−0.2.
+    Skewed,
+}
+
+impl fmt::Display for Traffic {
+    /// Formats the traffic as in reports: `5 requests per node and second to uniform partners`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let partners = if self.partners == Partners::Uniform { "uniform" } else { "skewed" };
+        let only = if self.exclusive { ", which alone carry news" } else { "" };
+        write!(f, "{} requests per node and second to {partners} partners{only}", self.rate)
+    }
+}
+
+impl Traffic {
+    /// Returns the configuration that a node gets when the traffic begins, if it is exclusive. Rounds and probes slow
+    /// down to one a day, and anti-entropy is off. Every message carries the events until `event_lifetime`.
+    #[must_use]
+    pub fn config(&self, config: &Config) -> Option<Config> {
+        const DAY: Duration = Duration::from_secs(86_400);
+        self.exclusive.then(|| Config {
+            strategy: Strategy::Push,
+            // With this fan-out an event is sent for some rounds, and not a number of times.
+            fanout: Fanout::Growing,
+            gossip_interval: DAY,
+            probe_interval: DAY,
+            sync_interval: Duration::ZERO,
+            ..config.clone()
+        })
+    }
+
+    /// Returns the payload of a request.
+    #[must_use]
+    pub fn request(&self) -> Vec<u8> {
+        vec![REQUEST; self.request_bytes.into()]
+    }
+
+    /// Returns the response to a message, if it is a request.
+    #[must_use]
+    pub fn response(&self, message: &[u8]) -> Option<Vec<u8>> {
+        (message.first() == Some(&REQUEST)).then(|| vec![RESPONSE; self.response_bytes.into()])
+    }
+
+    /// Returns the requests of the node with index `own` among `size` nodes.
+    #[must_use]
+    pub fn requests(&self, seed: u64, own: u32, size: u32) -> Requests {
+        let rng = Xoshiro256PlusPlus::seed_from_u64(child(seed, &format!("requests/{own}")));
+        Requests { traffic: *self, own, size, rng }
+    }
+
+    /// Checks the values. An error is a key and a message.
+    pub(super) fn check(&self, config: &Config) -> Result<(), (&'static str, String)> {
+        let rate = self.rate;
+        if !(0.001..=RATE_MAX).contains(&rate) && (rate != 0.0 || self.exclusive) {
+            return Err((
+                "rate",
+                format!("rate = {rate} is not a number of requests per second (0.001 to {RATE_MAX})"),
+            ));
+        }
+        let most = gossip_core::event_payload_max::<std::net::SocketAddr>(config);
+        for (key, bytes) in [("request_bytes", self.request_bytes), ("response_bytes", self.response_bytes)] {
+            if !(1..=most).contains(&bytes.into()) {
+                return Err((key, format!("{key} = {bytes} must be 1 to {most}, to fit into a datagram")));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The requests of one node: each is the time since the one before, and the index of its receiver.
+#[derive(Debug, Clone)]
+pub struct Requests {
+    traffic: Traffic,
+    own: u32,
+    size: u32,
+    rng: Xoshiro256PlusPlus,
+}
+
+impl Iterator for Requests {
+    type Item = (Duration, u32);
+
+    fn next(&mut self) -> Option<(Duration, u32)> {
+        let gap = Duration::try_from_secs_f64(libm::log(unit(&mut self.rng)).abs() / self.traffic.rate).ok()?;
+        while self.size > 1 {
+            let partner = match self.traffic.partners {
+                Partners::Uniform => below(&mut self.rng, self.size as usize) as u32,
+                Partners::Skewed => (f64::from(self.size) * libm::pow(1.0 - unit(&mut self.rng), SKEW)) as u32,
+            };
+            if partner != self.own {
+                return Some((gap, partner));
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_have_their_rate_and_their_partners() {
+        for (partners, share) in [("uniform", 1.0 / 31.0), ("skewed", 0.503)] {
+            let traffic: Traffic = toml::from_str(&format!("rate = 5\npartners = {partners:?}")).unwrap();
+            let requests: Vec<(Duration, u32)> = traffic.requests(1, 31, 32).take(20_000).collect();
+            let seconds = requests.iter().map(|(gap, _)| gap.as_secs_f64()).sum::<f64>();
+            assert!((seconds / 4_000.0 - 1.0).abs() < 0.03, "{seconds}");
+            assert!(requests.iter().all(|(_, partner)| *partner < 31));
+            let first = requests.iter().filter(|(_, partner)| *partner == 0).count() as f64 / 20_000.0;
+            assert!((first / share - 1.0).abs() < 0.12, "{partners}: {first}");
+        }
+    }
+}

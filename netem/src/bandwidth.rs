@@ -1,0 +1,163 @@
+//! A link of limited bandwidth, with a bounded queue in front of it (first in, first out; drop tail).
+
+use core::fmt;
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+
+use crate::spec::Direction;
+
+/// Bytes that the IPv4 and UDP headers add to a datagram.
+const HEADERS: u64 = 28;
+
+/// Units of a rate, with their bits per second. The last ones are those of bytes.
+const UNITS: [(&str, u64); 8] = [
+    ("Gbit/s", 1_000_000_000),
+    ("Mbit/s", 1_000_000),
+    ("kbit/s", 1_000),
+    ("bit/s", 1),
+    ("GB/s", 8_000_000_000),
+    ("MB/s", 8_000_000),
+    ("kB/s", 8_000),
+    ("B/s", 8),
+];
+
+/// All datagrams of one direction share a link of this rate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Bandwidth {
+    /// Rate of the link. A datagram counts with its IPv4 and UDP headers, 28 bytes.
+    pub rate: Rate,
+    /// Most datagrams that wait behind the one on the link. Further ones are dropped.
+    #[serde(default = "default_queue")]
+    pub queue: u16,
+    /// Side of the node on which the link is.
+    #[serde(default)]
+    pub direction: Direction,
+}
+
+fn default_queue() -> u16 {
+    1_000
+}
+
+/// A rate of 1 kbit/s to 1,000 Gbit/s: `"10Mbit/s"`, `"10 Mbps"`, `"125kB/s"`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Rate(u64);
+
+impl Rate {
+    /// Returns the rate in bits per second.
+    #[must_use]
+    pub fn bits_per_second(self) -> u64 {
+        self.0
+    }
+}
+
+impl core::str::FromStr for Rate {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+        // Only the case of the B tells bits from bytes.
+        let unit = unit.trim().replace("bps", "bit/s").replace("Bps", "B/s");
+        let unit = if unit.ends_with("bit") { unit + "/s" } else { unit };
+        let is_named = |name: &str| name.eq_ignore_ascii_case(&unit) && name.contains('B') == unit.contains('B');
+        let factor = UNITS.iter().find(|(name, _)| is_named(name)).map(|(_, factor)| *factor as f64);
+        let Some(bits) = number.trim().parse::<f64>().ok().zip(factor).map(|(number, factor)| number * factor) else {
+            return Err(format!("{text:?} is not a rate such as \"500kbit/s\", \"10Mbit/s\" or \"125kB/s\""));
+        };
+        if !(1e3..=1e12).contains(&bits) {
+            return Err(format!("{text:?} is not between 1kbit/s and 1000Gbit/s"));
+        }
+        Ok(Self(bits.round() as u64))
+    }
+}
+
+impl TryFrom<String> for Rate {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<Rate> for String {
+    fn from(rate: Rate) -> Self {
+        rate.to_string()
+    }
+}
+
+impl fmt::Display for Rate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, factor) = UNITS[..3].iter().find(|(_, factor)| self.0 >= *factor).unwrap_or(&UNITS[3]);
+        write!(f, "{}{name}", self.0 as f64 / *factor as f64)
+    }
+}
+
+/// Cumulative counts of a node's links of limited bandwidth.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BandwidthCounts {
+    /// Datagrams that a link accepted.
+    pub passed: u64,
+    /// Datagrams that found the queue full.
+    pub dropped: u64,
+    /// Sum of the times in the queue and on the link, nanoseconds.
+    pub wait_ns: u64,
+}
+
+impl BandwidthCounts {
+    /// Returns the counts that are not zero, with their names in records.
+    pub fn named(self) -> impl Iterator<Item = (&'static str, u64)> {
+        [("bandwidth_passed", self.passed), ("bandwidth_dropped", self.dropped), ("bandwidth_wait_ns", self.wait_ns)]
+            .into_iter()
+            .filter(|(_, count)| *count > 0)
+    }
+}
+
+/// The state of one link.
+#[derive(Debug, Clone)]
+pub(crate) struct Link {
+    pub(crate) bandwidth: Bandwidth,
+    /// Times at which the accepted datagrams will have left the link.
+    departures: VecDeque<Duration>,
+}
+
+impl Link {
+    pub(crate) fn new(bandwidth: Bandwidth) -> Self {
+        Self { bandwidth, departures: VecDeque::new() }
+    }
+
+    /// Returns the time at which a datagram that arrives at `now` has left the link. `None` if the queue is full.
+    pub(crate) fn enqueue(&mut self, now: Duration, len: usize) -> Option<Duration> {
+        while self.departures.pop_front_if(|departure| *departure <= now).is_some() {}
+        if self.departures.len() > usize::from(self.bandwidth.queue) {
+            return None;
+        }
+        let bits = (len as u64).saturating_add(HEADERS).saturating_mul(8);
+        let sending = Duration::from_nanos(bits.saturating_mul(1_000_000_000).div_ceil(self.bandwidth.rate.0));
+        let departure = self.departures.back().map_or(now, |last| *last) + sending;
+        self.departures.push_back(departure);
+        Some(departure)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rates_are_read_as_people_write_them() {
+        for text in ["1Mbit/s", "1 Mbit/s", "1mbit", "1Mbps", "1000kbit/s", "1000 Kbps", "125kB/s", "0.125 MBps"] {
+            assert_eq!(text.parse::<Rate>().map(String::from).as_deref(), Ok("1Mbit/s"), "{text}");
+        }
+        for text in ["", "10", "Mbit/s", "1Mb/s", "1MiB/s", "-1Mbit/s", "999bit/s", "NaNbit/s", "1001Gbit/s"] {
+            assert!(text.parse::<Rate>().is_err(), "{text}");
+        }
+        for bits in [1_000, 1_001, 1_234_567, 999_999_999, 1_000_000_001] {
+            assert_eq!(Rate(bits).to_string().parse(), Ok(Rate(bits)));
+        }
+    }
+}
