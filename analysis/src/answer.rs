@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::curves::Curve;
 use crate::input::{self, Row};
+use crate::plot::Titles;
 use crate::plot::answer::{self, Point};
 use crate::stats::Interval;
 
@@ -15,12 +16,17 @@ use crate::stats::Interval;
 /// # Errors
 /// The problem in words, with file and line.
 pub fn write(folder: &Path, out: &Path) -> Result<Vec<PathBuf>, String> {
+    write_with(folder, out, Titles::Shown)
+}
+
+/// Same as [`write()`], with or without titles.
+///
+/// # Errors
+/// The problem in words, with file and line.
+pub fn write_with(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathBuf>, String> {
     let containers = containers(&folder.join("containers.csv"))?;
-    let rounds =
-        input::read(&folder.join("rounds.csv"), &["strategy", "loss", "nodes", "rounds", "low", "high"], |row| {
-            let point = point(row, ["nodes", "rounds", "low", "high"])?;
-            if point.x < 2.0 { Err(format!("nodes = {}: a cluster has at least 2", point.x)) } else { Ok(point) }
-        })?;
+    let path = folder.join("rounds.csv");
+    let rounds = rounds(&path.display().to_string(), &input::bytes(&path)?)?;
     let columns = ["strategy", "loss", "datagrams", "all_know_ms", "low_ms", "high_ms"];
     let cost = input::read(&folder.join("cost.csv"), &columns, |row| {
         point(row, ["datagrams", "all_know_ms", "low_ms", "high_ms"])
@@ -30,10 +36,18 @@ pub fn write(folder: &Path, out: &Path) -> Result<Vec<PathBuf>, String> {
     for figure in [answer::informed(&containers), answer::rounds(&rounds), answer::cost(&cost)] {
         let figure = figure.map_err(|error| error.to_string())?;
         let path = out.join(format!("{}.svg", figure.name));
-        fs::write(&path, figure.svg).map_err(|error| format!("{}: {error}", path.display()))?;
+        fs::write(&path, &figure.with(titles).svg).map_err(|error| format!("{}: {error}", path.display()))?;
         paths.push(path);
     }
     Ok(paths)
+}
+
+/// Reads the table of rounds from the contents of the file called `file`.
+pub(crate) fn rounds(file: &str, contents: &[u8]) -> Result<Vec<Point>, String> {
+    input::parse(file, contents, &["strategy", "loss", "nodes", "rounds", "low", "high"], |row| {
+        let point = point(row, ["nodes", "rounds", "low", "high"])?;
+        if point.x < 2.0 { Err(format!("nodes = {}: a cluster has at least 2", point.x)) } else { Ok(point) }
+    })
 }
 
 fn point(row: &Row<'_>, [x, y, low, high]: [&str; 4]) -> Result<Point, String> {

@@ -8,6 +8,7 @@ use std::f64::consts::FRAC_PI_2;
 use event_log::plan::RunKey;
 
 use crate::curves::Curve;
+use crate::label;
 use crate::metrics::timely::Timely;
 use crate::stats::{Interval, mean_sd, median, quantile};
 use crate::study::{Study, by_size};
@@ -23,6 +24,10 @@ pub(crate) const TAIL_EVENTS: usize = 100;
 pub(crate) struct Group {
     /// Size and setting.
     pub key: RunKey,
+    /// The setting in words.
+    pub label: String,
+    /// Indices of its runs in the log.
+    pub runs: Vec<usize>,
     /// Index of the setting in [`Study::settings`].
     pub setting: usize,
     /// The value of each cluster, milliseconds.
@@ -42,6 +47,8 @@ impl Group {
                 let sum = |of: fn(&Timely) -> u64| runs().map(of).sum();
                 groups.push(Self {
                     key: RunKey { size, setting: setting.name.clone() },
+                    label: label::setting(&study.experiment.manifest.plan, &setting.name),
+                    runs: places.to_vec(),
                     setting: index,
                     clusters: runs().filter_map(|run| median(&run.all_know_ms())).collect(),
                     events: Timely {
@@ -87,7 +94,7 @@ fn moments(values: &[f64]) -> Option<(f64, f64)> {
 /// Returns mean ± t · s / √C.
 fn mean_interval(values: &[f64]) -> Option<Interval> {
     let (mean, variance) = moments(values)?;
-    let half = student(values.len() - 1) * variance.sqrt();
+    let half = student(values.len() - 1, 0.95) * variance.sqrt();
     Some(Interval { low: mean - half, high: mean + half })
 }
 
@@ -100,12 +107,20 @@ pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
     let part = |variance: f64, values: &[f64]| variance * variance / (values.len() - 1) as f64;
     // Rounding down widens the interval. The tolerance keeps a whole number whole.
     let freedom = (variance * variance / (part(variance_a, a) + part(variance_b, b)) + 1e-9) as usize;
-    let (difference, half) = (mean_b - mean_a, student(freedom.max(1)) * variance.sqrt());
+    let (difference, half) = (mean_b - mean_a, student(freedom.max(1), 0.95) * variance.sqrt());
     Some((difference.exp(), Interval { low: (difference - half).exp(), high: (difference + half).exp() }))
 }
 
-/// Returns the 97.5 % quantile of Student's t with `freedom` ≥ 1 degrees of freedom.
-fn student(freedom: usize) -> f64 {
+/// Returns the range in which the mean of `further` clusters lies with probability `level`, if they are of the same
+/// kind as `known`: Student's prediction interval of the logarithms. `None` as for [`ratio`].
+pub(crate) fn prediction(known: &[f64], further: usize, level: f64) -> Option<Interval> {
+    let (mean, variance) = moments(&known.iter().map(|value| value.ln()).collect::<Vec<f64>>())?;
+    let half = student(known.len() - 1, level) * (variance * (1.0 + known.len() as f64 / further as f64)).sqrt();
+    Some(Interval { low: (mean - half).exp(), high: (mean + half).exp() })
+}
+
+/// Returns the t within ± which Student's distribution with `freedom` ≥ 1 degrees of freedom has the share `level`.
+fn student(freedom: usize, level: f64) -> f64 {
     // With t = √freedom · tan θ, the density of θ is proportional to cos^(freedom − 1) θ. Integration by parts gives
     // its integral from that of the power two below.
     let integral = |angle: f64| {
@@ -116,7 +131,7 @@ fn student(freedom: usize) -> f64 {
             .map(|power| power as f64)
             .fold(start, |lower, power| (cos.powf(power - 1.0) * sin + (power - 1.0) * lower) / power)
     };
-    let (wanted, mut low, mut high) = (0.95 * integral(FRAC_PI_2), 0.0, FRAC_PI_2);
+    let (wanted, mut low, mut high) = (level * integral(FRAC_PI_2), 0.0, FRAC_PI_2);
     for _ in 0..60 {
         let middle = (low + high) / 2.0;
         *(if integral(middle) < wanted { &mut low } else { &mut high }) = middle;
@@ -136,7 +151,7 @@ mod tests {
         for (freedom, expected) in
             [(1, 12.706), (2, 4.303), (3, 3.182), (4, 2.776), (9, 2.262), (39, 2.023), (1000, 1.962)]
         {
-            assert!((student(freedom) - expected).abs() < 6e-4, "{freedom}: {}", student(freedom));
+            assert!((student(freedom, 0.95) - expected).abs() < 6e-4, "{freedom}: {}", student(freedom, 0.95));
         }
     }
 
@@ -167,7 +182,8 @@ mod tests {
         let group = |events: u32| {
             let curve = |ms| Curve { event: 0, expected: 2, reached_ms: vec![0.0, f64::from(ms)], all_ms: Vec::new() };
             let events = Timely { curves: (0..events).map(curve).collect(), due: 0, in_time: 0, late: 0 };
-            Group { key: RunKey { size: 2, setting: String::new() }, setting: 0, clusters: Vec::new(), events }
+            let key = RunKey { size: 2, setting: String::new() };
+            Group { key, label: String::new(), runs: Vec::new(), setting: 0, clusters: Vec::new(), events }
         };
         assert_eq!((group(99).tail_ms(), group(201).tail_ms()), (98.0, 198.0));
     }

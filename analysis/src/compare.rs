@@ -7,6 +7,7 @@
 use event_log::plan::RunKey;
 
 use crate::curves::Curve;
+use crate::label;
 use crate::load::{Experiment, Run};
 use crate::metrics::times::{SHARE_NAMES, SHARES};
 use crate::metrics::traffic::{NodeTraffic, per_node};
@@ -130,9 +131,9 @@ impl Comparison {
             let has: Vec<&str> = has.map(|result| result.manifest.name.as_str()).collect();
             if has.len() == all().count() {
                 let found = sides.map(|side| side.iter().flat_map(|result| Cluster::all(result, key)).collect());
-                runs.extend(RunComparison::of(&found));
+                runs.extend(RunComparison::of(label::compared(sides, key), &found));
             } else {
-                notes.push(format!("N = {}, {}: only in {}.", key.size, key.setting, has.join(", ")));
+                notes.push(format!("{}: only in {}.", label::compared(sides, key), has.join(", ")));
             }
         }
         for (side, name) in names.iter_mut().enumerate() {
@@ -172,7 +173,7 @@ impl<'a> Cluster<'a> {
 }
 
 impl RunComparison {
-    fn of(sides: &[Vec<Cluster<'_>>; 2]) -> Option<Self> {
+    fn of(title: String, sides: &[Vec<Cluster<'_>>; 2]) -> Option<Self> {
         let Cluster { result: first, run } = sides[0].first()?;
         let key = &run.key;
         let label = |what: &str| format!("analysis/compare/{}/{}/{what}", key.size, key.setting);
@@ -196,7 +197,7 @@ impl RunComparison {
         let spent_by = |cluster: &Cluster<'_>| per_node(cluster.result, cluster.run);
         let spent = sides.each_ref().map(|side| side.iter().map(spent_by).collect::<Vec<Vec<NodeTraffic>>>());
         Some(Self {
-            title: format!("N = {}, {}", key.size, key.setting),
+            title,
             slug: format!("{}-{}", key.size, slug(&key.setting)),
             size: key.size,
             clusters: [a.len(), b.len()],

@@ -6,7 +6,7 @@
 //! in between. `all` holds every node that was in the cluster when the event started, including sleepers and nodes
 //! that left. The thin curves show `all`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::load::{Event, Experiment, Nanos, Run, StayId};
 use crate::stats::quantile;
@@ -32,19 +32,18 @@ pub fn waited_until(run: &Run, event: &Event) -> Nanos {
 #[must_use]
 pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
     let until = waited_until(run, event);
-    let naps = run.naps();
+    let naps = run.naps().into_iter().filter(|nap| nap.from <= until && nap.to.is_none_or(|to| to >= event.t0));
+    let sleepers: BTreeSet<StayId> = naps.map(|nap| nap.node).collect();
     let mut audience = Audience::default();
     for (id, stay) in experiment.stays.iter().enumerate() {
         if id != event.origin && !stay.present(event.t0) {
             continue;
         }
-        let slept =
-            naps.iter().any(|nap| nap.node == id && nap.from <= until && nap.to.is_none_or(|to| to >= event.t0));
         if id == event.origin {
             audience.awake.push(id);
         } else if !stay.covers(event.t0, until) {
             audience.gone.push(id);
-        } else if slept {
+        } else if sleepers.contains(&id) {
             audience.asleep.push(id);
         } else {
             audience.awake.push(id);

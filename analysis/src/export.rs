@@ -3,9 +3,17 @@
 use std::path::Path;
 
 use crate::curves::audience;
+use crate::load::Gone;
+use crate::metrics::departures::Departed;
 use crate::metrics::timely::Timely;
 use crate::metrics::times::SHARE_NAMES;
 use crate::study::Study;
+
+/// Returns `text` so that a spreadsheet does not take it for a formula: with an apostrophe before it, if necessary.
+pub(crate) fn inert(text: &str) -> String {
+    let is_formula = text.trim_start().starts_with(['=', '+', '-', '@']) || text.starts_with(['\t', '\r']);
+    if is_formula { format!("'{text}") } else { text.to_owned() }
+}
 
 /// Writes `curves.csv`: one row for each node that receives an event, in the order of receipt. `informed` is the
 /// number of informed nodes from `time_s` on. It includes the origin and nodes that slept or left.
@@ -21,7 +29,7 @@ pub fn curves(study: &Study, path: &Path) -> Result<(), csv::Error> {
                 out.write_record([
                     &run.index.to_string(),
                     &run.key.size.to_string(),
-                    &run.key.setting,
+                    &inert(&run.key.setting),
                     &curve.event.to_string(),
                     &format!("{:.9}", ms / 1e3),
                     &(place + 1).to_string(),
@@ -54,10 +62,10 @@ pub fn times(study: &Study, path: &Path) -> Result<(), csv::Error> {
             let mut row = vec![
                 run.index.to_string(),
                 run.key.size.to_string(),
-                run.key.setting.clone(),
+                inert(&run.key.setting),
                 event.index.to_string(),
-                event.key.0.clone(),
-                study.experiment.stays[event.origin].name.clone(),
+                inert(&event.key.0),
+                inert(&study.experiment.stays[event.origin].name),
                 curve.expected.to_string(),
                 curve.reached_ms.len().to_string(),
                 audience(&study.experiment, run, event).asleep.len().to_string(),
@@ -67,6 +75,30 @@ pub fn times(study: &Study, path: &Path) -> Result<(), csv::Error> {
             let made = in_time.reached_ms.len();
             row.extend([made.to_string(), (curve.reached_ms.len() - made).to_string(), seconds(in_time.time_to(1.0))]);
             out.write_record(&row)?;
+        }
+    }
+    out.flush().map_err(csv::Error::from)
+}
+
+/// Writes `departures.csv`: for each leave and crash a row at its time, and one for each survivor that learns of it.
+pub(crate) fn departures(study: &Study, departed: &[Vec<Departed>], path: &Path) -> Result<(), csv::Error> {
+    let mut out = csv::Writer::from_path(path)?;
+    out.write_record(["run", "size", "setting", "departure", "kind", "node", "survivors", "time_s", "informed"])?;
+    for (run, departed) in study.experiment.runs.iter().zip(departed) {
+        for (index, departed) in departed.iter().enumerate() {
+            for (informed, ms) in [0.0].into_iter().chain(departed.curve().reached_ms).enumerate() {
+                out.write_record([
+                    &run.index.to_string(),
+                    &run.key.size.to_string(),
+                    &inert(&run.key.setting),
+                    &index.to_string(),
+                    &if departed.how == Gone::Killed { "crash" } else { "leave" }.to_owned(),
+                    &inert(&study.experiment.stays[departed.node].name),
+                    &departed.survivors.to_string(),
+                    &format!("{:.9}", ms / 1e3),
+                    &informed.to_string(),
+                ])?;
+            }
         }
     }
     out.flush().map_err(csv::Error::from)

@@ -38,11 +38,25 @@ impl Row<'_> {
 pub(crate) fn read<T>(
     path: &Path,
     columns: &[&str],
+    convert: impl FnMut(&Row<'_>) -> Result<T, String>,
+) -> Result<Vec<T>, String> {
+    parse(&path.display().to_string(), &bytes(path)?, columns, convert)
+}
+
+/// Returns the contents of a file.
+pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>, String> {
+    std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Same as [`read`] for the contents of the file called `file`.
+pub(crate) fn parse<T>(
+    file: &str,
+    contents: &[u8],
+    columns: &[&str],
     mut convert: impl FnMut(&Row<'_>) -> Result<T, String>,
 ) -> Result<Vec<T>, String> {
-    let file = path.display();
     let fail = |error: csv::Error| format!("{file}: {error}");
-    let mut reader = ReaderBuilder::new().trim(Trim::Headers).from_path(path).map_err(fail)?;
+    let mut reader = ReaderBuilder::new().trim(Trim::Headers).from_reader(contents);
     let head = reader.headers().map_err(fail)?.clone();
     if let Some(lacking) = columns.iter().find(|column| !head.iter().any(|name| name == **column)) {
         return Err(format!("{file}:1: there is no column {lacking}; the columns must be {}", columns.join(",")));

@@ -5,8 +5,8 @@
 //! [`plot`] and [`report`] show the results. All random numbers are seeded by the log, so a log always gives the
 //! same report. [`result`] does all this for a result folder, and [`answer`] draws the figures of the findings.
 //!
-//! [`compare`] compares two logs, with the statistics in [`twosample`]; [`slower`] makes a check of that.
-//! [`goodness`] compares any number of logs with the model, and [`peers`] this agent's logs with another agent's.
+//! [`compare`] compares two logs, with the statistics in [`twosample`]; [`slower`] and [`unfinished`] make checks of
+//! that. [`goodness`] compares any number of logs with the model, and [`peers`] this agent's logs with another agent's.
 //! [`laws`] reads the runs of the simulator's kernel instead.
 
 #![forbid(unsafe_code)]
@@ -20,6 +20,7 @@ pub mod export;
 pub mod fit;
 pub mod goodness;
 mod input;
+mod label;
 pub mod laws;
 pub mod load;
 pub mod metrics;
@@ -34,3 +35,4 @@ pub mod stats;
 pub mod study;
 pub mod theory;
 pub mod twosample;
+pub mod unfinished;

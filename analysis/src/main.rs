@@ -9,13 +9,15 @@ use analysis::goodness::{self, Goodness};
 use analysis::laws;
 use analysis::load::{Experiment, load};
 use analysis::peers::Peers;
+use analysis::plot::Titles;
 use analysis::report::comparison;
 use analysis::result::{Analysis, folder_of};
 use analysis::slower::{Side, Tolerance, Verdict, judge};
-use clap::{Parser, Subcommand};
+use analysis::unfinished::{self, Unfinished};
+use clap::{Args, Parser, Subcommand};
 
-/// Reads the log of an experiment and writes its report: report.html, report.md, plots/*.svg and *.png, curves.csv,
-/// times.csv.
+/// Reads the log of an experiment and writes its report: report.html, report.md, plots/*.svg and *.png,
+/// tables/*.csv, curves.csv, times.csv, departures.csv.
 #[derive(Debug, Parser)]
 #[command(name = "gossip-analysis", version, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 struct Arguments {
@@ -27,29 +29,53 @@ struct Arguments {
     /// Output folder [default: the result folder]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    #[command(flatten)]
+    figures: Figures,
+}
+
+#[derive(Debug, Clone, Copy, Args)]
+struct Figures {
+    /// Write the files of the figures without titles, for papers.
+    #[arg(long)]
+    no_titles: bool,
+}
+
+impl Figures {
+    fn titles(self) -> Titles {
+        if self.no_titles { Titles::Omitted } else { Titles::Shown }
+    }
+}
+
+#[derive(Debug, Args)]
+struct Compare {
+    /// A result folder or a log.
+    a: PathBuf,
+    /// Results to compare it with. Several results with different seeds show how much clusters of one kind
+    /// differ.
+    #[arg(required = true)]
+    b: Vec<PathBuf>,
+    /// More results of the first kind.
+    #[arg(long, value_name = "RESULT")]
+    beside: Vec<PathBuf>,
+    /// Output folder [default: `comparison` in the folder of the last result]
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// Exit with 1 if B is slower than A: the whole 95 % interval of the ratio of their times is beyond this, such
+    /// as 10%. Needs three clusters on each side. Any error then exits with 2.
+    #[arg(long, value_name = "PERCENT", allow_hyphen_values = true)]
+    fail_if_slower: Option<Tolerance>,
+    /// Exit with 1 if B has an unfinished event: one that a node still lacked when the wait for it ended. Any error
+    /// then exits with 2.
+    #[arg(long)]
+    fail_if_unfinished: bool,
+    #[command(flatten)]
+    figures: Figures,
 }
 
 #[derive(Debug, Subcommand)]
 enum Task {
     /// Compares results run by run: comparison.html, comparison.md, plots.
-    Compare {
-        /// A result folder or a log.
-        a: PathBuf,
-        /// Results to compare it with. Several results with different seeds show how much clusters of one kind
-        /// differ.
-        #[arg(required = true)]
-        b: Vec<PathBuf>,
-        /// More results of the first kind.
-        #[arg(long, value_name = "RESULT")]
-        beside: Vec<PathBuf>,
-        /// Output folder [default: `comparison` in the folder of the last result]
-        #[arg(long, value_name = "DIR")]
-        out: Option<PathBuf>,
-        /// Exit with 1 if B is slower than A: the whole 95 % interval of the ratio of their times is beyond this, such
-        /// as 10%. Needs three clusters on each side. Any error then exits with 2.
-        #[arg(long, value_name = "PERCENT", allow_hyphen_values = true)]
-        fail_if_slower: Option<Tolerance>,
-    },
+    Compare(Compare),
     /// Joins the results of the parts of a sweep (`--part 3/20`) into a new result, and writes its report.
     Merge {
         /// Result folders of the parts, or folders that contain them.
@@ -81,6 +107,8 @@ enum Task {
         /// Output folder.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
+        #[command(flatten)]
+        figures: Figures,
     },
     /// Frozen study. Fits laws of growth to the runs of `gossip-sim kernel sweep`: laws.html, laws.md, plots.
     Laws {
@@ -110,17 +138,17 @@ fn main() -> ExitCode {
         (Some(Task::Laws { runs, out, seed }), _) => laws(runs, out, *seed),
         (Some(Task::Goodness { results, out }), _) => goodness(results, out),
         (Some(Task::Peers { ours, theirs, name, out }), _) => peers(ours, theirs, name, out),
-        (Some(Task::Compare { a, b, beside, out, fail_if_slower }), _) => {
-            match compare(a, beside, b, out.as_deref(), *fail_if_slower) {
-                Ok(true) => Err("the second side is slower than --fail-if-slower allows".to_owned()),
-                Ok(false) => Ok(()),
-                Err(message) if fail_if_slower.is_some() => return fail(&message, 2),
-                Err(message) => Err(message),
-            }
+        (Some(Task::Compare(task)), _) => match compare(task) {
+            Ok(failures) if failures.is_empty() => Ok(()),
+            Ok(failures) => Err(format!("the second side {}", failures.join(", and "))),
+            Err(message) if task.fail_if_slower.is_some() || task.fail_if_unfinished => return fail(&message, 2),
+            Err(message) => Err(message),
+        },
+        (Some(Task::Merge { parts, out }), _) => {
+            analysis::parts::merge(parts, out).and_then(|whole| run(&whole, None, Titles::Shown))
         }
-        (Some(Task::Merge { parts, out }), _) => analysis::parts::merge(parts, out).and_then(|whole| run(&whole, None)),
-        (Some(Task::Answer { tables, out }), _) => answer(tables, out),
-        (None, Some(result)) => run(result, arguments.out.as_deref()),
+        (Some(Task::Answer { tables, out, figures }), _) => answer(tables, out, figures.titles()),
+        (None, Some(result)) => run(result, arguments.out.as_deref(), arguments.figures.titles()),
         (None, None) => unreachable!("one of the two is required"),
     };
     done.map_or_else(|message| fail(&message, 1), |()| ExitCode::SUCCESS)
@@ -140,17 +168,17 @@ fn say(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
     writeln!(out, "report: {}", page.display())
 }
 
-fn run(result: &Path, out: Option<&Path>) -> Result<(), String> {
+fn run(result: &Path, out: Option<&Path>, titles: Titles) -> Result<(), String> {
     let analysis = Analysis::read(result).map_err(|error| error.to_string())?;
     let folder = out.map_or_else(|| folder_of(result), Path::to_path_buf);
-    let page = analysis.write(&folder).map_err(|error| error.to_string())?;
+    let page = analysis.write_with(&folder, titles).map_err(|error| error.to_string())?;
     // The report is written already, so a closed terminal is no failure.
     let _ = say(&analysis, &page);
     Ok(())
 }
 
-fn answer(tables: &Path, out: &Path) -> Result<(), String> {
-    for path in analysis::answer::write(tables, out)? {
+fn answer(tables: &Path, out: &Path, titles: Titles) -> Result<(), String> {
+    for path in analysis::answer::write_with(tables, out, titles)? {
         let _ = writeln!(std::io::stdout(), "{}", path.display());
     }
     Ok(())
@@ -210,29 +238,38 @@ fn read_all(results: &[PathBuf]) -> Result<Vec<Experiment>, String> {
     results.iter().map(|path| load(path).map_err(|error| error.to_string())).collect()
 }
 
-/// Writes the comparison. Returns true if `b` is slower than `tolerance` allows.
-fn compare(
-    a: &Path,
-    beside: &[PathBuf],
-    b: &[PathBuf],
-    out: Option<&Path>,
-    tolerance: Option<Tolerance>,
-) -> Result<bool, String> {
+/// Writes the comparison. Returns the checks that the second side fails, in words.
+fn compare(task: &Compare) -> Result<Vec<String>, String> {
     let read = |paths: &[PathBuf]| Side::read(paths).map_err(|error| error.to_string());
-    let (first, second) = (read(&[&[a.to_path_buf()], beside].concat())?, read(b)?);
-    let verdicts = tolerance.map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))?;
+    let (first, second) = (read(&[std::slice::from_ref(&task.a), &task.beside].concat())?, read(&task.b)?);
+    let verdicts = task.fail_if_slower.map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))?;
+    let unfinished = Unfinished::all(&first, &second);
     let compared = Comparison::of([first.experiments(), second.experiments()]);
-    let last = b.last().expect("one is required");
-    let folder = out.map_or_else(|| folder_of(last).join("comparison"), Path::to_path_buf);
-    let page = comparison::write_judged(&compared, &verdicts, &folder).map_err(|error| error.to_string())?;
-    let _ = say_comparison(&compared, &verdicts, &page);
+    let last = task.b.last().expect("one is required");
+    let folder = task.out.clone().unwrap_or_else(|| folder_of(last).join("comparison"));
+    let page = comparison::write_with(&compared, &verdicts, &unfinished, &folder, task.figures.titles());
+    let page = page.map_err(|error| error.to_string())?;
+    let lines: Vec<String> = if verdicts.is_empty() {
+        unfinished.iter().filter(|it| it.is_any() || task.fail_if_unfinished).map(ToString::to_string).collect()
+    } else {
+        verdicts.iter().map(ToString::to_string).collect()
+    };
+    let _ = say_comparison(&compared, &lines, &page);
     if compared.runs.is_empty() && verdicts.is_empty() {
         return Err("there is no run with events that all results have".to_owned());
     }
-    Ok(verdicts.iter().any(Verdict::is_slower))
+    let mut failures = Vec::new();
+    if verdicts.iter().any(Verdict::is_slower) {
+        failures.push("is slower than --fail-if-slower allows".to_owned());
+    }
+    let lost = if task.fail_if_unfinished { unfinished::in_candidate(&unfinished)? } else { 0 };
+    if lost > 0 {
+        failures.push(format!("has unfinished events ({lost}), which --fail-if-unfinished does not allow"));
+    }
+    Ok(failures)
 }
 
-fn say_comparison(compared: &Comparison, verdicts: &[Verdict], page: &Path) -> std::io::Result<()> {
+fn say_comparison(compared: &Comparison, verdicts: &[String], page: &Path) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     for note in &compared.notes {
         writeln!(out, "{note}")?;

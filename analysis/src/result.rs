@@ -7,8 +7,11 @@ use event_log::read::ReadError;
 
 use crate::clusters::Group;
 use crate::load::{Extras, load_extended, log_path};
+use crate::metrics::departures::Departed;
+use crate::metrics::exposure::Exposure;
 use crate::metrics::faults::FaultEvidence;
 use crate::metrics::timely::Timely;
+use crate::plot::Titles;
 use crate::report::{self, ReportError, terminal};
 use crate::simulated::{self, Absent, Band, Simulated};
 use crate::study::Study;
@@ -46,7 +49,15 @@ impl Analysis {
     /// # Errors
     /// [`ReportError`].
     pub fn write(&self, folder: &Path) -> Result<PathBuf, ReportError> {
-        report::write_with(&self.study, &self.supplement, folder)
+        self.write_with(folder, Titles::Shown)
+    }
+
+    /// Same as [`write`](Self::write), with or without titles in the files of the figures.
+    ///
+    /// # Errors
+    /// [`ReportError`].
+    pub fn write_with(&self, folder: &Path, titles: Titles) -> Result<PathBuf, ReportError> {
+        report::write_with(&self.study, &self.supplement, folder, titles)
     }
 
     /// Formats the tables, the result and the warnings for a terminal.
@@ -72,6 +83,10 @@ pub(crate) struct Supplement {
     pub simulated: Result<Simulated, Absent>,
     /// The deliveries in time of each run.
     pub timely: Vec<Timely>,
+    /// The leaves and crashes of each run.
+    pub departed: Vec<Vec<Departed>>,
+    /// The events that met each fault of each run.
+    pub exposure: Vec<Vec<Exposure>>,
     /// The clusters by setting and size.
     pub groups: Vec<Group>,
 }
@@ -79,7 +94,11 @@ pub(crate) struct Supplement {
 impl Supplement {
     fn of(study: &Study, extras: Extras, simulated: Result<Simulated, Absent>) -> Self {
         let timely: Vec<Timely> = study.experiment.runs.iter().map(|run| Timely::of(&study.experiment, run)).collect();
-        Self { extras, simulated, groups: Group::all(study, &timely), timely }
+        let (experiment, runs) = (&study.experiment, &study.experiment.runs);
+        let departed: Vec<Vec<Departed>> = runs.iter().map(|run| Departed::all(experiment, run)).collect();
+        let exposure =
+            (0..runs.len()).map(|it| Exposure::all(experiment, &runs[it], &timely[it], &departed[it])).collect();
+        Self { extras, simulated, groups: Group::all(study, &timely), timely, departed, exposure }
     }
 
     /// Returns what can be known from `study` alone.

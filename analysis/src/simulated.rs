@@ -7,11 +7,15 @@ use std::path::Path;
 use event_log::manifest::Manifest;
 use event_log::plan::{Backend, RunKey};
 
+use crate::clusters::{CLUSTERS_MIN, prediction};
 use crate::input;
 use crate::stats::{Interval, percentile_interval};
 
 /// Name of the file in a result folder.
 pub(crate) const FILE: &str = "simulated.csv";
+
+/// Share of reports in which chance alone may put a row beyond its limits, if clusters scatter log-normally.
+pub(crate) const FALSE_ALARMS: f64 = 0.05;
 
 /// The bands by size and setting.
 pub(crate) type Simulated = BTreeMap<RunKey, Band>;
@@ -19,8 +23,8 @@ pub(crate) type Simulated = BTreeMap<RunKey, Band>;
 /// The middle 95 % of the simulated clusters of one size and setting.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Band {
-    /// Number of clusters.
-    pub clusters: usize,
+    /// Each cluster's median time until all knew, milliseconds.
+    pub clusters: Vec<f64>,
     /// Numbers of informed nodes, ascending, each with the clusters' median times until then, milliseconds.
     pub informed: Vec<(u32, Interval)>,
     /// The clusters' median times until all knew, milliseconds.
@@ -105,6 +109,39 @@ impl Band {
         };
         let longest = clusters.iter().max_by_key(|cluster| cluster.keys().next_back())?;
         let informed = longest.keys().filter_map(|count| Some((*count, until(*count)?))).collect();
-        Some(Self { clusters: clusters.len(), informed, all_know: until(u32::MAX)? })
+        let values = clusters.iter().filter_map(|cluster| Some(*cluster.last_key_value()?.1)).collect();
+        Some(Self { clusters: values, informed, all_know: until(u32::MAX)? })
+    }
+
+    /// Returns the range within which chance explains the mean of `further` clusters, in a report that judges `rows`
+    /// such means. The rows share [`FALSE_ALARMS`] equally (Bonferroni). The range includes the band, and has no upper
+    /// end if a simulated cluster did not finish. `None` with too few simulated clusters.
+    pub(crate) fn limits(&self, further: usize, rows: usize) -> Option<Interval> {
+        let finite: Vec<f64> = self.clusters.iter().copied().filter(|ms| ms.is_finite()).collect();
+        let predicted = prediction(&finite, further, 1.0 - FALSE_ALARMS / rows as f64).unwrap_or(self.all_know);
+        let high = if finite.len() < self.clusters.len() { f64::INFINITY } else { predicted.high };
+        let limits = Interval { low: predicted.low.min(self.all_know.low), high: high.max(self.all_know.high) };
+        (self.clusters.len() >= CLUSTERS_MIN).then_some(limits)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand_distr::{Distribution, Gamma};
+
+    use super::*;
+    use crate::stats::rng;
+
+    #[test]
+    fn chance_marks_few_reports_of_many_rows_and_a_slower_cluster_is_marked() {
+        let (mut rng, times) = (rng(1, "marks"), Gamma::new(400.0, 1.0).expect("a deviation of 5 %"));
+        let mut is_marked = |factor: f64| {
+            let clusters: Vec<_> = (0..40).map(|_| BTreeMap::from([(8, times.sample(&mut rng))])).collect();
+            let limits = Band::of(&clusters).and_then(|band| band.limits(1, 5)).expect("40 clusters");
+            !(limits.low..=limits.high).contains(&(factor * times.sample(&mut rng)))
+        };
+        let by_chance = (0..400).filter(|_| (0..5).any(|_| is_marked(1.0))).count();
+        let slower = (0..100).filter(|_| is_marked(1.3)).count();
+        assert!(by_chance <= 40 && slower >= 95, "{by_chance} of 400, {slower} of 100");
     }
 }

@@ -15,6 +15,7 @@ use crate::clusters::{CLUSTERS_MIN, ratio};
 use crate::load::{Experiment, Extras, Outcome, load_extended};
 use crate::metrics::timely::Timely;
 use crate::stats::{Interval, median};
+use crate::unfinished::Unfinished;
 
 /// The share by which results may be slower than their baseline, written `10%`.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -55,11 +56,16 @@ impl Side {
         &self.experiments
     }
 
+    /// Returns each result with the rest of its log.
+    pub(crate) fn results(&self) -> impl Iterator<Item = (&Experiment, &Extras)> {
+        self.experiments.iter().zip(&self.extras)
+    }
+
     /// Returns seed and value of each complete cluster. Every planned size and setting has an entry.
     fn clusters(&self) -> BTreeMap<&RunKey, Vec<(u64, f64)>> {
         let planned = self.extras.iter().flat_map(|extras| &extras.planned);
         let mut clusters: BTreeMap<_, _> = planned.map(|run| (&run.key, Vec::new())).collect();
-        for (experiment, extras) in self.experiments.iter().zip(&self.extras) {
+        for (experiment, extras) in self.results() {
             for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
                 let value = median(&Timely::of(experiment, run).all_know_ms());
                 clusters.entry(&run.key).or_default().extend(value.map(|ms| (extras.seed(experiment, run.index), ms)));
@@ -72,11 +78,11 @@ impl Side {
 /// The judgement of one size and setting.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Verdict {
-    key: RunKey,
+    pub(crate) unfinished: Unfinished,
     clusters: [usize; 2],
     limit: f64,
     /// `None` if only the baseline's events reach all nodes in time.
-    ratio: Option<(f64, Interval)>,
+    pub(crate) ratio: Option<(f64, Interval)>,
 }
 
 impl Verdict {
@@ -90,21 +96,24 @@ impl Verdict {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (limit, [baseline, candidate]) = (self.limit, self.clusters);
-        write!(f, "N = {}, {}: ", self.key.size, self.key.setting)?;
+        write!(f, "{}: ", self.unfinished.title)?;
+        let unfinished =
+            if self.unfinished.is_any() { format!("; {}", self.unfinished.words()) } else { String::new() };
         let Some((ratio, Interval { low, high })) = self.ratio else {
-            return f.write_str("SLOWER: a cluster's median event did not reach all nodes in time");
+            return write!(f, "SLOWER: a cluster's median event did not reach all nodes in time{unfinished}");
         };
+        let passes = if self.unfinished.counts[1].unfinished > 0 { "the median is not slower" } else { "passes" };
         let judgement = if self.is_slower() {
             format!("SLOWER: the whole interval exceeds {limit:.3}")
         } else if high > limit {
-            format!("passes, but the interval reaches beyond {limit:.3}; more clusters would narrow it")
+            format!("{passes}, but the interval reaches beyond {limit:.3}; more clusters would narrow it")
         } else {
-            "passes".to_owned()
+            passes.to_owned()
         };
         write!(
             f,
             "ratio {ratio:.3}, 95 % interval {low:.3} to {high:.3} ({candidate} clusters against {baseline}): \
-             {judgement}"
+             {judgement}{unfinished}"
         )
     }
 }
@@ -114,9 +123,11 @@ impl fmt::Display for Verdict {
 /// # Errors
 /// The reason why one of them cannot be judged, with the remedy.
 pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<Vec<Verdict>, String> {
-    let candidates = candidate.clusters();
+    let (candidates, unfinished) = (candidate.clusters(), Unfinished::all(baseline, candidate));
     let verdict = |(key, baseline): (&RunKey, Vec<(u64, f64)>)| {
-        let place = |what: String| format!("N = {}, {}: {what}", key.size, key.setting);
+        let unfinished =
+            unfinished.iter().find(|it| it.key == *key).expect("every size and setting is counted").clone();
+        let place = |what: String| format!("{}: {what}", unfinished.title);
         let a = values("baseline", &baseline).map_err(place)?;
         let b = values("candidate", candidates.get(key).map_or(&[], Vec::as_slice)).map_err(place)?;
         if a.iter().any(|ms| ms.is_infinite()) {
@@ -127,7 +138,7 @@ pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<
         if ratio.is_none() && b.iter().all(|ms| ms.is_finite()) {
             return Err(place("a cluster took no time, so there is no ratio: remove this size".to_owned()));
         }
-        Ok(Verdict { key: key.clone(), clusters: [a.len(), b.len()], limit: 1.0 + tolerance.0, ratio })
+        Ok(Verdict { unfinished, clusters: [a.len(), b.len()], limit: 1.0 + tolerance.0, ratio })
     };
     baseline.clusters().into_iter().map(verdict).collect()
 }

@@ -2,7 +2,10 @@
 
 use std::net::SocketAddr;
 
+use event_log::plan::Setting;
+
 use crate::fit::{Comparison, SizeTimes, compare};
+use crate::label;
 use crate::load::{Experiment, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::times::{SHARE_NAMES, SHARES};
@@ -114,8 +117,9 @@ impl SettingStudy {
         let fits = (0..SHARES.len())
             .map(|share| compare(&times(share), seed, &format!("{name}/{}", SHARE_NAMES[share])))
             .collect();
+        let label = label::setting(&experiment.manifest.plan, name);
         let prediction = match experiment.manifest.plan.setting(name) {
-            Some(setting) => theory::model(&experiment.manifest.plan, setting)
+            Some(setting) => theory::model(&experiment.manifest.plan, &Setting { name: label, ..setting.clone() })
                 .map(|model| predict(model, &places, experiment, metrics, name)),
             None => Err(format!("No prediction is drawn: the plan has no setting \"{name}\".")),
         };

@@ -4,136 +4,12 @@
 mod synthetic;
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use event_log::manifest::{ExtendedManifest, Manifest};
-use event_log::plan::{Backend, ExtendedPlan, Part, node_name};
-use event_log::record::{APPLICATION_FAULTS, EventKey, FaultCounts, MemberState, RecordBody, Via};
-use synthetic::{MS, START, Script, addr, manifest};
+use event_log::plan::{Backend, Part, node_name};
+use event_log::record::{APPLICATION_FAULTS, FaultCounts, MemberState, RecordBody};
+use synthetic::sweep::{BEGIN, END, Sweep, has, run, t0};
+use synthetic::{MS, addr};
 use tempfile::TempDir;
-
-/// A log under construction. Each cluster is fresh: it has the same names, addresses, event keys and stamps as the one
-/// before, whose nodes never stop, as after a reboot.
-struct Sweep {
-    plan: ExtendedPlan,
-    part: Option<Part>,
-    backend: Backend,
-    script: Script,
-    folder: TempDir,
-}
-
-/// The run begins after five idle seconds, and its events follow at intervals of two.
-const BEGIN: u64 = START + 5_000 * MS;
-const END: u64 = BEGIN + 20_000 * MS;
-
-fn t0(event: u32) -> u64 {
-    BEGIN + (100 + 2_000 * u64::from(event)) * MS
-}
-
-fn traffic(datagrams_sent: u64) -> RecordBody {
-    RecordBody::Traffic {
-        datagrams_sent,
-        bytes_sent: 50 * datagrams_sent,
-        datagrams_received: 0,
-        bytes_received: 0,
-        receive_buffer_overflows: 0,
-        cpu_ns: None,
-        resident_bytes: None,
-    }
-}
-
-impl Sweep {
-    fn new(head: &str, size: u32, events: u32, rest: &str) -> Self {
-        let text = format!(
-            "name = \"p\"\n{head}\n[cluster]\nsizes = [{size}]\n[events]\ncount = {events}\nlimit = \"1500ms\"\n{rest}"
-        );
-        let plan = ExtendedPlan::parse("plan.toml", &text).expect("a plan");
-        Self {
-            plan,
-            part: None,
-            backend: Backend::Sim,
-            script: Script::default(),
-            folder: TempDir::new().expect("a folder"),
-        }
-    }
-
-    /// Adds a cluster whose node `node` receives event `event` after `ms(event, node)`. Each node sends 1,000 datagrams
-    /// to join, 3 per idle second, and 10 per second of the run. `more` adds lines before the end.
-    fn cluster(&mut self, run: u32, ms: impl Fn(u32, u32) -> u64, more: impl Fn(&mut Script)) {
-        let (key, script) = (self.plan.runs()[run as usize].key.clone(), &mut self.script);
-        let size = key.size;
-        for node in 0..size {
-            script.restart(node);
-            script.master(run, START, RecordBody::NodeAdded { name: node_name(node), addr: addr(node) });
-        }
-        script.master(run, START, RecordBody::Converged { size, took_ns: MS, joined: size });
-        (0..size).for_each(|node| script.node(run, node, START, traffic(1_000)));
-        script.master(run, BEGIN, RecordBody::RunStarted { key, faults: Vec::new() });
-        (0..size).for_each(|node| script.node(run, node, BEGIN, traffic(1_015)));
-        for index in 0..self.plan.plan.events.count {
-            let event = EventKey::new(addr(0), index.into());
-            script.node(run, 0, t0(index), RecordBody::EventStarted { event: event.clone(), index, payload_bytes: 1 });
-            for node in 1..size {
-                let what = RecordBody::EventReceived { event: event.clone(), hops: 1, from: addr(0), via: Via::Push };
-                script.node(run, node, t0(index) + ms(index, node) * MS, what);
-            }
-            let missing: Vec<String> = (1..size).filter(|node| ms(index, *node) > 1_500).map(node_name).collect();
-            let informed = size - missing.len() as u32;
-            script.master(
-                run,
-                t0(index) + 1_500 * MS,
-                RecordBody::EventCompleted { event, expected: size, informed, missing },
-            );
-        }
-        more(script);
-        (0..size).for_each(|node| script.node(run, node, END, traffic(1_215)));
-        script.master(run, END, RecordBody::RunEnded { complete: true });
-    }
-
-    /// Makes a sweep of four nodes whose clusters have these medians.
-    fn of_medians(medians: &[u64]) -> Self {
-        let mut sweep = Self::new(&format!("repeat = {}", medians.len()), 4, 3, "");
-        for (run, median) in (0..).zip(medians) {
-            sweep.cluster(run, |event, node| if node < 3 { 1 } else { median + 20 * u64::from(event) - 20 }, |_| {});
-        }
-        sweep
-    }
-
-    fn write(&self) -> PathBuf {
-        let manifest = Manifest { backend: self.backend, ..manifest(self.plan.plan.clone()) };
-        let manifest = ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part);
-        let lines = self.script.lines.iter().map(|line| serde_json::to_string(line).expect("JSON") + "\n");
-        let text = serde_json::to_string(&manifest).expect("JSON") + "\n" + &lines.collect::<String>();
-        fs::write(self.folder.path().join("records.jsonl"), text).expect("written");
-        self.folder.path().to_owned()
-    }
-
-    /// Returns the terminal's output with single spaces, and the report as Markdown.
-    fn analyse(&self) -> (String, String) {
-        let (code, said) = run(&[&self.write()]);
-        assert_eq!(code, 0, "{said}");
-        (said, self.file("report.md"))
-    }
-
-    fn file(&self, name: &str) -> String {
-        fs::read_to_string(self.folder.path().join(name)).expect("the file")
-    }
-}
-
-fn run(arguments: &[&Path]) -> (i32, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_gossip-analysis")).args(arguments).output().expect("it starts");
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
-    (
-        output.status.code().expect("a code"),
-        text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "),
-    )
-}
-
-#[track_caller]
-fn has(text: &str, part: &str) {
-    assert!(text.contains(part), "{part:?} is not in:\n{text}");
-}
 
 #[test]
 fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
@@ -183,7 +59,8 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
         sweep.analyse()
     };
     has(&simulate(80, "").1, "| 100 | 120 | 81.0–119 | within |");
-    has(&simulate(50, "").0, "51.0–89.0 ▲ ABOVE");
+    has(&simulate(59, "").0, "60.0–98.0 within");
+    has(&simulate(30, "").0, "31.0–69.0 ▲ ABOVE");
     has(&simulate(200, "4,no faults,39,4,inf\n4,no faults,40,4,inf\n").0, "201–∞ ▼ BELOW");
     let html = sweep.file("report.html");
     let order = [
@@ -349,6 +226,79 @@ fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
 }
 
 #[test]
+fn a_comparison_names_unfinished_events_and_fails_on_request() {
+    let sweep = |clusters: u32, lost: u32| {
+        let mut sweep = Sweep::new("repeat = 3", 4, 10, "");
+        for run in 0..clusters {
+            sweep.cluster(
+                run,
+                |event, node| if event < lost && node == 3 { 1_900 } else { 100 + u64::from(run) },
+                |_| {},
+            );
+        }
+        sweep
+    };
+    let [whole, lossy, stopped] = [sweep(3, 0), sweep(3, 1), sweep(2, 0)];
+    let named = "UNFINISHED events: 3 of 30 in the candidate, 0 of 30 in the baseline";
+    for (a, b, options, code, part) in [
+        (&whole, &lossy, &[][..], 0, named),
+        (&whole, &lossy, &["--fail-if-slower=10%"], 0, "the median is not slower; UNFINISHED events: 3 of 30"),
+        (&whole, &lossy, &["--fail-if-unfinished", "--fail-if-slower=10%"], 1, "has unfinished events (3)"),
+        (&lossy, &whole, &["--fail-if-unfinished"], 0, "unfinished events: 0 of 30 in the candidate, 3 of 30"),
+        (&whole, &stopped, &["--fail-if-unfinished"], 2, "the candidate's complete runs have 20 of 30 events"),
+    ] {
+        let (a, b) = (a.write(), b.write());
+        let arguments = ["compare".as_ref(), &*a, &*b].into_iter().chain(options.iter().map(std::path::Path::new));
+        let (found, said) = run(&arguments.collect::<Vec<_>>());
+        has(&said, part);
+        assert!(found == code && !said.contains("passes"), "{found}: {said}");
+    }
+    has(&lossy.file("comparison/comparison.md"), named);
+    has(&lossy.file("comparison/tables/compare-verdicts.csv"), "\n4,no faults,0,30,3,30,1,");
+    has(&lossy.file("comparison/tables/compare-times.csv"), "\n4,no faults,t50,101,100,102,101,100,102,0,");
+}
+
+#[test]
+fn a_lossy_network_is_not_called_free_of_faults() {
+    let mut sweep = Sweep::new("", 4, 3, "[network]\nloss = 0.2");
+    sweep.cluster(0, |_, _| 5, |_| {});
+    let (said, report) = sweep.analyse();
+    for text in [&said, &report, &sweep.file("report.html")] {
+        has(text, "network loss 20 %");
+        assert!(!text.contains("no faults"), "{text}");
+    }
+    has(&sweep.file("times.csv"), "\n0,4,no faults,");
+    has(&sweep.file("tables/summary.csv"), "\n4,no faults,5,");
+}
+
+#[test]
+fn every_table_has_a_file_without_formulas_and_figures_can_lack_titles() {
+    let mut sweep = Sweep::new("", 4, 3, "[[setting]]\nname = \"=1+1, <b>\"");
+    sweep.cluster(0, |_, _| 5, |_| {});
+    let (_, report) = sweep.analyse();
+    let files: Vec<&str> =
+        report.lines().filter_map(|line| line.split_once("](tables/")?.1.strip_suffix(')')).collect();
+    assert_eq!(files.len(), report.matches("\n|---").count());
+    for file in files.iter().map(|name| format!("tables/{name}")).chain(["curves.csv", "times.csv"].map(String::from)) {
+        let text = sweep.file(&file);
+        let mut cells = csv::Reader::from_reader(text.as_bytes()).into_records().map(|row| row.expect("equal rows"));
+        assert!(cells.all(|row| row.iter().all(|cell| !cell.starts_with('=') && cell != "–")), "{text}");
+    }
+    let cost = sweep.file("tables/cost.csv");
+    has(&cost, "run,size,setting,nodes,duration_s,datagrams_per_s,");
+    has(&cost, "\n0,4,\"'=1+1, <b>\",4,20,10,10,500,50,,,,0,3,150\n");
+
+    let figures = [("informed", "Informed nodes against time"), ("run-00-n4-1-1-b", "Spread of 3 events")];
+    figures.iter().for_each(|(name, title)| has(&sweep.file(&format!("plots/{name}.svg")), title));
+    assert_eq!(run(&[&sweep.write(), "--no-titles".as_ref()]).0, 0);
+    for (name, title) in figures {
+        let svg = sweep.file(&format!("plots/{name}.svg"));
+        assert!(!svg.contains(title) && !svg.contains("setting: ") && svg.contains("informed nodes"), "{svg}");
+        has(&sweep.file("report.html"), title);
+    }
+}
+
+#[test]
 fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() {
     let results = TempDir::new().expect("a folder");
     let merge = || run(&["merge".as_ref(), results.path(), "--out".as_ref(), results.path()]);
@@ -370,7 +320,7 @@ fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() 
     // The second time, the folder also contains the whole.
     for _ in 0..2 {
         let (code, said) = merge();
-        has(&said, "4 no faults 100 75.2–125 110 80.0–80.0 ▲ ABOVE 3 9 100 % 0");
+        has(&said, "4 no faults 100 75.2–125 110 80.0–80.0 3 9 100 % 0");
         assert!(code == 0 && !said.contains("warning") && results.path().join("latest/report.html").exists(), "{said}");
     }
 }

@@ -82,6 +82,8 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
     assert_eq!(lines[0].split_whitespace().collect::<Vec<_>>().join(" "), heads);
     assert!(lines[1 + 6].starts_with("times: ") && lines[lines.len() - 1].ends_with("report.html"), "{said}");
 
+    assert!(said.contains("\nCan gossip inform all N nodes"), "{said}");
+
     let (html, md) = (text(&folder.join("report.html")), text(&folder.join("report.md")));
     for report in [&html, &md] {
         for needed in [
@@ -95,6 +97,8 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
             "AIC prefers",
             "0123456789abcdef",
             "Theory beside the fit",
+            "Can gossip inform all N nodes in O(log log N) rounds?",
+            "nothing here was measured in this run",
         ] {
             assert!(report.contains(needed), "{needed} is missing");
         }
@@ -102,15 +106,15 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
     }
     assert_eq!(
         html.matches("<svg").count(),
-        2 + 2 + 2 + 2 + 6 + 3 + 2,
-        "first screen, scaling, settings, spread, runs, side by side, hops"
+        3 + 2 + 2 + 2 + 2 + 6 + 3 + 2,
+        "first screen, departures, scaling, settings, spread, runs, side by side, hops"
     );
     let mut pictures: Vec<String> = fs::read_dir(folder.join("plots"))
         .expect("plots")
         .map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned())
         .collect();
     pictures.sort();
-    assert_eq!(pictures.len(), 2 * 19, "{pictures:?}");
+    assert_eq!(pictures.len(), 2 * 22, "{pictures:?}");
     for picture in pictures.iter().filter(|name| name.ends_with(".svg")) {
         assert!(md.contains(&format!("plots/{picture}")), "{picture} is not in report.md");
         let png = fs::read(folder.join("plots").join(picture.replace(".svg", ".png"))).expect("its PNG");
@@ -175,7 +179,8 @@ fn the_report_can_be_written_elsewhere_and_an_older_one_is_replaced() {
     assert!(out.join("report.html").is_file() && !folder.join("report.html").exists());
     assert!(!out.join("plots/run-99-old.svg").exists(), "a picture of another report was left behind");
     assert_eq!(text(&out.join("plots/thesis.svg")), "mine");
-    assert!(text(&out.join("report.md")).contains("N = 16 is the only size"));
+    let report = text(&out.join("report.md"));
+    assert!(report.contains("N = 16 is the only size") && !report.contains("Can gossip"));
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub(crate) struct Extras {
 pub(crate) struct Reflected {
     /// First and last cumulative counts of the faults of each node, by its name.
     pub faults: BTreeMap<String, [FaultCounts; 2]>,
+    /// Its last counters for each node, by the node's name.
+    pub nodes: BTreeMap<String, BTreeMap<String, u64>>,
     /// Its own counters.
     pub counters: BTreeMap<String, u64>,
 }

@@ -19,7 +19,7 @@ use event_log::read::ReadError;
 use event_log::record::{APPLICATION_FAULTS, EventKey, FaultCounts, MemberState, Via};
 use netem::spec::Sleep;
 
-pub(crate) use self::extended::{Extras, Reflected};
+pub(crate) use self::extended::Extras;
 pub use self::reader::understand;
 
 /// Nanoseconds on the master's clock.

@@ -280,11 +280,17 @@ impl Loader {
         let reflected = self.extras.reflected.entry(line.run).or_default();
         match (&line.record.what, network_victim(&line.node)) {
             (RecordBody::Counters { counts }, None) => reflected.counters.clone_from(counts),
+            (RecordBody::Counters { counts }, Some(victim)) => {
+                reflected.nodes.insert(victim.to_owned(), counts.clone());
+            }
             (RecordBody::Faults(counts), Some(victim)) => {
                 reflected.faults.entry(victim.to_owned()).or_insert([*counts; 2])[1] = *counts;
             }
             (RecordBody::FaultApplied { fault, active }, Some(victim)) if self.current.contains_key(victim) => {
-                let applied = Applied { fault: *fault, node: self.current[victim].stay, active: *active, at };
+                // These records come at the end of a run, when the node may have been restarted.
+                let then = self.stays.iter().rposition(|stay| stay.name == victim && stay.from <= at);
+                let node = then.unwrap_or(self.current[victim].stay);
+                let applied = Applied { fault: *fault, node, active: *active, at };
                 self.run(line.run, at).applied.push(applied);
             }
             _ => self.notes.push(format!("Record {} of {} is not one of a reflector.", line.record.number, line.node)),

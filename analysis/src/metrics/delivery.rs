@@ -31,7 +31,7 @@ pub struct Delivery {
     /// nodes.
     pub unsettled: Vec<(u32, u32)>,
     /// Number of events for which the master waited for another number of nodes than the log accounts for (those
-    /// awake, with or without the sleepers).
+    /// awake, with or without the sleepers and the nodes that joined during the run).
     pub disagreements: usize,
     /// Deliveries after the master had stopped waiting.
     pub late: u64,
@@ -99,7 +99,10 @@ impl Delivery {
                 }
             }
             let (awake, asleep) = (audience.awake.len() as u32, audience.asleep.len() as u32);
-            if event.settled.as_ref().is_some_and(|settled| !(awake..=awake + asleep).contains(&settled.expected)) {
+            // The master does not wait for a node that is still joining, and the log does not say when that ends.
+            let joiners = audience.awake.iter().filter(|id| experiment.stays[**id].from > run.from).count() as u32;
+            let accounted = awake - joiners..=awake + asleep;
+            if event.settled.as_ref().is_some_and(|settled| !accounted.contains(&settled.expected)) {
                 delivery.disagreements += 1;
             }
             if let Some(settled) = event.settled.as_ref().filter(|settled| settled.informed < settled.expected) {
@@ -139,7 +142,8 @@ fn sleepers(experiment: &Experiment, run: &Run) -> Vec<Sleeper> {
     for nap in run.naps() {
         let woke = nap.to.unwrap_or(run.to);
         let (mut missed, mut caught_up, mut learnt_asleep, mut last) = (0, 0, 0, woke);
-        for event in run.events.iter().filter(|event| event.t0 < woke && event.origin != nap.node) {
+        let since = experiment.stays[nap.node].from;
+        for event in run.events.iter().filter(|event| (since..woke).contains(&event.t0) && event.origin != nap.node) {
             let at = event.learnt.get(&nap.node).map(|learning| learning.at);
             match at {
                 Some(at) if at < nap.from => {}

@@ -7,6 +7,7 @@ use event_log::plan::Backend;
 use event_log::record::MemberState;
 
 use crate::load::{Change, Experiment, Gone, Nanos, Run, StayId};
+use crate::metrics::departures::Departed;
 use crate::metrics::times::ms;
 
 /// Member states that the nodes of one run reported.
@@ -38,7 +39,7 @@ pub struct Detection {
 pub struct Departure {
     /// Name of the node.
     pub name: String,
-    /// Number of nodes that were in the cluster from then to the end of the run.
+    /// Number of nodes that were in the cluster from then to the end of the run, or to its next departure.
     pub survivors: usize,
     /// Number of survivors that declared it dead.
     pub declared_dead: usize,
@@ -127,20 +128,16 @@ impl Detection {
 
     /// Adds the nodes that were killed or said goodbye in `run`.
     fn add_departures(&mut self, experiment: &Experiment, run: &Run) {
-        for (id, stay) in experiment.stays.iter().enumerate() {
-            let Some((at, how)) = stay.gone.filter(|(at, _)| (run.from..=run.to).contains(at)) else { continue };
-            match how {
-                Gone::Killed => self.crashes.push(departure(experiment, run, id, at, MemberState::Dead)),
-                Gone::Left => self.goodbyes.push(departure(experiment, run, id, at, MemberState::Left)),
-                Gone::Stopped => {}
-            }
+        for departed in Departed::all(experiment, run) {
+            let list = if departed.how == Gone::Killed { &mut self.crashes } else { &mut self.goodbyes };
+            list.push(departure(experiment, &departed));
         }
     }
 
     /// Returns the number of crashes that every survivor detected.
     #[must_use]
     pub fn crashes_found(&self) -> usize {
-        self.crashes.iter().filter(|crash| crash.declared_dead == crash.survivors).count()
+        self.crashes.iter().filter(|crash| crash.survivors > 0 && crash.declared_dead == crash.survivors).count()
     }
 
     /// Returns the number of false declarations of death about nodes that were awake.
@@ -195,31 +192,19 @@ impl<'a> Stays<'a> {
     }
 }
 
-/// Returns how the survivors of `run` reacted to the end of node `id` at `at`. `state` is the state that they
-/// should report.
-fn departure(experiment: &Experiment, run: &Run, id: StayId, at: Nanos, state: MemberState) -> Departure {
-    let stays = &experiment.stays;
-    let survives = |other: StayId| other != id && stays[other].covers(at, run.to);
-    let about = |change: &&Change| {
-        Some(change.member) == stays[id].addr && survives(change.observer) && change.at >= at && change.at <= run.to
-    };
-    let observers = |state: MemberState| -> BTreeMap<StayId, Nanos> {
-        let mut first = BTreeMap::new();
-        for change in run.changes.iter().filter(about).filter(|change| change.state == state) {
-            let earliest = first.entry(change.observer).or_insert(change.at);
-            *earliest = (*earliest).min(change.at);
-        }
-        first
-    };
-    let knew = observers(state);
+/// Sums up the survivors' reactions.
+fn departure(experiment: &Experiment, departed: &Departed) -> Departure {
+    let [suspect, dead, left] =
+        [MemberState::Suspect, MemberState::Dead, MemberState::Left].map(|state| departed.times_ms(&[state]));
+    let knew = if departed.how == Gone::Killed { &dead } else { &left };
     Departure {
-        name: stays[id].name.clone(),
-        survivors: (0..stays.len()).filter(|other| survives(*other)).count(),
-        declared_dead: observers(MemberState::Dead).len(),
-        heard_left: observers(MemberState::Left).len(),
-        first_suspect_ms: observers(MemberState::Suspect).values().min().map(|first| ms(first - at)),
-        first_ms: knew.values().min().map(|first| ms(first - at)),
-        last_ms: knew.values().max().map(|last| ms(last - at)),
+        name: experiment.stays[departed.node].name.clone(),
+        survivors: departed.survivors,
+        declared_dead: dead.len(),
+        heard_left: left.len(),
+        first_suspect_ms: suspect.first().copied(),
+        first_ms: knew.first().copied(),
+        last_ms: knew.last().copied(),
     }
 }
 

@@ -4,11 +4,16 @@
 //! snapshot in the run and its last one before the run, or its start. The last counts of a crashed node are lost;
 //! what it had reported before is included.
 
+use std::collections::BTreeSet;
+
 use event_log::plan::Action;
 use event_log::record::{FaultCounts, MemberState};
 use netem::spec::{Delay, Distribution};
 
-use crate::load::{Experiment, Extras, Gone, Reflected, Run, Stay};
+use crate::load::{Change, Experiment, Extras, Gone, Run, Stay};
+use crate::metrics::counters::Queued;
+use crate::metrics::departures::Departed;
+use crate::metrics::exposure;
 use crate::metrics::times::ms;
 use crate::stats::{Interval, binomial_z, wilson};
 
@@ -78,7 +83,7 @@ impl FaultEvidence {
     /// Collects the evidence of `run`.
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
-        Self::collect(experiment, run, None, 1.0)
+        Self::with(experiment, &Extras::plain(&experiment.manifest), run)
     }
 
     /// Same as [`of`](Self::of), with the counts of the reflector and with allowance for bursts.
@@ -87,13 +92,13 @@ impl FaultEvidence {
         let inflations = faults.filter_map(|(index, fault)| {
             Some(burst_inflation(fault.loss?.probability.value(), extras.plan.burst(&run.key.setting, index)?.length()))
         });
-        Self::collect(experiment, run, extras.reflected.get(&run.index), inflations.fold(1.0, f64::max))
+        Self::collect(experiment, extras, run, inflations.fold(1.0, f64::max))
     }
 
     /// Bursts multiply the variance of the number of losses by `inflation`.
-    fn collect(experiment: &Experiment, run: &Run, reflected: Option<&Reflected>, inflation: f64) -> Self {
+    fn collect(experiment: &Experiment, extras: &Extras, run: &Run, inflation: f64) -> Self {
         let spent: Vec<FaultCounts> = experiment.stays.iter().filter_map(|stay| spent(stay, run.index)).collect();
-        let in_network = reflected.into_iter().flat_map(|reflected| reflected.faults.values());
+        let in_network = extras.reflected.get(&run.index).into_iter().flat_map(|reflected| reflected.faults.values());
         let all = in_network.map(|[first, last]| combine(*last, *first, -1.0)).chain(spent.iter().copied());
         let counts = all.fold(FaultCounts::default(), |sum, counts| combine(sum, counts, 1.0));
         let independent = |count: u64| (count as f64 / inflation).ceil() as u64;
@@ -111,7 +116,9 @@ impl FaultEvidence {
         let asked_ms = if let [delay] = delays.as_slice() { Some(asked(delay)) } else { None };
         let mut evidence =
             Self { counts, nodes: spent.len(), faults: Vec::new(), loss, delay: delay_check(&counts, asked_ms) };
-        evidence.faults = (0..faults.len()).map(|fault| evidence.row(experiment, run, fault)).collect();
+        let departed = Departed::all(experiment, run);
+        let log = Log { experiment, extras, run, departed: &departed };
+        evidence.faults = (0..faults.len() as u32).map(|fault| evidence.row(log, fault)).collect();
         evidence
     }
 
@@ -120,53 +127,33 @@ impl FaultEvidence {
         self.faults.iter().filter(|row| !row.happened)
     }
 
-    fn row(&self, experiment: &Experiment, run: &Run, fault: usize) -> FaultRow {
-        let number = u32::try_from(fault).unwrap_or(u32::MAX);
-        let mut targets: Vec<&str> =
-            run.orders.iter().filter(|order| order.fault == number).map(|order| order.target.as_str()).collect();
-        targets.sort_unstable();
-        targets.dedup();
-        let mut nodes: Vec<usize> = run
-            .applied
-            .iter()
-            .filter(|applied| applied.fault == number && applied.active)
-            .map(|applied| applied.node)
-            .collect();
-        nodes.sort_unstable();
-        nodes.dedup();
-        let (evidence, mut happened) = self.evidence(experiment, run, run.action(number), &targets, &nodes);
-        let comes_and_goes = matches!(run.action(number), Some(Action::Churn(_)));
-        happened &= !targets.is_empty() || !nodes.is_empty() || comes_and_goes;
-        let text = run.setting.as_ref().and_then(|setting| setting.faults.get(fault));
+    fn row(&self, log: Log<'_>, fault: u32) -> FaultRow {
+        let Log { experiment, extras, run, .. } = log;
+        let orders = run.orders.iter().filter(|order| order.fault == fault);
+        let targets: BTreeSet<&str> = orders.map(|order| order.target.as_str()).collect();
+        let applied = run.applied.iter().filter(|applied| applied.fault == fault && applied.active);
+        let nodes: BTreeSet<&str> = applied.map(|applied| experiment.stays[applied.node].name.as_str()).collect();
+        let (evidence, happened) = self.evidence(log, fault);
+        let is_churn = matches!(run.action(fault), Some(Action::Churn(_)));
+        let is_unreported = is_churn || matches!(run.action(fault), Some(Action::Leave | Action::Crash(_)));
+        let text = extras.plan.describe_faults(&run.key.setting).into_iter().nth(fault as usize);
         FaultRow {
-            text: text.map_or_else(|| format!("fault {fault}"), ToString::to_string),
+            text: text.map_or_else(|| format!("fault {fault}"), |text| text.replace(", in the network", "")),
             ordered: targets.len(),
-            applied: (!matches!(run.action(number), Some(Action::Leave | Action::Crash(_))) && !comes_and_goes)
-                .then_some(nodes.len()),
+            applied: (!is_unreported).then_some(nodes.len()),
             evidence,
-            happened,
+            happened: happened && (!targets.is_empty() || !nodes.is_empty() || is_churn),
         }
     }
 
     /// Returns the evidence of a fault in words, and whether it shows that the fault happened.
-    fn evidence(
-        &self,
-        experiment: &Experiment,
-        run: &Run,
-        action: Option<Action>,
-        targets: &[&str],
-        nodes: &[usize],
-    ) -> (String, bool) {
+    fn evidence(&self, Log { experiment, extras, run, departed }: Log<'_>, fault: u32) -> (String, bool) {
+        let orders = run.orders.iter().filter(|order| order.fault == fault).count();
         let gone = |how: Gone| {
-            let within = |at: i64| (run.from..=run.to).contains(&at);
-            experiment
-                .stays
-                .iter()
-                .filter(|stay| targets.contains(&stay.name.as_str()))
-                .filter(|stay| stay.gone.is_some_and(|(at, why)| why == how && within(at)))
-                .count()
+            let own = exposure::ordered(experiment, run, fault, departed);
+            own.iter().filter(|it| it.how == how && (how == Gone::Killed || has_left(experiment, run, it))).count()
         };
-        match action {
+        match run.action(fault) {
             Some(Action::Loss(loss)) => (
                 format!("{} of {} datagrams tried were lost", self.counts.loss_dropped, self.counts.loss_trials),
                 if loss.probability.value() > 0.0 { self.counts.loss_dropped > 0 } else { true },
@@ -175,16 +162,12 @@ impl FaultEvidence {
                 (format!("{} datagrams were delayed", self.counts.delayed), self.counts.delayed > 0)
             }
             Some(Action::DropNext(next)) => {
-                let due = u64::from(next.count) * targets.len().max(nodes.len()) as u64;
+                let due = u64::from(next.count) * orders.max(exposure::applied(experiment, run, fault).len()) as u64;
                 (format!("{} datagrams dropped, {due} asked", self.counts.next_dropped), self.counts.next_dropped > 0)
             }
             Some(Action::Sleep(_)) => {
-                let naps: Vec<f64> = run
-                    .naps()
-                    .iter()
-                    .filter(|nap| nodes.contains(&nap.node))
-                    .filter_map(|nap| nap.to.map(|to| ms(to - nap.from)))
-                    .collect();
+                let ended = exposure::applied(experiment, run, fault).into_iter().filter(|(_, has_end)| *has_end);
+                let naps: Vec<f64> = ended.map(|((from, to), _)| ms(to - from)).collect();
                 let longest = naps.iter().copied().fold(0.0, f64::max);
                 (
                     format!(
@@ -201,21 +184,33 @@ impl FaultEvidence {
                 self.counts.partition_dropped > 0,
             ),
             Some(Action::Leave) => {
-                let left = left(experiment, run, targets);
-                (format!("{left} of {} said goodbye and ended", targets.len()), left == targets.len())
+                let left = gone(Gone::Left);
+                (format!("{left} of {orders} said goodbye and ended"), left == orders)
             }
             Some(Action::Crash(_)) => {
                 let killed = gone(Gone::Killed);
-                (format!("{killed} of {} killed", targets.len()), killed == targets.len())
+                (format!("{killed} of {orders} killed"), killed == orders)
             }
             Some(Action::Churn(_)) => {
                 let joined = experiment.stays.iter().filter(|stay| run.from < stay.from && stay.from <= run.to).count();
                 let (left, killed) = (gone(Gone::Left), gone(Gone::Killed));
                 (format!("{joined} joined, {left} left, {killed} killed"), joined + left + killed > 0)
             }
-            None => ("the plan's fault cannot be understood".to_owned(), false),
+            None => Queued::of(experiment, extras, run).map_or_else(
+                || ("no datagram met a queue".to_owned(), false),
+                |it| (format!("{} datagrams passed a queue, {} found it full", it.passed, it.dropped), true),
+            ),
         }
     }
+}
+
+/// The parts of a log that the evidence of one run comes from.
+#[derive(Clone, Copy)]
+struct Log<'a> {
+    experiment: &'a Experiment,
+    extras: &'a Extras,
+    run: &'a Run,
+    departed: &'a [Departed],
 }
 
 /// Returns the factor by which bursts of mean length `burst` multiply the variance of the number of losses, at least 1.
@@ -225,19 +220,13 @@ fn burst_inflation(probability: f64, burst: f64) -> f64 {
     (2.0 * burst * (1.0 - probability) - 1.0).max(1.0)
 }
 
-/// Returns how many of the nodes `targets` left in `run`: their process ended regularly, or another node received
-/// the goodbye.
-fn left(experiment: &Experiment, run: &Run, targets: &[&str]) -> usize {
-    let heard = |stay: &Stay, since: i64| {
-        run.changes
-            .iter()
-            .any(|change| Some(change.member) == stay.addr && change.state == MemberState::Left && change.at >= since)
-    };
-    let really = |stay: &&Stay| match stay.gone {
-        Some((at, Gone::Left)) if (run.from..=run.to).contains(&at) => stay.stopped.is_some() || heard(stay, at),
-        _ => false,
-    };
-    experiment.stays.iter().filter(|stay| targets.contains(&stay.name.as_str())).filter(really).count()
+/// Returns true if a node that was ordered to leave did so: its process ended regularly, or another node received the
+/// goodbye.
+fn has_left(experiment: &Experiment, run: &Run, departed: &Departed) -> bool {
+    let stay = &experiment.stays[departed.node];
+    let is_goodbye =
+        |it: &Change| Some(it.member) == stay.addr && it.state == MemberState::Left && it.at >= departed.at;
+    stay.stopped.is_some() || run.changes.iter().any(is_goodbye)
 }
 
 /// Returns the configured mean and standard deviation of a delay, milliseconds. The cut of a normal delay at zero

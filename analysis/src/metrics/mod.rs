@@ -1,7 +1,10 @@
 //! Measures the runs of a log. Each file answers one question.
 
+pub(crate) mod counters;
 pub mod delivery;
+pub(crate) mod departures;
 pub mod detection;
+pub(crate) mod exposure;
 pub mod faults;
 pub mod paths;
 pub(crate) mod timely;

@@ -4,6 +4,8 @@
 //! snapshot in the run. With only one snapshot it is the difference to the last one before the run, or to the
 //! node's start. All traffic counts, including failure detection and idle rounds.
 
+use std::collections::BTreeMap;
+
 use crate::load::{Experiment, Extras, Nanos, Run, Snapshot, Stay, Traffic};
 use crate::stats::quantile_sorted;
 
@@ -59,7 +61,21 @@ pub fn per_node(experiment: &Experiment, run: &Run) -> Vec<NodeTraffic> {
         seconds: spent.took as f64 / 1e9,
         events,
     };
-    experiment.stays.iter().filter_map(|stay| spent(stay, run.index)).map(sent).collect()
+    of_nodes(experiment, run).into_iter().map(sent).collect()
+}
+
+/// Returns the cost of each node that has counts. A node that was restarted has the sum of its stays.
+fn of_nodes(experiment: &Experiment, run: &Run) -> Vec<Spent> {
+    let (mut all, mut places): (Vec<Spent>, BTreeMap<&str, usize>) = Default::default();
+    for stay in &experiment.stays {
+        let Some(Spent { counts, took }) = spent(stay, run.index) else { continue };
+        let place = *places.entry(&stay.name).or_insert(all.len());
+        match all.get_mut(place) {
+            Some(sum) => *sum = Spent { counts: plus(counts, sum.counts), took: sum.took.saturating_add(took) },
+            None => all.push(Spent { counts, took }),
+        }
+    }
+    all
 }
 
 /// Cost of one node in a run, and its time span in nanoseconds.
@@ -73,7 +89,7 @@ impl TrafficSummary {
     /// Sums up the traffic of `run`. `None` if the log has no usable counts of it.
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Option<Self> {
-        let spent: Vec<Spent> = experiment.stays.iter().filter_map(|stay| spent(stay, run.index)).collect();
+        let spent = of_nodes(experiment, run);
         if spent.is_empty() {
             return None;
         }
@@ -149,13 +165,22 @@ fn cpu_share(spent: &[Spent]) -> Option<f64> {
 
 /// Subtracts the counters. Memory is a level and stays as it is.
 fn since(later: Traffic, earlier: Traffic) -> Traffic {
+    combine(later, earlier, u64::saturating_sub)
+}
+
+/// Adds the counters, with the later level of memory.
+fn plus(later: Traffic, earlier: Traffic) -> Traffic {
+    combine(later, earlier, u64::saturating_add)
+}
+
+fn combine(later: Traffic, earlier: Traffic, with: fn(u64, u64) -> u64) -> Traffic {
     Traffic {
-        datagrams_sent: later.datagrams_sent.saturating_sub(earlier.datagrams_sent),
-        bytes_sent: later.bytes_sent.saturating_sub(earlier.bytes_sent),
-        datagrams_received: later.datagrams_received.saturating_sub(earlier.datagrams_received),
-        bytes_received: later.bytes_received.saturating_sub(earlier.bytes_received),
-        overflows: later.overflows.saturating_sub(earlier.overflows),
-        cpu_ns: later.cpu_ns.map(|ns| ns.saturating_sub(earlier.cpu_ns.unwrap_or(0))),
+        datagrams_sent: with(later.datagrams_sent, earlier.datagrams_sent),
+        bytes_sent: with(later.bytes_sent, earlier.bytes_sent),
+        datagrams_received: with(later.datagrams_received, earlier.datagrams_received),
+        bytes_received: with(later.bytes_received, earlier.bytes_received),
+        overflows: with(later.overflows, earlier.overflows),
+        cpu_ns: later.cpu_ns.map(|ns| with(ns, earlier.cpu_ns.unwrap_or(0))),
         resident_bytes: later.resident_bytes,
     }
 }
@@ -225,6 +250,7 @@ mod tests {
         let plan = Plan::parse("t", "name = \"t\"\n[cluster]\nsizes = [2]\n").expect("a plan");
         let mut experiment = empty(plan);
         experiment.stays = vec![stay(vec![first, last]), stay(vec![snapshot(0, 1, 0, 0), snapshot(0, 5, 0, 20)])];
+        experiment.stays[1].name = "b".into();
         let summary = TrafficSummary::of(&experiment, &experiment.runs[0]).expect("counts");
         assert_eq!(summary.datagrams_per_second, 7.5, "10 and 5 per second");
         assert_eq!(summary.bytes_per_second, 750.0);
@@ -233,6 +259,9 @@ mod tests {
         assert_eq!(summary.resident_median, Some(7.0));
         assert_eq!(summary.seconds, 4.0);
         assert_eq!(summary.datagrams_per_event, None, "there were no events");
+        experiment.stays[1].name = "a".into();
+        let restarted = TrafficSummary::of(&experiment, &experiment.runs[0]).expect("counts");
+        assert_eq!((restarted.nodes, restarted.seconds, restarted.datagrams_per_second), (1, 8.0, 7.5));
     }
 
     #[test]

@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use plotters::drawing::DrawingAreaErrorKind;
 use plotters::element::{Circle, PathElement, Text};
 use plotters::prelude::{DashedLineSeries, LineSeries};
 use plotters::style::{Color, RGBColor, WHITE};
 
 use crate::curves::{Curve, axis_end};
-use crate::plot::overview::median_curve;
 use crate::plot::small::{self, log_log};
-use crate::plot::spread::{events_in_words, steps};
+use crate::plot::spread::events_in_words;
 use crate::plot::style::{
-    Area, Axis, Drawn, GREY, INK, MIDDLE_LEFT, Mark, chart, legend, plain, qualitative, sequential, stroke, text_style,
-    titled,
+    Area, Axis, GREY, INK, MIDDLE_LEFT, Mark, QUALITATIVE, SvgError, chart, legend, plain, stroke, text_style, titled,
 };
-use crate::plot::{Figure, PlotError};
+use crate::plot::{Figure, PlotError, sizes};
 use crate::stats::Interval;
 
 const SIZE: (u32, u32) = (1400, 860);
@@ -38,41 +37,26 @@ pub(crate) struct Point {
 pub(crate) fn informed(sizes: &BTreeMap<u32, Vec<Curve>>) -> Result<Figure, PlotError> {
     let title = "Informed containers against time";
     let end = sizes.values().map(|curves| axis_end(curves).0).fold(1.0, f64::max);
-    let top = sizes.values().flatten().map(|curve| curve.expected).max().unwrap_or(1) as f64;
     Figure::draw("informed".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
         let events = events_in_words(sizes.values().map(Vec::len));
         let rest =
             titled(area, title, &format!("thin lines: {events} events for each size; thick lines: their median"))?;
-        let mut chart = chart(
-            &rest,
-            &Axis { range: 0.0..end, title: "time since the event's start (ms)", label: &plain, labels: 10 },
-            &Axis { range: 0.0..top * 1.08, title: "containers that know the event", label: &plain, labels: 9 },
-        )?;
-        let mut labels = Vec::new();
-        for (rank, (size, curves)) in sizes.iter().enumerate().rev() {
-            // One more colour than sizes leaves out the lightest.
-            let color = sequential(rank, sizes.len() + 1);
-            for curve in curves {
-                chart.draw_series(LineSeries::new(
-                    steps(&curve.reached_ms, end, 1.0),
-                    color.mix(0.22).stroke_width(2),
-                ))?;
-            }
-            let line = median_curve(curves, end);
-            labels.extend(line.last().map(|last| (format!("{size} containers"), *last)));
-            chart.draw_series(LineSeries::new(line, stroke(color, 6)))?;
-        }
-        labels.reverse();
-        small::label_ends(&rest, &chart, &labels)
+        let axes = ["time since the event's start (ms)", "containers that know the event"];
+        sizes::draw(&rest, sizes, end, axes, |size| format!("{size} containers"))
     })
 }
+
+/// Colours for strategies beyond those of [`QUALITATIVE`], from Paul Tol's muted scheme.
+const MORE_COLORS: [RGBColor; 4] =
+    [RGBColor(0x88, 0x22, 0x55), RGBColor(0x33, 0x22, 0x88), RGBColor(0x99, 0x99, 0x33), RGBColor(0x11, 0x77, 0x33)];
 
 /// Returns the strategies with their colours, in the order of their first points.
 fn strategies(points: &[Point]) -> Vec<(&str, RGBColor)> {
     let mut names: Vec<(&str, RGBColor)> = Vec::new();
+    let colors = [&QUALITATIVE[..], &MORE_COLORS].concat();
     for point in points {
         if !names.iter().any(|(name, _)| *name == point.strategy) {
-            names.push((&point.strategy, qualitative(names.len())));
+            names.push((&point.strategy, colors[names.len() % colors.len()]));
         }
     }
     names
@@ -96,20 +80,46 @@ fn loss_entry(points: &[Point], mark: Mark) -> Option<(String, RGBColor, Mark)> 
 pub(crate) fn rounds(points: &[Point]) -> Result<Figure, PlotError> {
     let title = "Rounds until all nodes know, against N";
     let most = points.iter().map(|point| point.y).fold(1.0, f64::max);
-    let largest = points.iter().map(|point| point.x).fold(0.0, f64::max);
-    let fastest = points.iter().filter(|point| point.x == largest).map(|point| point.y).fold(most, f64::min);
     Figure::draw("rounds".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
         let rest =
             titled(area, title, "each step on the axis squares N: log log N is a straight line, log N bends upwards")?;
         let entries = strategies(points).into_iter().map(|(name, color)| (name.to_owned(), color, Mark::Line(5)));
         let rest = legend(&rest, &entries.chain(loss_entry(points, Mark::Dashed)).collect::<Vec<_>>())?;
         let (left, right) = rest.split_horizontally(SIZE.0 / 2);
-        rounds_panel(&left, points, "rounds", most * 1.05)?;
-        rounds_panel(&right, points, "rounds, enlarged", (fastest * 2.3).clamp(1.0, most * 1.05))
+        rounds_panel(&left, points, "rounds", most * 1.05, 5)?;
+        rounds_panel(&right, points, "rounds, enlarged", (fastest(points) * 2.3).clamp(1.0, most * 1.05), 5).map(drop)
     })
 }
 
-fn rounds_panel(area: &Area<'_>, points: &[Point], title: &str, top: f64) -> Drawn {
+/// Returns the least number of rounds at the largest size.
+fn fastest(points: &[Point]) -> f64 {
+    let largest = points.iter().map(|point| point.x).fold(0.0, f64::max);
+    points.iter().filter(|point| point.x == largest).map(|point| point.y).fold(f64::INFINITY, f64::min)
+}
+
+/// Draws the strategies without loss on the small canvas of a report's first screen, with their names beside them.
+pub(crate) fn laws(points: &[Point]) -> Result<Figure, PlotError> {
+    let points: Vec<Point> = points.iter().filter(|point| point.loss == 0.0).cloned().collect();
+    let caption = "Computed from models of synchronous rounds without loss; nothing here was measured in this run. On \
+                   this axis log log N is a straight line, and log N bends upwards.";
+    let alt = "Rounds until all nodes know against N in the models, for each strategy".to_owned();
+    Figure::draw("model-rounds".to_owned(), alt, caption.to_owned(), small::SIZE, |area| {
+        let rest = small::head(area, "Models, not this run: rounds against N", &[])?;
+        let (plot, _) = rest.split_horizontally(small::SIZE.0 - 260);
+        let top = points.iter().map(|point| point.y * 1.05).fold(1.0, f64::max).min(fastest(&points) * 7.0).max(1.0);
+        let ends = rounds_panel(&plot, &points, "rounds until all know, in the model", top, 0)?;
+        small::name_ends(&rest, small::SIZE.0 as i32 - 280, ends)
+    })
+}
+
+/// Draws the lines up to `top`, with points of `radius`. Returns the ends of the lines without loss.
+fn rounds_panel(
+    area: &Area<'_>,
+    points: &[Point],
+    title: &str,
+    top: f64,
+    radius: u32,
+) -> Result<Vec<small::End>, DrawingAreaErrorKind<SvgError>> {
     let places = || points.iter().map(|point| log_log(point.x));
     let (low, high) = (places().fold(f64::INFINITY, f64::min) - 0.1, places().fold(f64::NEG_INFINITY, f64::max) + 0.1);
     let mut chart = chart(
@@ -124,6 +134,7 @@ fn rounds_panel(area: &Area<'_>, points: &[Point], title: &str, top: f64) -> Dra
         &chart,
         &ticks.into_iter().filter(|(place, _)| (low..high).contains(place)).collect::<Vec<_>>(),
     )?;
+    let mut ends = Vec::new();
     for (name, color) in strategies(points) {
         for loss in losses(points) {
             let own = points.iter().filter(|point| point.strategy == name && point.loss == loss);
@@ -132,14 +143,16 @@ fn rounds_panel(area: &Area<'_>, points: &[Point], title: &str, top: f64) -> Dra
             if loss > 0.0 {
                 chart.draw_series(DashedLineSeries::new(below(&line, top), 10, 7, stroke(color, 3)))?;
             } else {
-                chart.draw_series(LineSeries::new(below(&line, top), stroke(color, 4)))?;
+                let shown = below(&line, top);
+                ends.extend(shown.last().map(|end| (small::pixel(area, &chart, *end), name.to_owned(), color)));
+                chart.draw_series(LineSeries::new(shown, stroke(color, 4)))?;
                 chart.draw_series(
-                    line.iter().filter(|(_, y)| *y <= top).map(|at| Circle::new(*at, 5, color.filled())),
+                    line.iter().filter(|(_, y)| *y <= top).map(|at| Circle::new(*at, radius, color.filled())),
                 )?;
             }
         }
     }
-    Ok(())
+    Ok(ends)
 }
 
 /// Returns `line` up to the point at which it first rises above `top`.

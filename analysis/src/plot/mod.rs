@@ -3,20 +3,25 @@
 //! Canvases are twice as large as they are shown, because the SVG backend rounds to whole pixels.
 
 pub(crate) mod answer;
+pub(crate) mod departures;
 pub mod hops;
 pub(crate) mod overview;
 pub mod peers;
 pub mod raster;
 pub mod scaling;
+mod sizes;
 pub(crate) mod small;
 pub mod spread;
 pub mod style;
+mod title;
 
 use std::fs;
 use std::io;
 use std::path::Path;
 
 use thiserror::Error;
+
+pub use self::title::Titles;
 
 /// A figure could not be made.
 #[derive(Debug, Error)]

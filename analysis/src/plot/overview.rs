@@ -31,8 +31,7 @@ pub(crate) struct Series<'a> {
 /// Returns the entries of the legend that both figures have: the settings, and the band.
 fn entries(series: &[Series<'_>], mark: Mark) -> Vec<(String, RGBColor, Mark)> {
     let settings = series.chunk_by(|a, b| a.group.setting == b.group.setting).map(|all| all[0].group);
-    let mut entries: Vec<_> =
-        settings.map(|group| (group.key.setting.clone(), qualitative(group.setting), mark)).collect();
+    let mut entries: Vec<_> = settings.map(|group| (group.label.clone(), qualitative(group.setting), mark)).collect();
     if series.iter().any(|series| series.band.is_some()) {
         entries.push(("simulated".to_owned(), GREY, Mark::Band));
     }
@@ -128,7 +127,7 @@ pub(crate) fn times(series: &[Series<'_>]) -> Result<Figure, PlotError> {
     let mut caption = "On this axis log log N is a straight line, and log N bends upwards. ".to_owned();
     caption.push_str(match sizes.len() {
         1 => "One size says nothing about growth.",
-        _ => "These sizes cannot decide between the two; experiments/FINDINGS.md does, with up to 10¹⁶ nodes.",
+        _ => "These sizes cannot decide between the two.",
     });
     if series.iter().any(|series| series.group.interval().is_some()) {
         caption.push_str(" Bars: 95 % intervals over clusters.");

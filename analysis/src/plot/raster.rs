@@ -25,14 +25,17 @@ pub fn png(svg: &str) -> Result<Vec<u8>, String> {
     let (width, height): (u32, u32) = (number(root, "width")?, number(root, "height")?);
     let mut pixels =
         Pixmap::new(width, height).ok_or_else(|| format!("{width} × {height} pixels do not fit into memory"))?;
+    // A figure without its title begins further down.
+    let top = root.attribute("viewBox").and_then(|it| it.split(' ').nth(1)?.parse::<f32>().ok()).unwrap_or(0.0);
+    let shift = Transform::from_translate(0.0, -top);
     for element in root.children().filter(Node::is_element) {
         let Some(path) = outline(element)? else { continue };
         if let Some(paint) = paint(element, "fill")? {
-            pixels.fill_path(&path, &paint, FillRule::Winding, Transform::identity(), None);
+            pixels.fill_path(&path, &paint, FillRule::Winding, shift, None);
         }
         if let Some(paint) = paint(element, "stroke")? {
             let stroke = Stroke { width: number(element, "stroke-width")?, ..Stroke::default() };
-            pixels.stroke_path(&path, &paint, &stroke, Transform::identity(), None);
+            pixels.stroke_path(&path, &paint, &stroke, shift, None);
         }
     }
     pixels.encode_png().map_err(|error| error.to_string())

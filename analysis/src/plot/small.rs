@@ -1,7 +1,9 @@
 //! Elements of figures that stay readable at the width of a phone: a small canvas, a short head, a log log N axis.
 
+use std::ops::Range;
+
 use plotters::drawing::DrawingAreaErrorKind;
-use plotters::element::{PathElement, Text};
+use plotters::element::{DashedPathElement, PathElement, Text};
 use plotters::style::RGBColor;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
 
@@ -13,6 +15,9 @@ use crate::plot::style::{
 
 /// Size of the canvas.
 pub(crate) const SIZE: (u32, u32) = (880, 640);
+
+/// The rows of pixels of the title that [`head`] writes.
+pub(super) const TITLE: Range<i32> = 8..40;
 
 /// Height of labels, pixels.
 const TYPE: f64 = 22.0;
@@ -31,7 +36,7 @@ pub(crate) fn head<'a>(
     title: &str,
     entries: &[(String, RGBColor, Mark)],
 ) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
-    area.draw(&Text::new(title.to_owned(), (30, 8), text_style(27.0, INK, true, TOP_LEFT)))?;
+    area.draw(&Text::new(title.to_owned(), (30, TITLE.start), text_style(27.0, INK, true, TOP_LEFT)))?;
     let short = |name: &str| match name.char_indices().nth(NAME_MAX) {
         Some((end, _)) => format!("{}…", &name[..end]),
         None => name.to_owned(),
@@ -47,7 +52,7 @@ pub(crate) fn head<'a>(
         area.draw(&Text::new(name, (x + 58, y), text_style(TYPE, INK, false, MIDDLE_LEFT)))?;
         x += wide + 26;
     }
-    Ok(area.split_vertically(y + 16).1)
+    Ok(area.split_vertically(if entries.is_empty() { TITLE.end } else { y + 16 }).1)
 }
 
 /// Returns the pixel of `area` at which `chart` has `point`.
@@ -81,6 +86,30 @@ pub(crate) fn label_ends(area: &Area<'_>, chart: &Chart<'_, '_>, labels: &[(Stri
             area.draw(&Text::new(label.clone(), (x, y - 2), style.clone()))?;
             free = y + TYPE as i32;
         }
+    }
+    Ok(())
+}
+
+/// The last pixel of a line, with its name and colour.
+pub(crate) type End = ((i32, i32), String, RGBColor);
+
+/// Writes names in a column that begins at `left`, in the order in which their lines end from top to bottom. Names
+/// are moved apart where they would touch, and a dotted leader joins each to its line.
+pub(crate) fn name_ends(area: &Area<'_>, left: i32, mut ends: Vec<End>) -> Drawn {
+    const APART: i32 = 27;
+    ends.sort_by_key(|((x, y), ..)| (*y, *x));
+    let mut places: Vec<i32> = ends.iter().map(|((_, y), ..)| *y).collect();
+    // Neighbours yield to each other equally, so that a crowd of names stays centred on its lines.
+    for _ in 0..100 {
+        for below in 1..places.len() {
+            let overlap = (places[below - 1] + APART - places[below]).max(0);
+            places[below - 1] -= overlap / 2;
+            places[below] += overlap - overlap / 2;
+        }
+    }
+    for ((end, name, color), place) in ends.into_iter().zip(places) {
+        area.draw(&DashedPathElement::new(vec![end, (left - 6, place)], 3, 5, stroke(color, 2)))?;
+        area.draw(&Text::new(name, (left, place), text_style(TYPE, color, false, MIDDLE_LEFT)))?;
     }
     Ok(())
 }

@@ -126,14 +126,17 @@ pub fn width(text: &str, pixels: f64) -> i32 {
     (text.chars().count() as f64 * pixels * 0.6).round() as i32
 }
 
+/// The rows of pixels that [`titled`] writes on.
+pub(super) const TITLE: Range<i32> = 22..108;
+
 /// Writes a title and a line below it. Returns the rest of the area.
 ///
 /// # Errors
 /// The message of the backend.
 pub fn titled<'a>(area: &Area<'a>, title: &str, below: &str) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
-    area.draw(&Text::new(title.to_owned(), (30, 22), text_style(32.0, INK, true, TOP_LEFT)))?;
+    area.draw(&Text::new(title.to_owned(), (30, TITLE.start), text_style(32.0, INK, true, TOP_LEFT)))?;
     area.draw(&Text::new(below.to_owned(), (30, 68), text_style(24.0, GREY, false, TOP_LEFT)))?;
-    Ok(area.split_vertically(108).1)
+    Ok(area.split_vertically(TITLE.end).1)
 }
 
 /// Form of a mark in the legend.

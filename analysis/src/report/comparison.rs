@@ -4,20 +4,23 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use crate::compare::{Comparison, LEVEL, PERMUTATIONS, RunComparison, TimeComparison};
-use crate::plot::PlotError;
 use crate::plot::spread::Overlay;
 use crate::plot::style::qualitative;
-use crate::report::format::{interval, ms, or_none, significant};
-use crate::report::{Block, Report, ReportError, Table, write_pages};
+use crate::plot::{PlotError, Titles};
+use crate::report::format::{interval, ms, significant};
+use crate::report::page::Page;
+use crate::report::sheet::{Cell, Columns, Sheet};
+use crate::report::{Block, Report, ReportError};
 use crate::slower::Verdict;
 use crate::twosample::{Distance, Unit, ways};
+use crate::unfinished::Unfinished;
 
-/// Writes `comparison.html`, `comparison.md` and `plots/` into `folder`. Returns the path of the HTML page.
+/// Writes `comparison.html`, `comparison.md`, `plots/` and `tables/` into `folder`. Returns the HTML page's path.
 ///
 /// # Errors
 /// [`ReportError`].
 pub fn write(comparison: &Comparison, folder: &Path) -> Result<PathBuf, ReportError> {
-    write_pages(&report(comparison)?, folder, "comparison")
+    write_judged(comparison, &[], folder)
 }
 
 /// Same as [`write()`], beginning with the verdicts on whether the second side is slower.
@@ -25,13 +28,51 @@ pub fn write(comparison: &Comparison, folder: &Path) -> Result<PathBuf, ReportEr
 /// # Errors
 /// [`ReportError`].
 pub fn write_judged(comparison: &Comparison, verdicts: &[Verdict], folder: &Path) -> Result<PathBuf, ReportError> {
-    let mut report = report(comparison)?;
+    write_with(comparison, verdicts, &[], folder, Titles::Shown)
+}
+
+/// Same as [`write_judged`], with the numbers of unfinished events, and with or without titles in the figures' files.
+///
+/// # Errors
+/// [`ReportError`].
+pub fn write_with(
+    comparison: &Comparison,
+    verdicts: &[Verdict],
+    unfinished: &[Unfinished],
+    folder: &Path,
+    titles: Titles,
+) -> Result<PathBuf, ReportError> {
+    let (mut page, [a, b]) = (Page::default(), &comparison.names);
     if !verdicts.is_empty() {
-        let [a, b] = &comparison.names;
-        let head = Block::Text(format!("Time until all know, {b} divided by {a}, without late deliveries:"));
-        report.blocks.splice(0..0, [head, Block::List(verdicts.iter().map(ToString::to_string).collect())]);
+        page.text(&format!("Time until all know, {b} divided by {a}, without late deliveries:"));
+        page.blocks.push(Block::List(verdicts.iter().map(ToString::to_string).collect()));
     }
-    write_pages(&report, folder, "comparison")
+    page.blocks.extend(unfinished.iter().filter(|it| it.is_any()).map(|it| Block::Warning(format!("{it}."))));
+    let text = format!(
+        "A is the baseline, {a}; B is the candidate, {b}. An event is unfinished if a node still lacked it \
+                        at the end of its wait."
+    );
+    page.explained("", &text, "compare-verdicts", judged(verdicts, unfinished));
+    runs(comparison, &mut page)?;
+    page.write(format!("{a} against {b}"), folder, "comparison", titles)
+}
+
+fn judged(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {
+    let verdict = |it: &Unfinished| verdicts.iter().find(|verdict| verdict.unfinished.key == it.key);
+    let count = |it: &Unfinished, side: usize| Cell::share(it.counts[side].unfinished, it.counts[side].events);
+    Columns::of(unfinished.iter().collect())
+        .add("", "size", |it| Cell::whole(it.key.size as usize))
+        .add("run", "setting", |it| Cell::text(&it.key.setting).shown_as(&it.title))
+        .add("unfinished in A", "a_unfinished a_events", |it| count(it, 0))
+        .add("unfinished in B", "b_unfinished b_events", |it| count(it, 1))
+        .add_if_any("ratio B / A", "ratio", |it| Cell::optional(verdict(it).and_then(|it| Some(it.ratio?.0))))
+        .add_if_any("95 % interval", "ratio_low ratio_high", |it| {
+            Cell::maybe(verdict(it).and_then(|it| it.ratio), |(_, interval)| Cell::interval(interval))
+        })
+        .add_if_any("slower", "slower", |it| {
+            Cell::maybe(verdict(it), |it| Cell::text(if it.is_slower() { "yes" } else { "no" }))
+        })
+        .sheet
 }
 
 /// Builds the report.
@@ -39,14 +80,19 @@ pub fn write_judged(comparison: &Comparison, verdicts: &[Verdict], folder: &Path
 /// # Errors
 /// Fails if a figure cannot be drawn.
 pub fn report(comparison: &Comparison) -> Result<Report, PlotError> {
+    let (mut page, [a, b]) = (Page::default(), &comparison.names);
+    runs(comparison, &mut page).map(|()| Report { title: format!("{a} against {b}"), blocks: page.blocks })
+}
+
+fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
     let [a, b] = &comparison.names;
-    let mut blocks = vec![Block::List(comparison.notes.clone())];
+    page.blocks.push(Block::List(comparison.notes.clone()));
     if comparison.runs.is_empty() {
-        blocks.push(Block::Warning("There is no run with events that all results have.".to_owned()));
+        page.blocks.push(Block::Warning("There is no run with events that all results have.".to_owned()));
     }
     for run in &comparison.runs {
-        blocks.push(Block::Heading(2, run.title.clone()));
-        blocks.push(Block::Text(verdict(comparison, run)));
+        page.heading(2, &run.title);
+        page.text(&verdict(comparison, run));
         let series = (0..2).map(|place| (comparison.names[place].clone(), qualitative(place), &run.curves[place][..]));
         let overlay = Overlay {
             name: format!("compare-{}", run.slug),
@@ -54,12 +100,12 @@ pub fn report(comparison: &Comparison) -> Result<Report, PlotError> {
             each: "side",
             series: series.collect(),
         };
-        blocks.push(Block::Figure(overlay.figure()?));
-        blocks.push(Block::Table(times(comparison, run)));
-        blocks.push(Block::Table(rates(comparison, run)));
-        blocks.extend(dependence(comparison, run).map(Block::Warning));
+        page.figure(overlay.figure()?);
+        page.table("compare-times", times(comparison, run));
+        page.table("compare-traffic", rates(comparison, run));
+        page.blocks.extend(dependence(comparison, run).map(Block::Warning));
     }
-    blocks.push(Block::Heading(2, "Method".to_owned()));
+    page.heading(2, "Method");
     let [one, whole] = [Unit::Event, Unit::Cluster].map(|unit| comparison.runs.iter().any(|run| run.unit() == unit));
     let unit = match (one, whole) {
         (true, _) => {
@@ -72,7 +118,7 @@ pub fn report(comparison: &Comparison) -> Result<Report, PlotError> {
              and seeds. Intervals are of clusters drawn again, on a side of one cluster of its events."
         }
     };
-    blocks.push(Block::Text(format!(
+    page.text(&format!(
         "{unit} Each event gives one curve, and one value for each time. p-values are shares of all ways to part the \
          units between the sides, or of {PERMUTATIONS} random ones where there are more. Whole curves are compared by \
          the energy test (Székely and Rizzo 2004) under the L2 distance of curves, which decides at {LEVEL}; the times \
@@ -81,8 +127,8 @@ pub fn report(comparison: &Comparison) -> Result<Report, PlotError> {
          means over nodes for traffic), with 95 % percentile bootstrap intervals. The area between the mean curves is \
          given with what 95 % of the permutations stay below: chance alone makes as much. \"mean\" is the mean time at \
          which the nodes learn of an event, the origin's 0 included."
-    )));
-    Ok(Report { title: format!("{a} against {b}"), blocks })
+    ));
+    Ok(())
 }
 
 /// Returns the outcome of one run in words.
@@ -126,55 +172,46 @@ fn least(run: &RunComparison) -> String {
     }
 }
 
-fn times(comparison: &Comparison, run: &RunComparison) -> Table {
-    let [a, b] = &comparison.names;
-    let heads = [
-        "time".to_owned(),
-        format!("{a}, ms"),
-        format!("{b}, ms"),
-        "difference, ms".to_owned(),
-        "95 % interval".to_owned(),
-        "difference, %".to_owned(),
-        "KS distance (max |F1 − F2|)".to_owned(),
-        "p".to_owned(),
-        "p, adjusted".to_owned(),
-    ];
-    let mut table = Table { head: heads.to_vec(), rows: Vec::new() };
-    for time in &run.times {
-        table.row(vec![
-            time.name.to_owned(),
-            median(time, 0),
-            median(time, 1),
-            or_none(time.distance, |distance| signed(distance.difference)),
-            or_none(time.distance, |distance| interval(distance.interval)),
-            or_none(time.distance.as_ref(), relative),
-            significant(time.test.statistic),
-            p_value(time.test.p),
-            p_value(time.adjusted_p),
-        ]);
-    }
-    table
+/// Begins a sheet whose file names the run.
+fn columns<T>(run: &RunComparison, items: Vec<T>) -> Columns<T> {
+    let setting = run.title.split_once(", ").map_or("", |(_, setting)| setting);
+    Columns::of(items).add("", "size", |_| Cell::whole(run.size as usize)).add("", "setting", |_| Cell::text(setting))
 }
 
-/// Formats the median of a side, and those of its clusters.
-fn median(time: &TimeComparison, side: usize) -> String {
-    let of_clusters = time.of_clusters[side].map_or_else(String::new, |range| format!(" ({})", interval(range)));
-    format!("{}{of_clusters}", ms(time.medians[side]))
+fn times(comparison: &Comparison, run: &RunComparison) -> Sheet {
+    let [a, b] = &comparison.names;
+    let p = |p: f64| Cell::new(p_value(p), &[p]);
+    columns(run, run.times.iter().collect())
+        .add("time", "time", |it| Cell::text(it.name))
+        .add(&format!("{a}, ms"), "a_ms a_least_cluster_ms a_greatest_cluster_ms", |it| median(it, 0))
+        .add(&format!("{b}, ms"), "b_ms b_least_cluster_ms b_greatest_cluster_ms", |it| median(it, 1))
+        .add("difference, ms", "difference_ms", |it| {
+            Cell::maybe(it.distance, |it| Cell::new(signed(it.difference), &[it.difference]))
+        })
+        .add("95 % interval", "low_ms high_ms", |it| Cell::maybe(it.distance, |it| Cell::interval(it.interval)))
+        .add("difference, %", RELATIVE, |it| Cell::maybe(it.distance.as_ref(), relative_cell))
+        .add("KS distance (max |F1 − F2|)", "ks_distance", |it| Cell::number(it.test.statistic))
+        .add("p", "p", |it| p(it.test.p))
+        .add("p, adjusted", "p_adjusted", |it| p(it.adjusted_p))
+        .sheet
 }
 
-fn rates(comparison: &Comparison, run: &RunComparison) -> Table {
+/// Returns the median of a side, and the range of those of its clusters.
+fn median(time: &TimeComparison, side: usize) -> Cell {
+    let median = time.medians[side];
+    time.of_clusters[side].map_or(Cell::number(median), |range| {
+        Cell::new(format!("{} ({})", ms(median), interval(range)), &[median, range.low, range.high])
+    })
+}
+
+fn rates(comparison: &Comparison, run: &RunComparison) -> Sheet {
     let [a, b] = &comparison.names;
-    let heads = ["sent".to_owned(), a.clone(), b.clone(), "difference, %".to_owned()];
-    let mut table = Table { head: heads.to_vec(), rows: Vec::new() };
-    for rate in &run.rates {
-        table.row(vec![
-            rate.name.to_owned(),
-            significant(rate.means[0]),
-            significant(rate.means[1]),
-            or_none(rate.distance.as_ref(), relative),
-        ]);
-    }
-    table
+    columns(run, run.rates.iter().collect())
+        .add("sent", "sent", |it| Cell::text(it.name))
+        .add(a, "a", |it| Cell::number(it.means[0]))
+        .add(b, "b", |it| Cell::number(it.means[1]))
+        .add("difference, %", RELATIVE, |it| Cell::maybe(it.distance.as_ref(), relative_cell))
+        .sheet
 }
 
 /// Warns if the time of an event predicts that of the next one, because the p-values are then too small.
@@ -198,10 +235,20 @@ fn dependence(comparison: &Comparison, run: &RunComparison) -> impl Iterator<Ite
     })
 }
 
+/// Names of the values of [`relative_cell`].
+const RELATIVE: &str = "difference_percent low_percent high_percent";
+
+fn percents(distance: &Distance) -> [f64; 3] {
+    [distance.relative, distance.relative_interval.low, distance.relative_interval.high].map(|share| share * 100.0)
+}
+
 fn relative(distance: &Distance) -> String {
-    let [value, low, high] =
-        [distance.relative, distance.relative_interval.low, distance.relative_interval.high].map(|x| signed(x * 100.0));
+    let [value, low, high] = percents(distance).map(signed);
     format!("{value} % [{low}, {high}]")
+}
+
+fn relative_cell(distance: &Distance) -> Cell {
+    Cell::new(relative(distance), &percents(distance))
 }
 
 fn signed(value: f64) -> String {

@@ -4,65 +4,47 @@ use event_log::plan::Backend;
 
 use crate::load::Extras;
 use crate::metrics::traffic::Idle;
-use crate::report::format::{bytes, count, or_none, significant};
-use crate::report::sections::run_label;
-use crate::report::{Block, Table};
+use crate::report::format::bytes;
+use crate::report::page::Page;
+use crate::report::sheet::{Cell, Columns};
 use crate::study::Study;
 
 /// Adds the section to the report.
-pub(super) fn cost(study: &Study, extras: &Extras, blocks: &mut Vec<Block>) {
-    blocks.push(Block::Heading(2, "Cost per node".to_owned()));
-    let mut table = Table::new(&[
-        "run",
-        "nodes",
-        "over s",
-        "datagrams/s",
-        "busiest node/s",
-        "bytes/s",
-        "bytes/datagram",
-        "processor %",
-        "memory, median",
-        "memory, most",
-        "receive buffer overflows",
-        "idle datagrams/s",
-        "idle bytes/s",
-    ]);
-    for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
-        let Some(traffic) = &metrics.traffic else { continue };
-        let idle = Idle::of(&study.experiment, extras, run);
-        table.row(vec![
-            run_label(study, run),
-            traffic.nodes.to_string(),
-            significant(traffic.seconds),
-            significant(traffic.datagrams_per_second),
-            significant(traffic.datagrams_per_second_max),
-            significant(traffic.bytes_per_second),
-            significant(traffic.bytes_per_datagram),
-            or_none(traffic.cpu_share, |share| significant(share * 100.0)),
-            or_none(traffic.resident_median, bytes),
-            or_none(traffic.resident_max, bytes),
-            count(traffic.overflows),
-            or_none(idle, |idle| significant(idle.datagrams_per_second)),
-            or_none(idle, |idle| significant(idle.bytes_per_second)),
-        ]);
+pub(super) fn cost(study: &Study, extras: &Extras, page: &mut Page) {
+    page.heading(2, "Cost per node");
+    let experiment = &study.experiment;
+    let of = |run: usize| Some((study.metrics[run].traffic?, Idle::of(experiment, extras, &experiment.runs[run])));
+    let memory = |value: Option<f64>| Cell::maybe(value, |value| Cell::new(bytes(value), &[value]));
+    let sheet = Columns::of_runs(study, &|run| of(run).into_iter().collect())
+        .add("nodes", "nodes", |it| Cell::whole(it.0.nodes))
+        .add("over s", "duration_s", |it| Cell::number(it.0.seconds))
+        .add("datagrams/s", "datagrams_per_s", |it| Cell::number(it.0.datagrams_per_second))
+        .add("busiest node/s", "busiest_datagrams_per_s", |it| Cell::number(it.0.datagrams_per_second_max))
+        .add("bytes/s", "bytes_per_s", |it| Cell::number(it.0.bytes_per_second))
+        .add("bytes/datagram", "bytes_per_datagram", |it| Cell::number(it.0.bytes_per_datagram))
+        .add("processor %", "processor_percent", |it| Cell::optional(it.0.cpu_share.map(|share| share * 100.0)))
+        .add("memory, median", "memory_median_bytes", |it| memory(it.0.resident_median))
+        .add("memory, most", "memory_most_bytes", |it| memory(it.0.resident_max))
+        .add("receive buffer overflows", "receive_buffer_overflows", |it| Cell::count(it.0.overflows))
+        .add("idle datagrams/s", "idle_datagrams_per_s", |it| {
+            Cell::optional(it.1.map(|idle| idle.datagrams_per_second))
+        })
+        .add("idle bytes/s", "idle_bytes_per_s", |it| Cell::optional(it.1.map(|idle| idle.bytes_per_second)))
+        .sheet;
+    if sheet.values.is_empty() {
+        return page.text("The log holds no traffic counts.");
     }
-    if table.rows.is_empty() {
-        blocks.push(Block::Text("The log holds no traffic counts.".to_owned()));
-    } else {
-        blocks.push(Block::Text(
-            "Sent datagrams and their UDP payload, processor time (user and system) and resident memory of a node's \
-             process, between the first and the last count of a run; means over the nodes unless said otherwise. Idle \
-             traffic is that of the same cluster just before the run, without events and faults; a dash means that the \
-             log has no idle time."
-                .to_owned(),
-        ));
-        if study.experiment.manifest.backend == Backend::Sim {
-            blocks.push(Block::Text(
-                "A simulated node has no process of its own, so that its processor time and its memory are not known; \
-                 nor is there a kernel: datagrams and bytes are what it gave to the simulated network."
-                    .to_owned(),
-            ));
-        }
-        blocks.push(Block::Table(table));
+    page.text(
+        "Sent datagrams and their UDP payload, processor time (user and system) and resident memory of a node's \
+         process, between the first and the last count of a run; means over the nodes unless said otherwise. Idle \
+         traffic is that of the same cluster just before the run, without events and faults; a dash means that the \
+         log has no idle time.",
+    );
+    if experiment.manifest.backend == Backend::Sim {
+        page.text(
+            "A simulated node has no process of its own, so that its processor time and its memory are not known; \
+             nor is there a kernel: datagrams and bytes are what it gave to the simulated network.",
+        );
     }
+    page.table("cost", sheet);
 }

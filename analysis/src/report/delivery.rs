@@ -1,94 +1,56 @@
 //! The section on deliveries: exactly once, and how sleepers caught up.
 
-use crate::report::format::{count, or_none, significant};
+use crate::report::Block;
+use crate::report::page::Page;
 use crate::report::sections::run_label;
-use crate::report::{Block, Table};
+use crate::report::sheet::{Cell, Columns};
 use crate::study::Study;
 
 /// Adds the section to the report.
-pub(super) fn deliveries(study: &Study, blocks: &mut Vec<Block>) {
-    blocks.push(Block::Heading(2, "Exactly once".to_owned()));
-    blocks.push(Block::Text(
+pub(super) fn deliveries(study: &Study, page: &mut Page) {
+    page.heading(2, "Exactly once");
+    page.text(
         "A delivery is due to every node that was in the cluster from an event's start until the master stopped \
          waiting for it; nodes that crashed or left in between are not waited for. Sleepers are counted apart: they \
-         have until the end of the log. A duplicate is a second delivery within one life of a node's process."
-            .to_owned(),
-    ));
-    let mut table = Table::new(&[
-        "run",
-        "events",
-        "due",
-        "delivered",
-        "missed",
-        "due to sleepers",
-        "delivered to sleepers",
-        "duplicates",
-        "after the wait",
-        "to nodes that joined later",
-        "events given up",
-    ]);
+         have until the end of the log. A duplicate is a second delivery within one life of a node's process.",
+    );
+    let sheet = Columns::of_runs(study, &|run| vec![&study.metrics[run].delivery])
+        .add("events", "events", |it| Cell::whole(it.events))
+        .add("due", "due", |it| Cell::count(it.expected_awake))
+        .add("delivered", "delivered", |it| Cell::count(it.delivered_awake))
+        .add("missed", "missed", |it| Cell::count(it.missed()))
+        .add("due to sleepers", "due_to_sleepers", |it| Cell::count(it.expected_asleep))
+        .add("delivered to sleepers", "delivered_to_sleepers", |it| Cell::count(it.delivered_asleep))
+        .add("duplicates", "duplicates", |it| Cell::count(it.duplicates))
+        .add("after the wait", "late", |it| Cell::count(it.late))
+        .add("to nodes that joined later", "to_later_nodes", |it| Cell::count(it.joined_later))
+        .add("events given up", "events_given_up", |it| Cell::whole(it.unsettled.len()))
+        .sheet;
+    page.table("deliveries", sheet);
     let mut misses = Vec::new();
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
-        let delivery = &metrics.delivery;
-        table.row(vec![
-            run_label(study, run),
-            delivery.events.to_string(),
-            count(delivery.expected_awake),
-            count(delivery.delivered_awake),
-            count(delivery.missed()),
-            count(delivery.expected_asleep),
-            count(delivery.delivered_asleep),
-            count(delivery.duplicates),
-            count(delivery.late),
-            count(delivery.joined_later),
-            delivery.unsettled.len().to_string(),
-        ]);
-        for (event, node) in &delivery.missing {
+        for (event, node) in &metrics.delivery.missing {
             misses.push(format!("Run {}, event {event}: {node} never received it.", run_label(study, run)));
         }
     }
-    blocks.push(Block::Table(table));
     if !misses.is_empty() {
-        blocks.push(Block::Text("Missed deliveries:".to_owned()));
-        blocks.push(Block::List(misses));
+        page.text("Missed deliveries:");
+        page.blocks.push(Block::List(misses));
     }
-    let sleepers = sleepers(study);
-    if !sleepers.rows.is_empty() {
-        blocks.push(Block::Heading(3, "Late learners".to_owned()));
-        blocks.push(Block::Text(
-            "Each sleeper: the events that it had missed when it woke up, how many of them it received later, and how \
-             long that took."
-                .to_owned(),
-        ));
-        blocks.push(Block::Table(sleepers));
-    }
+    sleepers(study, page);
 }
 
-/// Returns the table of sleepers, and how they caught up.
-fn sleepers(study: &Study) -> Table {
-    let mut table = Table::new(&[
-        "run",
-        "sleeper",
-        "asked ms",
-        "slept ms",
-        "missed asleep",
-        "caught up",
-        "all after ms",
-        "learnt asleep",
-    ]);
-    for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
-        for sleeper in &metrics.delivery.sleepers {
-            table.row(vec![
-                run_label(study, run),
-                sleeper.name.clone(),
-                significant(sleeper.asked_ms),
-                or_none(sleeper.slept_ms, significant),
-                sleeper.missed.to_string(),
-                sleeper.caught_up.to_string(),
-                or_none(sleeper.catch_up_ms, significant),
-                sleeper.learnt_asleep.to_string(),
-            ]);
-        }
-    }
-    table
+fn sleepers(study: &Study, page: &mut Page) {
+    let sheet = Columns::of_runs(study, &|run| study.metrics[run].delivery.sleepers.iter().collect())
+        .add("sleeper", "node", |it| Cell::text(&it.name))
+        .add("asked ms", "asked_ms", |it| Cell::number(it.asked_ms))
+        .add("slept ms", "slept_ms", |it| Cell::optional(it.slept_ms))
+        .add("missed asleep", "events_missed", |it| Cell::whole(it.missed))
+        .add("caught up", "events_caught_up", |it| Cell::whole(it.caught_up))
+        .add("all after ms", "caught_up_after_ms", |it| Cell::optional(it.catch_up_ms))
+        .add("learnt asleep", "events_learnt_asleep", |it| Cell::whole(it.learnt_asleep))
+        .sheet;
+    let text = "Each sleep: the events that the node had missed when it woke up, how many of them it received later, \
+                and how long that took.";
+    page.explained("Late learners", text, "sleepers", sheet);
 }

@@ -7,8 +7,11 @@ use crate::metrics::times::{SHARE_NAMES, Summary, summarise};
 use crate::plot::PlotError;
 use crate::plot::scaling::{Panel, Scaling, SettingLine, settings};
 use crate::plot::spread::events_in_words;
-use crate::report::format::{NONE, interval, ms, or_none, significant};
-use crate::report::{Block, Table};
+use crate::report::Block;
+use crate::report::format::{NONE, ms, or_none, significant};
+use crate::report::page::Page;
+use crate::report::sections::setting_label;
+use crate::report::sheet::{Cell, Columns, Sheet};
 use crate::study::{SettingStudy, Study, by_size, pooled};
 
 /// Names of the four shares in a sentence.
@@ -37,17 +40,24 @@ fn events(study: &Study, places: &[usize]) -> usize {
 /// # Errors
 /// Fails if a figure cannot be drawn.
 pub fn growth(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
-    blocks.push(Block::Heading(2, "Time against the number of nodes".to_owned()));
+    let mut page = Page::default();
+    section(study, &mut page).map(|()| blocks.append(&mut page.blocks))
+}
+
+/// Same as [`growth`], for a page.
+pub(super) fn section(study: &Study, page: &mut Page) -> Result<(), PlotError> {
+    page.heading(2, "Time against the number of nodes");
     if study.settings.is_empty() {
-        blocks.push(Block::Text("There are no events in the log, so there are no times.".to_owned()));
+        page.text("There are no events in the log, so there are no times.");
         return Ok(());
     }
-    blocks.push(Block::Text(format!(
+    page.text(&format!(
         "How to read the fits. {CAVEAT} Intervals and p-values here take the events as independent, although those of \
          one cluster share its phases, so they are too narrow and too small. Late deliveries count."
-    )));
+    ));
     for setting in &study.settings {
-        blocks.push(Block::Heading(3, format!("Growth, setting \"{}\"", setting.name)));
+        let label = setting_label(study, &setting.name);
+        page.heading(3, &format!("Growth, setting \"{label}\""));
         let note = prediction_note(setting);
         let counts: Vec<usize> =
             by_size(&study.experiment, &setting.runs).map(|(_, places)| events(study, places)).collect();
@@ -65,65 +75,71 @@ pub fn growth(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
                 .collect();
             let name = format!("scaling-{}", setting.slug);
             let events = events_in_words(counts.iter().copied());
-            let figure =
-                Scaling { name: &name, setting: &setting.name, panels: &panels, events: &events, theory_note: &note }
-                    .figure()?;
-            blocks.push(Block::Figure(figure));
+            let figure = Scaling { name: &name, setting: &label, panels: &panels, events: &events, theory_note: &note }
+                .figure()?;
+            page.figure(figure);
         }
-        blocks.push(Block::Table(times_table(study, setting)));
-        verdicts(setting, blocks);
-        prediction(setting, &note, blocks);
+        page.table("shares", times(study, setting));
+        verdicts(setting, page);
+        prediction(setting, &note, page);
     }
     if study.settings.len() > 1 {
-        blocks.push(Block::Heading(3, "All settings".to_owned()));
+        page.heading(3, "All settings");
         for share in [2, 3] {
-            let lines: Vec<SettingLine> =
-                study.settings.iter().map(|setting| (setting.name.clone(), points(study, setting, share))).collect();
+            let lines: Vec<SettingLine> = study
+                .settings
+                .iter()
+                .map(|setting| (setting_label(study, &setting.name), points(study, setting, share)))
+                .collect();
             let name = format!("settings-{}", SHARE_NAMES[share]);
-            blocks.push(Block::Figure(settings(&name, SHARE_WORDS[share], &lines)?));
+            page.figure(settings(&name, SHARE_WORDS[share], &lines)?);
         }
     }
     Ok(())
 }
 
-fn times_table(study: &Study, setting: &SettingStudy) -> Table {
-    let mut head = vec!["N".to_owned(), "events".to_owned()];
-    for name in SHARE_NAMES {
-        head.extend([format!("{name} ms"), "95 % interval".to_owned()]);
+fn times(study: &Study, setting: &SettingStudy) -> Sheet {
+    let row = |(size, places)| (size, events(study, places), [0, 1, 2, 3].map(|share| summary(study, places, share)));
+    let mut columns = Columns::of(by_size(&study.experiment, &setting.runs).map(row).collect())
+        .add("N", "size", |it| Cell::whole(it.0 as usize))
+        .add("", "setting", |_| Cell::text(&setting.name))
+        .add("events", "events", |it| Cell::whole(it.1));
+    for (share, name) in SHARE_NAMES.iter().enumerate() {
+        columns = columns
+            .add(&format!("{name} ms"), &format!("{name}_ms"), |it| Cell::optional(it.2[share].map(|it| it.median)))
+            .add("95 % interval", &format!("{name}_low_ms {name}_high_ms"), |it| {
+                Cell::maybe(it.2[share], |summary| Cell::interval(summary.interval))
+            });
     }
-    head.push("never reached 100 %".to_owned());
-    let mut table = Table { head, rows: Vec::new() };
-    for (size, places) in by_size(&study.experiment, &setting.runs) {
-        let summaries: Vec<Summary> = (0..4).filter_map(|share| summary(study, places, share)).collect();
-        let mut row = vec![size.to_string(), events(study, places).to_string()];
-        for summary in &summaries {
-            row.extend([ms(summary.median), interval(summary.interval)]);
-        }
-        row.push(or_none(summaries.last(), |summary| summary.censored.to_string()));
-        table.row(row);
-    }
-    table
+    columns
+        .add("never reached 100 %", "events_incomplete", |it| Cell::maybe(it.2[3], |it| Cell::whole(it.censored)))
+        .sheet
 }
 
-fn verdicts(setting: &SettingStudy, blocks: &mut Vec<Block>) {
-    let mut table =
-        Table::new(&["share", "law", "a ms", "95 % interval", "b ms", "95 % interval", "χ²", "AIC against the other"]);
+fn fits(setting: &SettingStudy) -> Sheet {
+    let fitted =
+        SHARE_NAMES.into_iter().zip(&setting.fits).filter_map(|(name, fits)| Some((name, fits.as_ref().ok()?)));
+    let rows =
+        fitted.flat_map(|(name, fits)| [(name, &fits.log, -fits.delta_aic), (name, &fits.loglog, fits.delta_aic)]);
+    Columns::of(rows.collect())
+        .add("", "setting", |_| Cell::text(&setting.name))
+        .add("share", "share", |it| Cell::text(it.0))
+        .add("law", "law", |it| Cell::text(it.1.law.formula()))
+        .add("a ms", "a_ms", |it| Cell::number(it.1.line.a))
+        .add("95 % interval", "a_low_ms a_high_ms", |it| Cell::interval(it.1.a))
+        .add("b ms", "b_ms", |it| Cell::number(it.1.line.b))
+        .add("95 % interval", "b_low_ms b_high_ms", |it| Cell::interval(it.1.b))
+        .add("χ²", "chi_squared", |it| Cell::number(it.1.line.chi2))
+        .add("AIC against the other", "aic_difference", |it| Cell::number(it.2))
+        .sheet
+}
+
+fn verdicts(setting: &SettingStudy, page: &mut Page) {
+    page.table("fits", fits(setting));
     let mut reasons: Vec<String> = Vec::new();
     for (share, fits) in setting.fits.iter().enumerate() {
         match fits {
             Ok(fits) => {
-                for (fit, sign) in [(&fits.log, -1.0), (&fits.loglog, 1.0)] {
-                    table.row(vec![
-                        SHARE_NAMES[share].to_owned(),
-                        fit.law.formula().to_owned(),
-                        significant(fit.line.a),
-                        interval(fit.a),
-                        significant(fit.line.b),
-                        interval(fit.b),
-                        significant(fit.line.chi2),
-                        significant(sign * fits.delta_aic),
-                    ]);
-                }
                 let mut text = format!("{}: {}", SHARE_NAMES[share], fits.verdict());
                 if !fits.left_out.is_empty() {
                     let sizes: Vec<String> = fits.left_out.iter().map(ToString::to_string).collect();
@@ -137,17 +153,14 @@ fn verdicts(setting: &SettingStudy, blocks: &mut Vec<Block>) {
             Err(reason) => reasons.push(format!("{}: {reason}", SHARE_NAMES[share])),
         }
     }
-    if !table.rows.is_empty() {
-        blocks.push(Block::Table(table));
-    }
     // A reason that holds for all four shares is given once.
     let mut said: Vec<String> = setting.fits.iter().filter_map(|fits| fits.as_ref().err().cloned()).collect();
     said.dedup();
     if said.len() == 1 && setting.fits.iter().all(Result::is_err) {
-        blocks.push(Block::Text(said.remove(0)));
+        page.text(&said[0]);
     } else {
-        blocks.push(Block::Text("What these sizes can and cannot tell apart:".to_owned()));
-        blocks.push(Block::List(reasons));
+        page.text("What these sizes can and cannot tell apart:");
+        page.blocks.push(Block::List(reasons));
     }
 }
 
@@ -179,28 +192,29 @@ fn prediction_note(setting: &SettingStudy) -> String {
     }
 }
 
-fn prediction(setting: &SettingStudy, note: &str, blocks: &mut Vec<Block>) {
+fn prediction(setting: &SettingStudy, note: &str, page: &mut Page) {
     let Ok(prediction) = &setting.prediction else {
-        blocks.push(Block::Text(note.to_owned()));
+        page.text(note);
         return;
     };
-    let mut head = vec!["N".to_owned()];
-    for name in SHARE_NAMES {
-        head.extend([format!("{name} predicted ms"), "p-value".to_owned()]);
+    let mut columns = Columns::of(prediction.sizes.iter().collect())
+        .add("N", "size", |it| Cell::whole(it.size as usize))
+        .add("", "setting", |_| Cell::text(&setting.name));
+    for (share, name) in SHARE_NAMES.iter().enumerate() {
+        columns = columns
+            .add(&format!("{name} predicted ms"), &format!("{name}_predicted_ms"), |it| {
+                Cell::number(it.medians_ms[share])
+            })
+            .add("p-value", &format!("{name}_p"), |it| {
+                let (_, p) = it.tests[share];
+                Cell::new(if p < 0.001 { "<0.001".to_owned() } else { format!("{p:.3}") }, &[p])
+            });
     }
-    let mut table = Table { head, rows: Vec::new() };
-    for size in &prediction.sizes {
-        let mut row = vec![size.size.to_string()];
-        for (median, (_, p)) in size.medians_ms.iter().zip(&size.tests) {
-            row.extend([ms(*median), if *p < 0.001 { "<0.001".to_owned() } else { format!("{p:.3}") }]);
-        }
-        table.row(row);
-    }
-    blocks.push(Block::Text(format!(
+    page.text(&format!(
         "Theory beside the fit. {note} The p-values are of Kolmogorov and Smirnov's test of the measured times against \
          the simulated ones: a small one says that the cluster does something that the model does not."
-    )));
-    blocks.push(Block::Table(table));
+    ));
+    page.table("theory", columns.sheet);
 }
 
 /// Describes in one sentence how well the prediction without fitted parameters fits the largest size.

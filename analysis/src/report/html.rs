@@ -1,21 +1,10 @@
 //! Writes the report as one self-contained HTML page without scripts, with the figures inside.
 
 use std::fmt::Write as _;
-use std::ops::Range;
 
 use crate::plot::slug;
+use crate::report::page::Layout;
 use crate::report::{Block, Report, Table};
-
-/// Blocks that are shown in a special way, by their index.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Layout {
-    /// The sentence of result, which stands out.
-    pub result: Option<usize>,
-    /// Figures that stand side by side on a wide screen.
-    pub beside: Range<usize>,
-    /// First block of the appendix, which is folded.
-    pub appendix: Option<usize>,
-}
 
 /// Warnings in a row beyond this number are folded, so that they do not push the figures off the first screen.
 const WARNINGS_SHOWN: usize = 3;
@@ -40,17 +29,20 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
     );
     let anchors = anchors(report);
     let first = report.blocks.iter().position(|block| matches!(block, Block::Heading(2, _))).unwrap_or(0);
-    let warnings = layout.result.map_or(0..0, |result| (result + 1 + WARNINGS_SHOWN)..layout.beside.start);
+    let warnings = layout.warnings.start + WARNINGS_SHOWN..layout.warnings.end;
     let appendix = layout.appendix.unwrap_or(report.blocks.len())..report.blocks.len();
-    let groups = [
+    let mut groups = vec![
         (
             &warnings,
             format!("<details class=\"more\"><summary>More warnings: {}</summary>", warnings.len()),
             "</details>",
         ),
-        (&layout.beside, "<div class=\"beside\">".to_owned(), "</div>"),
         (&appendix, format!("<details class=\"appendix\"><summary>{APPENDIX}</summary>"), "</details>"),
     ];
+    for row in &layout.beside {
+        let class = if row.len() % 3 == 0 { "beside three" } else { "beside" };
+        groups.push((row, format!("<div class=\"{class}\">"), "</div>"));
+    }
     for (place, block) in report.blocks.iter().enumerate() {
         if place == first {
             contents(&mut out, report, &anchors);
@@ -64,6 +56,9 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
                 let _ = writeln!(out, "<p class=\"result\">{}</p>", escape(text));
             }
             _ => render_block(&mut out, block, anchors[place].as_deref()),
+        }
+        if let Some(path) = layout.files.get(&place) {
+            let _ = writeln!(out, "<p class=\"file\"><a href=\"{path}\">{path}</a></p>");
         }
         if let Some((_, _, close)) = group.filter(|(range, _, _)| range.end == place + 1) {
             let _ = writeln!(out, "{close}");
@@ -171,9 +166,10 @@ const SHORT: usize = 24;
 const STYLE: &str = "
 :root { color-scheme: light; }
 body { margin: 0; background: #fff; color: #222; font: 17px/1.55 Georgia, 'Times New Roman', serif; }
-main { max-width: 72rem; margin: 0 auto; padding: 1.25rem 1.5rem 5rem; overflow-wrap: break-word; }
+main { max-width: 84rem; margin: 0 auto; padding: 1.25rem 1.5rem 5rem; overflow-wrap: break-word; }
 p, li, figcaption { max-width: 52rem; }
 h1 + p { max-width: none; margin: 0; }
+.result + p:not(.warning) { max-width: none; margin: .4rem 0; font-size: .95rem; line-height: 1.4; }
 h1, h2, h3, table, nav, figcaption, summary { font-family: 'DejaVu Sans', Verdana, Arial, sans-serif; }
 h1 { font-size: 1.4rem; line-height: 1.25; margin: 0 0 .5rem; }
 h2 { font-size: 1.25rem; margin: 3rem 0 .75rem; padding-top: .75rem; border-top: 1px solid #ddd; }
@@ -197,19 +193,22 @@ figcaption { font-size: .8rem; color: #555; margin-top: .5rem; }
 .warning { max-width: none; font-size: .9rem; }
 .result { max-width: none; margin: .5rem 0; font-size: 1.15rem; line-height: 1.4; font-weight: 700; }
 .beside { display: grid; grid-template-columns: 1fr 1fr; gap: 0 2rem; margin-top: .75rem; }
+.beside.three { grid-template-columns: 1fr 1fr 1fr; gap: 0 .75rem; }
+.file { margin: -1.25rem 0 1rem; font: .72rem 'DejaVu Sans', Verdana, Arial, sans-serif; }
 .beside figure { margin: 0; min-width: 0; }
 .beside figcaption { font-size: .72rem; line-height: 1.4; margin-top: .1rem; }
 summary { cursor: pointer; color: #0072b2; font-size: .85rem; }
 .appendix > summary { margin-top: 3rem; padding-top: .75rem; border-top: 1px solid #ddd; font-size: 1.1rem; }
+@media (max-width: 70rem) { .beside.three { grid-template-columns: 1fr 1fr; } }
 @media (max-width: 44rem) {
   body { font-size: 15px; }
   main { padding: 1rem .75rem 3rem; }
   h1 { font-size: 1.15rem; }
   .result { font-size: 1rem; }
-  .beside { grid-template-columns: 1fr; gap: 1rem; }
+  .beside, .beside.three { grid-template-columns: 1fr; gap: 1rem; }
   th, td { padding: .3rem .35rem; }
 }
-@media print { nav { display: none; } figure, table { break-inside: avoid; } }
+@media print { nav, .file { display: none; } figure, table { break-inside: avoid; } }
 ";
 
 #[cfg(test)]

@@ -2,13 +2,19 @@
 
 use std::fmt::Write as _;
 
+use crate::report::page::Layout;
 use crate::report::{Block, Report, Table};
 
 /// Writes `report` as Markdown. Figures are linked as `plots/NAME.svg`.
 #[must_use]
 pub fn render(report: &Report) -> String {
+    laid_out(report, &Layout::default())
+}
+
+/// Same as [`render`], with links to the files of the tables.
+pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
     let mut out = format!("# {}\n", escape(&report.title));
-    for block in &report.blocks {
+    for (place, block) in report.blocks.iter().enumerate() {
         out.push('\n');
         match block {
             Block::Heading(level, text) => {
@@ -30,6 +36,9 @@ pub fn render(report: &Report) -> String {
                 let _ = writeln!(out, "![{}](plots/{}.svg)\n", escape(&figure.alt), figure.name);
                 let _ = writeln!(out, "*{}*", escape(&figure.caption));
             }
+        }
+        if let Some(path) = layout.files.get(&place) {
+            let _ = writeln!(out, "\n[{path}]({path})");
         }
     }
     out

@@ -2,16 +2,19 @@
 
 use event_log::plan::{Plan, Start};
 
+use crate::label;
 use crate::load::Experiment;
+use crate::report::Block;
 use crate::report::format::{NEVER, bytes, count, significant};
+use crate::report::page::Page;
 use crate::report::sections::run_label;
-use crate::report::{Block, Table};
+use crate::report::sheet::{Cell, Columns};
 use crate::study::Study;
 
 /// Adds the section on clocks, statistics and joining.
-pub(super) fn method(study: &Study, blocks: &mut Vec<Block>) {
+pub(super) fn method(study: &Study, page: &mut Page) {
     let experiment = &study.experiment;
-    blocks.push(Block::Heading(2, "Clock and method".to_owned()));
+    page.heading(2, "Clock and method");
     let clocks = match experiment.foreign_clocks {
         0 => "all nodes read one clock, the master's".to_owned(),
         nodes => format!(
@@ -19,14 +22,14 @@ pub(super) fn method(study: &Study, blocks: &mut Vec<Block>) {
              over the control connection"
         ),
     };
-    blocks.push(Block::Text(format!(
+    page.text(&format!(
         "T0 is stamped by the node that starts an event, an arrival by the node that receives it, when the datagram \
          has been read and has passed the fault models; nothing is stamped at the master. In this log {clocks}. Clock \
          error bound: two stamps of different nodes are off by at most {} ms against each other{}.",
         significant(experiment.clock_error_ns as f64 / 1e6),
         if experiment.clock_error_ns == 0 { " (one shared clock)" } else { "" }
-    )));
-    blocks.push(Block::Text(format!(
+    ));
+    page.text(&format!(
         "The time to a share q is the moment at which node number ⌈q·n⌉ of the n expected nodes is informed, the \
          origin counting as the first at time 0. An event that never got there ranks behind all others (censored): a \
          median is given as long as more than half of the events got there, and is \"{NEVER}\" otherwise; nothing is \
@@ -35,7 +38,7 @@ pub(super) fn method(study: &Study, blocks: &mut Vec<Block>) {
          variances are known, so AIC is χ² + 4. Everything random is seeded by the log's seed: the same log gives the \
          same report.",
         crate::metrics::times::REPLICATES
-    )));
+    ));
     let joins: Vec<String> = experiment
         .runs
         .iter()
@@ -51,17 +54,17 @@ pub(super) fn method(study: &Study, blocks: &mut Vec<Block>) {
         })
         .collect();
     if !joins.is_empty() {
-        blocks.push(Block::Text("Joining:".to_owned()));
-        blocks.push(Block::List(joins));
+        page.text("Joining:");
+        page.blocks.push(Block::List(joins));
     }
 }
 
 /// Adds the manifest as a table.
-pub(super) fn manifest(experiment: &Experiment, blocks: &mut Vec<Block>) {
+pub(super) fn manifest(experiment: &Experiment, page: &mut Page) {
     let manifest = &experiment.manifest;
-    blocks.push(Block::Heading(2, "Manifest".to_owned()));
-    let mut table = Table::new(&["what", "value"]);
-    let mut row = |what: &str, value: String| table.row(vec![what.to_owned(), value]);
+    page.heading(2, "Manifest");
+    let mut rows = Vec::new();
+    let mut row = |what: &str, value: String| rows.push((what.to_owned(), value));
     row("result", manifest.name.clone());
     row("plan", manifest.plan.name.clone());
     row("plan SHA-256", manifest.plan_sha256.clone());
@@ -94,7 +97,8 @@ pub(super) fn manifest(experiment: &Experiment, blocks: &mut Vec<Block>) {
         );
     }
     plan(&manifest.plan, &mut row);
-    blocks.push(Block::Table(table));
+    let columns = Columns::of(rows).add("what", "what", |it| Cell::text(&it.0));
+    page.table("manifest", columns.add("value", "value", |it| Cell::text(&it.1)).sheet);
 }
 
 /// Adds what the plan asks for to the manifest's table.
@@ -125,10 +129,10 @@ fn plan(plan: &Plan, row: &mut impl FnMut(&str, String)) {
     }
     for setting in &plan.settings {
         let faults: Vec<String> = setting.faults.iter().map(ToString::to_string).collect();
-        let mut text = if faults.is_empty() { "no faults".to_owned() } else { faults.join("; ") };
+        let mut text = if faults.is_empty() { "no fault is ordered".to_owned() } else { faults.join("; ") };
         if let Some(network) = &setting.network {
             text.push_str(&format!("; network: {network}"));
         }
-        row("setting", format!("{}: {text}", setting.name));
+        row("setting", format!("{}: {text}", label::setting(plan, &setting.name)));
     }
 }

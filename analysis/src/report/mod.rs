@@ -1,8 +1,10 @@
 //! The report: a list of blocks that is written as a self-contained HTML page and as Markdown.
 
+mod answer;
 pub mod comparison;
 mod cost;
 mod delivery;
+mod detection;
 pub mod faults;
 pub mod format;
 pub mod growth;
@@ -10,19 +12,21 @@ pub mod html;
 pub mod markdown;
 mod method;
 mod overview;
+mod page;
 pub mod sections;
+mod sheet;
 mod spread;
 pub mod terminal;
 mod warnings;
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
 use crate::export;
-use crate::plot::{Figure, PlotError};
+use crate::plot::{Figure, PlotError, Titles};
+use crate::report::page::Page;
 use crate::result::Supplement;
 use crate::study::Study;
 
@@ -114,62 +118,37 @@ pub enum ReportError {
     },
 }
 
-/// Writes the report of `study` into `folder`: `report.html`, `report.md`, `plots/`, `curves.csv`, `times.csv`.
-/// Returns the path of the HTML page. Files of an earlier analysis are replaced, and its plots are removed first.
+/// Writes the report of `study` into `folder`: `report.html`, `report.md`, `plots/`, `tables/`, `curves.csv`,
+/// `times.csv`, `departures.csv`. Returns the path of the HTML page. Files of an earlier analysis are replaced, and its
+/// plots and tables are removed first.
 ///
 /// # Errors
 /// [`ReportError`].
 pub fn write(study: &Study, folder: &Path) -> Result<PathBuf, ReportError> {
-    write_with(study, &Supplement::plain(study), folder)
+    write_with(study, &Supplement::plain(study), folder, Titles::Shown)
 }
 
 /// Same as [`write()`], with everything that is known of the result.
-pub(crate) fn write_with(study: &Study, supplement: &Supplement, folder: &Path) -> Result<PathBuf, ReportError> {
-    let (report, layout) = sections::laid_out(study, supplement)?;
-    let page = write_laid_out(&report, &layout, folder, "report")?;
-    for (name, export) in
-        [("curves.csv", export::curves as fn(&Study, &Path) -> Result<(), csv::Error>), ("times.csv", export::times)]
-    {
+pub(crate) fn write_with(
+    study: &Study,
+    supplement: &Supplement,
+    folder: &Path,
+    titles: Titles,
+) -> Result<PathBuf, ReportError> {
+    let page = sections::page(study, supplement)?.write(sections::title(study), folder, "report", titles)?;
+    let put = |name: &str, export: &dyn Fn(&Path) -> Result<(), csv::Error>| {
         let path = folder.join(name);
-        export(study, &path).map_err(|source| ReportError::Csv { path: path.display().to_string(), source })?;
-    }
+        export(&path).map_err(|source| ReportError::Csv { path: path.display().to_string(), source })
+    };
+    put("curves.csv", &|path| export::curves(study, path))?;
+    put("times.csv", &|path| export::times(study, path))?;
+    put("departures.csv", &|path| export::departures(study, &supplement.departed, path))?;
     Ok(page)
 }
 
 /// Writes `report` as `STEM.html` and `STEM.md` with its figures in `plots/`. Its older figures are removed.
 pub(crate) fn write_pages(report: &Report, folder: &Path, stem: &str) -> Result<PathBuf, ReportError> {
-    write_laid_out(report, &html::Layout::default(), folder, stem)
-}
-
-fn write_laid_out(report: &Report, layout: &html::Layout, folder: &Path, stem: &str) -> Result<PathBuf, ReportError> {
-    let plots = folder.join("plots");
-    let io = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
-    fs::create_dir_all(&plots).map_err(|source| io(&plots, source))?;
-    remove_old(&folder.join(format!("{stem}.md")), &plots).map_err(|source| io(&plots, source))?;
-    for block in &report.blocks {
-        if let Block::Figure(figure) = block {
-            figure.write(&plots)?;
-        }
-    }
-    let put = |extension: &str, text: String| {
-        let path = folder.join(format!("{stem}.{extension}"));
-        fs::write(&path, text).map_err(|source| io(&path, source)).map(|()| path)
-    };
-    put("md", markdown::render(report))?;
-    put("html", html::laid_out(report, layout))
-}
-
-/// Removes the figures that an earlier page shows. Other images belong to the user or to another report.
-fn remove_old(page: &Path, plots: &Path) -> io::Result<()> {
-    let page = fs::read_to_string(page).unwrap_or_default();
-    for entry in fs::read_dir(plots)? {
-        let path = entry?.path();
-        let is_shown = page.contains(&format!("](plots/{}.svg)", path.file_stem().unwrap_or_default().display()));
-        if is_shown && path.extension().is_some_and(|extension| extension == "svg" || extension == "png") {
-            fs::remove_file(path)?;
-        }
-    }
-    Ok(())
+    Page::from(report.blocks.clone()).write(report.title.clone(), folder, stem, Titles::Shown)
 }
 
 #[cfg(test)]

@@ -3,9 +3,10 @@
 use crate::clusters::{CLUSTERS_MIN, Group, TAIL_EVENTS};
 use crate::plot::overview::{Series, informed, times};
 use crate::plot::{Figure, PlotError};
-use crate::report::Table;
-use crate::report::format::{NONE, count, ms, or_none, percent, significant};
+use crate::report::format::{count, ms, significant};
+use crate::report::sheet::{Cell, Columns, Sheet};
 use crate::result::Supplement;
+use crate::simulated::FALSE_ALARMS;
 use crate::stats::Interval;
 
 /// Most sizes of the first setting, and most other settings, whose curves are on the first screen.
@@ -34,13 +35,7 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
         text.push_str(&format!(" {} {} {}", verb(largest), nodes(largest), outcome(largest)));
     }
     if let Some(other) = other {
-        text.push_str(&format!(
-            "; under \"{}\" it {} {} {}",
-            other.key.setting,
-            verb(other),
-            nodes(other),
-            outcome(other)
-        ));
+        text.push_str(&format!("; under \"{}\" it {} {} {}", other.label, verb(other), nodes(other), outcome(other)));
     }
     let sum = |of: fn(&Group) -> u64| groups.iter().map(of).sum::<u64>();
     let (in_time, due) = (sum(|group| group.events.in_time), sum(|group| group.events.due));
@@ -93,49 +88,49 @@ pub(super) fn figures(supplement: &Supplement) -> Result<Vec<Figure>, PlotError>
 }
 
 /// Returns the table with a row for each size and setting. It has no column that would be empty.
-pub(super) fn table(supplement: &Supplement) -> Table {
+pub(super) fn sheet(supplement: &Supplement) -> Sheet {
     let groups = &supplement.groups;
-    let band = |group: &Group| supplement.band(&group.key).map(|band| band.all_know);
-    let mut columns: Vec<(&str, Vec<String>)> = Vec::new();
-    let mut column = |head, cell: &dyn Fn(&Group) -> String| columns.push((head, groups.iter().map(cell).collect()));
-    column("N", &|group| group.key.size.to_string());
-    column("setting", &|group| group.key.setting.clone());
-    column("all know, ms", &|group| ms(group.all_know_ms()));
-    if groups.iter().any(|group| group.interval().is_some()) {
-        column("95 % interval", &|group| or_none(group.interval(), range));
-    }
+    let rows = groups.iter().filter(|group| supplement.band(&group.key).is_some()).count();
+    let limits = |group: &Group| supplement.band(&group.key)?.limits(group.clusters.len(), rows);
     let tail = match groups.iter().filter(|group| group.has_percentile()).count() {
         0 => "slowest, ms",
         all if all == groups.len() => "99 %, ms",
         _ => "99 % or slowest, ms",
     };
-    column(tail, &|group| ms(group.tail_ms()));
-    if groups.iter().any(|group| band(group).is_some()) {
-        column("simulated, ms", &|group| or_none(band(group), range));
-        column("band", &|group| band(group).map_or(NONE, |band| mark(group.all_know_ms(), band)).to_owned());
-    }
-    column("clusters", &|group| group.clusters.len().to_string());
-    column("events", &|group| group.events.curves.len().to_string());
-    column("in time", &|group| percent(group.events.in_time, group.events.due));
-    column("late", &|group| count(group.events.late));
-    Table {
-        head: columns.iter().map(|(head, _)| (*head).to_owned()).collect(),
-        rows: (0..groups.len()).map(|row| columns.iter().map(|(_, cells)| cells[row].clone()).collect()).collect(),
-    }
+    Columns::of(groups.iter().collect())
+        .add("N", "size", |it| Cell::whole(it.key.size as usize))
+        .add("setting", "setting", |it| Cell::text(&it.key.setting).shown_as(&it.label))
+        .add("all know, ms", "all_know_ms", |it| Cell::number(it.all_know_ms()))
+        .add_if_any("95 % interval", "low_ms high_ms", |it| Cell::maybe(it.interval(), range))
+        .add(tail, "tail_ms tail_percentile", |it| {
+            Cell::new(ms(it.tail_ms()), &[it.tail_ms(), if it.has_percentile() { 99.0 } else { 100.0 }])
+        })
+        .add_if_any("simulated, ms", "simulated_low_ms simulated_high_ms", |it| {
+            Cell::maybe(supplement.band(&it.key), |band| range(band.all_know))
+        })
+        .add_if_any("band", "band", |it| Cell::maybe(limits(it), |limits| mark(it.all_know_ms(), limits)))
+        .add("clusters", "clusters", |it| Cell::whole(it.clusters.len()))
+        .add("events", "events", |it| Cell::whole(it.events.curves.len()))
+        .add("in time", "in_time_percent", |it| Cell::percent(it.events.in_time, it.events.due))
+        .add("late", "late", |it| Cell::count(it.events.late))
+        .add_if_any("limits of chance, ms", "chance_low_ms chance_high_ms", |it| Cell::maybe(limits(it), range))
+        .sheet
 }
 
-fn range(interval: Interval) -> String {
+pub(super) fn range(Interval { low, high }: Interval) -> Cell {
     let end = |value: f64| if value.is_finite() { significant(value.max(0.0)) } else { "∞".to_owned() };
-    format!("{}–{}", end(interval.low), end(interval.high))
+    Cell::new(format!("{}–{}", end(low), end(high)), &[low.max(0.0), high])
 }
 
-fn mark(value: f64, band: Interval) -> &'static str {
-    if value > band.high {
-        "▲ ABOVE"
-    } else if value < band.low {
-        "▼ BELOW"
+fn mark(value: f64, limits: Interval) -> Cell {
+    // simulated.csv has whole microseconds.
+    const ROUNDING_MS: f64 = 0.001;
+    if value > limits.high + ROUNDING_MS {
+        Cell::text("above").shown_as("▲ ABOVE")
+    } else if value < limits.low - ROUNDING_MS {
+        Cell::text("below").shown_as("▼ BELOW")
     } else {
-        "within"
+        Cell::text("within")
     }
 }
 
@@ -152,22 +147,17 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
     } else {
         text.push_str("The interval is Student's, over the clusters. ");
     }
-    let clusters = groups.iter().filter_map(|group| supplement.band(&group.key)).map(|band| band.clusters).min();
+    let clusters = groups.iter().filter_map(|group| supplement.band(&group.key)).map(|band| band.clusters.len()).min();
     text + &match (&supplement.simulated, clusters) {
         (Err(absent), _) => absent.to_string(),
         (Ok(_), None) => {
             "There is no band of simulated clusters: simulated.csv has other sizes or settings.".to_owned()
         }
         (Ok(_), Some(clusters)) => format!(
-            "The band holds the middle 95 % of {clusters} simulated clusters; chance alone puts {:.0} % of further \
-             clusters outside, and a busy machine puts them above it.",
-            100.0 * chance_outside(clusters)
+            "The band holds the middle 95 % of {clusters} simulated clusters. A row is marked if it is beyond the limits \
+             of chance, which are set so that about {:.0} % of all reports have a mark without a cause. A busy machine \
+             puts rows above them.",
+            100.0 * FALSE_ALARMS
         ),
     }
-}
-
-/// Returns the probability that one more cluster is outside the band of `clusters`. It is equally likely to fall into
-/// each gap between them, and the 2.5 % quantile has the rank 1 + 0.025 (C − 1).
-fn chance_outside(clusters: usize) -> f64 {
-    2.0 * (1.0 + 0.025 * (clusters as f64 - 1.0)) / (clusters as f64 + 1.0)
 }

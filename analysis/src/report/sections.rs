@@ -1,12 +1,18 @@
 //! The order of the report: the first screen, the evidence, and the appendix. Also the headline numbers of each run.
 
+use crate::label;
 use crate::load::{Experiment, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::timely::Timely;
+use crate::metrics::times::SHARE_NAMES;
+use crate::metrics::traffic::TrafficSummary;
 use crate::plot::PlotError;
-use crate::report::format::{NEVER, NONE, count, ms, or_none, percent, significant};
-use crate::report::html::Layout;
-use crate::report::{Block, Report, Table, cost, delivery, faults, growth, method, overview, spread, warnings};
+use crate::report::format::{NEVER, count, ms, or_none};
+use crate::report::page::Page;
+use crate::report::sheet::{Cell, Columns, Sheet};
+use crate::report::{
+    Block, Report, Table, answer, cost, delivery, detection, faults, growth, method, overview, spread, warnings,
+};
 use crate::result::Supplement;
 use crate::stats::median;
 use crate::study::{Study, by_size, pooled};
@@ -17,52 +23,63 @@ use crate::study::{Study, by_size, pooled};
 /// # Errors
 /// Fails if a figure cannot be drawn.
 pub fn report(study: &Study) -> Result<Report, PlotError> {
-    laid_out(study, &Supplement::plain(study)).map(|(report, _)| report)
+    Ok(Report { title: title(study), blocks: page(study, &Supplement::plain(study))?.blocks })
 }
 
-/// Builds the report, and says which of its blocks are shown in a special way.
-pub(super) fn laid_out(study: &Study, supplement: &Supplement) -> Result<(Report, Layout), PlotError> {
-    let plan = &study.experiment.manifest.plan;
-    let mut blocks = Vec::new();
-    if !plan.question.is_empty() {
-        blocks.push(Block::Text(format!("Question: {}", plan.question)));
-    }
-    let result = blocks.len();
-    blocks.push(Block::Text(overview::sentence(supplement)));
-    blocks.extend(warnings::warnings(study, supplement).into_iter().map(Block::Warning));
-    let figures = overview::figures(supplement)?;
-    let beside = blocks.len()..blocks.len() + figures.len();
-    blocks.extend(figures.into_iter().map(Block::Figure));
-    if !supplement.groups.is_empty() {
-        blocks.push(Block::Table(overview::table(supplement)));
-        blocks.push(Block::Text(overview::explanation(supplement)));
-    }
-    blocks.push(Block::Text(origin(&study.experiment, supplement.extras.awaited.as_deref())));
-    faults::with_places(study, &supplement.extras, &mut blocks);
-    cost::cost(study, &supplement.extras, &mut blocks);
-    faults::detection(study, &mut blocks);
-    delivery::deliveries(study, &mut blocks);
-    spread::applications(study, &mut blocks)?;
+pub(super) fn title(study: &Study) -> String {
+    format!("{}: how events spread by gossip", study.experiment.manifest.plan.name)
+}
 
-    let appendix = blocks.len();
-    blocks.push(Block::Heading(2, "Headline numbers of each run".to_owned()));
-    blocks.push(Block::List(summary(study)));
-    blocks.push(Block::Table(headline(study)));
-    blocks.push(Block::Text(
+/// Builds the page of the report.
+pub(super) fn page(study: &Study, supplement: &Supplement) -> Result<Page, PlotError> {
+    let mut page = first_screen(study, supplement)?;
+    faults::section(study, supplement, &mut page);
+    cost::cost(study, &supplement.extras, &mut page);
+    detection::section(study, &supplement.extras, detection::figures(study, supplement)?, &mut page);
+    delivery::deliveries(study, &mut page);
+    spread::applications(study, &mut page)?;
+
+    page.layout.appendix = Some(page.blocks.len());
+    page.heading(2, "Headline numbers of each run");
+    page.blocks.push(Block::List(summary(study)));
+    page.table("runs", runs(study));
+    page.text(
         "Times are medians over the events of a run, milliseconds from the event's start at its origin until that \
          share of the nodes was informed (nodes that were in the cluster and awake throughout), even after the wait \
          for the event. Datagrams and bytes are what a node gave to its kernel, everything included: failure detection \
          and idle rounds as well as events. \"Delivered\" counts late deliveries, and sleepers, who may catch up until \
-         the end; \"in time\" counts neither."
-            .to_owned(),
-    ));
-    growth::growth(study, &mut blocks)?;
-    spread::spread(study, &mut blocks)?;
-    spread::paths(study, &mut blocks)?;
-    method::method(study, &mut blocks);
-    method::manifest(&study.experiment, &mut blocks);
-    let layout = Layout { result: Some(result), beside, appendix: Some(appendix) };
-    Ok((Report { title: format!("{}: how events spread by gossip", plan.name), blocks }, layout))
+         the end; \"in time\" counts neither.",
+    );
+    growth::section(study, &mut page)?;
+    spread::spread(study, &mut page)?;
+    spread::paths(study, &mut page)?;
+    method::method(study, &mut page);
+    method::manifest(&study.experiment, &mut page);
+    Ok(page)
+}
+
+fn first_screen(study: &Study, supplement: &Supplement) -> Result<Page, PlotError> {
+    let (mut page, question) = (Page::default(), &study.experiment.manifest.plan.question);
+    if !question.is_empty() {
+        page.text(&format!("Question: {question}"));
+    }
+    page.layout.result = Some(page.blocks.len());
+    page.text(&overview::sentence(supplement));
+    let mut figures = overview::figures(supplement)?;
+    if answer::belongs(supplement) {
+        page.text(answer::TEXT);
+        figures.push(answer::figure()?);
+    }
+    let warnings = warnings::warnings(study, supplement);
+    page.layout.warnings = page.blocks.len()..page.blocks.len() + warnings.len();
+    page.blocks.extend(warnings.into_iter().map(Block::Warning));
+    page.beside(figures);
+    if !supplement.groups.is_empty() {
+        page.table("summary", overview::sheet(supplement));
+        page.text(&overview::explanation(supplement));
+    }
+    page.text(&origin(&study.experiment, supplement.extras.awaited.as_deref()));
+    Ok(page)
 }
 
 /// Returns the name of a run in tables.
@@ -71,62 +88,58 @@ pub fn run_name(run: &Run) -> String {
     format!("N = {} · {}", run.key.size, run.key.setting)
 }
 
-/// Same as [`run_name`], with the number of the run if others have the same size and setting.
+/// Same as [`run_name`] with the setting's label, and with the run's number if others have the same size and setting.
 pub(super) fn run_label(study: &Study, run: &Run) -> String {
     let is_repeated = study.experiment.runs.iter().any(|other| other.key == run.key && other.index != run.index);
-    if is_repeated { format!("{} · run {}", run_name(run), run.index) } else { run_name(run) }
+    let name = format!("N = {} · {}", run.key.size, setting_label(study, &run.key.setting));
+    if is_repeated { format!("{name} · run {}", run.index) } else { name }
+}
+
+/// Returns the setting called `name` in words.
+pub(super) fn setting_label(study: &Study, name: &str) -> String {
+    label::setting(&study.experiment.manifest.plan, name)
 }
 
 /// Returns the headline table with one row per run.
 #[must_use]
 pub fn headline(study: &Study) -> Table {
-    let mut table = Table::new(&[
-        "N",
-        "setting",
-        "events",
-        "delivered",
-        "exactly once",
-        "t50 ms",
-        "t90 ms",
-        "t99 ms",
-        "t100 ms",
-        "datagrams per node and s",
-        "bytes per node and s",
-        "datagrams per node and event",
-        "bytes per node and event",
-        "crashes found",
-        "false deaths",
-        "in time",
-        "late",
-    ]);
-    for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
-        let delivery = &metrics.delivery;
-        let time = |share: usize| or_none(metrics.times.summary.get(share), |summary| ms(summary.median));
-        let traffic = metrics.traffic.as_ref();
-        let detection = &metrics.detection;
-        let found = format!("{} of {}", detection.crashes_found(), detection.crashes.len());
-        let timely = Timely::of(&study.experiment, run);
-        table.row(vec![
-            run.key.size.to_string(),
-            run.key.setting.clone(),
-            delivery.events.to_string(),
-            percent(delivery.delivered(), delivery.expected()),
-            if delivery.exactly_once() { "yes" } else { "no" }.to_owned(),
-            time(0),
-            time(1),
-            time(2),
-            time(3),
-            or_none(traffic, |t| significant(t.datagrams_per_second)),
-            or_none(traffic, |t| significant(t.bytes_per_second)),
-            or_none(traffic.and_then(|t| t.datagrams_per_event), significant),
-            or_none(traffic.and_then(|t| t.bytes_per_event), significant),
-            if detection.crashes.is_empty() { NONE.to_owned() } else { found },
-            detection.false_deaths_awake().to_string(),
-            percent(timely.in_time, timely.due),
-            timely.late.to_string(),
-        ]);
+    runs(study).table
+}
+
+fn runs(study: &Study) -> Sheet {
+    let runs = study.experiment.runs.iter().zip(&study.metrics);
+    let runs: Vec<_> = runs.map(|(run, metrics)| (run, metrics, Timely::of(&study.experiment, run))).collect();
+    let mut columns = Columns::of(runs)
+        .add("", "run", |(run, ..)| Cell::whole(run.index as usize))
+        .add("N", "size", |(run, ..)| Cell::whole(run.key.size as usize))
+        .add("setting", "setting", |(run, ..)| {
+            Cell::text(&run.key.setting).shown_as(&setting_label(study, &run.key.setting))
+        })
+        .add("events", "events", |(_, it, _)| Cell::whole(it.delivery.events))
+        .add("delivered", "delivered_percent", |(_, it, _)| {
+            Cell::percent(it.delivery.delivered(), it.delivery.expected())
+        })
+        .add("exactly once", "exactly_once", |(_, it, _)| {
+            Cell::text(if it.delivery.exactly_once() { "yes" } else { "no" })
+        });
+    for (share, name) in SHARE_NAMES.iter().enumerate() {
+        columns = columns.add(&format!("{name} ms"), &format!("{name}_ms"), |(_, it, _)| {
+            Cell::optional(it.times.summary.get(share).map(|summary| summary.median))
+        });
     }
-    table
+    let traffic = |it: &RunMetrics, of: fn(TrafficSummary) -> Option<f64>| Cell::optional(it.traffic.and_then(of));
+    columns
+        .add("datagrams per node and s", "datagrams_per_s", |it| traffic(it.1, |it| Some(it.datagrams_per_second)))
+        .add("bytes per node and s", "bytes_per_s", |it| traffic(it.1, |it| Some(it.bytes_per_second)))
+        .add("datagrams per node and event", "datagrams_per_event", |it| traffic(it.1, |it| it.datagrams_per_event))
+        .add("bytes per node and event", "bytes_per_event", |it| traffic(it.1, |it| it.bytes_per_event))
+        .add("crashes found", "crashes_found crashes", |(_, it, _)| {
+            Cell::share(it.detection.crashes_found(), it.detection.crashes.len())
+        })
+        .add("false deaths", "false_deaths", |(_, it, _)| Cell::whole(it.detection.false_deaths_awake()))
+        .add("in time", "in_time_percent", |(.., timely)| Cell::percent(timely.in_time, timely.due))
+        .add("late", "late", |(.., timely)| Cell::whole(timely.late as usize))
+        .sheet
 }
 
 fn origin(experiment: &Experiment, awaited: Option<&str>) -> String {
@@ -180,7 +193,7 @@ fn summary(study: &Study) -> Vec<String> {
             let size = |(size, _): &(u32, &[usize])| *size;
             let mut line = format!(
                 "Setting \"{}\": median time to reach all expected nodes {} at N = {}",
-                setting.name,
+                setting_label(study, &setting.name),
                 time(first, 3),
                 size(first)
             );

@@ -5,13 +5,15 @@ use std::collections::BTreeSet;
 use plotters::style::RGBColor;
 
 use crate::curves::Curve;
+use crate::load::Run;
 use crate::metrics::paths::{Paths, VIAS};
 use crate::plot::spread::{Overlay, RunSpread};
 use crate::plot::style::{qualitative, sequential};
-use crate::plot::{PlotError, hops};
-use crate::report::format::{count, ms, or_none, percent, significant};
-use crate::report::sections::run_label;
-use crate::report::{Block, Table};
+use crate::plot::{PlotError, hops, slug};
+use crate::report::Block;
+use crate::report::page::Page;
+use crate::report::sections::{run_label, setting_label};
+use crate::report::sheet::{Cell, Columns};
 use crate::stats::median;
 use crate::study::{Study, by_size};
 
@@ -31,62 +33,60 @@ fn overlay(
 }
 
 /// Adds the curves of each setting and size. Repetitions share a figure, which is named after the first.
-pub(super) fn spread(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
+pub(super) fn spread(study: &Study, page: &mut Page) -> Result<(), PlotError> {
     if study.settings.is_empty() {
         return Ok(());
     }
-    blocks.push(Block::Heading(2, "Curves of each size and setting".to_owned()));
+    page.heading(2, "Curves of each size and setting");
     for setting in &study.settings {
-        blocks.push(Block::Heading(3, format!("Spread, setting \"{}\"", setting.name)));
+        let label = setting_label(study, &setting.name);
+        page.heading(3, &format!("Spread, setting \"{label}\""));
         let sizes: Vec<(u32, &[usize])> = by_size(&study.experiment, &setting.runs).collect();
         let series = sizes.iter().enumerate().map(|(rank, (size, places))| {
             (format!("N = {size}"), sequential(rank, sizes.len()), curves(study, places))
         });
         let series: Vec<_> = series.collect();
-        blocks.push(overlay(
-            format!("spread-{}", setting.slug),
-            format!("setting: {}", setting.name),
-            "size",
-            &series,
-        )?);
+        page.blocks.push(overlay(format!("spread-{}", setting.slug), format!("setting: {label}"), "size", &series)?);
         for ((size, places), (_, _, curves)) in sizes.iter().zip(&series) {
             let name = format!("run-{:02}-n{size}-{}", study.experiment.runs[places[0]].index, setting.slug);
-            blocks
-                .push(Block::Figure(RunSpread { name: &name, size: *size, setting: &setting.name, curves }.figure()?));
+            page.figure(RunSpread { name: &name, size: *size, setting: &label, curves }.figure()?);
         }
     }
     if study.settings.len() > 1 {
-        blocks.push(Block::Heading(3, "Spread, settings side by side".to_owned()));
-        side_by_side(study, blocks)?;
+        page.heading(3, "Spread, settings side by side");
+        side_by_side(study, page)?;
     }
     Ok(())
 }
 
 /// Adds the notes of the applications beside the receipts of their agents.
-pub(super) fn applications(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
+pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotError> {
     let experiment = &study.experiment;
     let plan = &experiment.manifest.plan;
     // A note does not say which event it is about, so the events must follow each other.
     if plan.application.is_empty() || plan.events.every.is_some() {
         return Ok(());
     }
-    blocks.push(Block::Heading(2, "Applications".to_owned()));
-    blocks.push(Block::Text(format!(
+    page.heading(2, "Applications");
+    page.text(&format!(
         "Each node ran \"{}\" beside its agent. An application counts as informed at its first note after an event's \
          start and before the next event.",
         plan.application.join(" ")
-    )));
-    let mut table =
-        Table::new(&["run", "notes", "agents t50 ms", "agents t100 ms", "applications t50 ms", "applications t100 ms"]);
-    let mut figures = Vec::new();
-    for (run, metrics) in experiment.runs.iter().zip(&study.metrics) {
-        let notes: Vec<Curve> = run.events.iter().map(|event| Curve::of_notes(experiment, run, event)).collect();
-        let mut row = vec![run_label(study, run), run.notes.len().to_string()];
-        for (curves, share) in [(&metrics.curves, 0.5), (&metrics.curves, 1.0), (&notes, 0.5), (&notes, 1.0)] {
-            let times: Vec<f64> = curves.iter().map(|curve| curve.time_to(share)).collect();
-            row.push(or_none(median(&times), ms));
-        }
-        table.row(row);
+    ));
+    let of_notes = |run: &Run| run.events.iter().map(|event| Curve::of_notes(experiment, run, event)).collect();
+    let notes: Vec<Vec<Curve>> = experiment.runs.iter().map(of_notes).collect();
+    let time = |curves: &[Curve], share: f64| {
+        Cell::optional(median(&curves.iter().map(|curve| curve.time_to(share)).collect::<Vec<f64>>()))
+    };
+    let sheet = Columns::of_runs(study, &|run| vec![run])
+        .add("notes", "notes", |run| Cell::whole(experiment.runs[*run].notes.len()))
+        .add("agents t50 ms", "agents_t50_ms", |run| time(&study.metrics[*run].curves, 0.5))
+        .add("agents t100 ms", "agents_t100_ms", |run| time(&study.metrics[*run].curves, 1.0))
+        .add("applications t50 ms", "applications_t50_ms", |run| time(&notes[*run], 0.5))
+        .add("applications t100 ms", "applications_t100_ms", |run| time(&notes[*run], 1.0))
+        .sheet;
+    page.table("applications", sheet);
+    for ((run, metrics), notes) in experiment.runs.iter().zip(&study.metrics).zip(&notes) {
         if run.notes.is_empty() {
             continue;
         }
@@ -96,27 +96,25 @@ pub(super) fn applications(study: &Study, blocks: &mut Vec<Block>) -> Result<(),
             each: "line",
             series: vec![
                 ("agents".to_owned(), qualitative(0), &metrics.curves),
-                ("applications".to_owned(), qualitative(1), &notes),
+                ("applications".to_owned(), qualitative(1), notes),
             ],
         };
-        figures.push(Block::Figure(overlay.figure()?));
+        page.figure(overlay.figure()?);
     }
-    blocks.push(Block::Table(table));
-    blocks.append(&mut figures);
     Ok(())
 }
 
 /// Adds one figure per size with all settings.
-fn side_by_side(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
+fn side_by_side(study: &Study, page: &mut Page) -> Result<(), PlotError> {
     let size = |place: &usize| study.experiment.runs[*place].key.size;
     let sizes: BTreeSet<u32> = study.settings.iter().flat_map(|setting| setting.runs.iter().map(size)).collect();
     for nodes in sizes {
         // A setting has the same colour in all figures, even if another one has no run there.
         let series = study.settings.iter().enumerate().filter_map(|(rank, setting)| {
             let (_, places) = by_size(&study.experiment, &setting.runs).find(|(size, _)| *size == nodes)?;
-            Some((setting.name.clone(), qualitative(rank), curves(study, places)))
+            Some((setting_label(study, &setting.name), qualitative(rank), curves(study, places)))
         });
-        blocks.push(overlay(
+        page.blocks.push(overlay(
             format!("settings-n{nodes}"),
             format!("N = {nodes}"),
             "setting",
@@ -127,24 +125,26 @@ fn side_by_side(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError>
 }
 
 /// Adds the kinds of message that brought the events, and their hops.
-pub(super) fn paths(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
+pub(super) fn paths(study: &Study, page: &mut Page) -> Result<(), PlotError> {
     if study.settings.is_empty() {
         return Ok(());
     }
-    blocks.push(Block::Heading(2, "How events travelled".to_owned()));
-    let mut head = vec!["run", "first deliveries"];
-    head.extend(VIAS.iter().map(|(_, name)| *name));
-    head.extend(["hops, mean", "hops, most"]);
-    let mut table = Table::new(&head);
-    for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
-        let paths = &metrics.paths;
-        let mut row = vec![run_label(study, run), count(paths.total())];
-        row.extend(VIAS.iter().map(|(via, _)| percent(paths.via.get(via).copied().unwrap_or(0), paths.total())));
-        row.push(or_none(paths.hops_mean(), significant));
-        row.push(or_none(paths.hops_max(), |hops| hops.to_string()));
-        table.row(row);
+    page.heading(2, "How events travelled");
+    let mut columns = Columns::of_runs(study, &|run| vec![&study.metrics[run].paths]).add(
+        "first deliveries",
+        "first_deliveries",
+        |it| Cell::count(it.total()),
+    );
+    for (via, name) in VIAS {
+        columns = columns.add(name, &format!("{}_percent", slug(name).replace('-', "_")), |it| {
+            Cell::percent(it.via.get(&via).copied().unwrap_or(0), it.total())
+        });
     }
-    blocks.push(Block::Table(table));
+    let sheet = columns
+        .add("hops, mean", "hops_mean", |it| Cell::optional(it.hops_mean()))
+        .add("hops, most", "hops_most", |it| Cell::maybe(it.hops_max(), |hops| Cell::whole(hops as usize)))
+        .sheet;
+    page.table("paths", sheet);
     for setting in &study.settings {
         let sizes = by_size(&study.experiment, &setting.runs).map(|(size, places)| {
             let mut sum = Paths::default();
@@ -158,7 +158,7 @@ pub(super) fn paths(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotEr
         let runs: Vec<(u32, &Paths)> = sizes.iter().map(|(size, paths)| (*size, paths)).collect();
         if !runs.is_empty() {
             let name = format!("hops-{}", setting.slug);
-            blocks.push(Block::Figure(hops::figure(&name, &setting.name, &runs)?));
+            page.figure(hops::figure(&name, &setting_label(study, &setting.name), &runs)?);
         }
     }
     Ok(())

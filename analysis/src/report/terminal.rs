@@ -1,7 +1,7 @@
 //! Prints the headline numbers on the terminal.
 
 use crate::report::sections::headline;
-use crate::report::{Table, overview, warnings};
+use crate::report::{Table, answer, overview, warnings};
 use crate::result::Supplement;
 use crate::study::Study;
 
@@ -42,13 +42,16 @@ pub fn render(study: &Study) -> String {
     )
 }
 
-/// Formats what the report's first screen says: the times by size and setting, the result, and the warnings.
+/// Formats what the report's first screen says: the times by size and setting, the result, the answer, the warnings.
 pub(crate) fn first_screen(study: &Study, supplement: &Supplement) -> String {
     let mut out = String::from("\n");
     if !supplement.groups.is_empty() {
-        out.push_str(&format!("{}\n", columns(&overview::table(supplement))));
+        out.push_str(&format!("{}\n", columns(&overview::sheet(supplement).table)));
     }
     out.push_str(&format!("{}\n", overview::sentence(supplement)));
+    if answer::belongs(supplement) {
+        out.push_str(&format!("{}\n", answer::TEXT));
+    }
     let warnings = warnings::warnings(study, supplement);
     for warning in warnings.iter().take(WARNINGS_SHOWN) {
         out.push_str(&format!("warning: {warning}\n"));

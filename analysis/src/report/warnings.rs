@@ -1,7 +1,11 @@
 //! The warnings at the head of the report and on the terminal.
 
-use crate::load::{Outcome, Run};
+use event_log::plan::Place;
+
+use crate::clusters::Group;
+use crate::load::{Extras, Outcome, Run};
 use crate::metrics::RunMetrics;
+use crate::metrics::exposure::Exposure;
 use crate::report::format::{count, significant};
 use crate::report::sections::run_label;
 use crate::result::Supplement;
@@ -15,7 +19,7 @@ const FLOOD_COUNT: f64 = 10.0;
 /// Standard deviations between lost and expected datagrams that chance exceeds once in 16,000 runs.
 const LOSS_Z_MAX: f64 = 4.0;
 
-/// Returns all warnings: those about the whole log first, then those of each run.
+/// Returns all warnings: those about the whole log first, then those of each size and setting, and of each run.
 pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
     let experiment = &study.experiment;
     let mut warnings = Vec::new();
@@ -37,11 +41,43 @@ pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
     if let Err(Absent::Unusable(reason)) = &supplement.simulated {
         warnings.push(reason.clone());
     }
+    for group in &supplement.groups {
+        warnings.extend(seldom_met(study, supplement, group));
+    }
     for (place, (run, metrics)) in experiment.runs.iter().zip(&study.metrics).enumerate() {
         warnings.extend(run_warnings(study, run, metrics));
         warnings.extend(doubts(study, supplement, place));
     }
     warnings.extend(experiment.notes.iter().cloned());
+    warnings
+}
+
+/// Warns of faults that under half of the events met, so that the median is that of events without them. Faults that do
+/// the same in turn count together, but each must meet an event.
+fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<String> {
+    let (events, first) = (group.events.curves.len(), group.runs[0]);
+    let mut warnings = Vec::new();
+    for (fault, exposure) in supplement.exposure[first].iter().enumerate() {
+        let sum = |of: fn(&Exposure) -> usize| group.runs.iter().map(|run| of(&supplement.exposure[*run][fault])).sum();
+        let others =
+            supplement.exposure[first].iter().filter(|other| other.first_alike == fault).count().saturating_sub(1);
+        let (met, like): (usize, String) = match (sum(|it| it.met), sum(|it| it.met_alike)) {
+            (_, together) if 2 * together < events && exposure.first_alike != fault => continue,
+            (_, together) if 2 * together < events && others > 0 => (together, format!(" or the {others} like it")),
+            (met, together) if 2 * together < events || met == 0 => (met, String::new()),
+            _ => continue,
+        };
+        // A fault that never happened has a warning of its own.
+        if group.runs.iter().any(|run| study.metrics[*run].faults.faults[fault].happened) {
+            let remedy = if exposure.unnoticed.is_some() { "an earlier at" } else { "another at or a longer duration" };
+            warnings.push(format!(
+                "N = {} · {}: only {met} of {events} events met the fault \"{}\"{like}, so the median time does not \
+                 show its effect. Give it {remedy}, or set every under [events], so that events do not wait for each \
+                 other.",
+                group.key.size, group.label, study.metrics[first].faults.faults[fault].text
+            ));
+        }
+    }
     warnings
 }
 
@@ -130,10 +166,22 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
             loss.expected
         ));
     }
-    let reflected = supplement.extras.reflected.get(&run.index);
-    if let Some(dropped) = reflected.and_then(|it| it.counters.get("frames_dropped")).filter(|dropped| **dropped > 0) {
-        warnings
-            .push(format!("Run {name}: the reflector lost {} frames that no fault asked it to drop.", count(*dropped)));
-    }
+    warnings.extend(of_reflector(&supplement.extras, run).map(|text| format!("Run {name}: {text}")));
     warnings
+}
+
+fn of_reflector(extras: &Extras, run: &Run) -> impl Iterator<Item = String> {
+    let counter =
+        |name| extras.reflected.get(&run.index)?.counters.get(name).filter(|it| **it > 0).map(|it| count(*it));
+    let faults = run.setting.as_ref().map_or(0, |setting| setting.faults.len() as u32);
+    let has_faults = (0..faults).any(|fault| extras.plan.place(&run.key.setting, fault) == Place::Network);
+    let dropped =
+        counter("frames_dropped").map(|it| format!("the reflector lost {it} frames that no fault asked it to drop."));
+    let unjudged = counter("unjudged_packets").filter(|_| has_faults).map(|packets| {
+        format!(
+            "{packets} IP packets between nodes were not UDP, and passed without a fault judging them, even across a \
+             partition. Write judge = \"ip\" in the plan to apply the faults to them too."
+        )
+    });
+    dropped.into_iter().chain(unjudged)
 }

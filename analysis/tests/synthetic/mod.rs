@@ -3,6 +3,8 @@
 
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part of it")]
 
+pub mod sweep;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,0 +1,65 @@
+//! Leaves and crashes as news: when each survivor learnt of them.
+
+use std::collections::BTreeMap;
+
+use event_log::record::MemberState;
+
+use crate::curves::Curve;
+use crate::load::{Change, Experiment, Gone, Nanos, Run, StayId};
+use crate::metrics::times::ms;
+
+/// The end of a node within a run, and the survivors' reactions.
+#[derive(Debug, Clone)]
+pub(crate) struct Departed {
+    /// The node.
+    pub node: StayId,
+    /// [`Gone::Killed`] or [`Gone::Left`].
+    pub how: Gone,
+    /// Time of its end.
+    pub at: Nanos,
+    /// Number of nodes that stayed from then until the end of the run, or until the node's next departure.
+    pub survivors: usize,
+    /// Their changes of its state in that time.
+    changes: Vec<Change>,
+}
+
+impl Departed {
+    /// Returns the nodes that were killed or said goodbye in `run`.
+    pub(crate) fn all(experiment: &Experiment, run: &Run) -> Vec<Self> {
+        let stays = &experiment.stays;
+        let end =
+            |id: StayId| stays[id].gone.filter(|(at, how)| (run.from..=run.to).contains(at) && *how != Gone::Stopped);
+        let ends: Vec<(StayId, (Nanos, Gone))> = (0..stays.len()).filter_map(|id| Some((id, end(id)?))).collect();
+        let departed = |&(node, (at, how)): &(StayId, (Nanos, Gone))| {
+            let addr = stays[node].addr;
+            let later =
+                ends.iter().filter(|(other, (end, _))| *end > at && addr.is_some() && stays[*other].addr == addr);
+            let until = later.map(|(_, (end, _))| *end).fold(run.to, Nanos::min);
+            let survives = |other: StayId| other != node && stays[other].covers(at, until);
+            let is_about = |change: &&Change| {
+                Some(change.member) == addr && (at..=until).contains(&change.at) && survives(change.observer)
+            };
+            let survivors = (0..stays.len()).filter(|other| survives(*other)).count();
+            Self { node, how, at, survivors, changes: run.changes.iter().filter(is_about).copied().collect() }
+        };
+        ends.iter().map(departed).collect()
+    }
+
+    /// Returns the times after which survivors first gave the node one of `states`, milliseconds, sorted.
+    pub(crate) fn times_ms(&self, states: &[MemberState]) -> Vec<f64> {
+        let mut first: BTreeMap<StayId, Nanos> = BTreeMap::new();
+        for change in self.changes.iter().filter(|change| states.contains(&change.state)) {
+            let earliest = first.entry(change.observer).or_insert(change.at);
+            *earliest = (*earliest).min(change.at);
+        }
+        let mut times: Vec<f64> = first.values().map(|at| ms(at - self.at)).collect();
+        times.sort_unstable_by(f64::total_cmp);
+        times
+    }
+
+    /// Returns the curve of the survivors that know that the node is gone.
+    pub(crate) fn curve(&self) -> Curve {
+        let reached_ms = self.times_ms(&[MemberState::Left, MemberState::Dead]);
+        Curve { event: 0, expected: self.survivors, reached_ms, all_ms: Vec::new() }
+    }
+}

@@ -1,0 +1,48 @@
+//! Informed nodes against time for several sizes: a thin line for each piece of news, and the median of each size.
+
+use std::collections::BTreeMap;
+
+use plotters::prelude::LineSeries;
+use plotters::style::Color;
+
+use crate::curves::Curve;
+use crate::plot::overview::median_curve;
+use crate::plot::small;
+use crate::plot::spread::{CURVES_MAX, steps};
+use crate::plot::style::{Area, Axis, Drawn, chart, plain, sequential, stroke};
+
+/// Draws the curves of each size up to the time `end`. `titles` are those of the two axes, and `label` names a size.
+pub(crate) fn draw(
+    area: &Area<'_>,
+    sizes: &BTreeMap<u32, Vec<Curve>>,
+    end: f64,
+    titles: [&str; 2],
+    label: fn(u32) -> String,
+) -> Drawn {
+    let top = sizes.values().flatten().map(|curve| curve.expected).max().unwrap_or(0).max(1) as f64;
+    let labels = if area.dim_in_pixel().0 > small::SIZE.0 { 10 } else { 6 };
+    let mut chart = chart(
+        area,
+        &Axis { range: 0.0..end, title: titles[0], label: &plain, labels },
+        &Axis { range: 0.0..top * 1.08, title: titles[1], label: &plain, labels: 9 },
+    )?;
+    let mut labels = Vec::new();
+    for (rank, (size, curves)) in sizes.iter().enumerate().rev() {
+        // One more colour than sizes leaves out the lightest.
+        let color = sequential(rank, sizes.len() + 1);
+        for curve in curves.iter().take(CURVES_MAX) {
+            let line = steps(&curve.reached_ms, end, 1.0);
+            chart.draw_series(LineSeries::new(line, color.mix(0.22).stroke_width(2)))?;
+        }
+        let mut line = median_curve(curves, end);
+        // Nobody knows of a departure at first.
+        let first = line.first().map_or(end, |point| point.0);
+        if first > 0.0 {
+            line.splice(0..0, [(0.0, 0.0), (first, 0.0)]);
+        }
+        labels.extend(line.last().map(|last| (label(*size), *last)));
+        chart.draw_series(LineSeries::new(line, stroke(color, 6)))?;
+    }
+    labels.reverse();
+    small::label_ends(area, &chart, &labels)
+}

@@ -1,0 +1,23 @@
+//! The answer to the project's question, on the first screen of a report. It comes from models, not from the result.
+
+use crate::plot::{Figure, PlotError, answer};
+use crate::result::Supplement;
+
+/// The table behind `experiments/FINDINGS.md`.
+const ROUNDS: &str = include_str!("../../../experiments/answer/rounds.csv");
+
+/// The question and its answer.
+pub(super) const TEXT: &str = "Can gossip inform all N nodes in O(log log N) rounds? Not with a fixed number of calls \
+    to uniformly random partners, which takes log N. It can only if some node informs very many others per round, as \
+    with N^(1/log log N) calls. This comes from models, not from this run: see experiments/FINDINGS.md.";
+
+/// Returns true if the report has the answer: the result asks how Hearsay's time grows with N.
+pub(super) fn belongs(supplement: &Supplement) -> bool {
+    supplement.groups.windows(2).any(|pair| pair[0].setting == pair[1].setting)
+}
+
+/// Draws the models' rounds against N.
+pub(super) fn figure() -> Result<Figure, PlotError> {
+    let points = crate::answer::rounds("rounds.csv", ROUNDS.as_bytes());
+    answer::laws(&points.map_err(|message| PlotError::Draw { name: "rounds".to_owned(), message })?)
+}

@@ -1,0 +1,118 @@
+//! The section on failure detection: crashes, goodbyes and suspicions.
+
+use std::collections::BTreeMap;
+
+use crate::curves::Curve;
+use crate::label;
+use crate::load::{Extras, Gone, Run};
+use crate::metrics::detection::{Detection, FalseDeath};
+use crate::plot::{Figure, PlotError, departures};
+use crate::report::Block;
+use crate::report::page::Page;
+use crate::report::sections::run_label;
+use crate::report::sheet::{Cell, Columns, Sheet};
+use crate::result::Supplement;
+use crate::study::Study;
+
+/// Most false declarations of death that are listed one by one.
+const LISTED: usize = 30;
+
+/// Draws the leaves and the crashes of each setting.
+pub(super) fn figures(study: &Study, supplement: &Supplement) -> Result<Vec<Figure>, PlotError> {
+    let mut figures = Vec::new();
+    for setting in &study.settings {
+        for how in [Gone::Left, Gone::Killed] {
+            let mut curves: BTreeMap<u32, Vec<Curve>> = BTreeMap::new();
+            for place in &setting.runs {
+                for departed in supplement.departed[*place].iter().filter(|it| it.how == how && it.survivors > 0) {
+                    curves.entry(study.experiment.runs[*place].key.size).or_default().push(departed.curve());
+                }
+            }
+            if !curves.is_empty() {
+                let label = label::setting(&study.experiment.manifest.plan, &setting.name);
+                figures.push(departures::figure(how, &setting.slug, &label, &curves)?);
+            }
+        }
+    }
+    Ok(figures)
+}
+
+/// Adds the section, beginning with `figures`.
+pub(super) fn section(study: &Study, _extras: &Extras, figures: Vec<Figure>, page: &mut Page) {
+    let of = |run: usize| Some(&study.metrics[run].detection);
+    page.heading(2, "Failure detection");
+    page.beside(figures);
+    let crashes = Columns::of_runs(study, &|run| of(run).into_iter().flat_map(|it| &it.crashes).collect())
+        .add("killed", "node", |it| Cell::text(&it.name))
+        .add("survivors", "survivors", |it| Cell::whole(it.survivors))
+        .add("declared it dead", "declared_dead", |it| Cell::whole(it.declared_dead))
+        .add("first suspicion ms", "first_suspicion_ms", |it| Cell::optional(it.first_suspect_ms))
+        .add("first death ms", "first_death_ms", |it| Cell::optional(it.first_ms))
+        .add("last death ms", "last_death_ms", |it| Cell::optional(it.last_ms))
+        .sheet;
+    if crashes.values.is_empty() {
+        page.text("No node was killed.");
+    }
+    let text = "Crashes: time from the kill to the first and to the last survivor that declared the node dead. \
+                Survivors are the nodes that stayed until the end of the run, or until the node's next departure.";
+    page.explained("", text, "crashes", crashes);
+    let goodbyes = Columns::of_runs(study, &|run| of(run).into_iter().flat_map(|it| &it.goodbyes).collect())
+        .add("left", "node", |it| Cell::text(&it.name))
+        .add("survivors", "survivors", |it| Cell::whole(it.survivors))
+        .add("heard the goodbye", "heard_goodbye", |it| Cell::whole(it.heard_left))
+        .add("first ms", "first_ms", |it| Cell::optional(it.first_ms))
+        .add("last ms", "last_ms", |it| Cell::optional(it.last_ms))
+        .add("declared it dead", "declared_dead", |it| Cell::whole(it.declared_dead))
+        .sheet;
+    let text = "Goodbyes: time from the order to leave to the survivors that recorded the node as having left.";
+    page.explained("", text, "leaves", goodbyes);
+    page.explained(
+        "",
+        "Suspicions and false alarms:",
+        "suspicions",
+        suspicions(study, &|run| of(run).into_iter().collect()),
+    );
+    let mut deaths = false_deaths(study);
+    let hidden = deaths.len().saturating_sub(LISTED);
+    deaths.truncate(LISTED);
+    if !deaths.is_empty() {
+        page.blocks.push(Block::List(deaths));
+    }
+    if hidden > 0 {
+        page.text(&format!("{hidden} more false declarations of death are not listed."));
+    }
+}
+
+fn suspicions<'a>(study: &Study, of: &dyn Fn(usize) -> Vec<&'a Detection>) -> Sheet {
+    Columns::of_runs(study, of)
+        .add("suspicions", "suspicions", |it| Cell::count(it.suspicions))
+        .add("of these, about living nodes", "false_suspicions", |it| Cell::count(it.false_suspicions))
+        .add("refuted", "refuted", |it| Cell::count(it.refutations))
+        .add("false deaths, awake", "false_deaths_awake", |it| Cell::whole(it.false_deaths_awake()))
+        .add("false deaths, asleep", "false_deaths_asleep", |it| {
+            Cell::whole(it.false_deaths.len() - it.false_deaths_awake())
+        })
+        .add("about earlier nodes", "deaths_of_earlier_nodes", |it| Cell::count(it.old_news))
+        .add("sleepers suspected", "sleepers_suspected sleepers", |it| {
+            Cell::share(it.sleepers_suspected.0, it.sleepers_suspected.1)
+        })
+        .sheet
+}
+
+/// Returns a sentence for each living member that was declared dead.
+fn false_deaths(study: &Study) -> Vec<String> {
+    let runs = study.experiment.runs.iter().zip(&study.metrics);
+    let deaths = runs.flat_map(|(run, metrics)| metrics.detection.false_deaths.iter().map(move |death| (run, death)));
+    let sentence = |(run, death): (&Run, &FalseDeath)| {
+        let state = if death.asleep { "asleep" } else { "awake" };
+        let side = if death.at_ms < 0 { "before" } else { "after" };
+        format!(
+            "Run {}, {} ms {side} its start: {} declared {} dead, which was alive and {state}.",
+            run_label(study, run),
+            death.at_ms.abs(),
+            death.observer,
+            death.member
+        )
+    };
+    deaths.map(sentence).collect()
+}

@@ -1,0 +1,128 @@
+//! A report under construction, and its files: HTML, Markdown, figures and tables.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use crate::plot::{Figure, Titles};
+use crate::report::sheet::Sheet;
+use crate::report::{Block, Report, ReportError, html, markdown};
+
+/// Blocks that are shown in a special way, by their index.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Layout {
+    /// The sentence of result, which stands out.
+    pub result: Option<usize>,
+    /// The warnings after it.
+    pub warnings: Range<usize>,
+    /// Rows of figures that stand side by side on a wide screen.
+    pub beside: Vec<Range<usize>>,
+    /// First block of the appendix, which is folded.
+    pub appendix: Option<usize>,
+    /// Path of the CSV file of each table.
+    pub files: BTreeMap<usize, String>,
+}
+
+/// The blocks of a report, with all that a [`Report`] has no field for.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Page {
+    /// The blocks so far.
+    pub blocks: Vec<Block>,
+    /// Their layout.
+    pub layout: Layout,
+    /// The rows of each CSV file, by its path.
+    files: BTreeMap<String, Vec<Vec<String>>>,
+}
+
+impl Page {
+    pub(super) fn heading(&mut self, level: u8, text: &str) {
+        self.blocks.push(Block::Heading(level, text.to_owned()));
+    }
+
+    pub(super) fn text(&mut self, text: &str) {
+        self.blocks.push(Block::Text(text.to_owned()));
+    }
+
+    pub(super) fn figure(&mut self, figure: Figure) {
+        self.blocks.push(Block::Figure(figure));
+    }
+
+    /// Adds figures that stand side by side.
+    pub(super) fn beside(&mut self, figures: Vec<Figure>) {
+        self.layout.beside.push(self.blocks.len()..self.blocks.len() + figures.len());
+        self.blocks.extend(figures.into_iter().map(Block::Figure));
+    }
+
+    /// Adds a table, unless it has no rows. Tables of one name have the same columns, and share `tables/NAME.csv`.
+    pub(super) fn table(&mut self, name: &str, sheet: Sheet) {
+        if !sheet.values.is_empty() {
+            let path = format!("tables/{name}.csv");
+            self.files.entry(path.clone()).or_insert_with(|| vec![sheet.names]).extend(sheet.values);
+            self.layout.files.insert(self.blocks.len(), path);
+            self.blocks.push(Block::Table(sheet.table));
+        }
+    }
+
+    /// Adds a table below a heading and a text, unless it has no rows. An empty heading or text is left out.
+    pub(super) fn explained(&mut self, heading: &str, text: &str, name: &str, sheet: Sheet) {
+        if !sheet.values.is_empty() {
+            self.blocks.extend((!heading.is_empty()).then(|| Block::Heading(3, heading.to_owned())));
+            self.blocks.extend((!text.is_empty()).then(|| Block::Text(text.to_owned())));
+            self.table(name, sheet);
+        }
+    }
+
+    /// Writes `STEM.html` and `STEM.md`, with the figures in `plots/` and the tables in `tables/`. Those of an earlier
+    /// page are removed. Returns the path of the HTML page.
+    pub(super) fn write(
+        self,
+        title: String,
+        folder: &Path,
+        stem: &str,
+        titles: Titles,
+    ) -> Result<PathBuf, ReportError> {
+        let (report, plots) = (Report { title, blocks: self.blocks }, folder.join("plots"));
+        let io = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
+        fs::create_dir_all(&plots).map_err(|source| io(&plots, source))?;
+        remove_old(folder, stem).map_err(|source| io(folder, source))?;
+        for block in &report.blocks {
+            if let Block::Figure(figure) = block {
+                figure.with(titles).write(&plots)?;
+            }
+        }
+        let put = |name: &str, text: String| {
+            let path = folder.join(name);
+            let made = fs::create_dir_all(path.parent().unwrap_or(folder));
+            made.and_then(|()| fs::write(&path, text)).map_err(|source| io(&path, source)).map(|()| path)
+        };
+        for (name, rows) in &self.files {
+            put(name, event_log::sheet::write(rows))?;
+        }
+        put(&format!("{stem}.md"), markdown::laid_out(&report, &self.layout))?;
+        put(&format!("{stem}.html"), html::laid_out(&report, &self.layout))
+    }
+}
+
+impl From<Vec<Block>> for Page {
+    fn from(blocks: Vec<Block>) -> Self {
+        Self { blocks, ..Self::default() }
+    }
+}
+
+/// Removes the figures and tables to which an earlier page links. Other files belong to the user or to another report.
+fn remove_old(folder: &Path, stem: &str) -> io::Result<()> {
+    let page = fs::read_to_string(folder.join(format!("{stem}.md"))).unwrap_or_default();
+    for (part, linked, extension) in [("plots", "svg", "svg"), ("plots", "svg", "png"), ("tables", "csv", "csv")] {
+        let Ok(entries) = fs::read_dir(folder.join(part)) else { continue };
+        for entry in entries {
+            let path = entry?.path();
+            let link = format!("]({part}/{}.{linked})", path.file_stem().unwrap_or_default().display());
+            if page.contains(&link) && path.extension().is_some_and(|own| own == extension) {
+                fs::remove_file(path)?;
+            }
+        }
+    }
+    Ok(())
+}

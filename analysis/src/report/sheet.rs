@@ -1,0 +1,186 @@
+//! Tables in two forms: rounded and worded for the page, and as plain values for a CSV file.
+
+use crate::export::inert;
+use crate::load::Run;
+use crate::report::Table;
+use crate::report::format::{self, NONE};
+use crate::report::sections::run_label;
+use crate::stats::Interval;
+use crate::study::Study;
+
+/// One cell of the page, with its values in the CSV file.
+#[derive(Debug, Clone)]
+pub(super) struct Cell {
+    shown: String,
+    plain: Vec<String>,
+}
+
+impl Cell {
+    /// Makes a cell that shows `shown` and stands for `values`.
+    pub(super) fn new(shown: String, values: &[f64]) -> Self {
+        Self { shown, plain: values.iter().map(|value| plain(*value)).collect() }
+    }
+
+    /// Makes a cell without a value.
+    pub(super) fn none() -> Self {
+        Self::new(NONE.to_owned(), &[])
+    }
+
+    /// Makes the cell of `value`, if there is one.
+    pub(super) fn maybe<T>(value: Option<T>, cell: impl FnOnce(T) -> Self) -> Self {
+        value.map_or_else(Self::none, cell)
+    }
+
+    /// Makes a cell of text, which may be a user's.
+    pub(super) fn text(text: &str) -> Self {
+        Self { shown: text.to_owned(), plain: vec![inert(text)] }
+    }
+
+    /// Makes the cell of a small whole number.
+    pub(super) fn whole(value: usize) -> Self {
+        Self::new(value.to_string(), &[value as f64])
+    }
+
+    /// Makes the cell of a count, which is shown in groups of digits.
+    pub(super) fn count(value: u64) -> Self {
+        Self::new(format::count(value), &[value as f64])
+    }
+
+    /// Makes the cell of a measured number. An infinite one is a time that was not reached.
+    pub(super) fn number(value: f64) -> Self {
+        Self::new(format::ms(value), &[value])
+    }
+
+    /// Same as [`number`](Self::number), if there is one.
+    pub(super) fn optional(value: Option<f64>) -> Self {
+        Self::maybe(value, Self::number)
+    }
+
+    /// Makes the cell of an interval, with two values.
+    pub(super) fn interval(interval: Interval) -> Self {
+        Self::new(format::interval(interval), &[interval.low, interval.high])
+    }
+
+    /// Makes the cell of a percentage.
+    pub(super) fn percent(part: u64, whole: u64) -> Self {
+        Self::new(format::percent(part, whole), &[100.0 * part as f64 / whole as f64])
+    }
+
+    /// Makes the cell "3 of 4", with two values. It has none if `whole` is 0.
+    pub(super) fn share(part: usize, whole: usize) -> Self {
+        if whole == 0 { Self::none() } else { Self::new(format!("{part} of {whole}"), &[part as f64, whole as f64]) }
+    }
+
+    /// Replaces what the page shows.
+    pub(super) fn shown_as(self, shown: &str) -> Self {
+        Self { shown: shown.to_owned(), ..self }
+    }
+}
+
+/// Formats a number for programs: whole, or with nine significant digits, or `inf`. It is empty if there is none.
+fn plain(value: f64) -> String {
+    match value {
+        _ if value.is_nan() => String::new(),
+        _ if value.is_infinite() || value.fract() == 0.0 => (value + 0.0).to_string(),
+        _ => format!("{value:.8e}").parse().unwrap_or(value).to_string(),
+    }
+}
+
+/// A table in both forms.
+#[derive(Debug, Clone)]
+pub(super) struct Sheet {
+    /// The table of the page.
+    pub table: Table,
+    /// Column names of the CSV file.
+    pub names: Vec<String>,
+    /// Its rows.
+    pub values: Vec<Vec<String>>,
+}
+
+impl Sheet {
+    fn push(&mut self, head: &str, names: &str, cells: Vec<Cell>) {
+        self.table.head.extend((!head.is_empty()).then(|| head.to_owned()));
+        self.names.extend(names.split_whitespace().map(str::to_owned));
+        for (row, cell) in cells.into_iter().enumerate() {
+            self.table.rows[row].extend((!head.is_empty()).then_some(cell.shown));
+            self.values[row].extend(cell.plain);
+            self.values[row].resize(self.names.len(), String::new());
+        }
+    }
+}
+
+/// Builds a [`Sheet`] column by column, with a row for each item.
+pub(super) struct Columns<T> {
+    items: Vec<T>,
+    /// The columns so far.
+    pub sheet: Sheet,
+}
+
+impl<T> Columns<T> {
+    /// Begins a sheet without columns.
+    pub(super) fn of(items: Vec<T>) -> Self {
+        let rows = vec![Vec::new(); items.len()];
+        Self {
+            items,
+            sheet: Sheet { table: Table { head: Vec::new(), rows: rows.clone() }, names: Vec::new(), values: rows },
+        }
+    }
+
+    /// Begins a sheet whose first column names a run. `items` returns the items of the run at an index of `study`.
+    pub(super) fn of_runs(study: &Study, items: &dyn Fn(usize) -> Vec<T>) -> Self {
+        let (mut all, mut cells) = (Vec::new(), Vec::new());
+        for (place, run) in study.experiment.runs.iter().enumerate() {
+            let own = items(place);
+            cells.resize(cells.len() + own.len(), run_cell(study, run));
+            all.extend(own);
+        }
+        let mut columns = Self::of(all);
+        columns.sheet.push("run", "run size setting", cells);
+        columns
+    }
+
+    /// Adds a column. `head` is its head on the page, or empty if only the file has it. `names` are the names of its
+    /// values in the file, separated by spaces.
+    pub(super) fn add(self, head: &str, names: &str, cell: impl Fn(&T) -> Cell) -> Self {
+        self.push(head, names, &cell, true)
+    }
+
+    /// Same as [`add`](Self::add), but the page has the column only if a cell has a value.
+    pub(super) fn add_if_any(self, head: &str, names: &str, cell: impl Fn(&T) -> Cell) -> Self {
+        self.push(head, names, &cell, false)
+    }
+
+    /// Takes the closure by reference, so that this code is compiled once for each `T`.
+    fn push(mut self, head: &str, names: &str, cell: &dyn Fn(&T) -> Cell, is_always_shown: bool) -> Self {
+        let cells: Vec<Cell> = self.items.iter().map(cell).collect();
+        let is_shown = is_always_shown || cells.iter().any(|cell| !cell.plain.is_empty());
+        self.sheet.push(if is_shown { head } else { "" }, names, cells);
+        self
+    }
+}
+
+fn run_cell(study: &Study, run: &Run) -> Cell {
+    let plain = vec![run.index.to_string(), run.key.size.to_string(), inert(&run.key.setting)];
+    Cell { shown: run_label(study, run), plain }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_page_has_rounded_cells_and_the_file_plain_values() {
+        let sheet = Columns::of(vec![("=A1", Some(1.0 / 3.0)), ("b", None)])
+            .add("name", "name", |it| Cell::text(it.0))
+            .add("time, ms", "low_ms high_ms", |it| {
+                Cell::maybe(it.1, |low| Cell::interval(Interval { low, high: f64::INFINITY }))
+            })
+            .add("", "bytes", |_| Cell::count(12_345_678_901))
+            .add_if_any("never", "never", |_| Cell::none())
+            .sheet;
+        assert_eq!(sheet.table.head, ["name", "time, ms"]);
+        assert_eq!(sheet.table.rows, [["=A1", "[0.333, ∞]"], ["b", "–"]]);
+        assert_eq!(sheet.names, ["name", "low_ms", "high_ms", "bytes", "never"]);
+        assert_eq!(sheet.values, [["'=A1", "0.333333333", "inf", "12345678901", ""], ["b", "", "", "12345678901", ""]]);
+    }
+}

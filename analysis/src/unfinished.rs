@@ -1,0 +1,96 @@
+//! Counts the unfinished events of the two sides of a comparison: those that a node still lacked when the wait ended.
+//! A median does not show them until they are half of all events.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use event_log::plan::RunKey;
+
+use crate::load::Outcome;
+use crate::metrics::timely::Timely;
+use crate::slower::Side;
+
+/// The events of one size and setting on one side.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Count {
+    /// Number of unfinished events.
+    pub unfinished: usize,
+    /// Number of events in complete runs.
+    pub events: usize,
+    /// Number of events that the plans ask for.
+    pub planned: usize,
+}
+
+/// The unfinished events of one size and setting.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Unfinished {
+    pub(crate) key: RunKey,
+    /// Size and setting in words.
+    pub(crate) title: String,
+    /// Those of the baseline and of the candidate.
+    pub(crate) counts: [Count; 2],
+}
+
+impl Unfinished {
+    /// Counts the events at each size and setting that a side has planned.
+    #[must_use]
+    pub fn all(baseline: &Side, candidate: &Side) -> Vec<Self> {
+        let mut all: BTreeMap<&RunKey, [Count; 2]> = BTreeMap::new();
+        for (place, side) in [baseline, candidate].into_iter().enumerate() {
+            for (experiment, extras) in side.results() {
+                for run in &extras.planned {
+                    all.entry(&run.key).or_default()[place].planned += experiment.manifest.plan.events.count as usize;
+                }
+                for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
+                    let (count, times) =
+                        (&mut all.entry(&run.key).or_default()[place], Timely::of(experiment, run).all_know_ms());
+                    count.unfinished += times.iter().filter(|ms| ms.is_infinite()).count();
+                    count.events += times.len();
+                }
+            }
+        }
+        let title = |key: &RunKey| crate::label::compared([baseline.experiments(), candidate.experiments()], key);
+        all.into_iter().map(|(key, counts)| Self { key: key.clone(), title: title(key), counts }).collect()
+    }
+
+    /// Returns true if either side has an unfinished event.
+    #[must_use]
+    pub fn is_any(&self) -> bool {
+        self.counts.iter().any(|count| count.unfinished > 0)
+    }
+
+    /// Describes the counts.
+    pub(crate) fn words(&self) -> String {
+        let [a, b] = self.counts;
+        let name = if b.unfinished > 0 { "UNFINISHED" } else { "unfinished" };
+        format!(
+            "{name} events: {} of {} in the candidate, {} of {} in the baseline",
+            b.unfinished, b.events, a.unfinished, a.events
+        )
+    }
+}
+
+/// Returns the number of the candidate's unfinished events.
+///
+/// # Errors
+/// If it has none but lacks events, which might be unfinished: the reason, with the remedy.
+pub fn in_candidate(all: &[Unfinished]) -> Result<usize, String> {
+    let unfinished = all.iter().map(|it| it.counts[1].unfinished).sum();
+    for Unfinished { title, counts: [_, Count { events, planned, .. }], .. } in all.iter().filter(|_| unfinished == 0) {
+        if *planned == 0 {
+            return Err(format!("{title}: the candidate has no such run: give both sides the same sizes and settings"));
+        } else if events < planned {
+            return Err(format!(
+                "{title}: the candidate's complete runs have {events} of {planned} events: finish it with --resume, or \
+                 merge its parts"
+            ));
+        }
+    }
+    Ok(unfinished)
+}
+
+impl fmt::Display for Unfinished {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.title, self.words())
+    }
+}

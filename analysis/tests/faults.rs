@@ -1,0 +1,128 @@
+//! What the report says of faults: the events that met them, repeated outages, departures, and unjudged packets.
+
+mod synthetic;
+
+use event_log::plan::node_name;
+use event_log::record::{FaultCounts, MemberState, RecordBody};
+use synthetic::sweep::{BEGIN, END, Sweep, has, t0};
+use synthetic::{MS, Script, addr};
+
+/// Makes a log of 4 nodes and 10 events, which start every 2 s and take 5 ms, under the plan's `faults`.
+fn with(faults: &str, more: impl Fn(&mut Script)) -> Sweep {
+    let mut sweep = Sweep::new("", 4, 10, &format!("[[setting]]\nname = \"s\"\nfault = [{faults}]"));
+    let counts = FaultCounts { partition_dropped: 9, sleep_dropped: 9, ..FaultCounts::default() };
+    sweep.cluster(
+        0,
+        |_, _| 5,
+        |script| {
+            more(script);
+            script.node(0, 0, END, RecordBody::Faults(counts));
+        },
+    );
+    sweep
+}
+
+fn order(script: &mut Script, fault: u32, node: u32, at: u64) {
+    script.master(0, at, RecordBody::FaultOrdered { fault, text: String::new(), target: node_name(node) });
+}
+
+/// Adds a period of a fault at node 3.
+fn period(script: &mut Script, fault: u32, from: u64, to: u64) {
+    order(script, fault, 3, from);
+    script.node(0, 3, from, RecordBody::FaultApplied { fault, active: true });
+    script.node(0, 3, to, RecordBody::FaultApplied { fault, active: false });
+}
+
+/// Lets nodes 0 to 2 give node 3 a state, 100, 200 and 300 ms after `at`.
+fn learn(script: &mut Script, state: MemberState, at: u64) {
+    for node in 0..3 {
+        let what = RecordBody::MemberChanged { member: addr(3), state, incarnation: 0, from: None };
+        script.node(0, node, at + u64::from(node + 1) * 100 * MS, what);
+    }
+}
+
+const PARTITION: &str = "{ partition = { duration = \"3s\" }, nodes = { random = 1 } }";
+
+#[test]
+fn a_fault_that_under_half_of_the_events_met_has_a_warning() {
+    // After the last event; from the start, with the other events waiting behind the first; and for half of them.
+    for (from, to, met) in [(t0(9) + 10 * MS, END, 0), (BEGIN, t0(1) - MS, 1), (BEGIN, t0(4) + MS, 5)] {
+        let sweep = with(PARTITION, |script| period(script, 0, from, to));
+        let (said, report) = sweep.analyse();
+        has(&report, &format!("| yes | node | {met} of 10 events |"));
+        has(&sweep.file("tables/faults.csv"), &format!(",yes,node,{met},10,\n"));
+        let warning =
+            format!("warning: N = 4 · s: only {met} of 10 events met the fault \"partition for 3s of 1 node\"");
+        assert_eq!(said.contains(&warning), met < 5, "{said}");
+        assert_eq!(said.contains("at or a longer duration, or set every"), met < 5, "{said}");
+    }
+}
+
+#[test]
+fn all_periods_of_a_fault_count_and_faults_in_turn_count_together() {
+    let sleep = "{ sleep = { duration = \"3s\" }, nodes = { random = 1 } }";
+    let sweep = with(&[sleep; 2].join(", "), |script| {
+        for (fault, event) in [(0, 0), (1, 3), (0, 6)] {
+            period(script, fault, t0(event) + MS, t0(event) + 3_001 * MS);
+        }
+    });
+    let (said, report) = sweep.analyse();
+    has(
+        &report,
+        "| 1 | 1 | 2 awakenings, longest sleep 3000 ms; 9 datagrams dropped asleep | yes | node | 4 of 10 events",
+    );
+    has(
+        &report,
+        "| 1 | 1 | 1 awakenings, longest sleep 3000 ms; 9 datagrams dropped asleep | yes | node | 2 of 10 events",
+    );
+    assert!(!said.contains("warning"), "{said}");
+}
+
+#[test]
+fn each_crash_of_a_node_has_its_own_detection_and_curve() {
+    let sweep = with("{ crash = { restart = \"1s\" }, nodes = { random = 1 } }", |script| {
+        // The node is back before anybody notices its first crash.
+        for (at, is_noticed) in [(t0(2) - 50 * MS, false), (t0(6) - 50 * MS, true)] {
+            order(script, 0, 3, at);
+            script.master(0, at, RecordBody::NodeKilled { name: node_name(3) });
+            if is_noticed {
+                learn(script, MemberState::Dead, at);
+            }
+            script.restart(3);
+            script.master(0, at + 1_000 * MS, RecordBody::NodeAdded { name: node_name(3), addr: addr(3) });
+        }
+    });
+    let (_, report) = sweep.analyse();
+    has(&report, "| 2 of 2 killed | yes | node | 2 of 10 events, 2 before all nodes knew of it |");
+    has(&report, "1 of 2 crashes were detected");
+    has(&sweep.file("tables/crashes.csv"), "\n0,4,s,n004,3,0,,,\n0,4,s,n004,3,3,,100,300\n");
+    has(&sweep.file("departures.csv"), "\n0,4,s,0,crash,n004,3,0.000000000,0\n0,4,s,1,crash,n004,3,0.000000000,0\n");
+    has(&sweep.file("plots/crashes-s.svg"), "time since the crash (ms)");
+}
+
+#[test]
+fn a_leave_has_a_curve_and_is_in_effect_while_its_node_is_away() {
+    let sweep = with("{ leave = {}, nodes = { random = 1 } }", |script| {
+        order(script, 0, 3, t0(2) - 50 * MS);
+        learn(script, MemberState::Left, t0(2) - 50 * MS);
+    });
+    let (said, report) = sweep.analyse();
+    has(&report, "8 of 10 events, 1 before all nodes knew of it");
+    has(&report, "](plots/leaves-s.svg)");
+    has(&sweep.file("departures.csv"), ",leave,n004,3,0.200000000,2\n0,4,s,0,leave,n004,3,0.300000000,3\n");
+    assert!(!said.contains("events met"), "{said}");
+}
+
+#[test]
+fn packets_that_no_fault_judged_have_a_warning_if_the_network_has_faults() {
+    for (place, packets, warns) in [("network", 57, true), ("network", 0, false), ("node", 57, false)] {
+        let sweep = with(&PARTITION.replace("} }", &format!("}}, place = \"{place}\" }}")), |script| {
+            period(script, 0, BEGIN, END);
+            let counts = [("unjudged_packets".to_owned(), packets)].into();
+            script.tell(0, "network", END, RecordBody::Counters { counts });
+        });
+        let (said, report) = sweep.analyse();
+        has(&report, &format!("| – | – | {packets} |"));
+        assert_eq!(said.contains("57 IP packets between nodes") && said.contains("judge = \"ip\""), warns, "{said}");
+    }
+}

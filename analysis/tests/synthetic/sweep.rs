@@ -1,0 +1,134 @@
+//! Logs of several clusters with known times, and the command that analyses them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use event_log::manifest::{ExtendedManifest, Manifest};
+use event_log::plan::{Backend, ExtendedPlan, Part, node_name};
+use event_log::record::{EventKey, RecordBody, Via};
+use tempfile::TempDir;
+
+use super::{MS, START, Script, addr, manifest};
+
+/// A log under construction. Each cluster is fresh: it has the same names, addresses, event keys and stamps as the one
+/// before, whose nodes never stop, as after a reboot.
+pub struct Sweep {
+    pub plan: ExtendedPlan,
+    pub part: Option<Part>,
+    pub backend: Backend,
+    pub script: Script,
+    pub folder: TempDir,
+}
+
+/// The run begins after five idle seconds, and its events follow at intervals of two.
+pub const BEGIN: u64 = START + 5_000 * MS;
+pub const END: u64 = BEGIN + 20_000 * MS;
+
+pub fn t0(event: u32) -> u64 {
+    BEGIN + (100 + 2_000 * u64::from(event)) * MS
+}
+
+pub fn traffic(datagrams_sent: u64) -> RecordBody {
+    RecordBody::Traffic {
+        datagrams_sent,
+        bytes_sent: 50 * datagrams_sent,
+        datagrams_received: 0,
+        bytes_received: 0,
+        receive_buffer_overflows: 0,
+        cpu_ns: None,
+        resident_bytes: None,
+    }
+}
+
+impl Sweep {
+    pub fn new(head: &str, size: u32, events: u32, rest: &str) -> Self {
+        let text = format!(
+            "name = \"p\"\n{head}\n[cluster]\nsizes = [{size}]\n[events]\ncount = {events}\nlimit = \"1500ms\"\n{rest}"
+        );
+        let plan = ExtendedPlan::parse("plan.toml", &text).expect("a plan");
+        Self {
+            plan,
+            part: None,
+            backend: Backend::Sim,
+            script: Script::default(),
+            folder: TempDir::new().expect("a folder"),
+        }
+    }
+
+    /// Adds a cluster whose node `node` receives event `event` after `ms(event, node)`. Each node sends 1,000 datagrams
+    /// to join, 3 per idle second, and 10 per second of the run. `more` adds lines before the end.
+    pub fn cluster(&mut self, run: u32, ms: impl Fn(u32, u32) -> u64, more: impl Fn(&mut Script)) {
+        let (key, script) = (self.plan.runs()[run as usize].key.clone(), &mut self.script);
+        let size = key.size;
+        for node in 0..size {
+            script.restart(node);
+            script.master(run, START, RecordBody::NodeAdded { name: node_name(node), addr: addr(node) });
+        }
+        script.master(run, START, RecordBody::Converged { size, took_ns: MS, joined: size });
+        (0..size).for_each(|node| script.node(run, node, START, traffic(1_000)));
+        script.master(run, BEGIN, RecordBody::RunStarted { key, faults: Vec::new() });
+        (0..size).for_each(|node| script.node(run, node, BEGIN, traffic(1_015)));
+        for index in 0..self.plan.plan.events.count {
+            let event = EventKey::new(addr(0), index.into());
+            script.node(run, 0, t0(index), RecordBody::EventStarted { event: event.clone(), index, payload_bytes: 1 });
+            for node in 1..size {
+                let what = RecordBody::EventReceived { event: event.clone(), hops: 1, from: addr(0), via: Via::Push };
+                script.node(run, node, t0(index) + ms(index, node) * MS, what);
+            }
+            let missing: Vec<String> = (1..size).filter(|node| ms(index, *node) > 1_500).map(node_name).collect();
+            let informed = size - missing.len() as u32;
+            script.master(
+                run,
+                t0(index) + 1_500 * MS,
+                RecordBody::EventCompleted { event, expected: size, informed, missing },
+            );
+        }
+        more(script);
+        (0..size).for_each(|node| script.node(run, node, END, traffic(1_215)));
+        script.master(run, END, RecordBody::RunEnded { complete: true });
+    }
+
+    /// Makes a sweep of four nodes whose clusters have these medians.
+    pub fn of_medians(medians: &[u64]) -> Self {
+        let mut sweep = Self::new(&format!("repeat = {}", medians.len()), 4, 3, "");
+        for (run, median) in (0..).zip(medians) {
+            sweep.cluster(run, |event, node| if node < 3 { 1 } else { median + 20 * u64::from(event) - 20 }, |_| {});
+        }
+        sweep
+    }
+
+    pub fn write(&self) -> PathBuf {
+        let manifest = Manifest { backend: self.backend, ..manifest(self.plan.plan.clone()) };
+        let manifest = ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part);
+        let lines = self.script.lines.iter().map(|line| serde_json::to_string(line).expect("JSON") + "\n");
+        let text = serde_json::to_string(&manifest).expect("JSON") + "\n" + &lines.collect::<String>();
+        fs::write(self.folder.path().join("records.jsonl"), text).expect("written");
+        self.folder.path().to_owned()
+    }
+
+    /// Returns the terminal's output with single spaces, and the report as Markdown.
+    pub fn analyse(&self) -> (String, String) {
+        let (code, said) = run(&[&self.write()]);
+        assert_eq!(code, 0, "{said}");
+        (said, self.file("report.md"))
+    }
+
+    pub fn file(&self, name: &str) -> String {
+        fs::read_to_string(self.folder.path().join(name)).expect("the file")
+    }
+}
+
+pub fn run(arguments: &[&Path]) -> (i32, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_gossip-analysis")).args(arguments).output().expect("it starts");
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    (
+        output.status.code().expect("a code"),
+        text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "),
+    )
+}
+
+#[track_caller]
+pub fn has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in:\n{text}");
+}
