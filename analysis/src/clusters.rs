@@ -9,6 +9,8 @@ use event_log::plan::RunKey;
 
 use crate::curves::Curve;
 use crate::label;
+use crate::load::Extras;
+use crate::metrics::cost::Cost;
 use crate::metrics::timely::Timely;
 use crate::stats::{Interval, mean_sd, median, quantile};
 use crate::study::{Study, by_size};
@@ -26,6 +28,10 @@ pub(crate) struct Group {
     pub key: RunKey,
     /// The setting in words.
     pub label: String,
+    /// The program of its nodes, unless they ran Hearsay.
+    pub program: Option<String>,
+    /// What its nodes sent.
+    pub cost: Cost,
     /// Indices of its runs in the log.
     pub runs: Vec<usize>,
     /// Index of the setting in [`Study::settings`].
@@ -38,7 +44,7 @@ pub(crate) struct Group {
 
 impl Group {
     /// Returns the groups of `study` by setting and size. `timely` has an entry for each run.
-    pub(crate) fn all(study: &Study, timely: &[Timely]) -> Vec<Self> {
+    pub(crate) fn all(study: &Study, extras: &Extras, timely: &[Timely]) -> Vec<Self> {
         let mut groups = Vec::new();
         for (index, setting) in study.settings.iter().enumerate() {
             for (size, places) in by_size(&study.experiment, &setting.runs) {
@@ -48,6 +54,8 @@ impl Group {
                 groups.push(Self {
                     key: RunKey { size, setting: setting.name.clone() },
                     label: label::setting(&study.experiment.manifest.plan, &setting.name),
+                    program: extras.program(&setting.name),
+                    cost: Cost::of(study, extras, places),
                     runs: places.to_vec(),
                     setting: index,
                     clusters: runs().filter_map(|run| median(&run.all_know_ms())).collect(),
@@ -73,6 +81,11 @@ impl Group {
         mean_interval(&self.clusters)
     }
 
+    /// Returns the number of events that a node still lacked at the end of their wait.
+    pub(crate) fn unfinished(&self) -> usize {
+        self.events.all_know_ms().iter().filter(|ms| ms.is_infinite()).count()
+    }
+
     /// Returns true if there are enough events for a 99 % value.
     pub(crate) fn has_percentile(&self) -> bool {
         self.events.curves.len() >= TAIL_EVENTS
@@ -83,6 +96,11 @@ impl Group {
         let share = if self.has_percentile() { 0.99 } else { 1.0 };
         quantile(&mut self.events.all_know_ms(), share).unwrap_or(f64::INFINITY)
     }
+}
+
+/// Returns the group of each setting at its largest size.
+pub(crate) fn largest_of_each_setting(groups: &[Group]) -> Vec<&Group> {
+    groups.chunk_by(|a, b| a.setting == b.setting).filter_map(<[Group]>::last).collect()
 }
 
 /// Returns mean and squared standard error of enough finite values.
@@ -183,7 +201,16 @@ mod tests {
             let curve = |ms| Curve { event: 0, expected: 2, reached_ms: vec![0.0, f64::from(ms)], all_ms: Vec::new() };
             let events = Timely { curves: (0..events).map(curve).collect(), due: 0, in_time: 0, late: 0 };
             let key = RunKey { size: 2, setting: String::new() };
-            Group { key, label: String::new(), runs: Vec::new(), setting: 0, clusters: Vec::new(), events }
+            Group {
+                key,
+                label: String::new(),
+                program: None,
+                cost: Cost::default(),
+                runs: Vec::new(),
+                setting: 0,
+                clusters: Vec::new(),
+                events,
+            }
         };
         assert_eq!((group(99).tail_ms(), group(201).tail_ms()), (98.0, 198.0));
     }

@@ -4,14 +4,15 @@
 //! test exchanges whole clusters. Clusters of one kind differ by their phases and seeds, and the events of a single
 //! cluster do not show that difference.
 
-use event_log::plan::RunKey;
+use event_log::plan::{RunKey, Setting};
 
 use crate::curves::Curve;
 use crate::label;
-use crate::load::{Experiment, Run};
+use crate::load::{Experiment, Extras, Run};
 use crate::metrics::times::{SHARE_NAMES, SHARES};
 use crate::metrics::traffic::{NodeTraffic, per_node};
 use crate::plot::slug;
+use crate::slower::Side;
 use crate::stats::{Interval, rng};
 use crate::twosample::{
     Area, Distance, Test, Unit, area_between, distance, energy, holm, kolmogorov_smirnov, lag_one, mean_of, median_of,
@@ -95,6 +96,21 @@ impl Comparison {
     /// Panics if a side has no result.
     #[must_use]
     pub fn of(sides: [&[Experiment]; 2]) -> Self {
+        let extras: Vec<Extras> = sides.into_iter().flatten().map(|result| Extras::plain(&result.manifest)).collect();
+        Self::with(sides, &extras.iter().collect::<Vec<_>>())
+    }
+
+    /// Same as [`of`](Self::of), with notes on the programs and protocols of single settings.
+    ///
+    /// # Panics
+    /// Panics if a side has no result.
+    #[must_use]
+    pub fn of_sides(a: &Side, b: &Side) -> Self {
+        let extras: Vec<&Extras> = a.results().chain(b.results()).map(|(_, extras)| extras).collect();
+        Self::with([a.experiments(), b.experiments()], &extras)
+    }
+
+    fn with(sides: [&[Experiment]; 2], extras: &[&Extras]) -> Self {
         let firsts = sides.map(|side| &side.first().expect("a side has a result").manifest);
         let mut names = if firsts[0].backend == firsts[1].backend {
             firsts.map(|manifest| manifest.name.clone())
@@ -102,15 +118,7 @@ impl Comparison {
             firsts.map(|manifest| manifest.backend.to_string())
         };
         let all = || sides.into_iter().flatten();
-        let mut notes = Vec::new();
-        let protocol =
-            |plan: &event_log::plan::Plan| (plan.protocol.clone(), event_log::compat::manifest::removed(plan));
-        if all().any(|result| protocol(&result.manifest.plan) != protocol(&firsts[0].plan)) {
-            notes.push("The plans configure the protocol differently, which may explain a difference.".to_owned());
-        }
-        notes.extend(all().filter_map(|Experiment { manifest, .. }| {
-            Some(format!("{} was made with {}, which was removed.", manifest.name, protocol(&manifest.plan).1?))
-        }));
+        let mut notes = nodes(&all().zip(extras.iter().copied()).collect::<Vec<_>>());
         let mut commits: Vec<&str> = all().map(|result| result.manifest.commit.as_str()).collect();
         commits.sort_unstable();
         commits.dedup();
@@ -144,6 +152,30 @@ impl Comparison {
         }
         Self { names, runs, notes }
     }
+}
+
+/// Returns notes on what the nodes of `results` ran, if it differs or is not today's Hearsay.
+fn nodes(results: &[(&Experiment, &Extras)]) -> Vec<String> {
+    let removed = |extras: &Extras| event_log::compat::manifest::removed(&extras.plan.plan);
+    let differs = |name: &str| {
+        let all = results
+            .iter()
+            .map(|(_, it)| it)
+            .filter(|it| it.plan.plan.setting(name).is_some() && it.program(name).is_none());
+        let all: Vec<_> = all.map(|it| (it.plan.protocol(name), it.plan.traffic(name), removed(it))).collect();
+        all.windows(2).any(|pair| pair[0] != pair[1])
+    };
+    let mut notes = Vec::new();
+    if results[0].1.plan.plan.settings.iter().any(|setting| differs(&setting.name)) {
+        notes.push("The plans configure the protocol differently, which may explain a difference.".to_owned());
+    }
+    for (Experiment { manifest, .. }, extras) in results {
+        notes.extend(removed(extras).map(|it| format!("{} was made with {it}, which was removed.", manifest.name)));
+        notes.extend(manifest.plan.settings.iter().filter_map(|Setting { name, .. }| {
+            Some(format!("{}: the nodes of \"{name}\" ran {}.", manifest.name, extras.program(name)?))
+        }));
+    }
+    notes
 }
 
 fn circumstances(result: &Experiment) -> String {

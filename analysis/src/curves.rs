@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::load::{Event, Experiment, Nanos, Run, StayId};
+use crate::load::{Event, Experiment, Nanos, Run, Settled, Stay, StayId};
 use crate::stats::quantile;
 
 /// The nodes that an event had to reach.
@@ -18,7 +18,8 @@ pub struct Audience {
     pub awake: Vec<StayId>,
     /// Nodes that were in the cluster throughout but slept at some time. They are expected to catch up.
     pub asleep: Vec<StayId>,
-    /// Nodes that were in the cluster at the start, but gone before the master stopped waiting. Not waited for.
+    /// Nodes that were in the cluster at the start, but gone before the master stopped waiting, or still joining. Not
+    /// waited for.
     pub gone: Vec<StayId>,
 }
 
@@ -41,7 +42,7 @@ pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
         }
         if id == event.origin {
             audience.awake.push(id);
-        } else if !stay.covers(event.t0, until) {
+        } else if !stay.covers(event.t0, until) || (stay.from > run.from && was_passed_over(event, id, stay, until)) {
             audience.gone.push(id);
         } else if sleepers.contains(&id) {
             audience.asleep.push(id);
@@ -50,6 +51,13 @@ pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
         }
     }
     audience
+}
+
+/// Returns true if the master did not wait for a node: it lacked the event at the end, and is not among the missing.
+fn was_passed_over(event: &Event, id: StayId, stay: &Stay, until: Nanos) -> bool {
+    let is_omitted =
+        |end: &Settled| end.missing.len() as u32 + end.informed == end.expected && !end.missing.contains(&stay.name);
+    event.learnt.get(&id).is_none_or(|learning| learning.at > until) && event.settled.as_ref().is_some_and(is_omitted)
 }
 
 /// The spread of one event.

@@ -5,7 +5,7 @@ use event_log::plan::{Plan, RunKey};
 use crate::load::Experiment;
 
 /// Name of the setting of a plan that has none. It seeds the runs, so the records have it whatever the network does.
-const DEFAULT: &str = "no faults";
+pub(crate) const DEFAULT: &str = "no faults";
 
 /// Returns the name of a setting, unless it says "no faults" of a network that loses, repeats or reorders datagrams.
 pub(crate) fn setting(plan: &Plan, name: &str) -> String {

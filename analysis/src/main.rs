@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use analysis::compare::Comparison;
 use analysis::goodness::{self, Goodness};
 use analysis::laws;
-use analysis::load::{Experiment, load};
+use analysis::load::{Experiment, load, load_plain};
 use analysis::peers::Peers;
 use analysis::plot::Titles;
 use analysis::report::comparison;
@@ -200,7 +200,7 @@ fn laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
 }
 
 fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
-    let results = read_all(results)?;
+    let results = results.iter().map(|path| load_plain(path)).collect::<Result<Vec<_>, _>>()?;
     let judged = Goodness::of(&results, |cell| {
         let mut line = format!("{}, N = {}, {}:", cell.strategy, cell.size, cell.setting);
         for test in cell.tests.iter().flatten() {
@@ -244,7 +244,7 @@ fn compare(task: &Compare) -> Result<Vec<String>, String> {
     let (first, second) = (read(&[std::slice::from_ref(&task.a), &task.beside].concat())?, read(&task.b)?);
     let verdicts = task.fail_if_slower.map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))?;
     let unfinished = Unfinished::all(&first, &second);
-    let compared = Comparison::of([first.experiments(), second.experiments()]);
+    let compared = Comparison::of_sides(&first, &second);
     let last = task.b.last().expect("one is required");
     let folder = task.out.clone().unwrap_or_else(|| folder_of(last).join("comparison"));
     let page = comparison::write_with(&compared, &verdicts, &unfinished, &folder, task.figures.titles());

@@ -9,7 +9,6 @@ use crate::clusters::Group;
 use crate::load::{Extras, load_extended, log_path};
 use crate::metrics::departures::Departed;
 use crate::metrics::exposure::Exposure;
-use crate::metrics::faults::FaultEvidence;
 use crate::metrics::timely::Timely;
 use crate::plot::Titles;
 use crate::report::{self, ReportError, terminal};
@@ -30,11 +29,8 @@ impl Analysis {
     /// [`ReadError`] if the log cannot be read. An unusable `simulated.csv` becomes a warning.
     pub fn read(path: &Path) -> Result<Self, ReadError> {
         let (experiment, extras) = load_extended(path)?;
-        let simulated = simulated::read(&folder_of(path), &experiment.manifest);
-        let mut study = Study::of(experiment);
-        for (run, metrics) in study.experiment.runs.iter().zip(&mut study.metrics) {
-            metrics.faults = FaultEvidence::with(&study.experiment, &extras, run);
-        }
+        let simulated = simulated::read(&folder_of(path), &experiment.manifest, &extras);
+        let study = Study::with(experiment, &extras);
         Ok(Self { supplement: Supplement::of(&study, extras, simulated), study })
     }
 
@@ -63,7 +59,7 @@ impl Analysis {
     /// Formats the tables, the result and the warnings for a terminal.
     #[must_use]
     pub fn terminal(&self) -> String {
-        terminal::render(&self.study) + &terminal::first_screen(&self.study, &self.supplement)
+        terminal::runs(&self.study, &self.supplement.extras) + &terminal::first_screen(&self.study, &self.supplement)
     }
 }
 
@@ -83,7 +79,7 @@ pub(crate) struct Supplement {
     pub simulated: Result<Simulated, Absent>,
     /// The deliveries in time of each run.
     pub timely: Vec<Timely>,
-    /// The leaves and crashes of each run.
+    /// The leaves and crashes of each run whose nodes tell what they know of members.
     pub departed: Vec<Vec<Departed>>,
     /// The events that met each fault of each run.
     pub exposure: Vec<Vec<Exposure>>,
@@ -95,10 +91,14 @@ impl Supplement {
     fn of(study: &Study, extras: Extras, simulated: Result<Simulated, Absent>) -> Self {
         let timely: Vec<Timely> = study.experiment.runs.iter().map(|run| Timely::of(&study.experiment, run)).collect();
         let (experiment, runs) = (&study.experiment, &study.experiment.runs);
-        let departed: Vec<Vec<Departed>> = runs.iter().map(|run| Departed::all(experiment, run)).collect();
-        let exposure =
+        let mut departed: Vec<Vec<Departed>> = runs.iter().map(|run| Departed::all(experiment, run)).collect();
+        let mut exposure: Vec<Vec<Exposure>> =
             (0..runs.len()).map(|it| Exposure::all(experiment, &runs[it], &timely[it], &departed[it])).collect();
-        Self { extras, simulated, groups: Group::all(study, &timely), timely, departed, exposure }
+        for place in (0..runs.len()).filter(|place| !extras.has_membership(&runs[*place].key.setting)) {
+            departed[place].clear();
+            exposure[place].iter_mut().for_each(|it| it.unnoticed = None);
+        }
+        Self { groups: Group::all(study, &extras, &timely), extras, simulated, timely, departed, exposure }
     }
 
     /// Returns what can be known from `study` alone.
@@ -109,6 +109,18 @@ impl Supplement {
 
     /// Returns the simulated band of a size and setting.
     pub(crate) fn band(&self, key: &RunKey) -> Option<&Band> {
-        self.simulated.as_ref().ok()?.get(key)
+        self.simulated.as_ref().ok()?.get(key).filter(|_| self.extras.program(&key.setting).is_none())
+    }
+
+    /// Returns true if any nodes with events ran another program than Hearsay.
+    pub(crate) fn has_programs(&self) -> bool {
+        self.groups.iter().any(|group| group.program.is_some())
+    }
+
+    /// Returns true if the settings are rivals, and the first is no reference: programs, protocols or swept values.
+    pub(crate) fn compares(&self) -> bool {
+        let extensions = &self.extras.plan.extensions;
+        let has_rivals = self.has_programs() || extensions.settings.iter().any(|setting| setting.protocol.is_some());
+        (has_rivals || extensions.sweep.is_some()) && self.groups.iter().any(|group| group.setting > 0)
     }
 }

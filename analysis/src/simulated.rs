@@ -9,6 +9,7 @@ use event_log::plan::{Backend, RunKey};
 
 use crate::clusters::{CLUSTERS_MIN, prediction};
 use crate::input;
+use crate::load::Extras;
 use crate::stats::{Interval, percentile_interval};
 
 /// Name of the file in a result folder.
@@ -38,6 +39,8 @@ pub(crate) enum Absent {
     Simulation,
     /// The plan has an application.
     Application,
+    /// All settings ran other programs.
+    Program,
     /// There is no file.
     NoFile,
     /// The file cannot be used: the error and its remedy.
@@ -63,6 +66,7 @@ impl fmt::Display for Absent {
         match self {
             Self::Simulation => f.write_str("this result is itself simulated."),
             Self::Application => f.write_str("the simulator cannot run the plan's application."),
+            Self::Program => f.write_str("the simulator runs only Hearsay."),
             Self::NoFile => write!(
                 f,
                 "the result has no {FILE}. gossip-sim times writes it from the plan, but cannot simulate foreign \
@@ -74,7 +78,10 @@ impl fmt::Display for Absent {
 }
 
 /// Reads the bands of the result in `folder`.
-pub(crate) fn read(folder: &Path, manifest: &Manifest) -> Result<Simulated, Absent> {
+pub(crate) fn read(folder: &Path, manifest: &Manifest, extras: &Extras) -> Result<Simulated, Absent> {
+    if manifest.plan.settings.iter().all(|setting| extras.program(&setting.name).is_some()) {
+        return Err(Absent::Program);
+    }
     let path = folder.join(FILE);
     if !path.exists() {
         return Err(Absent::of(manifest));

@@ -6,7 +6,7 @@ use event_log::plan::Setting;
 
 use crate::fit::{Comparison, SizeTimes, compare};
 use crate::label;
-use crate::load::{Experiment, Run};
+use crate::load::{Experiment, Extras, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::times::{SHARE_NAMES, SHARES};
 use crate::plot::slug;
@@ -74,10 +74,18 @@ fn simulations(size: u32) -> usize {
 }
 
 impl Study {
-    /// Measures all runs of `experiment`.
+    /// Measures all runs of `experiment`. That lacks the plan's extensions, such as a setting's own protocol or
+    /// program; [`Analysis`](crate::result::Analysis) knows them.
     #[must_use]
     pub fn of(experiment: Experiment) -> Self {
-        let metrics: Vec<RunMetrics> = experiment.runs.iter().map(|run| RunMetrics::of(&experiment, run)).collect();
+        let extras = Extras::plain(&experiment.manifest);
+        Self::with(experiment, &extras)
+    }
+
+    /// Same as [`of`](Self::of), with the rest of the log.
+    pub(crate) fn with(experiment: Experiment, extras: &Extras) -> Self {
+        let metrics: Vec<RunMetrics> =
+            experiment.runs.iter().map(|run| RunMetrics::with(&experiment, extras, run)).collect();
         let mut names: Vec<String> = experiment.manifest.plan.settings.iter().map(|s| s.name.clone()).collect();
         for run in &experiment.runs {
             if !names.contains(&run.key.setting) {
@@ -89,14 +97,14 @@ impl Study {
             let taken = |candidate: &String| settings.iter().any(|setting| setting.slug == *candidate);
             let numbered = (2..).map(|number| format!("{}-{number}", slug(name)));
             let slug = std::iter::once(slug(name)).chain(numbered).find(|candidate| !taken(candidate));
-            settings.extend(slug.and_then(|slug| SettingStudy::of(&experiment, &metrics, name, slug)));
+            settings.extend(slug.and_then(|slug| SettingStudy::of(&experiment, extras, &metrics, name, slug)));
         }
         Self { experiment, metrics, settings }
     }
 }
 
 impl SettingStudy {
-    fn of(experiment: &Experiment, metrics: &[RunMetrics], name: &str, slug: String) -> Option<Self> {
+    fn of(experiment: &Experiment, extras: &Extras, metrics: &[RunMetrics], name: &str, slug: String) -> Option<Self> {
         let runs = &experiment.runs;
         let mut places: Vec<usize> = (0..runs.len())
             .filter(|place| {
@@ -119,7 +127,12 @@ impl SettingStudy {
             .collect();
         let label = label::setting(&experiment.manifest.plan, name);
         let prediction = match experiment.manifest.plan.setting(name) {
-            Some(setting) => theory::model(&experiment.manifest.plan, &Setting { name: label, ..setting.clone() })
+            Some(setting) => extras
+                .modelled(setting)
+                .map_err(|what| {
+                    format!("No prediction is drawn for setting \"{label}\": the model does not know {what}.")
+                })
+                .and_then(|plan| theory::model(&plan, &Setting { name: label, ..setting.clone() }))
                 .map(|model| predict(model, &places, experiment, metrics, name)),
             None => Err(format!("No prediction is drawn: the plan has no setting \"{name}\".")),
         };

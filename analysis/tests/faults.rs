@@ -51,10 +51,9 @@ fn a_fault_that_under_half_of_the_events_met_has_a_warning() {
         let (said, report) = sweep.analyse();
         has(&report, &format!("| yes | node | {met} of 10 events |"));
         has(&sweep.file("tables/faults.csv"), &format!(",yes,node,{met},10,\n"));
-        let warning =
-            format!("warning: N = 4 · s: only {met} of 10 events met the fault \"partition for 3s of 1 node\"");
+        let warning = format!("warning: N = 4 · s: {met} of 10 events met the fault \"partition for 3s of 1 node\"");
         assert_eq!(said.contains(&warning), met < 5, "{said}");
-        assert_eq!(said.contains("at or a longer duration, or set every"), met < 5, "{said}");
+        assert_eq!(said.contains("at, a longer duration or repeat, or set every"), met < 5, "{said}");
     }
 }
 
@@ -111,6 +110,35 @@ fn a_leave_has_a_curve_and_is_in_effect_while_its_node_is_away() {
     has(&report, "](plots/leaves-s.svg)");
     has(&sweep.file("departures.csv"), ",leave,n004,3,0.200000000,2\n0,4,s,0,leave,n004,3,0.300000000,3\n");
     assert!(!said.contains("events met"), "{said}");
+}
+
+#[test]
+fn the_counters_of_queues_show_that_a_bandwidth_was_limited() {
+    let counters = |passed: u64| {
+        let counts =
+            [("bandwidth_passed", passed), ("bandwidth_dropped", passed / 10), ("bandwidth_wait_ns", passed * MS)];
+        RecordBody::Counters { counts: counts.map(|(name, count)| (name.to_owned(), count)).into() }
+    };
+    let fault = "{ bandwidth = { rate = \"1Mbit/s\" } }";
+    let (said, report) = with(fault, |script| {
+        period(script, 0, BEGIN, END);
+        script.node(0, 3, BEGIN, counters(500));
+        script.node(0, 3, END, counters(600));
+        script.tell(0, "network/n002", END, counters(20));
+    })
+    .analyse();
+    has(&report, "| 120 datagrams passed a queue, 12 found it full | yes | node | 10 of 10 events |");
+    has(&report, "| 120 | 12 | 1.00 |");
+    has(&report, "the model does not know the fault \"bandwidth 1");
+    assert!(!said.contains("warning"), "{said}");
+    has(&with(fault, |script| period(script, 0, BEGIN, END)).analyse().0, "happened (no datagram met a queue)");
+}
+
+#[test]
+fn an_event_is_not_unfinished_for_a_node_that_was_still_joining() {
+    let added = RecordBody::NodeAdded { name: node_name(4), addr: addr(4) };
+    let (said, _) = with("", |script| script.master(0, t0(9) - MS, added.clone())).analyse();
+    assert!(!said.contains("warning") && !said.contains("incomplete"), "{said}");
 }
 
 #[test]

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use event_log::manifest::Manifest;
-use event_log::plan::{self, ExtendedPlan, Part};
+use event_log::manifest::{Manifest, NodeProgram};
+use event_log::plan::{self, ExtendedPlan, FaultOptions, Part, Plan, Setting};
 use event_log::record::FaultCounts;
 
 use super::{Experiment, Snapshot, StayId, Traffic};
@@ -20,6 +20,12 @@ pub(crate) struct Extras {
     pub part: Option<Part>,
     /// Description of the nodes, if another engine started them.
     pub awaited: Option<String>,
+    /// The program that took the place of Hearsay's node, if the manifest names one.
+    pub node_program: Option<NodeProgram>,
+    /// True if the nodes were Serf agents, which older manifests do not say.
+    pub is_serf: bool,
+    /// True if any node recorded the state of a member.
+    pub has_changes: bool,
     /// A node's counts at the beginning of the idle time before a run, by run and node.
     pub idle: BTreeMap<(u32, StayId), Snapshot<Traffic>>,
     /// The records of the reflector, by run.
@@ -40,12 +46,57 @@ pub(crate) struct Reflected {
 impl Extras {
     /// Returns the extras of a log of `plan` without records.
     pub(crate) fn new(plan: ExtendedPlan, part: Option<Part>) -> Self {
-        Self { planned: plan.runs(), plan, part, awaited: None, idle: BTreeMap::new(), reflected: BTreeMap::new() }
+        Self {
+            planned: plan.runs(),
+            plan,
+            part,
+            awaited: None,
+            node_program: None,
+            is_serf: false,
+            has_changes: false,
+            idle: BTreeMap::new(),
+            reflected: BTreeMap::new(),
+        }
     }
 
     /// Returns the extras of a log whose plan has no extensions.
     pub(crate) fn plain(manifest: &Manifest) -> Self {
         Self::new(manifest.plan.clone().into(), None)
+    }
+
+    /// Describes the program that the nodes of a setting ran. `None` if they ran Hearsay.
+    pub(crate) fn program(&self, setting: &str) -> Option<String> {
+        match (self.plan.program(setting), &self.node_program) {
+            (Some(words), _) => Some(format!("{}, topology {}", words.join(" "), self.plan.topology(setting))),
+            (None, Some(program)) => Some(program.name.clone()),
+            (None, None) => self.is_serf.then(|| "Serf".to_owned()),
+        }
+    }
+
+    /// Returns true if the nodes of a setting tell what they know of members. A Maelstrom program never does, and
+    /// another node program may.
+    pub(crate) fn has_membership(&self, setting: &str) -> bool {
+        self.plan.program(setting).is_none() && (self.has_changes || self.program(setting).is_none())
+    }
+
+    /// Returns the plan for the model of a setting, which has the setting's protocol.
+    ///
+    /// # Errors
+    /// What the setting has that the model does not know.
+    pub(crate) fn modelled(&self, setting: &Setting) -> Result<Plan, String> {
+        let (plan, name) = (&self.plan, &setting.name);
+        let mut texts = (0..).zip(plan.describe_faults(name));
+        if let Some(program) = self.program(name) {
+            Err(format!("the program {program}"))
+        } else if plan.traffic(name).is_some() {
+            Err("application traffic".to_owned())
+        } else if let Some((_, text)) =
+            texts.find(|(index, _)| *plan.fault_options(name, *index) != FaultOptions::default())
+        {
+            Err(format!("the fault \"{text}\""))
+        } else {
+            Ok(Plan { protocol: plan.protocol(name).clone(), ..plan.plan.clone() })
+        }
     }
 
     /// Returns the seed of the cluster of run `index`.

@@ -351,6 +351,29 @@ pub fn load(path: &Path) -> Result<Experiment, ReadError> {
     load_extended(path).map(|(experiment, _)| experiment)
 }
 
+/// Same as [`load`] for studies that take the protocol and the faults from [`Manifest::plan`] alone.
+///
+/// # Errors
+/// The cause in words, also if a setting is not what that plan says.
+#[doc(hidden)]
+pub fn load_plain(path: &Path) -> Result<Experiment, String> {
+    let (experiment, extras) = load_extended(path).map_err(|error| error.to_string())?;
+    let plan = &experiment.manifest.plan;
+    for setting in &plan.settings {
+        let what = match extras.modelled(setting) {
+            Ok(own) if own.protocol == plan.protocol => continue,
+            Ok(_) => "its own protocol".to_owned(),
+            Err(what) => what,
+        };
+        return Err(format!(
+            "{}: setting {:?} has {what}, which this study does not know: see the result's own report",
+            path.display(),
+            setting.name
+        ));
+    }
+    Ok(experiment)
+}
+
 /// Same as [`load`], with the rest of the log.
 pub(crate) fn load_extended(path: &Path) -> Result<(Experiment, Extras), ReadError> {
     reader::load(&log_path(path))

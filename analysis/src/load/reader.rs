@@ -38,7 +38,11 @@ pub fn understand(log: Log) -> Experiment {
 /// whole.
 pub(super) fn load(path: &Path) -> Result<(Experiment, Extras), ReadError> {
     let extended = extended_manifest_of(path)?;
-    let extras = Extras { awaited: extended.awaited.clone(), ..Extras::new(extended.plan(), extended.part) };
+    let extras = Extras {
+        awaited: extended.awaited.clone(),
+        node_program: extended.node_program.clone(),
+        ..Extras::new(extended.plan(), extended.part)
+    };
     let mut clocks = Clocks(Offsets::default());
     let Summary { manifest, .. } = visit(path, &mut clocks)?;
     let mut loader = Loader::new(extras, manifest, clocks.0);
@@ -301,7 +305,8 @@ impl Loader {
         let Current { stay, life, .. } = current;
         let run = line.run;
         match &line.record.what {
-            RecordBody::NodeStarted { addr, .. } => {
+            RecordBody::NodeStarted { addr, version, .. } => {
+                self.extras.is_serf |= version == "serf";
                 self.stays[stay].addr.get_or_insert(*addr);
             }
             RecordBody::NodeStopped => {
@@ -331,6 +336,7 @@ impl Loader {
                 self.pending.push((run, stay, life, self.id(event), learning));
             }
             RecordBody::MemberChanged { member, state, incarnation, .. } => {
+                self.extras.has_changes = true;
                 let (member, state, incarnation) = (*member, *state, *incarnation);
                 self.run(run, at).changes.push(Change { observer: stay, member, state, incarnation, at });
             }

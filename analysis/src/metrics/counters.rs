@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 
 use crate::load::{Experiment, Extras, Run};
 
-/// Returns what the counter `name` of all nodes added in `run`, with the reflector's counts for them. `None` if no
-/// record of the run has it. Counters are cumulative over a node's life, and a record may omit those that are 0.
+/// Returns what the counter `name` of all nodes added from the first event of `run` on, with the reflector's counts
+/// for them. `None` if no record of the run has it. Counters are cumulative over a node's life, and may be omitted if 0.
 pub(crate) fn sum(experiment: &Experiment, extras: &Extras, run: &Run, name: &str) -> Option<u64> {
     let added = |last: &BTreeMap<String, u64>, base: Option<&BTreeMap<String, u64>>| {
         Some(last.get(name)?.saturating_sub(base.and_then(|base| base.get(name)).copied().unwrap_or(0)))
     };
+    let start = run.events.iter().map(|event| event.t0).min().unwrap_or(run.from);
     let at_nodes = experiment.stays.iter().filter_map(|stay| {
         let last = stay.counters.iter().rfind(|snapshot| snapshot.run == run.index)?;
-        let base = stay.counters.iter().rfind(|snapshot| snapshot.run < run.index && snapshot.life == last.life);
+        let base = stay.counters.iter().rfind(|it| it.run <= run.index && it.at <= start && it.life == last.life);
         added(&last.counts, base.map(|base| &base.counts))
     });
     let reflected = extras.reflected.get(&run.index).into_iter().flat_map(|reflected| reflected.nodes.values());
@@ -41,5 +42,29 @@ impl Queued {
     /// Returns the mean wait of the datagrams that passed, milliseconds.
     pub(crate) fn wait_ms(&self) -> Option<f64> {
         (self.passed > 0).then(|| self.wait_ns as f64 / 1e6 / self.passed as f64)
+    }
+}
+
+/// The adapter's counts for the program of one run, summed over the nodes.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Messages {
+    /// Messages sent to other nodes.
+    pub sent: u64,
+    /// Messages received from them.
+    pub received: u64,
+    /// The adapter's requests to `read`.
+    pub reads: u64,
+    /// Messages sent per event. `None` without events.
+    pub per_event: Option<f64>,
+}
+
+impl Messages {
+    /// Sums up the counters of `run`. `None` unless it ran a program of the plan and has counters.
+    pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run) -> Option<Self> {
+        extras.plan.program(&run.key.setting)?;
+        let counts = ["messages_sent", "messages_received", "reads"].map(|name| sum(experiment, extras, run, name));
+        let [sent, received, reads] = counts.map(Option::unwrap_or_default);
+        let per_event = (!run.events.is_empty()).then(|| sent as f64 / run.events.len() as f64);
+        counts.iter().any(Option::is_some).then_some(Self { sent, received, reads, per_event })
     }
 }

@@ -1,5 +1,6 @@
 //! Measures the runs of a log. Each file answers one question.
 
+pub(crate) mod cost;
 pub(crate) mod counters;
 pub mod delivery;
 pub(crate) mod departures;
@@ -12,7 +13,7 @@ pub mod times;
 pub mod traffic;
 
 use crate::curves::Curve;
-use crate::load::{Experiment, Run};
+use crate::load::{Experiment, Extras, Run};
 
 /// All metrics of one run.
 #[derive(Debug, Clone)]
@@ -37,13 +38,18 @@ impl RunMetrics {
     /// Measures `run`. The log's seed and the run's index seed the bootstrap.
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
+        Self::with(experiment, &Extras::plain(&experiment.manifest), run)
+    }
+
+    /// Same as [`of`](Self::of), with the rest of the log.
+    pub(crate) fn with(experiment: &Experiment, extras: &Extras, run: &Run) -> Self {
         let curves: Vec<Curve> = run.events.iter().map(|event| Curve::of(experiment, run, event)).collect();
         Self {
             delivery: delivery::Delivery::of(experiment, run),
             times: times::Times::of(&curves, experiment.manifest.seed, run.index),
             traffic: traffic::TrafficSummary::of(experiment, run),
             detection: detection::Detection::of(experiment, run),
-            faults: faults::FaultEvidence::of(experiment, run),
+            faults: faults::FaultEvidence::with(experiment, extras, run),
             paths: paths::Paths::of(experiment, run),
             curves,
         }

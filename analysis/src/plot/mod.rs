@@ -13,6 +13,7 @@ mod sizes;
 pub(crate) mod small;
 pub mod spread;
 pub mod style;
+pub(crate) mod sweep;
 mod title;
 
 use std::fs;

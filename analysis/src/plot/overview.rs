@@ -119,8 +119,8 @@ impl Series<'_> {
     }
 }
 
-/// Draws the time until all know against N.
-pub(crate) fn times(series: &[Series<'_>]) -> Result<Figure, PlotError> {
+/// Draws the time until all know against N for `series`, which are some of `groups` sizes and settings.
+pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, PlotError> {
     let mut sizes: Vec<u32> = series.iter().map(|series| series.group.key.size).collect();
     sizes.sort_unstable();
     sizes.dedup();
@@ -134,6 +134,9 @@ pub(crate) fn times(series: &[Series<'_>]) -> Result<Figure, PlotError> {
     }
     if series.iter().any(|series| series.group.all_know_ms().is_infinite()) {
         caption.push_str(" A time that was not reached has no point.");
+    }
+    if series.len() < groups {
+        caption.push_str(" The table has more settings.");
     }
     let heights = series.iter().flat_map(|Series { group, band }| {
         [Some(group.all_know_ms()), group.interval().map(|it| it.high), band.map(|band| band.all_know.high)]

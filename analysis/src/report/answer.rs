@@ -13,7 +13,7 @@ pub(super) const TEXT: &str = "Can gossip inform all N nodes in O(log log N) rou
 
 /// Returns true if the report has the answer: the result asks how Hearsay's time grows with N.
 pub(super) fn belongs(supplement: &Supplement) -> bool {
-    supplement.groups.windows(2).any(|pair| pair[0].setting == pair[1].setting)
+    !supplement.has_programs() && supplement.groups.windows(2).any(|pair| pair[0].setting == pair[1].setting)
 }
 
 /// Draws the models' rounds against N.

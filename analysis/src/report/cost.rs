@@ -3,6 +3,7 @@
 use event_log::plan::Backend;
 
 use crate::load::Extras;
+use crate::metrics::counters::Messages;
 use crate::metrics::traffic::Idle;
 use crate::report::format::bytes;
 use crate::report::page::Page;
@@ -47,4 +48,14 @@ pub(super) fn cost(study: &Study, extras: &Extras, page: &mut Page) {
         );
     }
     page.table("cost", sheet);
+    let sheet =
+        Columns::of_runs(study, &|run| Messages::of(experiment, extras, &experiment.runs[run]).into_iter().collect())
+            .add("sent", "messages_sent", |it| Cell::count(it.sent))
+            .add("received", "messages_received", |it| Cell::count(it.received))
+            .add("messages per event", "messages_per_event", |it| Cell::optional(it.per_event))
+            .add("reads", "reads", |it| Cell::count(it.reads))
+            .sheet;
+    let text = "Messages between the nodes of a program from the first event on, all nodes together. Reads are the \
+                adapter's own requests, which do not use the network.";
+    page.explained("Messages of programs", text, "messages", sheet);
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::curves::Curve;
 use crate::label;
 use crate::load::{Extras, Gone, Run};
+use crate::metrics::RunMetrics;
 use crate::metrics::detection::{Detection, FalseDeath};
 use crate::plot::{Figure, PlotError, departures};
 use crate::report::Block;
@@ -37,9 +38,36 @@ pub(super) fn figures(study: &Study, supplement: &Supplement) -> Result<Vec<Figu
     Ok(figures)
 }
 
-/// Adds the section, beginning with `figures`.
-pub(super) fn section(study: &Study, _extras: &Extras, figures: Vec<Figure>, page: &mut Page) {
-    let of = |run: usize| Some(&study.metrics[run].detection);
+/// Returns what the nodes of a run detected, if they tell.
+pub(super) fn of<'a>(extras: &Extras, run: &Run, metrics: &'a RunMetrics) -> Option<&'a Detection> {
+    extras.has_membership(&run.key.setting).then_some(&metrics.detection)
+}
+
+/// Sums up the runs whose nodes tell what they detected, if there are any.
+pub(super) fn summary(study: &Study, extras: &Extras) -> Option<String> {
+    let runs = study.experiment.runs.iter().zip(&study.metrics);
+    let all: Vec<&Detection> = runs.filter_map(|(run, metrics)| of(extras, run, metrics)).collect();
+    let sum = |of: fn(&Detection) -> usize| all.iter().map(|it| of(it)).sum::<usize>();
+    let killed = match sum(|it| it.crashes.len()) {
+        0 => "no node was killed".to_owned(),
+        crashes => format!("{} of {crashes} crashes were detected by every survivor", sum(Detection::crashes_found)),
+    };
+    let awake = sum(Detection::false_deaths_awake);
+    let asleep = sum(|it| it.false_deaths.len()) - awake;
+    (!all.is_empty()).then(|| {
+        format!(
+            "Failure detection: {killed}; living nodes were declared dead {awake} times while awake, {asleep} times \
+             while asleep."
+        )
+    })
+}
+
+/// Adds the section, beginning with `figures`, unless no nodes tell what they detected.
+pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page: &mut Page) {
+    let of = |run: usize| of(extras, &study.experiment.runs[run], &study.metrics[run]);
+    if !study.experiment.manifest.plan.settings.iter().any(|setting| extras.has_membership(&setting.name)) {
+        return;
+    }
     page.heading(2, "Failure detection");
     page.beside(figures);
     let crashes = Columns::of_runs(study, &|run| of(run).into_iter().flat_map(|it| &it.crashes).collect())
@@ -51,7 +79,7 @@ pub(super) fn section(study: &Study, _extras: &Extras, figures: Vec<Figure>, pag
         .add("last death ms", "last_death_ms", |it| Cell::optional(it.last_ms))
         .sheet;
     if crashes.values.is_empty() {
-        page.text("No node was killed.");
+        page.text(if extras.plan.has_programs() { "No node of Hearsay was killed." } else { "No node was killed." });
     }
     let text = "Crashes: time from the kill to the first and to the last survivor that declared the node dead. \
                 Survivors are the nodes that stayed until the end of the run, or until the node's next departure.";

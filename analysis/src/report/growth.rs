@@ -3,6 +3,7 @@
 use event_log::protocol::FanoutLaw;
 
 use crate::fit::{CAVEAT, Conclusion};
+use crate::load::Extras;
 use crate::metrics::times::{SHARE_NAMES, Summary, summarise};
 use crate::plot::PlotError;
 use crate::plot::scaling::{Panel, Scaling, SettingLine, settings};
@@ -41,11 +42,11 @@ fn events(study: &Study, places: &[usize]) -> usize {
 /// Fails if a figure cannot be drawn.
 pub fn growth(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
     let mut page = Page::default();
-    section(study, &mut page).map(|()| blocks.append(&mut page.blocks))
+    section(study, &Extras::plain(&study.experiment.manifest), &mut page).map(|()| blocks.append(&mut page.blocks))
 }
 
 /// Same as [`growth`], for a page.
-pub(super) fn section(study: &Study, page: &mut Page) -> Result<(), PlotError> {
+pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result<(), PlotError> {
     page.heading(2, "Time against the number of nodes");
     if study.settings.is_empty() {
         page.text("There are no events in the log, so there are no times.");
@@ -58,7 +59,8 @@ pub(super) fn section(study: &Study, page: &mut Page) -> Result<(), PlotError> {
     for setting in &study.settings {
         let label = setting_label(study, &setting.name);
         page.heading(3, &format!("Growth, setting \"{label}\""));
-        let note = prediction_note(setting);
+        let is_hearsay = extras.program(&setting.name).is_none();
+        let note = if is_hearsay { prediction_note(setting) } else { String::new() };
         let counts: Vec<usize> =
             by_size(&study.experiment, &setting.runs).map(|(_, places)| events(study, places)).collect();
         if counts.len() > 1 {
@@ -81,7 +83,9 @@ pub(super) fn section(study: &Study, page: &mut Page) -> Result<(), PlotError> {
         }
         page.table("shares", times(study, setting));
         verdicts(setting, page);
-        prediction(setting, &note, page);
+        if is_hearsay {
+            prediction(setting, &note, page);
+        }
     }
     if study.settings.len() > 1 {
         page.heading(3, "All settings");

@@ -158,7 +158,7 @@ fn escape(text: &str) -> String {
     out
 }
 
-const APPENDIX: &str = "Appendix: each run, fits, p-values, curves, hops, method and manifest";
+const APPENDIX: &str = "Appendix: each run, fits, curves, method and manifest";
 
 /// Columns in which no cell is longer than this have no line breaks.
 const SHORT: usize = 24;

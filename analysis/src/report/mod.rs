@@ -9,13 +9,16 @@ pub mod faults;
 pub mod format;
 pub mod growth;
 pub mod html;
+mod manifest;
 pub mod markdown;
 mod method;
 mod overview;
 mod page;
 pub mod sections;
+mod sentence;
 mod sheet;
 mod spread;
+mod sweep;
 pub mod terminal;
 mod warnings;
 

@@ -1,9 +1,9 @@
-//! The report's first screen: one sentence of result, two figures, and the table of sizes and settings.
+//! The report's first screen: two figures, and the table of sizes and settings.
 
-use crate::clusters::{CLUSTERS_MIN, Group, TAIL_EVENTS};
+use crate::clusters::{CLUSTERS_MIN, Group, TAIL_EVENTS, largest_of_each_setting};
 use crate::plot::overview::{Series, informed, times};
 use crate::plot::{Figure, PlotError};
-use crate::report::format::{count, ms, significant};
+use crate::report::format::{ms, significant};
 use crate::report::sheet::{Cell, Columns, Sheet};
 use crate::result::Supplement;
 use crate::simulated::FALSE_ALARMS;
@@ -11,67 +11,6 @@ use crate::stats::Interval;
 
 /// Most sizes of the first setting, and most other settings, whose curves are on the first screen.
 const SERIES_MAX: usize = 4;
-
-/// Returns the result in one sentence: the first setting at its smallest and largest size, and the slowest other one.
-pub(super) fn sentence(supplement: &Supplement) -> String {
-    let groups = &supplement.groups;
-    let first: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
-    let (Some(smallest), Some(largest)) = (first.first(), first.last()) else {
-        return "There is no result: the log has no events.".to_owned();
-    };
-    let others = largest_of_other_settings(groups);
-    let other = others.iter().max_by(|a, b| a.all_know_ms().total_cmp(&b.all_know_ms()));
-    let mut text = "The median event".to_owned();
-    if first.len() > 1 && smallest.all_know_ms().is_finite() {
-        let verb = if largest.all_know_ms().is_finite() { "and" } else { "but did not reach" };
-        text.push_str(&format!(
-            " reached {} {} {verb} {} {}",
-            nodes(smallest),
-            outcome(smallest),
-            nodes(largest),
-            outcome(largest)
-        ));
-    } else {
-        text.push_str(&format!(" {} {} {}", verb(largest), nodes(largest), outcome(largest)));
-    }
-    if let Some(other) = other {
-        text.push_str(&format!("; under \"{}\" it {} {} {}", other.label, verb(other), nodes(other), outcome(other)));
-    }
-    let sum = |of: fn(&Group) -> u64| groups.iter().map(of).sum::<u64>();
-    let (in_time, due) = (sum(|group| group.events.in_time), sum(|group| group.events.due));
-    if in_time < due {
-        text.push_str(&format!("; {} of {} deliveries were in time", count(in_time), count(due)));
-    }
-    text + "."
-}
-
-fn nodes(group: &Group) -> String {
-    let size = group.key.size;
-    let are_all_due = group.events.curves.iter().all(|curve| curve.expected == size as usize);
-    if are_all_due { format!("all {size} nodes") } else { format!("all awake nodes of {size}") }
-}
-
-fn verb(group: &Group) -> &'static str {
-    if group.all_know_ms().is_finite() { "reached" } else { "did not reach" }
-}
-
-/// Returns the time of a group with its tail: "in 663 ms (slowest: 912 ms)".
-fn outcome(group: &Group) -> String {
-    if group.all_know_ms().is_infinite() {
-        return "in time".to_owned();
-    }
-    let name = if group.has_percentile() { "99 %" } else { "slowest" };
-    let tail = if group.tail_ms().is_finite() { duration(group.tail_ms()) } else { "unfinished".to_owned() };
-    format!("in {} ({name}: {tail})", duration(group.all_know_ms()))
-}
-
-fn duration(value: f64) -> String {
-    format!("{} ms", ms(value))
-}
-
-fn largest_of_other_settings(groups: &[Group]) -> Vec<&Group> {
-    groups.chunk_by(|a, b| a.setting == b.setting).skip(1).filter_map(<[Group]>::last).collect()
-}
 
 /// Draws informed nodes against time, and time against N. Without events there is no figure.
 pub(super) fn figures(supplement: &Supplement) -> Result<Vec<Figure>, PlotError> {
@@ -81,10 +20,15 @@ pub(super) fn figures(supplement: &Supplement) -> Result<Vec<Figure>, PlotError>
     }
     let series = |group| Series { group, band: supplement.band(&group.key) };
     let first: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
-    let others = largest_of_other_settings(groups);
-    let shown = first[first.len().saturating_sub(SERIES_MAX)..].iter().chain(others.iter().take(SERIES_MAX));
-    let shown: Vec<Series<'_>> = shown.map(|group| series(*group)).collect();
-    Ok(vec![informed(&shown, groups.len())?, times(&groups.iter().map(series).collect::<Vec<_>>())?])
+    let largest = largest_of_each_setting(groups);
+    let shown: Vec<&Group> = if supplement.compares() {
+        largest.into_iter().take(2 * SERIES_MAX).collect()
+    } else {
+        [&first[first.len().saturating_sub(SERIES_MAX)..], &largest[1..largest.len().min(1 + SERIES_MAX)]].concat()
+    };
+    let shown: Vec<Series<'_>> = shown.into_iter().map(series).collect();
+    let all: Vec<Series<'_>> = groups.iter().filter(|group| group.setting < 2 * SERIES_MAX).map(series).collect();
+    Ok(vec![informed(&shown, groups.len())?, times(&all, groups.len())?])
 }
 
 /// Returns the table with a row for each size and setting. It has no column that would be empty.
@@ -97,6 +41,9 @@ pub(super) fn sheet(supplement: &Supplement) -> Sheet {
         all if all == groups.len() => "99 %, ms",
         _ => "99 % or slowest, ms",
     };
+    let has_cost =
+        supplement.has_programs() || (supplement.compares() && supplement.extras.plan.extensions.sweep.is_none());
+    let cost = |head: &'static str| if has_cost { head } else { "" };
     Columns::of(groups.iter().collect())
         .add("N", "size", |it| Cell::whole(it.key.size as usize))
         .add("setting", "setting", |it| Cell::text(&it.key.setting).shown_as(&it.label))
@@ -114,6 +61,13 @@ pub(super) fn sheet(supplement: &Supplement) -> Sheet {
         .add("in time", "in_time_percent", |it| Cell::percent(it.events.in_time, it.events.due))
         .add("late", "late", |it| Cell::count(it.events.late))
         .add_if_any("limits of chance, ms", "chance_low_ms chance_high_ms", |it| Cell::maybe(limits(it), range))
+        .add(cost("datagrams/s"), "datagrams_per_s", |it| Cell::optional(it.cost.datagrams_per_second))
+        .add(cost("bytes/s"), "bytes_per_s", |it| Cell::optional(it.cost.bytes_per_second))
+        .add(cost("datagrams/event"), "datagrams_per_event", |it| Cell::optional(it.cost.datagrams_per_event))
+        .add_if_any("messages/event", "messages_per_event", |it| Cell::optional(it.cost.messages_per_event))
+        .add(if supplement.has_programs() { "program" } else { "" }, "program", |it| {
+            Cell::text(it.program.as_deref().unwrap_or("Hearsay"))
+        })
         .sheet
 }
 
@@ -146,6 +100,9 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
         text.push_str(&format!("An interval needs {CLUSTERS_MIN} clusters or more (the plan's key repeat). "));
     } else {
         text.push_str("The interval is Student's, over the clusters. ");
+    }
+    if groups.iter().any(|group| group.cost.messages_per_event.is_some()) {
+        text.push_str("Datagrams and bytes are those that one node sent; messages are those of all nodes together. ");
     }
     let clusters = groups.iter().filter_map(|group| supplement.band(&group.key)).map(|band| band.clusters.len()).min();
     text + &match (&supplement.simulated, clusters) {

@@ -1,7 +1,7 @@
 //! The order of the report: the first screen, the evidence, and the appendix. Also the headline numbers of each run.
 
 use crate::label;
-use crate::load::{Experiment, Run};
+use crate::load::{Experiment, Extras, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::timely::Timely;
 use crate::metrics::times::SHARE_NAMES;
@@ -11,7 +11,8 @@ use crate::report::format::{NEVER, count, ms, or_none};
 use crate::report::page::Page;
 use crate::report::sheet::{Cell, Columns, Sheet};
 use crate::report::{
-    Block, Report, Table, answer, cost, delivery, detection, faults, growth, method, overview, spread, warnings,
+    Block, Report, Table, answer, cost, delivery, detection, faults, growth, manifest, method, overview, sentence,
+    spread, sweep, warnings,
 };
 use crate::result::Supplement;
 use crate::stats::median;
@@ -32,17 +33,17 @@ pub(super) fn title(study: &Study) -> String {
 
 /// Builds the page of the report.
 pub(super) fn page(study: &Study, supplement: &Supplement) -> Result<Page, PlotError> {
-    let mut page = first_screen(study, supplement)?;
+    let (mut page, extras) = (first_screen(study, supplement)?, &supplement.extras);
     faults::section(study, supplement, &mut page);
-    cost::cost(study, &supplement.extras, &mut page);
-    detection::section(study, &supplement.extras, detection::figures(study, supplement)?, &mut page);
+    cost::cost(study, extras, &mut page);
+    detection::section(study, extras, detection::figures(study, supplement)?, &mut page);
     delivery::deliveries(study, &mut page);
     spread::applications(study, &mut page)?;
 
     page.layout.appendix = Some(page.blocks.len());
     page.heading(2, "Headline numbers of each run");
-    page.blocks.push(Block::List(summary(study)));
-    page.table("runs", runs(study));
+    page.blocks.push(Block::List(summary(study, extras)));
+    page.table("runs", runs(study, extras));
     page.text(
         "Times are medians over the events of a run, milliseconds from the event's start at its origin until that \
          share of the nodes was informed (nodes that were in the cluster and awake throughout), even after the wait \
@@ -50,11 +51,11 @@ pub(super) fn page(study: &Study, supplement: &Supplement) -> Result<Page, PlotE
          and idle rounds as well as events. \"Delivered\" counts late deliveries, and sleepers, who may catch up until \
          the end; \"in time\" counts neither.",
     );
-    growth::section(study, &mut page)?;
+    growth::section(study, extras, &mut page)?;
     spread::spread(study, &mut page)?;
-    spread::paths(study, &mut page)?;
-    method::method(study, &mut page);
-    method::manifest(&study.experiment, &mut page);
+    spread::paths(study, extras, &mut page)?;
+    method::method(study, extras, &mut page);
+    manifest::manifest(&study.experiment, extras, &mut page);
     Ok(page)
 }
 
@@ -64,7 +65,7 @@ fn first_screen(study: &Study, supplement: &Supplement) -> Result<Page, PlotErro
         page.text(&format!("Question: {question}"));
     }
     page.layout.result = Some(page.blocks.len());
-    page.text(&overview::sentence(supplement));
+    page.text(&sentence::sentence(supplement));
     let mut figures = overview::figures(supplement)?;
     if answer::belongs(supplement) {
         page.text(answer::TEXT);
@@ -73,6 +74,7 @@ fn first_screen(study: &Study, supplement: &Supplement) -> Result<Page, PlotErro
     let warnings = warnings::warnings(study, supplement);
     page.layout.warnings = page.blocks.len()..page.blocks.len() + warnings.len();
     page.blocks.extend(warnings.into_iter().map(Block::Warning));
+    sweep::section(supplement, &mut page)?;
     page.beside(figures);
     if !supplement.groups.is_empty() {
         page.table("summary", overview::sheet(supplement));
@@ -103,10 +105,11 @@ pub(super) fn setting_label(study: &Study, name: &str) -> String {
 /// Returns the headline table with one row per run.
 #[must_use]
 pub fn headline(study: &Study) -> Table {
-    runs(study).table
+    runs(study, &Extras::plain(&study.experiment.manifest)).table
 }
 
-fn runs(study: &Study) -> Sheet {
+/// Returns the headline numbers of each run.
+pub(super) fn runs(study: &Study, extras: &Extras) -> Sheet {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
     let runs: Vec<_> = runs.map(|(run, metrics)| (run, metrics, Timely::of(&study.experiment, run))).collect();
     let mut columns = Columns::of(runs)
@@ -133,10 +136,12 @@ fn runs(study: &Study) -> Sheet {
         .add("bytes per node and s", "bytes_per_s", |it| traffic(it.1, |it| Some(it.bytes_per_second)))
         .add("datagrams per node and event", "datagrams_per_event", |it| traffic(it.1, |it| it.datagrams_per_event))
         .add("bytes per node and event", "bytes_per_event", |it| traffic(it.1, |it| it.bytes_per_event))
-        .add("crashes found", "crashes_found crashes", |(_, it, _)| {
-            Cell::share(it.detection.crashes_found(), it.detection.crashes.len())
+        .add("crashes found", "crashes_found crashes", |(run, it, _)| {
+            Cell::maybe(detection::of(extras, run, it), |it| Cell::share(it.crashes_found(), it.crashes.len()))
         })
-        .add("false deaths", "false_deaths", |(_, it, _)| Cell::whole(it.detection.false_deaths_awake()))
+        .add("false deaths", "false_deaths", |(run, it, _)| {
+            Cell::maybe(detection::of(extras, run, it), |it| Cell::whole(it.false_deaths_awake()))
+        })
         .add("in time", "in_time_percent", |(.., timely)| Cell::percent(timely.in_time, timely.due))
         .add("late", "late", |(.., timely)| Cell::whole(timely.late as usize))
         .sheet
@@ -156,7 +161,7 @@ fn origin(experiment: &Experiment, awaited: Option<&str>) -> String {
     )
 }
 
-fn summary(study: &Study) -> Vec<String> {
+fn summary(study: &Study, extras: &Extras) -> Vec<String> {
     let metrics = &study.metrics;
     let with_events: Vec<&RunMetrics> = metrics.iter().filter(|metrics| metrics.delivery.events > 0).collect();
     let sum = |of: fn(&RunMetrics) -> u64| metrics.iter().map(of).sum::<u64>();
@@ -170,18 +175,7 @@ fn summary(study: &Study) -> Vec<String> {
         count(sum(|m| m.delivery.missed())),
         count(sum(|m| m.delivery.duplicates))
     )];
-    let crashes: usize = metrics.iter().map(|m| m.detection.crashes.len()).sum();
-    let found: usize = metrics.iter().map(|m| m.detection.crashes_found()).sum();
-    let awake: usize = metrics.iter().map(|m| m.detection.false_deaths_awake()).sum();
-    let asleep: usize = metrics.iter().map(|m| m.detection.false_deaths.len()).sum::<usize>() - awake;
-    let killed = match crashes {
-        0 => "no node was killed".to_owned(),
-        _ => format!("{found} of {crashes} crashes were detected by every survivor"),
-    };
-    lines.push(format!(
-        "Failure detection: {killed}; living nodes were declared dead {awake} times while awake, {asleep} times while \
-         asleep."
-    ));
+    lines.extend(detection::summary(study, extras));
     for setting in &study.settings {
         let sizes: Vec<(u32, &[usize])> = by_size(&study.experiment, &setting.runs).collect();
         if let (Some(first), Some(last)) = (sizes.first(), sizes.last()) {

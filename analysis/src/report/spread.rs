@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use plotters::style::RGBColor;
 
 use crate::curves::Curve;
-use crate::load::Run;
+use crate::load::{Extras, Run};
 use crate::metrics::paths::{Paths, VIAS};
 use crate::plot::spread::{Overlay, RunSpread};
 use crate::plot::style::{qualitative, sequential};
@@ -124,17 +124,20 @@ fn side_by_side(study: &Study, page: &mut Page) -> Result<(), PlotError> {
     Ok(())
 }
 
-/// Adds the kinds of message that brought the events, and their hops.
-pub(super) fn paths(study: &Study, page: &mut Page) -> Result<(), PlotError> {
-    if study.settings.is_empty() {
+/// Adds the kinds of message that brought the events to Hearsay's nodes, and their hops.
+pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(), PlotError> {
+    let settings: Vec<_> = study.settings.iter().filter(|setting| extras.program(&setting.name).is_none()).collect();
+    let is_hearsay = |run: usize| extras.program(&study.experiment.runs[run].key.setting).is_none();
+    if settings.is_empty() {
         return Ok(());
     }
     page.heading(2, "How events travelled");
-    let mut columns = Columns::of_runs(study, &|run| vec![&study.metrics[run].paths]).add(
-        "first deliveries",
-        "first_deliveries",
-        |it| Cell::count(it.total()),
-    );
+    let mut columns =
+        Columns::of_runs(study, &|run| is_hearsay(run).then_some(&study.metrics[run].paths).into_iter().collect()).add(
+            "first deliveries",
+            "first_deliveries",
+            |it| Cell::count(it.total()),
+        );
     for (via, name) in VIAS {
         columns = columns.add(name, &format!("{}_percent", slug(name).replace('-', "_")), |it| {
             Cell::percent(it.via.get(&via).copied().unwrap_or(0), it.total())
@@ -145,7 +148,7 @@ pub(super) fn paths(study: &Study, page: &mut Page) -> Result<(), PlotError> {
         .add("hops, most", "hops_most", |it| Cell::maybe(it.hops_max(), |hops| Cell::whole(hops as usize)))
         .sheet;
     page.table("paths", sheet);
-    for setting in &study.settings {
+    for setting in settings {
         let sizes = by_size(&study.experiment, &setting.runs).map(|(size, places)| {
             let mut sum = Paths::default();
             for paths in places.iter().map(|place| &study.metrics[*place].paths) {

@@ -1,7 +1,7 @@
 //! Prints the headline numbers on the terminal.
 
-use crate::report::sections::headline;
-use crate::report::{Table, answer, overview, warnings};
+use crate::load::Extras;
+use crate::report::{Table, answer, overview, sections, sentence, warnings};
 use crate::result::Supplement;
 use crate::study::Study;
 
@@ -32,7 +32,12 @@ const WARNINGS_SHOWN: usize = 10;
 /// Formats the headline table as text, with a line that explains the units.
 #[must_use]
 pub fn render(study: &Study) -> String {
-    let mut table = headline(study);
+    runs(study, &Extras::plain(&study.experiment.manifest))
+}
+
+/// Same as [`render`], with the rest of the log.
+pub(crate) fn runs(study: &Study, extras: &Extras) -> String {
+    let mut table = sections::runs(study, extras).table;
     table.head = HEADS.map(str::to_owned).to_vec();
     format!(
         "{}times: median over events, ms; dg, B: datagrams and bytes sent per node; crashes: detected by every \
@@ -48,7 +53,7 @@ pub(crate) fn first_screen(study: &Study, supplement: &Supplement) -> String {
     if !supplement.groups.is_empty() {
         out.push_str(&format!("{}\n", columns(&overview::sheet(supplement).table)));
     }
-    out.push_str(&format!("{}\n", overview::sentence(supplement)));
+    out.push_str(&format!("{}\n", sentence::sentence(supplement)));
     if answer::belongs(supplement) {
         out.push_str(&format!("{}\n", answer::TEXT));
     }

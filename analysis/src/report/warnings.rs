@@ -1,6 +1,6 @@
 //! The warnings at the head of the report and on the terminal.
 
-use event_log::plan::Place;
+use event_log::plan::{Action, Crash, Place};
 
 use crate::clusters::Group;
 use crate::load::{Extras, Outcome, Run};
@@ -69,10 +69,16 @@ fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<Stri
         };
         // A fault that never happened has a warning of its own.
         if group.runs.iter().any(|run| study.metrics[*run].faults.faults[fault].happened) {
-            let remedy = if exposure.unnoticed.is_some() { "an earlier at" } else { "another at or a longer duration" };
+            let remedy = match study.experiment.runs[first].action(fault as u32) {
+                Some(Action::Leave | Action::Crash(Crash { restart: None, .. })) => "an earlier at",
+                Some(Action::Crash(_)) => "another at, a later restart or repeat",
+                Some(Action::DropNext(_)) => "another at, a larger count or repeat",
+                Some(Action::Churn(_)) => "another at or a longer duration",
+                _ => "another at, a longer duration or repeat",
+            };
             warnings.push(format!(
-                "N = {} · {}: only {met} of {events} events met the fault \"{}\"{like}, so the median time does not \
-                 show its effect. Give it {remedy}, or set every under [events], so that events do not wait for each \
+                "N = {} · {}: {met} of {events} events met the fault \"{}\"{like}, so the median time says \
+                 little about it. Give it {remedy}, or set every under [events], so that events do not wait for each \
                  other.",
                 group.key.size, group.label, study.metrics[first].faults.faults[fault].text
             ));

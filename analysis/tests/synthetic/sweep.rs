@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use event_log::manifest::{ExtendedManifest, Manifest};
+use event_log::manifest::{ExtendedManifest, Manifest, NodeProgram};
 use event_log::plan::{Backend, ExtendedPlan, Part, node_name};
 use event_log::record::{EventKey, RecordBody, Via};
 use tempfile::TempDir;
@@ -17,6 +17,7 @@ pub struct Sweep {
     pub plan: ExtendedPlan,
     pub part: Option<Part>,
     pub backend: Backend,
+    pub node_program: Option<NodeProgram>,
     pub script: Script,
     pub folder: TempDir,
 }
@@ -51,6 +52,7 @@ impl Sweep {
             plan,
             part: None,
             backend: Backend::Sim,
+            node_program: None,
             script: Script::default(),
             folder: TempDir::new().expect("a folder"),
         }
@@ -100,7 +102,8 @@ impl Sweep {
 
     pub fn write(&self) -> PathBuf {
         let manifest = Manifest { backend: self.backend, ..manifest(self.plan.plan.clone()) };
-        let manifest = ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part);
+        let mut manifest = ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part);
+        manifest.node_program.clone_from(&self.node_program);
         let lines = self.script.lines.iter().map(|line| serde_json::to_string(line).expect("JSON") + "\n");
         let text = serde_json::to_string(&manifest).expect("JSON") + "\n" + &lines.collect::<String>();
         fs::write(self.folder.path().join("records.jsonl"), text).expect("written");

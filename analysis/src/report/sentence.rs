@@ -1,0 +1,85 @@
+//! The result in words, at the head of the report and on the terminal.
+
+use crate::clusters::{Group, largest_of_each_setting};
+use crate::label::DEFAULT;
+use crate::report::format::{count, ms};
+use crate::result::Supplement;
+
+/// Most settings with unfinished events that are named.
+const NAMED_MAX: usize = 4;
+
+/// Returns the result: the first setting at its smallest and largest size, the slowest other one, in a comparison also
+/// the fastest, and the settings with unfinished events.
+pub(super) fn sentence(supplement: &Supplement) -> String {
+    let groups = &supplement.groups;
+    let first: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
+    let (Some(smallest), Some(largest)) = (first.first(), first.last()) else {
+        return "There is no result: the log has no events.".to_owned();
+    };
+    let mut others = largest_of_each_setting(groups).split_off(1);
+    others.sort_by(|a, b| a.all_know_ms().total_cmp(&b.all_know_ms()));
+    let mut text = match &largest.program {
+        _ if largest.label != DEFAULT && (!others.is_empty() || largest.key.setting == DEFAULT) => {
+            format!("Under {} the median event", name(largest))
+        }
+        Some(program) => format!("With {program}, the median event"),
+        None => "The median event".to_owned(),
+    };
+    if first.len() > 1 && smallest.all_know_ms().is_finite() {
+        let verb = if largest.all_know_ms().is_finite() { "and" } else { "but did not reach" };
+        text.push_str(&format!(" reached {} {verb} {}", outcome(smallest), outcome(largest)));
+    } else {
+        text.push_str(&format!(" {} {}", verb(largest), outcome(largest)));
+    }
+    let fastest = others.first().filter(|_| supplement.compares() && others.len() > 1);
+    for other in fastest.into_iter().chain(others.last()) {
+        text.push_str(&format!("; under {} it {} {}", name(other), verb(other), outcome(other)));
+    }
+    let sum = |of: fn(&Group) -> u64| groups.iter().map(of).sum::<u64>();
+    let (in_time, due) = (sum(|group| group.events.in_time), sum(|group| group.events.due));
+    if in_time < due {
+        text.push_str(&format!("; {} of {} deliveries were in time", count(in_time), count(due)));
+    }
+    text + "." + &incomplete(groups)
+}
+
+/// Returns a sentence that names the settings with unfinished events, if there are any.
+fn incomplete(groups: &[Group]) -> String {
+    let settings: Vec<&[Group]> = groups.chunk_by(|a, b| a.setting == b.setting).collect();
+    let part = |sizes: &&[Group]| {
+        let unfinished: usize = sizes.iter().map(Group::unfinished).sum();
+        let events: usize = sizes.iter().map(|group| group.events.curves.len()).sum();
+        let under = if settings.len() > 1 { format!(" under \"{}\"", sizes[0].label) } else { String::new() };
+        (unfinished > 0).then(|| format!("{unfinished} of {events} events{under}"))
+    };
+    let mut parts: Vec<String> = settings.iter().filter_map(part).collect();
+    if parts.len() > NAMED_MAX {
+        let more = parts.split_off(NAMED_MAX - 1).len();
+        parts.push(format!("and events under {more} more settings"));
+    }
+    if parts.is_empty() { String::new() } else { format!(" The spread was incomplete for {}.", parts.join(", ")) }
+}
+
+/// Returns the setting in quotes, with its program.
+fn name(group: &Group) -> String {
+    let program = group.program.as_ref().map(|program| format!(" ({program})"));
+    format!("\"{}\"{}", group.label, program.unwrap_or_default())
+}
+
+fn verb(group: &Group) -> &'static str {
+    if group.all_know_ms().is_finite() { "reached" } else { "did not reach" }
+}
+
+/// Returns the nodes of a group and its time with the tail: "all 64 nodes in 663 ms (slowest: 912 ms)".
+fn outcome(group: &Group) -> String {
+    let size = group.key.size;
+    let are_all_due = group.events.curves.iter().all(|curve| curve.expected == size as usize);
+    let nodes = if are_all_due { format!("all {size} nodes") } else { format!("all awake nodes of {size}") };
+    if group.all_know_ms().is_infinite() {
+        return format!("{nodes} in time");
+    }
+    let name = if group.has_percentile() { "99 %" } else { "slowest" };
+    let tail =
+        if group.tail_ms().is_finite() { format!("{} ms", ms(group.tail_ms())) } else { "unfinished".to_owned() };
+    format!("{nodes} in {} ms ({name}: {tail})", ms(group.all_know_ms()))
+}
