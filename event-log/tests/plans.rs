@@ -152,8 +152,8 @@ fn nodes_that_do_not_exist_or_would_be_too_many_are_refused() {
             ),
             (
                 "nodes = { named = [\"n002\"] }\n[[setting.fault]]\ncrash = {}\nnodes = { named = [\"n002\"] }",
-                "plan.toml:12: setting \"a\": crash of n002: \"n002\" already has another fault of the setting: at most one \
-                 sleep, partition, leave or crash per node",
+                "plan.toml:12: setting \"a\": crash of n002: \"n002\" already has another fault of the setting at that \
+                 time: a sleep, partition, leave or crash must begin after the one before has ended",
             ),
             (
                 "nodes = { random = 4294967295 }",
@@ -472,9 +472,9 @@ fn what_a_backend_cannot_do_is_refused_before_it_starts() {
         ),
         (
             "name = \"x\"\n[cluster]\nsizes = [8]\n[[setting]]\nname = \"a\"\n[[setting.fault]]\nnodes = { random = 1 }\n\
-             crash = { restart = \"5s\" }\n",
+             crash = { restart = \"5s\", snapshot = true }\n",
             8,
-            "setting \"a\": crash and restart 5s later of 1 node: local cannot do this",
+            "setting \"a\": crash and restart from a snapshot 5s later of 1 node: local cannot do this",
         ),
         (
             "name = \"x\"\n[cluster]\nsizes = [8]\n[[setting]]\nname = \"a\"\n[[setting.fault]]\n\

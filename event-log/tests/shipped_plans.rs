@@ -33,6 +33,8 @@ fn every_plan_of_the_repository_is_good_and_asks_a_question() {
         [
             "delay",
             "eager",
+            "fanout",
+            "flood",
             "large",
             "leave",
             "loss",
@@ -50,6 +52,7 @@ fn every_plan_of_the_repository_is_good_and_asks_a_question() {
             "scale",
             "sleep",
             "spread",
+            "traffic",
             "worker"
         ]
     );

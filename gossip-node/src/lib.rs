@@ -80,6 +80,10 @@ pub use queries::{Answer, Answers, Query};
 pub use reload::Reloaded;
 #[doc(hidden)]
 pub use serf_settings::SerfSettings;
+#[doc(hidden)]
+pub use socket::receive_buffer_overflows;
 pub use stamp::Stamp;
 pub use state::{StateChange, StateEntry, StateList, StateWatch};
+#[doc(hidden)]
+pub use timer::{Time, Timer};
 pub use transport::Transport;

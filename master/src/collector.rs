@@ -20,7 +20,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use event_log::SCHEMA;
-use event_log::control::extended::{Any, AnyOrder, AnyReport, ExtendedHello, ExtendedOrder, ExtendedReport};
+use event_log::control::detailed::{self, DetailedOrder};
+use event_log::control::extended::{Any, AnyReport, ExtendedHello, ExtendedOrder, ExtendedReport};
 use event_log::control::{Order, Report};
 use thiserror::Error;
 use tokio::io::AsyncWriteExt;
@@ -97,12 +98,16 @@ pub enum Notice {
 /// A [`Notice`], or an extended report with the name of its node.
 pub(crate) type AnyNotice = Any<Notice, (String, ExtendedReport)>;
 
+type AnyOrder = Any<Order, DetailedOrder>;
+
 /// The sending half of a node's connection. Dropping the last clone closes the connection.
 #[derive(Debug, Clone)]
 pub struct Link {
     id: u64,
     orders: mpsc::Sender<AnyOrder>,
     is_extended: bool,
+    /// Minor version of the node's schema.
+    minor: u32,
 }
 
 /// The order was not accepted: the connection is closed or its queue is full.
@@ -132,7 +137,17 @@ impl Link {
 
     /// Queues an extended order. Returns false if the node is gone or would not understand it.
     pub(crate) fn send_extended(&self, order: ExtendedOrder) -> bool {
-        self.is_extended && self.orders.try_send(Any::Extended(order)).is_ok()
+        self.send_detailed(DetailedOrder::Extended(order))
+    }
+
+    /// Returns true if the node understands this order.
+    pub(crate) fn understands(&self, order: &DetailedOrder) -> bool {
+        self.is_extended && (self.minor >= detailed::SINCE_MINOR || matches!(order, DetailedOrder::Extended(_)))
+    }
+
+    /// Same as [`Self::send_extended`], for any further order.
+    pub(crate) fn send_detailed(&self, order: DetailedOrder) -> bool {
+        self.understands(&order) && self.orders.try_send(Any::Extended(order)).is_ok()
     }
 }
 
@@ -273,6 +288,7 @@ struct Hello {
     boot_id: String,
     life: u64,
     is_extended: bool,
+    minor: u32,
 }
 
 impl Server {
@@ -298,8 +314,8 @@ impl Server {
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
         let (orders, queue) = mpsc::channel(ORDERS_MAX);
         orders.try_send(Any::Basic(Order::Welcome)).expect("the queue is empty and holds more than one");
-        let Hello { name, addr, boot_id, life, is_extended } = hello;
-        let link = Link { id, orders, is_extended };
+        let Hello { name, addr, boot_id, life, is_extended, minor } = hello;
+        let link = Link { id, orders, is_extended, minor };
         if self.notices.send(Any::Basic(Notice::Hello { name: name.clone(), boot_id, life, link })).await.is_err() {
             return;
         }
@@ -338,7 +354,7 @@ impl Server {
             return Err(objection);
         }
         self.demand_proof(lines, write).await.map_err(|reason| format!("{name} is not proven: {reason}"))?;
-        Ok(Some(Hello { name, addr, boot_id, life, is_extended }))
+        Ok(Some(Hello { name, addr, boot_id, life, is_extended, minor: schema.minor }))
     }
 
     /// Returns an error if the peer does not know the token. Otherwise proves to the peer that the master knows it.

@@ -70,6 +70,11 @@ impl Node {
     pub fn is_living(&self) -> bool {
         !matches!(self.state, State::Left | State::Crashed)
     }
+
+    /// Returns true if the node has been started, but is no member yet.
+    pub(crate) fn is_joining(&self) -> bool {
+        matches!(self.state, State::Starting | State::Joining)
+    }
 }
 
 /// All nodes, in order of their index.
@@ -92,6 +97,23 @@ impl Fleet {
             link: None,
             lost_since: None,
         });
+    }
+
+    /// Prepares a node that left or was killed for a new start.
+    pub(crate) fn revive(&mut self, name: &str) {
+        if let Some(node) = self.get_mut(name) {
+            (node.state, node.life, node.link, node.lost_since) = (State::Starting, None, None, None);
+        }
+    }
+
+    /// Returns the names of the living nodes that have joined.
+    pub(crate) fn members(&self) -> Vec<&str> {
+        self.names(|node| node.is_living() && !node.is_joining())
+    }
+
+    /// Returns the gossip addresses of all nodes, by index.
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
+        self.nodes.iter().map(|node| node.addr).collect()
     }
 
     /// Returns the number of nodes in any state.

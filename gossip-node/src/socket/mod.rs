@@ -11,7 +11,7 @@ use gossip_core::Address as _;
 
 use crate::Transport;
 use custom::Custom;
-pub(crate) use overflows::receive_buffer_overflows;
+pub use overflows::receive_buffer_overflows;
 use udp::Udp;
 
 /// Largest datagram of the transport, bytes.

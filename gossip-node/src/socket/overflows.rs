@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 /// Returns the number of datagrams that the kernel dropped because the receive buffer of a socket was full, from its
 /// table of sockets.
-pub(crate) fn receive_buffer_overflows(bound: SocketAddr) -> u64 {
+pub fn receive_buffer_overflows(bound: SocketAddr) -> u64 {
     let table = if bound.is_ipv4() { "/proc/self/net/udp" } else { "/proc/self/net/udp6" };
     std::fs::read_to_string(table).ok().and_then(|table| drops(&table, bound)).unwrap_or(0)
 }

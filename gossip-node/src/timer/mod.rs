@@ -10,8 +10,10 @@ use std::time::Duration;
 use gossip_core::Instant;
 use tokio::time::{Sleep, sleep};
 
+/// A clock.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Time {
+pub enum Time {
+    /// `CLOCK_BOOTTIME`.
     #[cfg(target_os = "linux")]
     Boot,
     /// The time of the runtime since this start, which a test can pause.
@@ -20,7 +22,7 @@ pub(crate) enum Time {
 
 impl Time {
     /// Returns the best clock for a real network.
-    pub(crate) fn system() -> Self {
+    pub fn system() -> Self {
         #[cfg(target_os = "linux")]
         return Self::Boot;
         #[cfg(not(target_os = "linux"))]
@@ -40,8 +42,9 @@ impl Time {
     }
 }
 
+/// A timer that is as exact as its clock allows.
 #[derive(Debug)]
-pub(crate) struct Timer(Kind);
+pub struct Timer(Kind);
 
 #[derive(Debug)]
 enum Kind {
@@ -51,7 +54,8 @@ enum Kind {
 }
 
 impl Timer {
-    pub(crate) fn new(time: Time) -> io::Result<Self> {
+    /// Makes a timer that must be set next.
+    pub fn new(time: Time) -> io::Result<Self> {
         Ok(Self(match time {
             #[cfg(target_os = "linux")]
             Time::Boot => Kind::Boot(boot::Timer::new()?),
@@ -60,7 +64,7 @@ impl Timer {
     }
 
     /// Waits until the timer has fired. It must be set afterwards.
-    pub(crate) async fn fired(&mut self) {
+    pub async fn fired(&mut self) {
         match &mut self.0 {
             #[cfg(target_os = "linux")]
             Kind::Boot(timer) => timer.fired().await,
@@ -69,7 +73,7 @@ impl Timer {
     }
 
     /// Lets the timer fire after `wait` or earlier.
-    pub(crate) fn set(&mut self, wait: Duration) {
+    pub fn set(&mut self, wait: Duration) {
         match &mut self.0 {
             #[cfg(target_os = "linux")]
             Kind::Boot(timer) => timer.set(wait),

@@ -5,6 +5,7 @@ mod extended;
 mod inputs;
 mod script;
 mod sweeps;
+mod timelines;
 mod times;
 
 use std::path::PathBuf;

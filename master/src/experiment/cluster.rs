@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::control::Order;
+use event_log::control::detailed::DetailedOrder;
 use event_log::plan::{Start, node_name, schedule};
 use event_log::record::RecordBody;
 use tokio::time::Instant;
@@ -23,11 +24,8 @@ impl<B: Backend> Conductor<B> {
     /// were killed.
     pub(super) async fn prepare(&mut self, size: u32) -> Result<(), ExperimentError> {
         let mut first_start_ns = clock::now_ns();
-        for node in self.fleet.iter_mut().filter(|node| !node.is_living()) {
-            node.state = State::Starting;
-            node.life = None;
-            node.link = None;
-            node.lost_since = None;
+        for name in owned(&self.fleet.names(|node| !node.is_living())) {
+            self.fleet.revive(&name);
         }
         let present = u32::try_from(self.fleet.len()).expect("the plan bounds the size");
         for index in present..size {
@@ -54,7 +52,10 @@ impl<B: Backend> Conductor<B> {
         self.sync_clocks().await?;
         self.store.flush()?;
         let seconds = Duration::from_nanos(took_ns).as_secs_f64();
-        self.display.note(&format!("every one of {size} nodes sees every node after {seconds:.1} s ({joined} new)"));
+        self.display.note(&match self.program() {
+            Some(program) => format!("{size} nodes run `{}` after {seconds:.1} s", program.join(" ")),
+            None => format!("every one of {size} nodes sees every node after {seconds:.1} s ({joined} new)"),
+        });
         Ok(())
     }
 
@@ -76,9 +77,10 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
-    fn spec(&self, name: &str) -> NodeSpec {
+    pub(super) fn spec(&self, name: &str) -> NodeSpec {
         let addr = self.fleet.get(name).expect("only nodes of the fleet are started").addr;
-        let protocol = serde_json::to_string(&self.plan().protocol).expect("a configuration is plain data");
+        let protocol =
+            serde_json::to_string(self.extended().protocol(&self.setting)).expect("a configuration is plain data");
         let seed = schedule::node_seed(self.seed, name);
         let orphan = humantime::format_duration(self.options.orphan_timeout).to_string();
         let arguments = [
@@ -90,14 +92,17 @@ impl<B: Backend> Conductor<B> {
             ("--orphan-timeout", orphan),
             ("--log", self.options.node_log.clone()),
         ];
-        let record = self.options.inputs.iter().flat_map(|folder| {
+        let record = self.options.inputs.iter().filter(|_| self.program().is_none()).flat_map(|folder| {
             let max = self.plan().record.inputs_max_mib.to_string();
             [("--record", folder.to_string_lossy().into_owned()), ("--record-max", max)]
         });
         let obey = self.sweep.has_datagram_orders().then(|| ("--obey", "network".to_owned()));
         let arguments = arguments.into_iter().chain(record).chain(obey);
         let mut arguments: Vec<String> = arguments.flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
-        if !self.plan().application.is_empty() {
+        if let Some(program) = self.program() {
+            arguments.extend(["--maelstrom", "--"].map(str::to_owned));
+            arguments.extend_from_slice(program);
+        } else if !self.plan().application.is_empty() {
             arguments.push("--".to_owned());
             arguments.extend_from_slice(&self.plan().application);
         }
@@ -108,6 +113,10 @@ impl<B: Backend> Conductor<B> {
     /// Orders every connected node to join, as soon as one of its seeds has joined or was ordered to. The first
     /// node begins the cluster alone. In a burst all nodes wait for the last one to connect.
     pub(super) fn join_ready(&mut self) {
+        if self.program().is_some() {
+            self.initialise_programs();
+            return;
+        }
         if self.plan().cluster.start == Start::Burst {
             self.join_at_once();
             return;
@@ -123,6 +132,20 @@ impl<B: Backend> Conductor<B> {
             if self.order(&name, Order::Join { seeds }) {
                 self.fleet.get_mut(&name).expect("it is in the fleet").state = State::Joining;
                 members.push(name);
+            }
+        }
+    }
+
+    /// Tells the new nodes of a program their cluster as soon as all have connected, so that no first message is lost.
+    fn initialise_programs(&mut self) {
+        if self.fleet.iter().any(|node| node.state == State::Starting && node.link.is_none()) {
+            return;
+        }
+        let topology = self.extended().topology(&self.setting).clone();
+        let init = DetailedOrder::Init { nodes: self.fleet.addresses(), topology };
+        for node in self.fleet.iter_mut().filter(|node| node.state == State::Starting) {
+            if node.link.as_ref().is_some_and(|link| link.send_detailed(init.clone())) {
+                node.state = State::Joining;
             }
         }
     }

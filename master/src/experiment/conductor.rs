@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use event_log::control::detailed::DetailedOrder;
 use event_log::control::extended::{Any, ExtendedReport, Outage};
 use event_log::control::{Order, Report};
 use event_log::plan::schedule::{ScheduleError, Strike};
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 
 use super::knowledge::Knowledge;
 use super::network::Network;
+use super::restart::Restarts;
 use super::sweep::Sweep;
 use crate::backend::{Backend, BackendError};
 use crate::clock_sync::{self, EXCHANGES, Exchange, Offset};
@@ -120,6 +122,8 @@ pub struct Conductor<B> {
     pub(super) sweep: Sweep,
     /// Seed of the present cluster.
     pub(super) seed: u64,
+    /// Name of the setting that the present cluster is for.
+    pub(super) setting: String,
     /// Set if the datagrams pass a reflector.
     pub(super) network: Option<Network>,
     pub(super) options: Options,
@@ -155,6 +159,9 @@ pub struct Conductor<B> {
     pub(super) backlogs: BTreeMap<String, u64>,
     /// Start of the run's first event.
     pub(super) run_start: Option<Instant>,
+    pub(super) restarts: Restarts,
+    /// True once the program of a node of the present cluster has failed.
+    pub(super) has_failed_program: bool,
 }
 
 impl<B: Backend> Conductor<B> {
@@ -192,6 +199,7 @@ impl<B: Backend> Conductor<B> {
         Ok(Self {
             backend,
             seed: sweep.plan.plan.seed,
+            setting: String::new(),
             network: sweep.network.take(),
             sweep,
             options,
@@ -215,6 +223,8 @@ impl<B: Backend> Conductor<B> {
             takes_requests: false,
             backlogs: BTreeMap::new(),
             run_start: None,
+            restarts: Restarts::default(),
+            has_failed_program: false,
         })
     }
 
@@ -230,6 +240,11 @@ impl<B: Backend> Conductor<B> {
 
     pub(super) fn extended(&self) -> &ExtendedPlan {
         &self.sweep.plan
+    }
+
+    /// Returns the program that the present cluster runs instead of Hearsay.
+    pub(super) fn program(&self) -> Option<&[String]> {
+        self.extended().program(&self.setting)
     }
 
     /// Adds the cause of a node's end to the error, if the backend knows it.
@@ -298,6 +313,24 @@ impl<B: Backend> Conductor<B> {
     pub(super) fn order(&self, name: &str, order: Order) -> bool {
         let link = self.fleet.get(name).and_then(|node| node.link.as_ref());
         link.is_some_and(|link| link.send(order).is_ok())
+    }
+
+    /// Same as [`Self::order`], for a further order. It is an error if the node's program is too old for it.
+    pub(super) fn order_detailed(&self, name: &str, order: DetailedOrder) -> Result<bool, BackendError> {
+        let Some(link) = self.fleet.get(name).and_then(|node| node.link.as_ref()) else { return Ok(false) };
+        if link.understands(&order) {
+            return Ok(link.send_detailed(order));
+        }
+        let (what, remedy) = match order {
+            DetailedOrder::Extended(_) => {
+                ("a loss in bursts", "let the network lose the datagrams, with place = \"network\"")
+            }
+            DetailedOrder::StartFault { .. } => {
+                ("this fault", "let the network carry it out, with place = \"network\"")
+            }
+            _ => ("application traffic", "use the hearsay-node of this version"),
+        };
+        Err(BackendError::new(format!("order {what} at {name}"), format!("its program has none: {remedy}")))
     }
 
     /// Collects the records of `names`.
@@ -482,6 +515,13 @@ impl<B: Backend> Conductor<B> {
                 let exchanges = self.clocks.entry(name).or_default();
                 if exchanges.len() < EXCHANGES {
                     exchanges.push(exchange);
+                }
+            }
+            // The adapter of a program has no other reason to refuse than its failure. The first one ends the run.
+            Report::Refused { reason } if self.program().is_some() => {
+                tracing::error!(name, reason, "the program failed");
+                if !std::mem::replace(&mut self.has_failed_program, true) {
+                    return Err(BackendError::new(&name, format!("{reason} (see nodes/{name}.log)")).into());
                 }
             }
             Report::Refused { reason } => self.warn(format!("{name} refused an order: {reason}"))?,

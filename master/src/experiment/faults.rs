@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::clock;
-use event_log::control::extended::{ExtendedOrder, Outage};
-use event_log::control::{Impairment, Order};
+use event_log::control::extended::{Any, Outage};
+use event_log::control::{Order, detailed};
 use event_log::plan::schedule::Strike;
 use event_log::plan::{Action, Crash, Place};
 use event_log::record::{APPLICATION_FAULTS, RecordBody};
-use netem::Burst;
-use netem::spec::Sleep;
+use netem::spec::{Sleep, Span};
+use netem::{Effect, Fault};
 use tokio::time::Instant;
 
 use super::conductor::{Conductor, ExperimentError};
@@ -34,6 +34,7 @@ impl<B: Backend> Conductor<B> {
         loop {
             let now = Instant::now();
             self.fleet.wake(now);
+            self.advance_restarts().await?;
             if let Some(due) = self.next_strike()
                 && due <= now
             {
@@ -49,8 +50,8 @@ impl<B: Backend> Conductor<B> {
             if now >= until {
                 return Ok(());
             }
-            let next = [self.next_strike(), self.fleet.next_wake()].into_iter().flatten().fold(until, Instant::min);
-            self.pump(next).await?;
+            let next = [self.next_strike(), self.fleet.next_wake(), self.restarts.next_step()];
+            self.pump(next.into_iter().flatten().fold(until, Instant::min)).await?;
         }
     }
 
@@ -96,43 +97,29 @@ impl<B: Backend> Conductor<B> {
         })
     }
 
-    /// Returns the place of a fault of the present run, and the length of its bursts.
-    fn extensions_of(&self, strike: &Strike) -> (Place, Option<Burst>) {
-        match self.run.as_ref().filter(|_| strike.fault < APPLICATION_FAULTS).map(|run| &run.key.setting) {
-            Some(setting) => {
-                (self.extended().place(setting, strike.fault), self.extended().burst(setting, strike.fault))
-            }
-            None => (Place::Node, None),
-        }
+    /// Returns the place of a fault of the present run.
+    fn place_of(&self, strike: &Strike) -> Place {
+        if strike.fault < APPLICATION_FAULTS { self.extended().place(&self.setting, strike.fault) } else { Place::Node }
     }
 
     async fn strike(&mut self, mut strike: Strike) -> Result<(), ExperimentError> {
+        let nodes = self.fleet.addresses();
+        let model = self.run.as_ref().and_then(|run| self.extended().model(run, &strike, run.key.size));
+        let model = model.map(|model| model.map(|&peer| nodes[peer as usize]));
         let living: BTreeSet<&str> = self.fleet.living().into_iter().collect();
         strike.victims.retain(|name| living.contains(name.as_str()));
         tracing::info!(fault = strike.fault, text = strike.text, victims = ?strike.victims, "fault");
-        match strike.action {
-            Action::Loss(loss) => self.impair(&strike, Impairment::Loss(loss), None).await,
-            Action::Delay(delay) => self.impair(&strike, Impairment::Delay(delay), None).await,
-            Action::DropNext(next) => self.impair(&strike, Impairment::DropNext(next), None).await,
-            Action::Sleep(sleep) => {
-                let state = State::Asleep(Instant::now() + sleep.duration.get());
-                self.impair(&strike, Impairment::Sleep(sleep), Some(state)).await
-            }
-            Action::Partition(partition) => {
-                // The fault models of one side suffice, because they stop both directions.
-                let peers = self.other_side(&strike.victims);
-                let state = State::CutOff(Instant::now() + partition.duration.get());
-                self.impair(&strike, Impairment::Block { peers, duration: partition.duration }, Some(state)).await
-            }
-            Action::Leave => self.let_leave(&strike).await,
-            Action::Crash(_) => self.crash(&strike).await,
+        let until = |duration: Span| Instant::now() + duration.get();
+        let state = match strike.action {
+            Action::Sleep(sleep) => Some(State::Asleep(until(sleep.duration))),
+            // The fault models of one side suffice, because they stop both directions.
+            Action::Partition(partition) => Some(State::CutOff(until(partition.duration))),
+            Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) => None,
+            Action::Leave => return self.let_leave(&strike).await,
+            Action::Crash(crash) => return self.crash(&strike, crash.restart).await,
             Action::Churn(_) => unreachable!("a plan with churn is refused before it starts"),
-        }
-    }
-
-    /// Returns the gossip addresses of all nodes but `victims`.
-    fn other_side(&self, victims: &[String]) -> Vec<SocketAddr> {
-        self.fleet.iter().filter(|node| !victims.contains(&node.name)).map(|node| node.addr).collect()
+        };
+        self.impair(&strike, &model.expect("it affects the datagrams of a run"), state).await
     }
 
     fn tell_ordered(&mut self, strike: &Strike, target: &str) -> Result<(), ExperimentError> {
@@ -148,22 +135,27 @@ impl<B: Backend> Conductor<B> {
     async fn impair(
         &mut self,
         strike: &Strike,
-        impairment: Impairment,
+        model: &Fault<SocketAddr>,
         state: Option<State>,
     ) -> Result<(), ExperimentError> {
-        let (place, burst) = self.extensions_of(strike);
+        let in_network = self.place_of(strike) == Place::Network;
+        let has_restarts =
+            self.all_strikes.iter().any(|it| matches!(it.action, Action::Crash(it) if it.restart.is_some()));
         for name in &strike.victims {
             self.tell_ordered(strike, name)?;
-            let is_ordered = match (place, &impairment, burst) {
-                (Place::Network, Impairment::Sleep(sleep), _) => {
+            let is_starting = self.fleet.get(name).is_some_and(|node| node.state == State::Starting);
+            let by_node = !in_network || model.effect == Effect::Sleep;
+            if has_restarts && by_node && !matches!(model.effect, Effect::DropNext(_)) {
+                self.restarts.note_fault(name, strike.fault, model);
+            }
+            let is_ordered = match strike.action {
+                // It gets its faults when it has connected.
+                _ if is_starting => continue,
+                Action::Sleep(sleep) if in_network => {
                     self.order_by_datagram(name, strike.fault, Outage::Sleep(sleep.duration)).await?;
                     true
                 }
-                (Place::Network, ..) => true,
-                (_, &Impairment::Loss(loss), Some(burst)) => {
-                    self.order_bursts(name, ExtendedOrder::LoseInBursts { fault: strike.fault, loss, burst })?
-                }
-                _ => self.order(name, Order::Impair { fault: strike.fault, impairment: impairment.clone() }),
+                _ => in_network || self.order_fault(name, strike.fault, model)?,
             };
             if !is_ordered {
                 self.warn(format!("{name} does not suffer \"{}\": it is not connected just now", strike.text))?;
@@ -171,30 +163,33 @@ impl<B: Backend> Conductor<B> {
                 self.set_state(name, state);
             }
         }
-        if place == Place::Network && !matches!(impairment, Impairment::Sleep(_)) {
-            self.impair_network(strike, impairment, burst).await?;
+        if in_network && model.effect != Effect::Sleep {
+            self.impair_network(strike, model).await?;
         }
         // The live page reads the log.
         Ok(self.store.flush()?)
     }
 
-    /// Returns false if the node is not connected.
-    fn order_bursts(&self, name: &str, order: ExtendedOrder) -> Result<bool, BackendError> {
-        match self.fleet.get(name).and_then(|node| node.link.as_ref()) {
-            Some(link) if !link.is_extended() => Err(BackendError::new(
-                format!("order a loss in bursts at {name}"),
-                "its program has none: let the network lose the datagrams, with place = \"network\"",
-            )),
-            link => Ok(link.is_some_and(|link| link.send_extended(order))),
+    /// Orders a node to start a fault. Returns false if it is not connected.
+    pub(super) fn order_fault(&self, name: &str, fault: u32, model: &Fault<SocketAddr>) -> Result<bool, BackendError> {
+        match detailed::order_for(fault, model) {
+            Any::Basic(order) => Ok(self.order(name, order)),
+            Any::Extended(order) => self.order_detailed(name, order),
+            _ => unreachable!("an order is of one of these sets"),
         }
     }
 
+    /// Collects the records of nodes that are about to end, which would be lost.
+    async fn collect_victims(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
+        let has_connected = |name: &&String| self.fleet.get(name).is_some_and(|node| node.life.is_some());
+        self.collect(&strike.victims.iter().filter(has_connected).cloned().collect::<Vec<_>>()).await
+    }
+
     async fn let_leave(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
-        // The records of a killed node are lost, so they are collected before.
-        self.collect(&strike.victims).await?;
+        self.collect_victims(strike).await?;
         for name in &strike.victims {
             self.tell_ordered(strike, name)?;
-            if self.extensions_of(strike).0 == Place::Network {
+            if self.place_of(strike) == Place::Network {
                 self.order_by_datagram(name, strike.fault, Outage::Leave).await?;
             } else if !self.order(name, Order::Leave) {
                 self.warn(format!("{name} does not leave: it is not connected just now"))?;
@@ -205,13 +200,14 @@ impl<B: Backend> Conductor<B> {
         Ok(self.store.flush()?)
     }
 
-    async fn crash(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
-        self.collect(&strike.victims).await?;
-        let by_datagram = self.extensions_of(strike).0 == Place::Network;
+    async fn crash(&mut self, strike: &Strike, restart: Option<Span>) -> Result<(), ExperimentError> {
+        self.collect_victims(strike).await?;
+        let by_datagram = self.place_of(strike) == Place::Network;
         for name in &strike.victims {
             self.tell_ordered(strike, name)?;
             self.closed_at_ns.remove(name);
             self.set_state(name, State::Crashed);
+            restart.inspect(|after| self.restarts.schedule(name, Instant::now() + after.get()));
             let killed_ns = if by_datagram {
                 self.order_by_datagram(name, strike.fault, Outage::Crash).await?;
                 None

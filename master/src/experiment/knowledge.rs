@@ -66,6 +66,13 @@ impl Knowledge {
         self.started.iter().map(|(index, (event, _))| (*index, event))
     }
 
+    /// Returns the nodes that have reported an event that no node started.
+    pub(super) fn inventors(&self) -> BTreeSet<&str> {
+        let started: BTreeSet<&EventKey> = self.started.values().map(|(event, _)| event).collect();
+        let invented = self.informed.iter().filter(|(event, _)| !started.contains(event));
+        invented.flat_map(|(_, nodes)| nodes.iter().map(String::as_str)).collect()
+    }
+
     /// Returns those of `awaited` that have not received `event`.
     #[must_use]
     pub fn missing<'a>(&self, event: &EventKey, awaited: &[&'a str]) -> Vec<&'a str> {

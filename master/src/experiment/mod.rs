@@ -12,6 +12,7 @@ pub mod convergence;
 mod faults;
 pub mod knowledge;
 mod network;
+mod restart;
 pub mod run;
 mod settle;
 pub(crate) mod sweep;

@@ -1,16 +1,14 @@
 //! Lets the reflector carry out the faults of a run, and records what it did.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use event_log::clock;
-use event_log::control::Impairment;
 use event_log::control::datagram::DatagramOrder;
 use event_log::control::extended::Outage;
 use event_log::plan::Run;
 use event_log::plan::schedule::Strike;
 use event_log::record::{FaultCounts, NETWORK, Record, RecordBody};
-use netem::Burst;
 
 use super::conductor::{Conductor, ExperimentError};
 use crate::backend::{Backend, BackendError};
@@ -39,9 +37,10 @@ impl<B: Backend> Conductor<B> {
 
     /// Begins the reflector's counts and random fates for a run.
     pub(super) async fn reset_network(&mut self, run: &Run) -> Result<(), ExperimentError> {
+        let (judge, nodes) = (self.extended().extensions.judge, Some(self.network_names().into_keys().collect()));
         let Some(network) = &mut self.network else { return Ok(()) };
         let seed = netem::seed::child(run.seed, &format!("reflector/{}/{}", run.key.size, run.key.setting));
-        network.client.call(&Instruction::Reset { seed }).await?;
+        network.client.call(&Instruction::Reset { seed, judge, nodes }).await?;
         for name in self.network_names().into_values() {
             self.tell_network(&name, clock::now_ns(), RecordBody::Faults(FaultCounts::default()))?;
         }
@@ -51,11 +50,10 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn impair_network(
         &mut self,
         strike: &Strike,
-        impairment: Impairment,
-        burst: Option<Burst>,
+        model: &netem::Fault<SocketAddr>,
     ) -> Result<(), ExperimentError> {
         let hosts = strike.victims.iter().filter_map(|name| self.fleet.get(name)).map(|node| node.addr.ip()).collect();
-        let fault = Fault { id: strike.fault, impairment, burst };
+        let fault = Fault { id: strike.fault, model: model.map(SocketAddr::ip) };
         self.network()?.client.call(&Instruction::Impair { hosts, fault }).await?;
         Ok(())
     }
@@ -79,7 +77,7 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn collect_network(&mut self) -> Result<(), ExperimentError> {
         let Some(network) = &mut self.network else { return Ok(()) };
         network.client.call(&Instruction::Heal).await?;
-        let Tally { changes, counts, frames, frames_dropped, lateness_median_ns, lateness_p99_ns } =
+        let Tally { changes, counts, bandwidth, unjudged, frames, frames_dropped, lateness_median_ns, lateness_p99_ns } =
             network.client.call(&Instruction::Collect).await?.unwrap_or_default();
         let (names, now_ns) = (self.network_names(), clock::now_ns());
         for change in changes {
@@ -91,7 +89,12 @@ impl<B: Backend> Conductor<B> {
         for (host, name) in &names {
             self.tell_network(name, now_ns, RecordBody::Faults(counts.get(host).copied().unwrap_or_default()))?;
         }
+        for (name, counts) in bandwidth.into_iter().filter_map(|(host, counts)| Some((names.get(&host)?, counts))) {
+            let counts = counts.named().map(|(name, count)| (name.to_owned(), count)).collect();
+            self.tell_network(name, now_ns, RecordBody::Counters { counts })?;
+        }
         let counters = [
+            ("unjudged_packets", unjudged),
             ("frames", frames),
             ("frames_dropped", frames_dropped),
             ("lateness_median_ns", lateness_median_ns),

@@ -25,6 +25,16 @@ const DEATH_LIMIT_MIN: Duration = Duration::from_secs(60);
 /// Most names in [`RecordBody::EventCompleted`].
 const MISSING_MAX: usize = 32;
 
+/// Longest period of a program's timers that the random phase of an event covers.
+const PROGRAM_ROUND: Duration = Duration::from_secs(1);
+
+/// An event that a node was ordered to start.
+struct Started {
+    index: u32,
+    origin: String,
+    at: Instant,
+}
+
 impl<B: Backend> Conductor<B> {
     /// Conducts one run on a cluster that has converged.
     pub(super) async fn run_one(&mut self, run: &Run) -> Result<(), ExperimentError> {
@@ -62,7 +72,10 @@ impl<B: Backend> Conductor<B> {
     /// Waits for a random part of a gossip round. Otherwise a `quiet` time of whole rounds would start all events at
     /// the same phase of the nodes' timers.
     async fn await_phase(&mut self, key: &RunKey, index: u32) -> Result<(), ExperimentError> {
-        let round = self.plan().protocol.config().map_or(Duration::ZERO, |config| config.gossip_interval);
+        let round = match self.program() {
+            Some(_) => PROGRAM_ROUND.min(self.plan().events.quiet.get()),
+            None => self.extended().protocol(&key.setting).config().map_or(Duration::ZERO, |it| it.gossip_interval),
+        };
         self.wait_until(Instant::now() + origins::phase(self.seed, key, index, round)).await
     }
 
@@ -80,9 +93,14 @@ impl<B: Backend> Conductor<B> {
         for name in self.fleet.living() {
             self.order(name, Order::Heal);
         }
-        let living = owned(&self.fleet.living());
+        let living = owned(&self.fleet.names(|node| node.is_living() && node.life.is_some()));
         self.collect(&living).await?;
         self.collect_network().await?;
+        let inventors = Vec::from_iter(self.knowledge.inventors());
+        if self.program().is_some() && !inventors.is_empty() {
+            let names = super::convergence::list(&inventors);
+            self.warn(format!("{names} returned values that nobody broadcast, so their receipts prove nothing"))?;
+        }
         if !self.requests.is_empty() {
             let names = super::convergence::list(&self.requests.keys().map(String::as_str).collect::<Vec<_>>());
             self.warn(format!("the applications of {names} asked for outages too late for this run"))?;
@@ -98,8 +116,8 @@ impl<B: Backend> Conductor<B> {
 
     /// Starts one event and waits until all nodes have received it.
     async fn run_event(&mut self, key: &RunKey, index: u32) -> Result<(), ExperimentError> {
-        let Some(origin) = self.start_event(key, index).await? else { return Ok(()) };
-        self.await_events(&[(index, origin)], Instant::now()).await
+        let Some(started) = self.start_event(key, index).await? else { return Ok(()) };
+        self.await_events(&[started], Instant::now()).await
     }
 
     /// Starts all events, each at its own time, then waits until all nodes have received them.
@@ -108,38 +126,36 @@ impl<B: Backend> Conductor<B> {
         let mut started = Vec::new();
         for index in 0..self.plan().events.count {
             self.wait_until(begin + origins::start(self.seed, key, index, every)).await?;
-            started.extend(self.start_event(key, index).await?.map(|origin| (index, origin)));
+            started.extend(self.start_event(key, index).await?);
             self.display.progress(u64::from(index) + 1);
         }
         self.await_events(&started, Instant::now()).await
     }
 
-    /// Orders a node to start event `index` and returns its name. If no node can, returns `None` and writes a
-    /// warning.
-    async fn start_event(&mut self, key: &RunKey, index: u32) -> Result<Option<String>, ExperimentError> {
+    /// Orders a node to start event `index`. If no node can, returns `None` and writes a warning.
+    async fn start_event(&mut self, key: &RunKey, index: u32) -> Result<Option<Started>, ExperimentError> {
         let Some(origin) = self.choose_origin(key, index).await? else {
-            return self.warn(format!("event {index} was not started: no node is awake")).map(|()| None);
+            return self.warn(origins::not_started(index, self.extended().origin(&key.setting))).map(|()| None);
         };
         let payload_bytes = self.plan().events.payload_bytes;
         if !self.order(&origin, Order::StartEvent { index, payload_bytes }) {
             let text = format!("event {index} was not started: {origin} lost its connection just now");
             return self.warn(text).map(|()| None);
         }
-        Ok(Some(origin))
+        Ok(Some(Started { index, origin, at: Instant::now() }))
     }
 
     /// Waits until all nodes have received these events, but at most until the plan's limit. `start` is the time of
     /// the last one.
-    async fn await_events(&mut self, started: &[(u32, String)], start: Instant) -> Result<(), ExperimentError> {
+    async fn await_events(&mut self, started: &[Started], start: Instant) -> Result<(), ExperimentError> {
         let events = self.plan().events.clone();
         // No questions are sent during this time, because they would disturb the spread.
         self.wait_until(start + events.quiet.get()).await?;
         let deadline = start + events.limit.get();
-        let mut pending = owned(&self.fleet.living());
+        let mut pending = owned(&self.fleet.members());
         loop {
-            self.collect(&pending).await?;
-            let ignorant: BTreeSet<String> =
-                started.iter().flat_map(|(index, origin)| self.ignorant_of(*index, origin)).collect();
+            self.collect_members(&pending).await?;
+            let ignorant: BTreeSet<String> = started.iter().flat_map(|event| self.ignorant_of(event)).collect();
             pending = ignorant.into_iter().collect();
             let now = Instant::now();
             if pending.is_empty() || now >= deadline {
@@ -147,16 +163,31 @@ impl<B: Backend> Conductor<B> {
             }
             self.wait_until((now + COLLECT_INTERVAL).min(deadline)).await?;
         }
-        for (index, origin) in started {
-            self.settle(*index, origin)?;
+        for event in started {
+            self.settle(event)?;
         }
         self.store.flush()?;
         Ok(())
     }
 
+    /// Collects the records of those of `names` that are still members.
+    async fn collect_members(&mut self, names: &[String]) -> Result<(), ExperimentError> {
+        let members: BTreeSet<&str> = self.fleet.members().into_iter().collect();
+        let names: Vec<String> = names.iter().filter(|name| members.contains(name.as_str())).cloned().collect();
+        self.collect(&names).await
+    }
+
+    /// Returns the nodes that were members at `time`, and have been ever since.
+    fn awaited(&self, time: Instant) -> Vec<&str> {
+        self.fleet.members().into_iter().filter(|name| !self.restarts.is_born_after(name, time)).collect()
+    }
+
     /// Chooses the origin of event `index`: a node that is awake, and that no fault strikes before the quiet time
     /// ends.
     async fn choose_origin(&mut self, key: &RunKey, index: u32) -> Result<Option<String>, ExperimentError> {
+        if let Some(chosen) = self.extended().origin(&key.setting) {
+            return Ok(self.fleet.members().contains(&chosen).then(|| chosen.to_owned()));
+        }
         let limit = Instant::now() + self.plan().events.limit.get();
         loop {
             let since = self.run_start.map_or(Duration::ZERO, |start| start.elapsed());
@@ -177,18 +208,18 @@ impl<B: Backend> Conductor<B> {
 
     /// Returns the nodes to collect from again: those that have not received the event, and the origin until it has
     /// reported the event's identity.
-    fn ignorant_of(&self, index: u32, origin: &str) -> Vec<String> {
-        let living = self.fleet.living();
-        match self.knowledge.event(index) {
+    fn ignorant_of(&self, Started { index, origin, at }: &Started) -> Vec<String> {
+        let living = self.awaited(*at);
+        match self.knowledge.event(*index) {
             Some(event) => owned(&self.knowledge.missing(event, &living)),
-            None if living.contains(&origin) => owned(&living),
+            None if living.contains(&origin.as_str()) => owned(&living),
             None => Vec::new(),
         }
     }
 
-    fn settle(&mut self, index: u32, origin: &str) -> Result<(), ExperimentError> {
-        let living = self.fleet.living();
-        let Some(event) = self.knowledge.event(index).cloned() else {
+    fn settle(&mut self, Started { index, origin, at }: &Started) -> Result<(), ExperimentError> {
+        let living = self.awaited(*at);
+        let Some(event) = self.knowledge.event(*index).cloned() else {
             return self.warn(format!("{origin} was ordered to start event {index} but has not reported it"));
         };
         let missing = self.knowledge.missing(&event, &living);
@@ -212,17 +243,32 @@ impl<B: Backend> Conductor<B> {
     /// Waits for the remaining faults, for sleepers to wake up and to catch up, and until every survivor has
     /// declared every crashed node dead.
     async fn await_faults(&mut self) -> Result<(), ExperimentError> {
-        if self.next_strike().is_some() || self.fleet.next_wake().is_some() {
+        let pending =
+            |it: &Self| [it.next_strike(), it.fleet.next_wake(), it.restarts.next_due()].into_iter().flatten().max();
+        if pending(self).is_some() {
             self.display.phase("waiting for faults to begin and to end", 1);
         }
         // An application that asks for one outage after another must not keep the run from ending.
         self.wait_until(Instant::now()).await?;
         self.takes_requests = false;
-        while let Some(until) = self.next_strike().into_iter().chain(self.fleet.next_wake()).max() {
+        while let Some(until) = pending(self) {
             self.wait_until(until).await?;
         }
+        self.await_rejoins().await?;
         self.await_catching_up().await?;
         self.await_deaths().await
+    }
+
+    async fn await_rejoins(&mut self) -> Result<(), ExperimentError> {
+        let limit = self.plan().cluster.convergence_limit;
+        let deadline = Instant::now() + limit.get();
+        while let Some(next) = self.restarts.next_step() {
+            if Instant::now() >= deadline {
+                return self.warn(format!("{} did not join again within {limit}", self.rejoining().join(", ")));
+            }
+            self.wait_until(next).await?;
+        }
+        Ok(())
     }
 
     /// Gives nodes that slept or were cut off time to receive the events that they missed.
@@ -267,7 +313,8 @@ impl<B: Backend> Conductor<B> {
             .filter_map(|name| self.fleet.get(name).filter(|node| node.state == State::Crashed))
             .map(|node| (node.name.clone(), node.addr))
             .collect();
-        if crashed.is_empty() {
+        // A program has no membership.
+        if crashed.is_empty() || self.program().is_some() {
             return Ok(());
         }
         self.display.phase("waiting until all survivors have declared the crashed dead", crashed.len() as u64);
@@ -276,7 +323,8 @@ impl<B: Backend> Conductor<B> {
         let mut pending = owned(&self.fleet.living());
         loop {
             self.collect(&pending).await?;
-            let living = self.fleet.living();
+            // A restarted node may never have known the crashed ones.
+            let living = self.awaited(self.run_start.unwrap_or(deadline));
             let unaware: Vec<(&str, Vec<&str>)> = crashed
                 .iter()
                 .map(|(name, addr)| (name.as_str(), self.knowledge.not_declared_dead(*addr, &living)))

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use event_log::control::detailed::DetailedOrder;
 use event_log::control::extended::ExtendedOrder;
 use tokio::time::Instant;
 
@@ -16,6 +17,7 @@ impl<B: Backend> Conductor<B> {
     /// Prepares a cluster that has converged for its events.
     pub(super) async fn settle_cluster(&mut self) -> Result<(), ExperimentError> {
         self.await_join_news().await?;
+        self.start_traffic(&owned(&self.fleet.living()))?;
         let idle = self.extended().extensions.idle;
         if idle.get().is_zero() {
             return Ok(());
@@ -28,6 +30,19 @@ impl<B: Backend> Conductor<B> {
         // The collection at the start of the run ends the measurement.
         self.collect(&owned(&self.fleet.living())).await?;
         self.pause(Instant::now() + idle.get()).await
+    }
+
+    /// Starts the application traffic of these nodes, if the setting has any.
+    pub(super) fn start_traffic(&mut self, names: &[String]) -> Result<(), ExperimentError> {
+        let Some(traffic) = self.extended().traffic(&self.setting) else { return Ok(()) };
+        let seed = netem::seed::child(self.seed, &format!("run/{}/{}", self.fleet.len(), self.setting));
+        let order = DetailedOrder::StartTraffic { traffic, seed, nodes: self.fleet.addresses() };
+        for name in names {
+            if !self.order_detailed(name, order.clone())? {
+                self.warn(format!("{name} sends no requests: it is not connected just now"))?;
+            }
+        }
+        Ok(())
     }
 
     async fn await_join_news(&mut self) -> Result<(), ExperimentError> {

@@ -1,5 +1,5 @@
-//! Conducts the runs of a plan one after the other. Consecutive runs of one repetition share a cluster, which grows.
-//! Every other run gets a new one, so it does not depend on what this master ran before.
+//! Conducts the runs of a plan one after the other. Consecutive runs of one repetition and protocol share a cluster,
+//! which grows. Every other run gets a new one, so it does not depend on what ran before.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use netem::spec::Span;
 use super::conductor::{Conductor, ExperimentError, owned};
 use super::knowledge::Knowledge;
 pub(crate) use super::network::Network;
+use super::restart::Restarts;
 use crate::backend::Backend;
 use crate::display::time_left;
 use crate::fleet::Fleet;
@@ -53,8 +54,13 @@ impl Sweep {
     }
 }
 
-fn shares_cluster(before: &Run, run: &Run) -> bool {
-    before.index + 1 == run.index && before.repetition == run.repetition
+/// A program learns its cluster only once, and traffic lasts for a node's life. So neither can share a cluster.
+fn shares_cluster(plan: &ExtendedPlan, before: &Run, run: &Run) -> bool {
+    let settings = [&before.key.setting, &run.key.setting];
+    before.index + 1 == run.index
+        && before.repetition == run.repetition
+        && plan.protocol(settings[0]) == plan.protocol(settings[1])
+        && settings.iter().all(|setting| plan.program(setting).is_none() && plan.traffic(setting).is_none())
 }
 
 /// The speed so far, from which the time left is estimated.
@@ -73,11 +79,11 @@ impl Pace {
     }
 
     /// Estimates the time for the runs after the first of `runs`, which has ended.
-    fn left(&self, runs: &[Run]) -> Option<Duration> {
+    fn left(&self, plan: &ExtendedPlan, runs: &[Run]) -> Option<Duration> {
         let per_node = self.starting.checked_div(u32::try_from(self.nodes).ok()?)?;
         let per_run = self.total.saturating_sub(self.starting).checked_div(self.runs)?;
         let each = runs.windows(2).map(|pair| {
-            let present = if shares_cluster(&pair[0], &pair[1]) { pair[0].key.size } else { 0 };
+            let present = if shares_cluster(plan, &pair[0], &pair[1]) { pair[0].key.size } else { 0 };
             per_run + per_node * pair[1].key.size.saturating_sub(present)
         });
         Some(each.sum())
@@ -93,7 +99,7 @@ impl<B: Backend> Conductor<B> {
         let (runs, count) = (self.sweep.runs.clone(), self.extended().runs().len());
         for (position, run) in runs.iter().enumerate() {
             let before = position.checked_sub(1);
-            let left = before.and_then(|before| self.sweep.pace.left(&runs[before..]));
+            let left = before.and_then(|before| self.sweep.pace.left(self.extended(), &runs[before..]));
             let left = left.map(|left| format!(" ({} in all)", time_left(left))).unwrap_or_default();
             let cluster = if self.extended().extensions.repeat > 1 {
                 format!(", cluster {}", run.repetition + 1)
@@ -104,7 +110,7 @@ impl<B: Backend> Conductor<B> {
             self.display.note(&format!("run {number} of {count}: {} nodes, {}{cluster}{left}", key.size, key.setting));
             let began = tokio::time::Instant::now();
             self.store.begin_run(run.index);
-            if before.is_some_and(|before| !shares_cluster(&runs[before], run)) {
+            if before.is_some_and(|before| !shares_cluster(self.extended(), &runs[before], run)) {
                 self.discard_cluster().await?;
             }
             if let Err(error) = self.run_with_retry(run).await {
@@ -132,7 +138,8 @@ impl<B: Backend> Conductor<B> {
     }
 
     async fn attempt(&mut self, run: &Run) -> Result<(), ExperimentError> {
-        self.seed = run.seed;
+        (self.seed, self.setting) = (run.seed, run.key.setting.clone());
+        self.restarts = Restarts::default();
         let result = async {
             self.prepare(run.key.size).await?;
             self.settle_cluster().await?;
@@ -155,6 +162,7 @@ impl<B: Backend> Conductor<B> {
         (self.fleet, self.knowledge) = (Fleet::default(), Knowledge::default());
         (self.run, self.run_start) = (None, None);
         self.requests.clear();
+        self.has_failed_program = false;
         Ok(())
     }
 }
@@ -165,9 +173,10 @@ mod tests {
 
     #[test]
     fn the_time_left_counts_the_nodes_that_each_run_must_start() {
-        let runs = ExtendedPlan::parse("p", "name = \"p\"\nrepeat = 2\n[cluster]\nsizes = [4, 10]").unwrap().runs();
-        assert_eq!(Pace::default().left(&runs), None);
+        let plan = ExtendedPlan::parse("p", "name = \"p\"\nrepeat = 2\n[cluster]\nsizes = [4, 10]").unwrap();
+        let runs = plan.runs();
+        assert_eq!(Pace::default().left(&plan, &runs), None);
         let pace = Pace { nodes: 4, starting: Duration::from_secs(4), runs: 1, total: Duration::from_secs(104) };
-        assert_eq!(pace.left(&runs), Some(Duration::from_secs(300 + 6 + 4 + 6)));
+        assert_eq!(pace.left(&plan, &runs), Some(Duration::from_secs(300 + 6 + 4 + 6)));
     }
 }

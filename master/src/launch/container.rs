@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use event_log::circumstances::{COMMIT_VARIABLE, DIRTY_VARIABLE};
-use event_log::plan::Backend as Kind;
+use event_log::plan::{Backend as Kind, ExtendedPlan};
 
 use super::folder::Folder;
-use super::{INTERRUPTED, Job, LaunchError, built, conduct, find_agent, say};
+use super::{INTERRUPTED, Job, LaunchError, built, conduct, find_agent, node_program, say};
 use crate::backend::BackendError;
 use crate::backend::docker::Containers;
 use crate::backend::docker::host::{self, Additions, Ending, REFLECTOR_SOCKET};
@@ -23,6 +23,7 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
     std::fs::create_dir_all(out).map_err(system("create the folder of results"))?;
     let out = out.canonicalize().map_err(system("find the folder of results"))?;
     let plan_path = request.plan.canonicalize().map_err(system("find the plan"))?;
+    let files = ExtendedPlan::inputs(&plan_path).map_err(|why| BackendError::new("find the plan's files", why))?;
     let build = built(request);
     let text = |path: &Path| path.to_string_lossy().into_owned();
     let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
@@ -54,10 +55,11 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
         environment: vec![
             format!("{COMMIT_VARIABLE}={}", build.commit),
             format!("{DIRTY_VARIABLE}={}", build.dirty),
+            format!("{}={}", node_program::VARIABLE, serde_json::json!(job.node_program)),
             format!("TERM={}", std::env::var("TERM").unwrap_or_default()),
         ],
     };
-    let additions = Additions { reflector: job.plan.uses_reflector(), image: job.plan.extensions.image.clone() };
+    let additions = Additions { reflector: job.plan.uses_reflector(), image: job.plan.extensions.image.clone(), files };
     match host::run_with(&launch, &additions, signals, &say).await? {
         Ending::Exit(0) => Ok(()),
         Ending::Exit(INTERRUPTED) => Err(LaunchError::Interrupted("a signal")),
@@ -90,7 +92,7 @@ async fn connect(job: &Job<'_>, folder: &mut Folder) -> Result<Containers, Backe
         let client = Client::connect(Path::new(REFLECTOR_SOCKET)).await?;
         folder.sweep.network = Some(Network::new(client, request.subnet.gateway()));
     }
-    let user = (!job.plan.plan.application.is_empty()).then(|| request.owner.map_or(0, |(user, _)| user));
+    let user = job.runs_in_plan_folder().then(|| request.owner.map_or(0, |(user, _)| user));
     let backend = Containers::connect(&request.instance, request.subnet, folder.path.join("nodes")).await?;
     backend.with_application(user).with_folder(folder.inputs.clone())
 }

@@ -53,7 +53,7 @@ impl Folder {
             let path = store::create_folder(&request.out, &name, &text)?;
             let manifest = circumstances::describe(name, &job.plan.plan, kind, built(request), started);
             let mut manifest = ExtendedManifest::new(manifest, job.plan.extensions.clone(), job.part);
-            manifest.awaited = awaited;
+            (manifest.awaited, manifest.node_program) = (awaited, job.node_program.clone());
             (path.clone(), lock(&path)?, Store::create_extended(&path, &manifest)?, BTreeSet::new())
         };
         log_to(&path.join(MASTER_LOG))?;
@@ -89,6 +89,8 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
         (build.commit != old.commit, format!("commit {}, and this is {}", old.commit, build.commit)),
         (job.plan.plan.seed != old.seed, format!("--seed {}", old.seed)),
         (job.part != stored.part, part),
+        // Earlier schemas did not record the program.
+        (job.node_program != stored.node_program && old.schema.minor >= 5, "another --node-binary".to_owned()),
         (job.plan.extensions.place != stored.extensions.place, format!("--place {}", stored.extensions.place)),
         (job.plan != stored.plan(), format!("another plan, of which {} is a copy", result.join(PLAN).display())),
     ];
@@ -96,9 +98,9 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
         return Err(fail(format!("it was made with {made_with}: use the same, or begin a new result")));
     }
     let is_copy = request.plan.canonicalize().ok() == result.join(PLAN).canonicalize().ok();
-    if is_copy && !job.plan.plan.application.is_empty() {
+    if is_copy && job.runs_in_plan_folder() {
         return Err(fail(
-            "an application runs in the folder of its plan: name the original plan, not the copy".to_owned(),
+            "an application or program runs in the folder of its plan: name the original plan, not the copy".to_owned(),
         ));
     }
     if (build.dirty || old.dirty) && !request.inside {

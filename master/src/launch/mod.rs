@@ -2,12 +2,14 @@
 
 mod container;
 mod folder;
+mod node_program;
 
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use event_log::circumstances::Build;
+use event_log::manifest::NodeProgram;
 use event_log::plan::{Backend as Kind, ExtendedPlan, Part, Place, PlanError};
 use netem::spec::Span;
 use thiserror::Error;
@@ -102,6 +104,8 @@ struct Job<'a> {
     extras: &'a Extras,
     plan: ExtendedPlan,
     part: Option<Part>,
+    /// Set if the nodes are not Hearsay's.
+    node_program: Option<NodeProgram>,
 }
 
 /// Reason why there is no complete result.
@@ -146,7 +150,9 @@ pub async fn run(request: &Request) -> Result<(), LaunchError> {
 /// # Errors
 /// See [`run`].
 pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchError> {
-    let mut job = Job { request, extras, plan: ExtendedPlan::load(&request.plan)?, part: extras.part };
+    let plan = ExtendedPlan::load(&request.plan)?;
+    let node_program = if extras.await_nodes.is_some() { None } else { node_program::identify(request).await? };
+    let mut job = Job { request, extras, plan, part: extras.part, node_program };
     job.plan.plan.seed = request.seed.unwrap_or(job.plan.plan.seed);
     job.plan.plan.record.inputs |= request.record_inputs;
     job.plan.extensions.place = extras.place.unwrap_or(job.plan.extensions.place);
@@ -164,6 +170,7 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     }
     let kind = choose(&job, backend).await?;
     job.plan.check_backend(&request.plan, kind)?;
+    job.node_program.iter().try_for_each(|program| node_program::check(&job.plan, program))?;
     if request.parent.is_some() && kind == Kind::Docker && job.plan.uses_reflector() {
         let why = "the reflector needs the other end of the parent, and a physical interface has none: omit --parent";
         return Err(BackendError::new("--parent with faults in the network", why).into());
@@ -191,6 +198,11 @@ impl Job<'_> {
     /// Returns true if local processes cannot stand in for containers.
     fn needs_docker(&self) -> bool {
         self.plan.uses_reflector() || self.plan.extensions.image.is_some()
+    }
+
+    /// Returns true if the nodes start an application or a program, in the folder of the plan.
+    fn runs_in_plan_folder(&self) -> bool {
+        !self.plan.plan.application.is_empty() || self.plan.has_programs()
     }
 
     fn size_max(&self) -> u32 {
@@ -240,6 +252,7 @@ async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -
     let unsupported = [
         (job.plan.uses_reflector(), "place = \"network\": the reflector works on one machine only"),
         (!plan.application.is_empty(), "application: a standby runs no program that its master names"),
+        (job.plan.has_programs(), "program: a standby runs no program that its master names"),
         (plan.record.inputs, "[record] inputs: the recordings would stay on the other machines"),
     ];
     if let Some((_, why)) = unsupported.iter().find(|(is_used, _)| *is_used) {
@@ -284,9 +297,10 @@ async fn choose(job: &Job<'_>, choice: Choice) -> Result<Kind, LaunchError> {
     if let Choice::Fixed(kind) = choice {
         return Ok(kind);
     }
-    if !job.plan.plan.application.is_empty() && job.plan.extensions.image.is_none() {
+    if job.runs_in_plan_folder() && job.plan.extensions.image.is_none() {
         let kind = if job.plan.uses_reflector() { Kind::Netns } else { Kind::Local };
-        say(&format!("backend: {kind} processes, because the plan has an application and no image"));
+        let what = if job.plan.has_programs() { "a program" } else { "an application" };
+        say(&format!("backend: {kind} processes, because the plan has {what} and no image"));
         return Ok(kind);
     }
     match host::feasible(job.request.parent.as_deref()).await {

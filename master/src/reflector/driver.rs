@@ -106,8 +106,8 @@ fn raise_priority() -> Result<(), String> {
     }
 }
 
-/// A delayed frame with its prefix, and the host whose fault delays it.
-type Held = (Vec<u8>, Option<IpAddr>);
+/// A delayed frame with its prefix, the host whose fault delays it, and true if its receiver's faults are yet to come.
+type Held = (Vec<u8>, Option<IpAddr>, bool);
 
 struct Driver {
     socket: PacketSocket,
@@ -161,24 +161,36 @@ impl Driver {
             let (now, frame) = (now(), &buffer[..received.len]);
             let arrival = now.saturating_sub(received.age);
             self.frames += 1;
-            match self.switch.judge(now, frame.get(PREFIX..).unwrap_or_default()) {
-                (Verdict::Drop, _) => {}
-                (Verdict::Pass, _) => self.unsent += u64::from(self.socket.send(frame).is_err()),
-                (Verdict::Deliver(delay), cause) if arrival + delay <= now => self.send(frame, arrival + delay, cause),
-                (Verdict::Deliver(delay), cause) => {
-                    if self.held.push(now, arrival + delay, (frame.to_vec(), cause)).is_err() {
-                        self.unsent += 1;
-                        cause.inspect(|host| self.switch.note_delayed(*host, None));
-                    }
-                }
-            }
+            let fate = self.switch.judge(now, frame.get(PREFIX..).unwrap_or_default());
+            self.carry_out(now, arrival, frame, fate);
         }
         Ok(())
     }
 
+    /// Carries out the fate of a frame, whose delay counts from `since`.
+    fn carry_out(&mut self, now: Duration, since: Duration, frame: &[u8], (verdict, cause): (Verdict, Option<IpAddr>)) {
+        match verdict {
+            Verdict::Drop => {}
+            Verdict::Pass => self.unsent += u64::from(self.socket.send(frame).is_err()),
+            Verdict::Deliver(delay) if since + delay <= now => self.send(frame, since + delay, cause),
+            Verdict::Deliver(delay) | Verdict::Forward(delay) => {
+                let held = (frame.to_vec(), cause, matches!(verdict, Verdict::Forward(_)));
+                if self.held.push(now, since + delay, held).is_err() {
+                    self.unsent += 1;
+                    cause.inspect(|host| self.switch.note_delayed(*host, None));
+                }
+            }
+        }
+    }
+
     fn release(&mut self) {
-        while let Some((due, (frame, cause))) = self.held.pop_due(now()) {
-            self.send(&frame, due, cause);
+        while let Some((due, (frame, cause, is_forwarded))) = self.held.pop_due(now()) {
+            if is_forwarded {
+                let fate = self.switch.judge_arrival(now(), frame.get(PREFIX..).unwrap_or_default());
+                self.carry_out(now(), due, &frame, fate);
+            } else {
+                self.send(&frame, due, cause);
+            }
         }
     }
 
@@ -195,8 +207,8 @@ impl Driver {
     fn obey(&mut self, instruction: Instruction) -> Response {
         let now = now();
         match instruction {
-            Instruction::Reset { seed } => {
-                self.switch.reset(seed);
+            Instruction::Reset { seed, judge, nodes } => {
+                self.switch.reset(seed, judge, nodes);
                 (self.lateness, self.frames, self.unsent) = (Lateness::default(), 0, 0);
                 self.overflows_before = self.socket.overflows;
             }
@@ -218,6 +230,8 @@ impl Driver {
         Tally {
             changes: self.switch.changes(),
             counts: self.switch.counts(),
+            bandwidth: self.switch.bandwidth_counts(),
+            unjudged: self.switch.unjudged,
             frames: self.frames,
             frames_dropped: self.unsent + u64::from(self.socket.overflows.wrapping_sub(self.overflows_before)),
             lateness_median_ns: self.lateness.quantile_ns(50),

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use etherparse::{IpNumber, Ipv6ExtensionSlice, LaxNetSlice, LaxSlicedPacket, PacketBuilder};
+use etherparse::{IpNumber, Ipv6ExtensionSlice, LaxNetSlice, LaxSlicedPacket, PacketBuilder, UdpHeaderSlice};
 
 /// A hardware address.
 pub(super) type Mac = [u8; 6];
@@ -12,10 +12,23 @@ pub(super) type Mac = [u8; 6];
 pub(super) struct Packet {
     pub(super) from: IpAddr,
     pub(super) to: IpAddr,
-    pub(super) is_udp: bool,
+    pub(super) kind: Kind,
+    /// Length without the headers of IP and UDP. A first fragment has that of its whole datagram.
+    pub(super) len: usize,
     /// Set if the packet is one of several fragments.
     pub(super) fragment: Option<Fragment>,
 }
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Udp,
+    /// ICMP other than an echo: errors and neighbour discovery, which the kernel sends by itself.
+    Control,
+    Other,
+}
+
+/// Bytes of a UDP header.
+const UDP_HEADER: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Fragment {
@@ -51,8 +64,16 @@ pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
         }
         LaxNetSlice::Arp(_) => return None,
     };
-    let is_udp = payload.ip_number == IpNumber::UDP;
-    Some(Packet { from, to, is_udp, fragment })
+    let kind = match (payload.ip_number, payload.payload.first()) {
+        (IpNumber::UDP, _) => Kind::Udp,
+        _ if fragment.is_some() => Kind::Other,
+        (IpNumber::ICMP, Some(0 | 8)) | (IpNumber::IPV6_ICMP, Some(128 | 129)) => Kind::Other,
+        (IpNumber::ICMP | IpNumber::IPV6_ICMP, _) => Kind::Control,
+        _ => Kind::Other,
+    };
+    let stated = UdpHeaderSlice::from_slice(payload.payload).ok().filter(|_| kind == Kind::Udp);
+    let len = stated.map_or(payload.payload.len(), |udp| udp.length().into()).saturating_sub(UDP_HEADER);
+    Some(Packet { from, to, kind, len, fragment })
 }
 
 /// Builds a frame with one UDP datagram. `None` if the addresses are of different families or the payload is too long.

@@ -1,25 +1,25 @@
 //! Instructions to the reflector and its responses. Both ends are the same program, so they have no version.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use event_log::control::Impairment;
+use event_log::plan::Judge;
 use event_log::record::FaultCounts;
-use netem::Burst;
+use netem::BandwidthCounts;
 use serde::{Deserialize, Serialize};
 
 /// One fault of the network.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Fault {
     pub(crate) id: u32,
-    pub(crate) impairment: Impairment,
-    /// Turns a loss into a loss in bursts.
-    pub(crate) burst: Option<Burst>,
+    pub(crate) model: netem::Fault<IpAddr>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Instruction {
-    /// Ends all faults, and draws later fates from this seed.
-    Reset { seed: u64 },
+    /// Ends all faults, and draws later fates from this seed. Packets other than UDP matter only between `nodes`, so
+    /// that the master's connections are never judged. `None` means all hosts.
+    Reset { seed: u64, judge: Judge, nodes: Option<BTreeSet<IpAddr>> },
     /// Starts a fault for the datagrams of these hosts.
     Impair { hosts: Vec<IpAddr>, fault: Fault },
     /// Starts a fault for the datagrams of all hosts, including those that appear later.
@@ -42,6 +42,10 @@ pub(crate) struct Tally {
     pub(crate) changes: Vec<Change>,
     /// Counts of the fault models, by host.
     pub(crate) counts: Vec<(IpAddr, FaultCounts)>,
+    /// Counts of the hosts that had a limited bandwidth.
+    pub(crate) bandwidth: Vec<(IpAddr, BandwidthCounts)>,
+    /// IP packets between nodes that passed because they were not UDP.
+    pub(crate) unjudged: u64,
     /// Frames of all kinds that it read.
     pub(crate) frames: u64,
     /// Frames that it lost without a fault: it did not read them in time, or could not send them.

@@ -2,10 +2,10 @@
 
 use std::io::Write as _;
 
-use event_log::control::Impairment;
+use event_log::plan::Judge;
 use event_log::record::FaultCounts;
-use netem::Burst;
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
+use netem::{Burst, Effect};
 
 use super::{Fault, Instruction, Reflector, Tally};
 use crate::backend::process::StateFolder;
@@ -32,6 +32,9 @@ pub struct Options {
     /// Standard deviation of the delay. Delays are normally distributed, and cut at zero.
     #[arg(long, value_name = "TIME", requires = "delay")]
     pub jitter: Option<Span>,
+    /// Packets that suffer the faults: udp, or ip for TCP and ping as well.
+    #[arg(long, value_name = "udp|ip", default_value = "udp", value_parser = parse_judge)]
+    pub judge: Judge,
     /// Seed of the random fates.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
@@ -46,6 +49,10 @@ fn parse_probability(text: &str) -> Result<Probability, String> {
     Probability::new(number / whole).map_err(|error| format!("{error}; write a percentage as 10%"))
 }
 
+fn parse_judge(text: &str) -> Result<Judge, String> {
+    serde_json::from_value(text.to_ascii_lowercase().into()).map_err(|_| "expected udp or ip".to_owned())
+}
+
 fn parse_burst(text: &str) -> Result<Burst, String> {
     Burst::new(text.parse().map_err(|_| "expected a number such as 5".to_owned())?).map_err(|error| error.to_string())
 }
@@ -57,12 +64,10 @@ impl Options {
         }
         let (direction, jitter) = (Direction::Out, self.jitter.unwrap_or_default());
         let distribution = if jitter.get().is_zero() { Distribution::Fixed } else { Distribution::Normal };
-        let loss = self.loss.map(|probability| (Impairment::Loss(Loss { probability, direction }), self.burst));
-        let delay = self.delay.map(|mean| (Impairment::Delay(Delay { mean, jitter, distribution, direction }), None));
-        Ok((0..)
-            .zip(loss.into_iter().chain(delay))
-            .map(|(id, (impairment, burst))| Fault { id, impairment, burst })
-            .collect())
+        let loss = self.loss.map(|probability| Effect::Loss(Loss { probability, direction }, self.burst));
+        let delay = self.delay.map(|mean| Effect::Delay(Delay { mean, jitter, distribution, direction }));
+        let fault = |(id, effect)| Fault { id, model: netem::Fault::new(effect) };
+        Ok((0..).zip(loss.into_iter().chain(delay)).map(fault).collect())
     }
 }
 
@@ -81,6 +86,7 @@ pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendEr
         let reflector = Reflector::start_behind(&parent, &outside, options.seed).await?;
         let call =
             async |instruction| reflector.call(instruction).await.map_err(|why| BackendError::new("reflect", why));
+        call(Instruction::Reset { seed: options.seed, judge: options.judge, nodes: None }).await?;
         for fault in faults {
             call(Instruction::ImpairAll(fault)).await?;
         }
@@ -109,6 +115,10 @@ fn summary(options: &Options, tally: &Tally) -> String {
     let sum = |count: fn(&FaultCounts) -> f64| tally.counts.iter().map(|(_, counts)| count(counts)).sum::<f64>();
     let (datagrams, lost) = (sum(|it| it.judged_out as f64), sum(|it| it.loss_dropped as f64));
     let mut text = format!("frames: {}, of which the reflector itself lost {}\n", tally.frames, tally.frames_dropped);
+    if tally.unjudged > 0 {
+        text +=
+            &format!("warning: {} packets were not UDP, and no fault judged them: add --judge ip\n", tally.unjudged);
+    }
     if datagrams == 0.0 {
         return text + "datagrams: 0. No UDP datagram came by: are the macvlan interfaces in the mode vepa?\n";
     }

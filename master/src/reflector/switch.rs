@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use event_log::control::Impairment;
+use event_log::plan::Judge;
 use event_log::record::FaultCounts;
 use netem::spec::Direction;
-use netem::{Endpoint, Fate, Netem};
+use netem::{BandwidthCounts, Effect, Endpoint, Fate, Netem};
 
-use super::frame::{self, Mac, Packet};
+use super::frame::{self, Kind, Mac, Packet};
 use super::protocol::{Change, Fault};
 
 /// Most hosts that are told apart. Further senders share the fault models of one host.
@@ -24,10 +24,12 @@ const FRAGMENTED_MAX: usize = 1 << 10;
 /// The fate of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It has no UDP datagram, and goes back at once.
+    /// No fault judges it, and it goes back at once.
     Pass,
     /// It goes back after this time.
     Deliver(Duration),
+    /// It reaches its receiver's faults after this time. Then [`Switch::judge_arrival`] decides.
+    Forward(Duration),
     /// A fault loses it, or it is for the reflector's own interface.
     Drop,
 }
@@ -39,6 +41,8 @@ struct Host {
     /// Delayed datagrams for which the queue had no room.
     queue_dropped: u64,
     late_sum: Duration,
+    /// True once its incoming bandwidth was limited. Its queue must then see the datagrams in the order of arrival.
+    has_queue: bool,
 }
 
 /// The fault models of all hosts on the network.
@@ -46,6 +50,10 @@ struct Host {
 pub(super) struct Switch {
     own: Mac,
     seed: u64,
+    judged: Judge,
+    /// See [`Instruction::Reset`](super::protocol::Instruction::Reset).
+    nodes: Option<BTreeSet<IpAddr>>,
+    pub(super) unjudged: u64,
     macs: BTreeMap<IpAddr, Mac>,
     hosts: BTreeMap<IpAddr, Host>,
     /// Faults that every new host gets.
@@ -53,7 +61,7 @@ pub(super) struct Switch {
     /// Times at which a fault of a host ends.
     ends: BTreeSet<(Duration, IpAddr)>,
     /// All fragments of a datagram share the fate of the first.
-    fragmented: BTreeMap<(IpAddr, IpAddr, u32), Verdict>,
+    fragmented: BTreeMap<(IpAddr, IpAddr, u32, Direction), Verdict>,
     changes: Vec<Change>,
 }
 
@@ -63,6 +71,9 @@ impl Switch {
         Self {
             own,
             seed,
+            judged: Judge::Udp,
+            nodes: None,
+            unjudged: 0,
             macs: BTreeMap::new(),
             hosts: BTreeMap::new(),
             common: Vec::new(),
@@ -73,8 +84,8 @@ impl Switch {
     }
 
     /// Forgets all faults and counts, but not the hardware addresses.
-    pub(super) fn reset(&mut self, seed: u64) {
-        *self = Self { macs: std::mem::take(&mut self.macs), ..Self::new(self.own, seed) };
+    pub(super) fn reset(&mut self, seed: u64, judged: Judge, nodes: Option<BTreeSet<IpAddr>>) {
+        *self = Self { judged, nodes, macs: std::mem::take(&mut self.macs), ..Self::new(self.own, seed) };
     }
 
     /// Returns the fate of a frame, and the host whose fault delays it.
@@ -87,11 +98,27 @@ impl Switch {
         if to == self.own {
             return (Verdict::Drop, None);
         }
-        let Some(packet) = packet.filter(|packet| packet.is_udp) else { return (Verdict::Pass, None) };
-        let Some(fragment) = packet.fragment else { return self.judge_datagram(now, packet, frame.len()) };
-        let key = (packet.from, packet.to, fragment.id);
+        let Some(packet) = packet else { return (Verdict::Pass, None) };
+        let is_node = |host| self.nodes.as_ref().is_none_or(|nodes| nodes.contains(host));
+        let is_other = packet.kind == Kind::Other && is_node(&packet.from) && is_node(&packet.to);
+        if packet.kind == Kind::Udp || (is_other && self.judged == Judge::Ip) {
+            return self.judge_packet(now, packet, Direction::Out);
+        }
+        self.unjudged += u64::from(is_other);
+        (Verdict::Pass, None)
+    }
+
+    /// Returns the fate of a frame that was [forwarded](Verdict::Forward) to its receiver.
+    pub(super) fn judge_arrival(&mut self, now: Duration, frame: &[u8]) -> (Verdict, Option<IpAddr>) {
+        frame::packet(frame).map_or((Verdict::Pass, None), |packet| self.judge_packet(now, packet, Direction::In))
+    }
+
+    /// Passes a packet through the faults of its two hosts, beginning on the side `first`.
+    fn judge_packet(&mut self, now: Duration, packet: Packet, first: Direction) -> (Verdict, Option<IpAddr>) {
+        let Some(fragment) = packet.fragment else { return self.judge_datagram(now, packet, first) };
+        let key = (packet.from, packet.to, fragment.id, first);
         let known = self.fragmented.remove(&key).map(|verdict| (verdict, None));
-        let (verdict, cause) = known.unwrap_or_else(|| self.judge_datagram(now, packet, frame.len()));
+        let (verdict, cause) = known.unwrap_or_else(|| self.judge_datagram(now, packet, first));
         if !fragment.is_last {
             if self.fragmented.len() >= FRAGMENTED_MAX {
                 self.fragmented.pop_first();
@@ -101,13 +128,15 @@ impl Switch {
         (verdict, cause)
     }
 
-    fn judge_datagram(&mut self, now: Duration, packet: Packet, len: usize) -> (Verdict, Option<IpAddr>) {
+    fn judge_datagram(&mut self, now: Duration, packet: Packet, first: Direction) -> (Verdict, Option<IpAddr>) {
         let (mut total, mut cause) = (Duration::ZERO, None);
-        for (host, direction, peer) in
-            [(packet.from, Direction::Out, packet.to), (packet.to, Direction::In, packet.from)]
-        {
+        let sides = [(packet.from, Direction::Out, packet.to), (packet.to, Direction::In, packet.from)];
+        for (host, direction, peer) in sides.into_iter().skip_while(|(_, direction, _)| *direction != first) {
             let host = self.admit(now, host);
-            let fate = self.host(host).netem.judge(now, direction, endpoint(peer), len);
+            if !total.is_zero() && self.host(host).has_queue {
+                return (Verdict::Forward(total), cause);
+            }
+            let fate = self.host(host).netem.judge(now, direction, endpoint(peer), packet.len);
             self.note_ends(now, host);
             match fate {
                 Fate::Drop(_) => return (Verdict::Drop, None),
@@ -124,8 +153,10 @@ impl Switch {
         if !self.hosts.contains_key(&host) {
             let mut netem = Netem::new(self.seed, endpoint(host));
             self.common.iter().for_each(|fault| start(&mut netem, now, fault));
-            self.hosts
-                .insert(host, Host { netem, active: BTreeSet::new(), queue_dropped: 0, late_sum: Duration::ZERO });
+            self.hosts.insert(
+                host,
+                Host { netem, active: BTreeSet::new(), queue_dropped: 0, late_sum: Duration::ZERO, has_queue: false },
+            );
         }
         host
     }
@@ -139,6 +170,8 @@ impl Switch {
         let host = self.admit(now, host);
         start(&mut self.host(host).netem, now, fault);
         self.host(host).active.insert(fault.id);
+        self.host(host).has_queue |=
+            matches!(fault.model.effect, Effect::Bandwidth(it) if it.direction == Direction::In);
         self.changes.push(Change { host, fault: fault.id, active: true, at_ns: nanos(now) });
         self.note_ends(now, host);
     }
@@ -203,6 +236,11 @@ impl Switch {
         self.changes.clone()
     }
 
+    pub(super) fn bandwidth_counts(&self) -> Vec<(IpAddr, BandwidthCounts)> {
+        let all = self.hosts.iter().map(|(addr, host)| (*addr, host.netem.bandwidth_counts()));
+        all.filter(|(_, counts)| *counts != BandwidthCounts::default()).collect()
+    }
+
     pub(super) fn counts(&self) -> Vec<(IpAddr, FaultCounts)> {
         let counts = |host: &Host| FaultCounts {
             queue_dropped: host.queue_dropped,
@@ -214,18 +252,7 @@ impl Switch {
 }
 
 fn start(netem: &mut Netem, now: Duration, fault: &Fault) {
-    let impairment = match (&fault.impairment, fault.burst) {
-        (Impairment::Loss(loss), Some(burst)) => return netem.impair_in_bursts(now, fault.id, *loss, burst),
-        (Impairment::Loss(loss), None) => netem::Impairment::Loss(*loss),
-        (Impairment::Delay(delay), _) => netem::Impairment::Delay(*delay),
-        (Impairment::DropNext(next), _) => netem::Impairment::DropNext(*next),
-        (Impairment::Sleep(sleep), _) => netem::Impairment::Sleep(*sleep),
-        (Impairment::Block { peers, duration }, _) => netem::Impairment::Block {
-            peers: peers.iter().map(|peer| endpoint(peer.ip())).collect(),
-            duration: duration.get(),
-        },
-    };
-    netem.impair(now, fault.id, impairment);
+    netem.start(now, fault.id, &fault.model.map(|peer| endpoint(*peer)));
 }
 
 /// A host is one endpoint, whatever ports its programs use.

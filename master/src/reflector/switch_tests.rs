@@ -16,17 +16,17 @@ fn datagram(from: u8, to: u8) -> Vec<u8> {
     frame::build(([2, 0, 0, 0, 0, from], addr(from)), ([2, 0, 0, 0, 0, to], addr(to)), b"hello").unwrap()
 }
 
-fn fault(impairment: Impairment) -> Fault {
-    Fault { id: 3, impairment, burst: None }
+fn fault(effect: Effect) -> Fault {
+    Fault { id: 3, model: netem::Fault::new(effect) }
 }
 
 fn loss(probability: f64) -> Fault {
-    fault(Impairment::Loss(Loss { probability: Probability::new(probability).unwrap(), direction: Direction::Out }))
+    fault(Effect::Loss(Loss { probability: Probability::new(probability).unwrap(), direction: Direction::Out }, None))
 }
 
 fn delay(millis: u32, direction: Direction) -> Fault {
     let (jitter, distribution) = (Span::default(), Distribution::Fixed);
-    fault(Impairment::Delay(Delay { mean: Span::from_millis(millis), jitter, distribution, direction }))
+    fault(Effect::Delay(Delay { mean: Span::from_millis(millis), jitter, distribution, direction }))
 }
 
 #[test]
@@ -46,6 +46,36 @@ fn only_udp_suffers_and_frames_for_the_interface_stay() {
 }
 
 #[test]
+fn other_packets_between_nodes_are_counted_or_judged() {
+    let packet = |to, protocol, first_byte| {
+        let mut frame = datagram(1, to);
+        (frame[23], frame[34]) = (protocol, first_byte);
+        frame
+    };
+    // TCP, TCP to the master, an echo request, and "port unreachable".
+    let frames = [packet(2, 6, 0), packet(9, 6, 0), packet(2, 1, 8), packet(2, 1, 3)];
+    for (judge, fate, unjudged) in [(Judge::Udp, Verdict::Pass, 2), (Judge::Ip, Verdict::Drop, 0)] {
+        let mut switch = Switch::new(OWN, 1);
+        switch.reset(1, judge, Some([addr(1).ip(), addr(2).ip()].into()));
+        switch.impair_all(ms(0), loss(1.0));
+        let verdicts = frames.each_ref().map(|frame| switch.judge(ms(1), frame).0);
+        assert_eq!((verdicts, switch.unjudged), ([fate, Verdict::Pass, fate, Verdict::Pass], unjudged));
+    }
+}
+
+#[test]
+fn the_queue_of_a_receiver_sees_a_datagram_when_it_arrives() {
+    let mut switch = Switch::new(OWN, 1);
+    // The 33 bytes of a datagram take 1 ms.
+    let bandwidth = serde_json::from_str(r#"{"rate": "264kbit/s", "direction": "in"}"#).unwrap();
+    switch.impair(ms(0), addr(1).ip(), &delay(20, Direction::Out));
+    switch.impair(ms(0), addr(2).ip(), &fault(Effect::Bandwidth(bandwidth)));
+    assert_eq!(switch.judge(ms(0), &datagram(1, 2)).0, Verdict::Forward(ms(20)));
+    assert_eq!(switch.judge(ms(20), &datagram(3, 2)).0, Verdict::Deliver(ms(1)));
+    assert_eq!(switch.judge_arrival(ms(20), &datagram(1, 2)).0, Verdict::Deliver(ms(2)));
+}
+
+#[test]
 fn the_delays_of_sender_and_receiver_add_up() {
     let mut switch = Switch::new(OWN, 1);
     switch.impair(ms(0), addr(1).ip(), &delay(20, Direction::Out));
@@ -57,8 +87,9 @@ fn the_delays_of_sender_and_receiver_add_up() {
 #[test]
 fn a_partition_cuts_both_directions_until_its_end() {
     let mut switch = Switch::new(OWN, 1);
-    let block = Impairment::Block { peers: vec![addr(2)], duration: Span::from_millis(50) };
-    switch.impair(ms(10), addr(1).ip(), &fault(block));
+    let mut block = fault(Effect::Block(None));
+    (block.model.peers, block.model.duration) = (Some(vec![addr(2).ip()]), Some(Span::from_millis(50)));
+    switch.impair(ms(10), addr(1).ip(), &block);
     let verdicts = [(1, 2), (2, 1), (1, 3)].map(|(from, to)| switch.judge(ms(59), &datagram(from, to)).0);
     assert_eq!(verdicts, [Verdict::Drop, Verdict::Drop, Verdict::Deliver(ms(0))]);
     assert_eq!(switch.next_end(), Some(ms(60)));
@@ -107,7 +138,7 @@ fn an_order_goes_to_the_hardware_address_that_the_host_used_last() {
     let mut switch = Switch::new(OWN, 1);
     assert!(switch.address(addr(9).ip(), addr(1), b"x").unwrap_err().contains("10.0.0.1"));
     switch.judge(ms(0), &datagram(1, 2));
-    switch.reset(2);
+    switch.reset(2, Judge::Udp, None);
     let order = switch.address(addr(9).ip(), addr(1), b"x").unwrap();
     assert_eq!(frame::addresses(&order), Some(([2, 0, 0, 0, 0, 1], OWN)));
 }

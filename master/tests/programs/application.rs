@@ -51,9 +51,7 @@ fn an_application_runs_in_its_image() {
     let _turn = turn_at_docker();
     let image = format!("hearsay-application:t{}", std::process::id());
     let place = place("img", &format!("image = \"{image}\""));
-    let import = "set -- /bin/sh $(command -v curl); { echo $@; ldd $@ | grep -o '/[^ :]* '; } | tr ' ' '\\n' | sort -u | \
-                  grep . | tar --create --dereference --files-from - | docker import - \"$0\"";
-    succeed(Command::new("sh").args(["-c", import, &image]));
+    import_image(&image, "curl");
     let output = place.master("auto").output().unwrap();
     remove_images(&place, &[&image]);
     assert!(output.status.success() && text(&output).contains("backend: docker"), "{}", text(&output));

@@ -5,11 +5,13 @@
 
 mod application;
 mod engines;
+mod maelstrom;
 mod network;
 mod standby;
 #[path = "../support/mod.rs"]
 mod support;
 mod sweeps;
+mod timelines;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -107,17 +109,16 @@ impl Place {
     }
 
     fn master_without_backend(&self) -> Command {
+        self.master_with(node_program())
+    }
+
+    fn master_with(&self, node: &Path) -> Command {
         let mut command = Command::new(MASTER_PROGRAM);
         command.arg("run").arg(self.folder.path().join("plan.toml"));
         command.args(["--instance", &self.instance, "--out"]).arg(self.folder.path().join("out"));
         // The folder of notes is part of the test's folder.
         command.env("XDG_RUNTIME_DIR", self.folder.path());
-        command
-            .arg("--node-binary")
-            .arg(node_program())
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+        command.arg("--node-binary").arg(node).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 
@@ -181,6 +182,13 @@ fn succeed(command: &mut Command) -> String {
 fn refuse(command: &mut Command, words: &str) {
     let output = command.output().expect("it starts");
     assert!(!output.status.success() && text(&output).contains(words), "{words}: {}", text(&output));
+}
+
+/// Makes an image of this machine's shell and one more program.
+fn import_image(image: &str, program: &str) {
+    let import = "set -- /bin/sh $(command -v $1); { echo $@; ldd $@ | grep -o '/[^ :]* '; } | tr ' ' '\\n' | sort -u | \
+                  grep . | tar --create --dereference --files-from - | docker import - \"$0\"";
+    succeed(Command::new("sh").args(["-c", import, image, program]));
 }
 
 /// Removes the images of an instance, and these others.

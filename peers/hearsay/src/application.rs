@@ -4,7 +4,9 @@ use std::ffi::OsString;
 use std::fmt::Display;
 use std::fs::DirBuilder;
 use std::future::pending;
+use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
 use std::process::Stdio;
 
 use event_log::control::extended::ExtendedReport;
@@ -18,11 +20,11 @@ use crate::laboratory::Laboratory;
 use crate::node::NodeError;
 
 /// Waits until the agent has ended for any reason, which closes the input. Then removes the folder of the API's socket,
-/// and kills the process group of the application, to which this script belongs.
-const GUARD: &str = r#"read -r _; rm -rf "$0"; kill -KILL 0"#;
+/// if there is one, and kills the process group of the application, to which this script belongs.
+const GUARD: &str = r#"read -r _; rm -rf -- "$@"; kill -KILL 0"#;
 
 /// Variable with the name of the node in the plan. Variables that begin with `HEARSAY_` are settings of `hearsay`.
-const NODE_VARIABLE: &str = "LAB_NODE";
+pub(crate) const NODE_VARIABLE: &str = "LAB_NODE";
 
 /// The reports to the master, if there is one.
 pub(crate) type Master = Option<mpsc::Sender<ExtendedReport>>;
@@ -49,11 +51,7 @@ impl Application {
         let name = program.to_string_lossy().into_owned();
         // The number of this life is random, so nobody else has a folder of this name.
         let folder = std::env::temp_dir().join(format!("hearsay-{:016x}", laboratory.lock().life));
-        let mut guard = Command::new("sh");
-        guard.args(["-c", GUARD]).arg(&folder).env_remove(token::VARIABLE).stdin(Stdio::piped()).process_group(0);
-        // A container ends with its process 1, and its image may have no shell.
-        let guard =
-            (std::process::id() != 1).then(|| guard.spawn()).transpose().map_err(|error| failed("sh", error))?;
+        let guard = guard(Some(&folder)).map_err(|error| failed("sh", error))?;
         let made = DirBuilder::new().mode(0o700).create(&folder);
         made.map_err(|error| failed(&name, format_args!("{}: {error}: set TMPDIR", folder.display())))?;
         let socket = folder.join("agent.sock");
@@ -65,13 +63,25 @@ impl Application {
             .env(NODE_VARIABLE, node)
             .env_remove(token::VARIABLE)
             .stdin(Stdio::null());
-        command.process_group(guard.as_ref().and_then(Child::id).map_or(0, u32::cast_signed));
-        let program = command.spawn().map_err(|error| {
+        let program = join_group(&mut command, guard.as_ref()).spawn().map_err(|error| {
             failed(&name, format_args!("it cannot be started: {error}: name a program of PATH, or a file as ./NAME"))
         })?;
         info!(application = name, "started");
         Ok(Some(Self { name, program: Some(program), _guard: guard, _api: api }))
     }
+}
+
+/// Starts the process that runs [`GUARD`], if one is needed.
+pub(crate) fn guard(folder: Option<&Path>) -> io::Result<Option<Child>> {
+    let mut guard = Command::new("sh");
+    guard.args(["-c", GUARD, "guard"]).args(folder).env_remove(token::VARIABLE).stdin(Stdio::piped()).process_group(0);
+    // A container ends with its process 1, and its image may have no shell.
+    (std::process::id() != 1).then(|| guard.spawn()).transpose()
+}
+
+/// Puts a command into the process group of a guard.
+pub(crate) fn join_group<'a>(command: &'a mut Command, guard: Option<&Child>) -> &'a mut Command {
+    command.process_group(guard.and_then(Child::id).map_or(0, u32::cast_signed))
 }
 
 /// Waits until the application fails. One that ends without an error has done its work.

@@ -8,8 +8,8 @@ use event_log::control::Impairment;
 use event_log::record::FaultCounts;
 use gossip_core::Instant;
 use gossip_node::Way;
-use netem::spec::{Direction, Loss};
-use netem::{Burst, Endpoint, Fate, Netem, Shaper};
+use netem::spec::Direction;
+use netem::{BandwidthCounts, Endpoint, Fate, Fault, Netem, Shaper};
 
 /// Most delayed datagrams in each direction.
 const HELD_MAX: usize = 1 << 16;
@@ -73,9 +73,13 @@ impl Faults {
         self.netem.impair(since_origin(at), id, model(impairment));
     }
 
-    /// Starts a loss in bursts.
-    pub(crate) fn lose_in_bursts(&mut self, at: Instant, id: u32, loss: Loss, burst: Burst) {
-        self.netem.impair_in_bursts(since_origin(at), id, loss, burst);
+    /// Starts a fault that [`Impairment`] cannot describe.
+    pub(crate) fn start(&mut self, at: Instant, id: u32, fault: &Fault<SocketAddr>) {
+        self.netem.start(since_origin(at), id, &fault.map(|peer| endpoint(*peer)));
+    }
+
+    pub(crate) fn bandwidth_counts(&self) -> BandwidthCounts {
+        self.netem.bandwidth_counts()
     }
 
     /// Ends a fault at a time, unless it ends before.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::error::ErrorKind;
-use clap::{Arg, ArgMatches, Args as _, Command, FromArgMatches as _};
+use clap::{Arg, ArgAction, ArgMatches, Args as _, Command, FromArgMatches as _};
 use event_log::token::{self, Token};
 use gossip_node::Config;
 use netem::spec::Span;
@@ -103,25 +103,36 @@ fn command(program: &'static str) -> Command {
     Laboratory::augment_args(command)
 }
 
-/// Reads the flags of a program that also has `--obey`. Returns the token of the orders that it shall obey.
-pub(crate) fn read_with_obey(
+/// The flags that only `hearsay-node` has.
+#[derive(Debug, Default)]
+pub(crate) struct Mode {
+    /// Token of the network's orders that the node shall obey.
+    pub(crate) obey: Option<Token>,
+    pub(crate) is_maelstrom: bool,
+}
+
+/// Reads the flags of a program that also has those of [`Mode`].
+pub(crate) fn read_with_mode(
     program: &'static str,
     arguments: impl IntoIterator<Item = OsString>,
-) -> Result<(Flags, Option<Token>), clap::Error> {
+) -> Result<(Flags, Mode), clap::Error> {
     let help = "Sleep, leave or crash when a datagram orders it and proves the token in HEARSAY_TOKEN";
     let obey = Arg::new("obey").long("obey").value_name("SOURCE").value_parser(["network"]).help(help);
-    let mut command = command(program).arg(obey);
+    let help = "Run no agent, but the program after --, which is a node for Maelstrom's broadcast workload";
+    let maelstrom = Arg::new("maelstrom").long("maelstrom").action(ArgAction::SetTrue).help(help);
+    let mut command = command(program).arg(obey).arg(maelstrom);
     let matches = command.try_get_matches_from_mut(arguments)?;
     let flags = Flags::from_matches(&mut command, &matches)?;
+    let is_maelstrom = matches.get_flag("maelstrom");
     if !matches.contains_id("obey") {
-        return Ok((flags, None));
+        return Ok((flags, Mode { obey: None, is_maelstrom }));
     }
     let token = Token::from_environment().filter(|token| !token.secret().is_empty()).ok_or_else(|| {
         let text =
             format!("--obey network needs a token in {}: without one anybody could stop this node", token::VARIABLE);
         command.error(ErrorKind::MissingRequiredArgument, text)
     })?;
-    Ok((flags, Some(token)))
+    Ok((flags, Mode { obey: Some(token), is_maelstrom }))
 }
 
 #[cfg(test)]

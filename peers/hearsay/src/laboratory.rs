@@ -12,8 +12,8 @@ use event_log::control::extended::Outage;
 use event_log::record::{EventKey, RecordBody, of_event};
 use gossip_core::{Event, Instant, Outcome};
 use gossip_node::{Counters, Hook, Step, Way};
-use netem::Burst;
 use netem::spec::{Loss, Sleep};
+use netem::{Burst, Effect, Fault};
 use tokio::sync::Notify;
 use tracing::{debug, info};
 
@@ -23,6 +23,7 @@ use crate::log_limit;
 use crate::obey::Obedience;
 use crate::recording::RecordingFile;
 use crate::records::{RECORDS_MAX, Recorder};
+use crate::traffic::Responder;
 
 /// Exit code of a node that crashes on an order. Shells report the same after SIGKILL.
 const CRASHED: i32 = 137;
@@ -50,6 +51,8 @@ pub struct Inside {
     pub(crate) obedience: Option<Obedience>,
     /// Notified when the node shall leave.
     pub(crate) leave: Arc<Notify>,
+    /// Set while the node has application traffic.
+    pub(crate) responder: Option<Responder>,
 }
 
 impl Laboratory {
@@ -60,8 +63,19 @@ impl Laboratory {
         let is_recorded = recording.is_some();
         let (clock, now, active) = (CoreClock::default(), Instant::ZERO, BTreeSet::new());
         let (obedience, leave) = (None, Arc::default());
-        let inside =
-            Inside { records, life: 0, starting: None, faults, active, clock, now, recording, obedience, leave };
+        let inside = Inside {
+            records,
+            life: 0,
+            starting: None,
+            faults,
+            active,
+            clock,
+            now,
+            recording,
+            obedience,
+            leave,
+            responder: None,
+        };
         let laboratory = Self(Arc::new(Mutex::new(inside)));
         if is_recorded {
             laboratory.write_at_panic();
@@ -141,6 +155,13 @@ impl Inside {
                     self.record(RecordBody::EventStarted { event, index, payload_bytes });
                 }
             }
+            Step::Event(Event::Message { from, payload }) => {
+                if let Some((traffic, responses)) = &self.responder
+                    && let Some(response) = traffic.response(payload)
+                {
+                    let _ = responses.try_send((*from, response));
+                }
+            }
             Step::Event(event) => {
                 // The application's own events have a name. Those of the master have none.
                 let is_own =
@@ -152,7 +173,7 @@ impl Inside {
             }
             Step::End { counters } => {
                 self.record(RecordBody::NodeStopped);
-                self.record_counts(counters);
+                self.record_counts(counters, true);
             }
             _ => {}
         }
@@ -179,8 +200,13 @@ impl Inside {
 
     /// Starts a loss in bursts now.
     pub(crate) fn lose_in_bursts(&mut self, now: Instant, fault: u32, loss: Loss, burst: Burst) {
+        self.start_fault(now, fault, &Fault::new(Effect::Loss(loss, Some(burst))));
+    }
+
+    /// Starts any fault now.
+    pub(crate) fn start_fault(&mut self, now: Instant, fault: u32, model: &Fault<SocketAddr>) {
         self.now = now;
-        self.faults.lose_in_bursts(self.clock.at(now), fault, loss, burst);
+        self.faults.start(self.clock.at(now), fault, model);
         self.record_start(fault);
     }
 
@@ -242,12 +268,18 @@ impl Inside {
     /// Records the present cumulative counts at `now`.
     pub fn collect(&mut self, now: Instant, counters: &Counters) {
         self.now = now;
-        self.record_counts(counters);
+        self.record_counts(counters, true);
     }
 
-    fn record_counts(&mut self, counters: &Counters) {
-        let mut named: BTreeMap<String, u64> =
-            counters.iter().map(|(&name, &count)| (name.to_owned(), count)).collect();
+    /// Same as [`Self::collect`], without the time and memory of this process, which is not the one that is studied.
+    pub(crate) fn collect_without_process(&mut self, now: Instant, counters: &Counters) {
+        self.now = now;
+        self.record_counts(counters, false);
+    }
+
+    fn record_counts(&mut self, counters: &Counters, with_process: bool) {
+        let all = counters.iter().map(|(&name, &count)| (name, count)).chain(self.faults.bandwidth_counts().named());
+        let mut named: BTreeMap<String, u64> = all.map(|(name, count)| (name.to_owned(), count)).collect();
         let mut take = |name| named.remove(name).unwrap_or(0);
         let traffic = RecordBody::Traffic {
             datagrams_sent: take("datagrams_sent"),
@@ -255,8 +287,8 @@ impl Inside {
             datagrams_received: take("datagrams_received"),
             bytes_received: take("datagram_bytes_received"),
             receive_buffer_overflows: take("receive_buffer_overflows"),
-            cpu_ns: Some(process_cpu_ns()),
-            resident_bytes: Some(resident_bytes()),
+            cpu_ns: with_process.then(process_cpu_ns),
+            resident_bytes: with_process.then(resident_bytes),
         };
         self.record(traffic);
         self.record(RecordBody::Faults(self.faults.counts()));

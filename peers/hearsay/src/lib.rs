@@ -5,7 +5,7 @@
 //! follows the orders of the master, which come over a TCP connection that never passes the fault models ([`link`]).
 //! [`records`] are kept until the master asks for them. A node can start an application beside its agent
 //! (`application`), which uses the agent's API (`api`). The nodes of other programs use [`flags`], [`link`] and
-//! [`records`] as well.
+//! [`records`] as well. With `--maelstrom` the node is an adapter for another program instead of an agent.
 
 #![forbid(unsafe_code)]
 
@@ -20,9 +20,11 @@ pub mod flags;
 pub mod laboratory;
 pub mod link;
 mod log_limit;
+mod maelstrom;
 pub mod node;
 mod obey;
 #[doc(hidden)]
 pub mod program;
 pub mod recording;
 pub mod records;
+mod traffic;

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::clock::now_ns;
-use event_log::control::extended::{Any, AnyOrder, ExtendedHello, ExtendedOrder, ExtendedReport};
+use event_log::control::detailed::DetailedOrder;
+use event_log::control::extended::{Any, ExtendedHello, ExtendedReport};
 use event_log::control::{Order, Report};
 use event_log::lines::LineReader;
 use event_log::token::{self, Side, Token};
@@ -47,7 +48,7 @@ pub enum Message {
 }
 
 /// A [`Message`], or an order that it has no variant for.
-pub(crate) type AnyMessage = Any<Message, ExtendedOrder>;
+pub(crate) type AnyMessage = Any<Message, DetailedOrder>;
 
 /// Keeps a connection to the master for as long as the receiver lives. If this process has a [`Token`] in its
 /// environment, it obeys only a master that knows the token as well.
@@ -201,7 +202,7 @@ async fn read_orders(
             Ok(None) => return "the master closed it".to_owned(),
             Err(error) => return error.to_string(),
         };
-        let order = match AnyOrder::parse(line) {
+        let order = match Any::<Order, DetailedOrder>::parse(line) {
             Ok(Any::Basic(order)) => order,
             Ok(Any::Extended(order)) if proven => {
                 let _ = messages.send(Any::Extended(order)).await;

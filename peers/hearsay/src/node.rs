@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use event_log::clock::{boot_id, now_ns};
+use event_log::control::detailed::DetailedOrder;
 use event_log::control::extended::{Any, ExtendedOrder, ExtendedReport};
 use event_log::control::{Order, Report};
 use event_log::token::Token;
@@ -26,6 +27,7 @@ use crate::link::{self, AnyMessage, Message};
 use crate::obey::Obedience;
 use crate::recording::RecordingFile;
 use crate::records::Reports;
+use crate::traffic;
 
 /// Time limit for sending the last records to the master.
 const FLUSH_MAX: Duration = Duration::from_secs(3);
@@ -83,6 +85,7 @@ struct Node {
     reports: Reports,
     /// `None` without a master.
     extended: Option<mpsc::Sender<ExtendedReport>>,
+    traffic: Option<traffic::Running>,
 }
 
 /// Runs a node until its master or a signal ends it.
@@ -116,7 +119,7 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<To
         Application::start(&agent, &laboratory, extended.clone(), &name, &options.application).await?;
     let mut orphaned = tokio::time::Instant::now() + patience;
     let mut signals = Signals::new().map_err(NodeError::Signals)?;
-    let mut node = Node { agent, laboratory, reports: Reports::default(), extended };
+    let mut node = Node { agent, laboratory, reports: Reports::default(), extended, traffic: None };
     loop {
         let flow = tokio::select! {
             message = next_message(&mut messages) => {
@@ -168,14 +171,22 @@ impl Node {
         Ok(Flow::Continue)
     }
 
-    async fn on_extended_order(&self, order: ExtendedOrder) -> Result<(), Error> {
+    async fn on_extended_order(&mut self, order: DetailedOrder) -> Result<(), Error> {
         debug!(?order, "ordered");
         match order {
-            ExtendedOrder::LoseInBursts { fault, loss, burst } => {
+            DetailedOrder::StartFault { fault, model } => {
+                let laboratory = self.laboratory.clone();
+                self.agent.with(move |_| laboratory.lock().start_fault(now(), fault, &model)).await?;
+            }
+            DetailedOrder::StartTraffic { traffic, seed, nodes } if self.traffic.is_none() => {
+                self.traffic =
+                    Some(traffic::Running::start(&self.agent, &self.laboratory, traffic, seed, nodes).await?);
+            }
+            DetailedOrder::Extended(ExtendedOrder::LoseInBursts { fault, loss, burst }) => {
                 let laboratory = self.laboratory.clone();
                 self.agent.with(move |_| laboratory.lock().lose_in_bursts(now(), fault, loss, burst)).await?;
             }
-            ExtendedOrder::Backlog => {
+            DetailedOrder::Extended(ExtendedOrder::Backlog) => {
                 let updates = self.agent.with(|driver| driver.node().member_updates_pending()).await?;
                 if let Some(extended) = &self.extended {
                     let _ = extended.try_send(ExtendedReport::Backlog { updates: updates as u64 });
@@ -239,6 +250,9 @@ impl Node {
 
     /// Says goodbye, and waits until the master has the last records or does not want them.
     async fn leave(mut self, messages: &mut Option<mpsc::Receiver<AnyMessage>>) -> Result<(), NodeError> {
+        if let Some(traffic) = self.traffic.take() {
+            traffic.stop(&self.agent).await?;
+        }
         self.agent.leave().await?;
         info!("left");
         self.reports.send_records(&self.laboratory.lock().records);

@@ -4,29 +4,28 @@ use std::fmt::Display;
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use event_log::token::Token;
 use gossip_node::compat::Overrides;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::flags::{self, Flags};
-use crate::node;
+use crate::flags::{self, Flags, Mode};
+use crate::{maelstrom, node};
 
 /// Runs a node with the flags of this process, as the program with this name.
 #[must_use]
 pub fn main(program: &'static str) -> ExitCode {
-    let (flags, obey) = flags::read_with_obey(program, std::env::args_os()).unwrap_or_else(|error| error.exit());
-    run_obeying(program, flags, Overrides::default(), obey)
+    let (flags, mode) = flags::read_with_mode(program, std::env::args_os()).unwrap_or_else(|error| error.exit());
+    run_in(program, flags, Overrides::default(), mode)
 }
 
 /// Runs a node as the program with this name.
 #[must_use]
 pub fn run(program: &str, flags: Flags, overrides: Overrides) -> ExitCode {
-    run_obeying(program, flags, overrides, None)
+    run_in(program, flags, overrides, Mode::default())
 }
 
-fn run_obeying(program: &str, flags: Flags, overrides: Overrides, obey: Option<Token>) -> ExitCode {
+fn run_in(program: &str, flags: Flags, overrides: Overrides, mode: Mode) -> ExitCode {
     let filter = match flags.laboratory.log.parse::<Targets>() {
         Ok(filter) => filter,
         Err(error) => {
@@ -45,7 +44,11 @@ fn run_obeying(program: &str, flags: Flags, overrides: Overrides, obey: Option<T
             return ExitCode::FAILURE;
         }
     };
-    match runtime.block_on(node::run_with(flags, overrides, obey)) {
+    let result = match mode {
+        Mode { obey, is_maelstrom: true } => runtime.block_on(maelstrom::run(flags, obey)),
+        Mode { obey, .. } => runtime.block_on(node::run_with(flags, overrides, obey)),
+    };
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             complain(program, error);

@@ -7,6 +7,7 @@
 //! afterwards: containers, network and parent interface are removed, whatever happened
 //! ```
 
+use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -32,6 +33,8 @@ pub(crate) struct Additions {
     pub(crate) reflector: bool,
     /// Image that the nodes' image is based on.
     pub(crate) image: Option<String>,
+    /// Files that are read with the plan.
+    pub(crate) files: Vec<PathBuf>,
 }
 
 /// Parameters of the master's container and its surroundings.
@@ -170,7 +173,8 @@ async fn prepare(
         capabilities: &["CHOWN", "DAC_OVERRIDE"],
     };
     // The plan may be the copy in a result that is resumed, which must stay writable.
-    spec.binds.extend((!launch.plan.starts_with(&launch.out)).then(|| same_place(&launch.plan, ":ro")));
+    let files: BTreeSet<&PathBuf> = additions.files.iter().chain([&launch.plan]).collect();
+    spec.binds.extend(files.iter().filter(|file| !file.starts_with(&launch.out)).map(|file| same_place(file, ":ro")));
     spec.binds.extend(additions.reflector.then(|| format!("{}:{REFLECTOR_SOCKET}", socket.display())));
     engine::create(&engine, &launch.instance, spec).await?;
     Ok((engine, reflector))

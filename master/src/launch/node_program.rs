@@ -1,0 +1,61 @@
+//! Tells Hearsay's node from another program that `--node-binary` names.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use event_log::manifest::NodeProgram;
+use event_log::plan::{ExtendedPlan, Place};
+use tokio::process::Command;
+
+use super::{Request, find_agent};
+use crate::backend::BackendError;
+
+/// Variable in which the host passes the description to the master's container.
+pub(super) const VARIABLE: &str = "HEARSAY_NODE_PROGRAM";
+
+/// Names under which Hearsay's node is built.
+const OWN_NAMES: [&str; 3] = ["hearsay-node", "hearsay-node-application", "gossip-node"];
+
+/// Time limit for a program to print its version.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Describes the nodes' program, unless it is Hearsay's.
+pub(super) async fn identify(request: &Request) -> Result<Option<NodeProgram>, BackendError> {
+    if request.inside {
+        return Ok(std::env::var(VARIABLE).ok().and_then(|json| serde_json::from_str(&json).ok()));
+    }
+    // The start of the nodes reports a missing program.
+    let Ok(path) = find_agent(&request.node_program) else { return Ok(None) };
+    if OWN_NAMES.iter().any(|name| path.ends_with(name)) || has_own_version(&path).await {
+        return Ok(None);
+    }
+    NodeProgram::of(&path).map(Some).map_err(|why| BackendError::new(format!("read {}", path.display()), why))
+}
+
+/// Recognises a renamed copy of Hearsay's node, or a script that runs it.
+async fn has_own_version(path: &Path) -> bool {
+    let mut command = Command::new(path);
+    let output = command.arg("--version").stdin(Stdio::null()).kill_on_drop(true).output();
+    let Ok(Ok(output)) = tokio::time::timeout(VERSION_TIMEOUT, output).await else { return false };
+    OWN_NAMES.iter().any(|name| output.stdout.starts_with(format!("{name} ").as_bytes()))
+}
+
+/// Refuses a plan that needs what only Hearsay's node can do.
+pub(super) fn check(plan: &ExtendedPlan, program: &NodeProgram) -> Result<(), BackendError> {
+    let refuse = |why: &str| Err(BackendError::new(format!("run this plan with {}", program.name), why));
+    for setting in &plan.plan.settings {
+        let name = &setting.name;
+        if plan.program(name).is_some() || plan.traffic(name).is_some() {
+            return refuse("program and traffic need hearsay-node: remove --node-binary");
+        }
+        for (index, text) in (0..).zip(plan.describe_faults(name)) {
+            let it = plan.fault_options(name, index);
+            let is_detailed = it.bandwidth.is_some() || it.duration.is_some() || it.direction.is_some();
+            if (is_detailed || it.peers.is_some()) && plan.place(name, index) == Place::Node {
+                return refuse(&format!("it has no order for \"{text}\": give this fault place = \"network\""));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,169 @@
+//! Programs for Maelstrom's broadcast workload as nodes.
+
+use super::*;
+
+const FLOOD: &str = include_str!("../../../experiments/plans/flood.py");
+
+/// Returns a place with `flood.py` and a plan of a few events on a line.
+fn place(tag: &str, head: &str, size: u32, rest: &str) -> Place {
+    let plan = format!(
+        "name = \"own\"\n{head}\n[cluster]\nsizes = [{size}]\n[events]\ncount = 8\nevery = \"100ms\"\n\
+         quiet = \"500ms\"\nidle = \"0s\"\norigin = \"n001\"\n{rest}"
+    );
+    let place = Place::new(tag, &plan);
+    fs::write(place.folder.path().join("flood.py"), FLOOD).unwrap();
+    place
+}
+
+const ON_A_LINE: &str = "program = [\"python3\", \"flood.py\"]\ntopology = \"line\"";
+
+fn informed(log: &Log, run: u32) -> Vec<u32> {
+    let completed = log.lines.iter().filter(|line| line.run == run).filter_map(|line| match line.record.what {
+        RecordBody::EventCompleted { informed, .. } => Some(informed),
+        _ => None,
+    });
+    completed.collect()
+}
+
+/// Returns the last count of this name at each node.
+fn counted(log: &Log, name: &str) -> Vec<u64> {
+    let each = log.lines.iter().filter_map(|line| match &line.record.what {
+        RecordBody::Counters { counts } => Some((&line.node, counts.get(name).copied().unwrap_or(0))),
+        _ => None,
+    });
+    each.collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+#[test]
+fn a_flood_passes_the_faults_hop_by_hop_and_is_counted() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+    let place = place("fl", ON_A_LINE, 4, "[sweep]\ndelay = [\"20ms\"]");
+    succeed(&mut place.master("local"));
+    let log = place.log();
+    assert_complete(&log, &[4], 8);
+    assert_eq!(counted(&log, "messages_sent"), [8, 8, 8, 0]);
+    assert_eq!(counted(&log, "messages_received"), [0, 8, 8, 8]);
+    let mut started = BTreeMap::new();
+    for line in log.lines.iter().filter(|line| line.node == "n001").chain(&log.lines) {
+        match &line.record.what {
+            RecordBody::EventStarted { event, .. } => drop(started.insert(event, line.record.at_ns)),
+            RecordBody::EventReceived { event, .. } => {
+                let hops = u64::from(event_log::plan::node_index(&line.node).unwrap());
+                assert!(line.record.at_ns >= started[event] + hops * 20_000_000, "{line:?}");
+            }
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn under_loss_only_a_program_that_repeats_is_complete_and_hearsay_runs_beside_it() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+    let settings = "limit = \"6s\"\n[sweep]\nloss = [0.3]\n[[setting]]\nname = \"once\"\n\
+                    [[setting]]\nname = \"again\"\nprogram = [\"python3\", \"flood.py\", \"--repeat\"]\n\
+                    [[setting]]\nname = \"Hearsay\"\nprotocol = { preset = \"local\" }";
+    let place = place("lo", ON_A_LINE, 4, settings);
+    succeed(&mut place.master("local"));
+    let log = place.log();
+    assert!(informed(&log, 0).iter().any(|informed| *informed < 4));
+    assert_eq!([informed(&log, 1), informed(&log, 2)], [[4; 8], [4; 8]]);
+    let has_members = |run| {
+        log.lines.iter().any(|line| line.run == run && matches!(line.record.what, RecordBody::MemberChanged { .. }))
+    };
+    assert_eq!([0, 1, 2].map(has_members), [false, false, true]);
+}
+
+#[test]
+fn a_failing_program_is_named_with_its_node_and_cause() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+    for (misdeed, cause) in [
+        ("1 / 0", "ended with exit status: 1; its last line on standard error: `ZeroDivisionError"),
+        ("time.sleep(60)", "did not respond to read within 5 s"),
+        ("print('got it', flush=True)", "printed `got it`, which is not JSON"),
+        ("send('n0', text='x' * 70000)", "sent 70044 bytes to n0, and a datagram holds 65507"),
+    ] {
+        // The limit ends the wait before a hang is certain.
+        let place = place("bad", ON_A_LINE, 3, "limit = \"1s\"");
+        let script = FLOOD.replace("values.add(value)", &format!("values.add(value); me == 'n1' and ({misdeed})"));
+        fs::write(place.folder.path().join("flood.py"), script).unwrap();
+        let words = format!("error: n002: the program `python3 flood.py` (node n1 to itself) {cause}");
+        refuse(&mut place.master("local"), &words);
+        assert_eq!(support::told(&place.log()).last(), Some(&&RecordBody::RunEnded { complete: false }));
+        assert_eq!(place.agents(), Vec::<String>::new());
+    }
+    refuse(&mut place("none", "program = [\"./missing\"]", 2, "").master("local"), "`./missing` cannot be started");
+}
+
+#[test]
+fn a_program_that_invents_values_gets_a_warning() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+    let place = place("inv", ON_A_LINE, 2, "");
+    fs::write(place.folder.path().join("flood.py"), FLOOD.replace("list(values)", "list(range(99))")).unwrap();
+    assert!(succeed(&mut place.master("local")).contains("n001, n002 returned values that nobody broadcast"));
+}
+
+/// A node in the shell, so that its image is small. It floods to the whole cluster of two.
+const SHELL_NODE: &str = r#"
+while read -r line; do
+    field() { rest=${line#*\"$1\":}; rest=${rest%%[,\}]*}; echo "$rest"; }
+    say() { echo "{\"src\":$me,\"dest\":$1,\"body\":{$2}}"; }
+    kind=$(field type | tr -d '"'); me=$(field dest); more=
+    case $kind in
+        broadcast) say '"n1"' "\"type\":\"flood\",\"message\":$(field message)" ;;
+        flood) values=${values:+$values,}$(field message); say '"lab"' "\"type\":\"received\",\"message\":$(field message)"; continue ;;
+        read) more=",\"messages\":[$values]" ;;
+    esac
+    say "$(field src)" "\"type\":\"${kind}_ok\",\"in_reply_to\":$(field msg_id)$more"
+done
+"#;
+
+#[test]
+fn a_program_runs_in_its_image_behind_the_reflector_with_a_file_of_edges() {
+    if !require(&[need::INTERFACES, need::DOCKER_ENGINE]) {
+        return;
+    }
+    let _turn = turn_at_docker();
+    let image = format!("hearsay-program:t{}", std::process::id());
+    let head =
+        format!("program = [\"sh\", \"node.sh\"]\ntopology = \"edges.csv\"\nimage = {image:?}\nplace = \"network\"");
+    let fault = "[[setting]]\nname = \"a\"\nfault = [{ bandwidth = { rate = \"1Mbit/s\", direction = \"in\" } }]";
+    let place = place("pim", &head, 2, fault);
+    fs::write(place.folder.path().join("node.sh"), SHELL_NODE).unwrap();
+    fs::write(place.folder.path().join("edges.csv"), "\u{feff}from;to\r\n1;2\r\n").unwrap();
+    import_image(&image, "tr");
+    let output = place.master("auto").output().unwrap();
+    remove_images(&place, &[&image]);
+    assert!(output.status.success() && text(&output).contains("backend: docker"), "{}", text(&output));
+    assert_complete(&place.log(), &[2], 8);
+    assert_eq!(counted(&place.log(), "bandwidth_passed").iter().sum::<u64>(), 8);
+    assert_eq!(counted(&place.log(), "unjudged_packets").iter().sum::<u64>(), 0, "the master's TCP does not count");
+}
+
+#[test]
+fn a_foreign_node_is_named_in_the_manifest_and_refused_what_it_cannot_do() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let run = |plan: &str, version: &str| {
+        let place = Place::new("for", plan);
+        let script = place.folder.path().join("mine.sh");
+        let node = node_program().display();
+        fs::write(&script, format!("#!/bin/sh\n[ $1 != --version ] || exec echo {version} 1\nexec {node} \"$@\"\n"))
+            .unwrap();
+        fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
+        let output = text(&place.master_with(&script).args(["--backend", "local"]).output().unwrap());
+        let manifest = event_log::read::extended_manifest_of(&place.folder.path().join("out/latest/records.jsonl"));
+        manifest.map(|it| it.node_program.map(|it| (it.name, it.sha256.len()))).map_err(|_| output)
+    };
+    let plan = PLAN.replace("3, 5", "2");
+    assert_eq!(run(&plan, "mine"), Ok(Some(("mine.sh".to_owned(), 64))));
+    assert_eq!(run(&plan, "hearsay-node"), Ok(None));
+    let plan = plan + "[[setting]]\nname = \"a\"\nfault = [{ loss = { probability = 0.1, duration = \"1s\" } }]";
+    assert!(run(&plan, "mine").is_err_and(|error| error.contains("give this fault place = \"network\"")));
+}

@@ -1,0 +1,82 @@
+//! Faults that end, repeat or affect single links, restarts, and application traffic, on real nodes.
+
+use event_log::record::Via;
+
+use super::*;
+
+const HEAD: &str = "name = \"t\"\n[cluster]\nsizes = [5]\n[protocol]\npreset = \"local\"\n\
+                    [events]\ncount = 10\nevery = \"300ms\"\nquiet = \"500ms\"\nidle = \"0s\"\norigin = \"n001\"\n";
+
+const FAULTS: &str = r#"[[setting]]
+name = "faults"
+fault = [
+    { delay = { mean = "5ms" } },
+    { loss = { probability = 1, duration = "1s" }, nodes = { named = ["n001"] }, peers = { named = ["n002"] } },
+    { sleep = { duration = "100ms" }, nodes = { named = ["n003"] }, repeat = { every = "1s", count = 3 } },
+    { crash = { restart = "300ms" }, nodes = { named = ["n004"] }, at = "500ms" },
+    { partition = { duration = "200ms", direction = "in" }, nodes = { named = ["n005"] }, at = "1s" },
+    { bandwidth = { rate = "1Mbit/s" }, nodes = { share = 0.4 } },
+]
+"#;
+
+/// Returns the beginnings (true) and ends of a fault at a node.
+fn changes(log: &Log, node: &str, index: u32) -> Vec<bool> {
+    let own = log.lines.iter().filter(|line| line.node == node).filter_map(|line| match line.record.what {
+        RecordBody::FaultApplied { fault, active } if fault == index => Some(active),
+        _ => None,
+    });
+    own.collect()
+}
+
+fn assert_timeline(log: &Log, prefix: &str) {
+    assert!(support::warnings(log).is_empty(), "{:?}", support::warnings(log));
+    assert_eq!(changes(log, &format!("{prefix}n001"), 1), [true, false]);
+    assert_eq!(changes(log, "n003", 2), [true, false].repeat(3));
+    assert_eq!(changes(log, &format!("{prefix}n005"), 4), [true, false]);
+    let of_n004 = || log.lines.iter().filter(|line| line.node == "n004");
+    assert_eq!(of_n004().filter(|line| matches!(line.record.what, RecordBody::NodeStarted { .. })).count(), 2);
+    let completed = support::told(log).into_iter().filter_map(|what| match what {
+        RecordBody::EventCompleted { expected, informed, .. } => Some((*expected, *informed)),
+        _ => None,
+    });
+    let completed: Vec<(u32, u32)> = completed.collect();
+    assert!(completed.iter().all(|(expected, informed)| expected == informed), "{completed:?}");
+    assert_eq!((completed.len(), completed[0].0, completed[9].0), (10, 4, 5), "its second life misses the first event");
+}
+
+#[test]
+fn nodes_carry_out_a_timeline_and_a_restarted_one_keeps_its_faults() {
+    let place = Place::new("tl", &format!("{HEAD}{FAULTS}"));
+    succeed(&mut place.master("local"));
+    assert_timeline(&place.log(), "");
+    assert_eq!(changes(&place.log(), "n004", 0), [true, true, false]);
+}
+
+#[test]
+fn the_network_carries_out_a_timeline() {
+    if !require(&[need::INTERFACES, need::MOUNTS]) {
+        return;
+    }
+    let place = Place::new("tn", &format!("judge = \"ip\"\n{HEAD}{FAULTS}"));
+    refuse(&mut place.master("netns"), "add place = \"network\"");
+    succeed(place.master("netns").args(["--place", "network"]));
+    assert_timeline(&place.log(), "network/");
+}
+
+#[test]
+fn news_travels_on_requests_and_responses_alone() {
+    let traffic = "[traffic]\nrate = 20\nexclusive = true\n[[setting]]\nname = \"a\"\n\
+                   [[setting]]\nname = \"b\"\nfault = [{ leave = {}, nodes = { named = [\"n005\"] }, at = \"1s\" }]";
+    let place = Place::new("tr", &format!("{HEAD}{traffic}"));
+    succeed(&mut place.master("local"));
+    let log = place.log();
+    assert_complete(&log, &[5], 10);
+    for line in log.lines.iter().filter(|line| line.run == 0) {
+        assert!(!matches!(line.record.what, RecordBody::EventReceived { via, .. } if via != Via::Message), "{line:?}");
+    }
+    assert!(
+        log.lines
+            .iter()
+            .any(|line| line.run == 1 && line.node == "n005" && line.record.what == RecordBody::NodeStopped)
+    );
+}

@@ -1,0 +1,303 @@
+//! The adapter: a node of experiments that is a program for Maelstrom's broadcast workload, not an agent.
+//!
+//! It carries each of the program's messages in one UDP datagram through the fault models, counts them, and records
+//! when the program first has a value. [`session`] decides, [`process`] has the pipes, and this file has the socket and
+//! the master's orders.
+
+mod process;
+mod session;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use event_log::clock::{boot_id, now_ns};
+use event_log::control::detailed::DetailedOrder;
+use event_log::control::extended::{Any, ExtendedOrder, ExtendedReport};
+use event_log::control::{Order, Report};
+use event_log::lines::LineError;
+use event_log::record::{EventKey, RecordBody, Via};
+use event_log::token::Token;
+use gossip_core::Instant;
+use gossip_node::{Counters, Hook as _, Time, Timer, Way};
+use socket2::SockRef;
+use tokio::net::UdpSocket;
+use tokio::sync::mpsc;
+use tracing::error;
+
+use self::process::{Line, Process};
+use self::session::{DATAGRAM_MAX, Output, Session};
+use crate::faults::Faults;
+use crate::flags::Flags;
+use crate::laboratory::Laboratory;
+use crate::link::{self, AnyMessage, Message};
+use crate::node::{NodeError, now};
+use crate::obey::Obedience;
+use crate::records::Reports;
+
+/// Size of the socket's receive buffer, as an agent has it.
+const RECEIVE_BUFFER: usize = 4 << 20;
+
+/// Bytes that wait for the program, from which on further datagrams wait in the socket.
+const INPUT_MAX: usize = 1 << 20;
+
+/// Most datagrams that are read before anything else gets its turn.
+const BATCH: usize = 64;
+
+struct Adapter {
+    /// The program with its arguments, for messages.
+    command: String,
+    address: SocketAddr,
+    socket: UdpSocket,
+    laboratory: Laboratory,
+    counters: Counters,
+    reports: Reports,
+    extended: mpsc::Sender<ExtendedReport>,
+    /// Addresses of all nodes, by index. Empty until the master has sent them.
+    nodes: Vec<SocketAddr>,
+    session: Option<Session>,
+    /// `None` after a failure.
+    process: Option<Process>,
+    /// The way in which the program has failed, until the master is told.
+    failure: Option<String>,
+    /// True if the master waits for the records. They follow the response to an open read, so no hang goes unnoticed.
+    is_collecting: bool,
+}
+
+/// Runs the program that follows the flags until the master ends the node.
+pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeError> {
+    let Flags { name, bind, config, laboratory: options } = flags;
+    let command = Vec::from_iter(options.application.iter().map(|word| word.to_string_lossy())).join(" ");
+    let failed = |reason: String| NodeError::Application { name: command.clone(), reason };
+    let (Some(master), Some((program, arguments))) = (options.master, options.application.split_first()) else {
+        return Err(failed("--maelstrom needs --master, and a program after --".to_owned()));
+    };
+    let socket = UdpSocket::bind(bind).await.map_err(|error| failed(format!("cannot bind {bind}: {error}")))?;
+    // The kernel may grant less.
+    let _ = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER);
+    let receive_buffer_bytes = SockRef::from(&socket).recv_buffer_size().map_or(0, |bytes| bytes as u64);
+    let mut timer = Timer::new(Time::system()).map_err(|error| failed(format!("cannot make a timer: {error}")))?;
+
+    let life = now_ns();
+    let seed = config.seed.map_or(life, |seed| netem::seed::child(seed, "netem"));
+    let laboratory = Laboratory::new(Faults::new(seed, bind), None);
+    let started = RecordBody::NodeStarted { addr: bind, version: "maelstrom".to_owned(), receive_buffer_bytes };
+    laboratory.lock().records.record(life, started);
+    laboratory.lock().life = life;
+    laboratory.lock().obedience = obey.map(Obedience::new);
+    let (process, failure) = match Process::start(&name, program, arguments) {
+        Ok(process) => (Some(process), None),
+        Err(error) => (None, Some(format!("cannot be started: {error}: name a program of PATH, or a file as ./NAME"))),
+    };
+    let (schema, pid) = (event_log::SCHEMA, std::process::id());
+    let hello = Report::Hello { schema, name, addr: bind, pid, boot_id: boot_id(), life };
+    let (mut messages, extended) = link::connect_extended(master, hello);
+    let mut adapter = Adapter {
+        command,
+        address: bind,
+        socket,
+        laboratory,
+        counters: Counters::new(),
+        reports: Reports::default(),
+        extended,
+        nodes: Vec::new(),
+        session: None,
+        process,
+        failure,
+        is_collecting: false,
+    };
+
+    let patience = options.orphan_timeout.get();
+    let mut orphaned = now() + patience;
+    let (mut buffer, mut no_input) = (vec![0; DATAGRAM_MAX], Vec::new());
+    loop {
+        let due = adapter.advance(&mut buffer);
+        let due = due.into_iter().chain((!adapter.reports.is_connected()).then_some(orphaned)).min();
+        due.inspect(|due| timer.set(due.since(now())));
+        let takes_datagrams = adapter.takes_datagrams();
+        let input = adapter.session.as_mut().map_or(&mut no_input, |session| &mut session.input);
+        // A backlog must not keep the adapter from noticing that the program reads again.
+        (input.len() >= INPUT_MAX).then(|| timer.set(Duration::from_millis(1)));
+        tokio::select! {
+            Some(line) = async { Some(adapter.process.as_mut()?.exchange(input).await) } => adapter.on_line(line).await,
+            _ = adapter.socket.readable(), if takes_datagrams => {}
+            Some(message) = messages.recv() => match message {
+                Any::Basic(Message::Order(Order::Stop)) => return Ok(()),
+                Any::Basic(Message::Order(Order::Reject { reason })) => return Err(NodeError::Rejected(reason)),
+                message => {
+                    orphaned = now() + patience;
+                    adapter.on_message(message);
+                }
+            },
+            () = timer.fired() => if !adapter.reports.is_connected() && now() >= orphaned {
+                return Err(NodeError::Orphaned { master, patience });
+            },
+        }
+    }
+}
+
+impl Adapter {
+    fn takes_datagrams(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.is_ready() && session.input.len() < INPUT_MAX)
+    }
+
+    /// Does all that is due, and returns the time at which more will be.
+    fn advance(&mut self, buffer: &mut [u8]) -> Option<Instant> {
+        let at = self.laboratory.clock(now());
+        while let Some((way, peer, datagram)) = self.laboratory.release(at) {
+            self.pass(at, way, peer, &datagram);
+        }
+        for _ in 0..if self.takes_datagrams() { BATCH } else { 0 } {
+            let Ok((len, peer)) = self.socket.try_recv_from(buffer) else { break };
+            self.count(["datagrams_received", "datagram_bytes_received"], len);
+            self.judge(Way::In, peer, &buffer[..len]);
+        }
+        if let Some(failure) = self.failure.take_if(|_| self.reports.is_connected()) {
+            let own = self.nodes.iter().position(|node| *node == self.address);
+            let own = own.map(|own| format!(" (node {} to itself)", session::id(own as u32))).unwrap_or_default();
+            let reason = format!("the program `{}`{own} {failure}", self.command);
+            error!("{reason}");
+            self.reports.send(Report::Refused { reason });
+        }
+        let is_waiting =
+            self.process.is_some() && self.session.as_ref().is_some_and(|it| it.is_ready() && it.is_waiting());
+        if self.is_collecting && !is_waiting {
+            self.send_records();
+        }
+        let session = self.session.as_mut().filter(|_| self.process.is_some());
+        let due = match session.map(|session| session.poll(since_boot(now())).map(|()| session.next_due())) {
+            Some(Err(failure)) => {
+                self.fail(failure);
+                Some(at)
+            }
+            due => due.and_then(Result::ok).map(|due| Instant::ZERO + due),
+        };
+        due.into_iter().chain(self.laboratory.poll_timeout()).min()
+    }
+
+    /// Passes a datagram through the fault models.
+    fn judge(&mut self, way: Way, peer: SocketAddr, datagram: &[u8]) {
+        let at = self.laboratory.clock(now());
+        if !self.laboratory.intercept(at, way, peer, datagram) {
+            self.pass(at, way, peer, datagram);
+        }
+    }
+
+    fn pass(&mut self, at: Instant, way: Way, peer: SocketAddr, datagram: &[u8]) {
+        match (way, &mut self.session) {
+            (Way::Out, _) => match SockRef::from(&self.socket).send_to(datagram, &peer.into()) {
+                Ok(len) => self.count(["datagrams_sent", "datagram_bytes_sent"], len),
+                Err(_) => *self.counters.entry("send_errors").or_default() += 1,
+            },
+            (Way::In, Some(session)) if self.process.is_some() && self.nodes.contains(&peer) => {
+                session.handle_datagram(since_boot(at), datagram);
+            }
+            (Way::In, _) => {}
+        }
+    }
+
+    fn count(&mut self, [datagrams, bytes]: [&'static str; 2], len: usize) {
+        *self.counters.entry(datagrams).or_default() += 1;
+        *self.counters.entry(bytes).or_default() += len as u64;
+    }
+
+    async fn on_line(&mut self, line: Option<Line>) {
+        let (at_ns, outputs) = match (line, &mut self.session, &mut self.process) {
+            (Some(Ok((at_ns, line))), Some(session), _) => {
+                (at_ns, session.handle_line(Duration::from_nanos(at_ns), &line))
+            }
+            (Some(Ok((_, line))), ..) if line.trim_ascii().is_empty() => return,
+            (Some(Ok((_, line))), ..) => {
+                (0, Err(format!("printed {} before init: write logs to standard error", session::excerpt(&line))))
+            }
+            (Some(Err(LineError::TooLong(max))), ..) => (0, Err(format!("printed a line of more than {max} bytes"))),
+            (_, _, Some(process)) => (0, Err(process.end().await)),
+            (_, _, None) => return,
+        };
+        for output in outputs.map_err(|failure| self.fail(failure)).unwrap_or_default() {
+            match output {
+                Output::Send(to, datagram) => self.judge(Way::Out, self.nodes[to as usize], &datagram),
+                Output::Received { origin, index } => {
+                    // The adapter does not know the way that a value took.
+                    let from = self.nodes[origin as usize];
+                    let event = EventKey::new(from, index);
+                    let received = RecordBody::EventReceived { event, hops: 0, from, via: Via::Push };
+                    self.laboratory.lock().records.record(at_ns, received);
+                }
+            }
+        }
+    }
+
+    /// Kills the program. The adapter stays, so that the master gets the cause and the records.
+    fn fail(&mut self, failure: String) {
+        (self.process, self.failure) = (None, Some(failure));
+    }
+
+    fn on_message(&mut self, message: AnyMessage) {
+        match message {
+            Any::Basic(Message::Connected(reports)) => self.reports.connected(reports),
+            Any::Basic(Message::Lost) => self.reports.lost(),
+            Any::Basic(Message::Order(order)) => self.on_order(order),
+            Any::Extended(DetailedOrder::Init { nodes, topology }) if self.session.is_none() => {
+                let Some(own) = nodes.iter().position(|node| *node == self.address) else {
+                    return self.fail("is not among the nodes of its master".to_owned());
+                };
+                self.session = Some(Session::new(since_boot(now()), own as u32, nodes.len() as u32, topology));
+                self.nodes = nodes;
+            }
+            Any::Extended(DetailedOrder::StartFault { fault, model }) => {
+                self.laboratory.lock().start_fault(now(), fault, &model);
+            }
+            Any::Extended(DetailedOrder::Extended(ExtendedOrder::LoseInBursts { fault, loss, burst })) => {
+                self.laboratory.lock().lose_in_bursts(now(), fault, loss, burst);
+            }
+            Any::Extended(DetailedOrder::Extended(ExtendedOrder::Backlog)) => {
+                let _ = self.extended.try_send(ExtendedReport::Backlog { updates: 0 });
+            }
+            other => self.fail(format!("cannot carry out {other:?}")),
+        }
+    }
+
+    fn on_order(&mut self, order: Order) {
+        let ready = self.session.as_mut().filter(|session| session.is_ready());
+        match (order, ready) {
+            (Order::StartEvent { index, .. }, Some(session)) => {
+                let payload_bytes = session.broadcast(index).to_string().len() as u32;
+                let event = EventKey::new(self.address, index.into());
+                self.laboratory
+                    .lock()
+                    .records
+                    .record(now_ns(), RecordBody::EventStarted { event, index, payload_bytes });
+            }
+            (Order::Impair { fault, impairment }, _) => self.laboratory.lock().impair(now(), fault, impairment),
+            (Order::Heal, _) => self.laboratory.lock().heal(now()),
+            (Order::Collect { acknowledged }, _) => {
+                self.laboratory.lock().records.acknowledge(acknowledged);
+                self.is_collecting = true;
+            }
+            (Order::View { list }, ready) => {
+                let members = if ready.is_some() { self.nodes.clone() } else { vec![self.address] };
+                let alive = members.len() as u32;
+                self.reports.send(Report::View { alive, members: if list { members } else { Vec::new() } });
+            }
+            (other, _) => self.fail(format!("cannot carry out {other:?}")),
+        }
+    }
+
+    fn send_records(&mut self) {
+        self.is_collecting = false;
+        let counts = self.session.as_ref().map(|session| session.counts).unwrap_or_default();
+        self.counters.extend([
+            ("messages_sent", counts.messages_sent),
+            ("messages_received", counts.messages_received),
+            ("reads", counts.reads),
+            ("receive_buffer_overflows", gossip_node::receive_buffer_overflows(self.address)),
+        ]);
+        let mut inside = self.laboratory.lock();
+        inside.collect_without_process(now(), &self.counters);
+        self.reports.send_records(&inside.records);
+    }
+}
+
+fn since_boot(at: Instant) -> Duration {
+    at.since(Instant::ZERO)
+}

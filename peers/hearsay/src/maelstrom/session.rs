@@ -1,0 +1,329 @@
+//! The conversation with one node of Maelstrom's broadcast workload. It has no IO and no clock.
+//!
+//! The program's node `n0` is the plan's first node. Event i of the node with index k is the value i·N + k, so that
+//! every receiver knows its origin.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use event_log::plan::{EVENTS_MAX, Topology};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+/// Longest payload of a UDP datagram over IPv4.
+pub(super) const DATAGRAM_MAX: usize = 65_507;
+
+/// Time limit for the responses to `init` and `topology`, which includes the start of an interpreter.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Time limit for the response to a `read`, and for a value that reads no longer return.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Times from a read to the next one while there is no input; the last one repeats. A program may handle a read
+/// before the message in front of it, or keep that message until a timer fires.
+const READ_PAUSES: [Duration; 5] = [ms(1), ms(3), ms(12), ms(48), ms(200)];
+
+/// Destination of the messages with which a program announces its receipts.
+const LABORATORY: &str = "lab";
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+/// One line, or one datagram.
+#[derive(Debug, Serialize, Deserialize)]
+struct Message<'a> {
+    /// Maelstrom numbers the messages that it delivers, and some programs expect that.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    id: Option<u64>,
+    src: String,
+    dest: String,
+    #[serde(borrow)]
+    body: &'a RawValue,
+}
+
+/// The body of a message to a client or to the laboratory.
+#[derive(Debug, Deserialize)]
+struct Response {
+    #[serde(rename = "type")]
+    kind: String,
+    in_reply_to: Option<Value>,
+    /// Missing and `null` differ: Go writes an empty list as the latter.
+    #[serde(default = "missing")]
+    messages: Value,
+    #[serde(default)]
+    message: Value,
+}
+
+fn missing() -> Value {
+    Value::Bool(false)
+}
+
+/// A consequence of a line.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Output {
+    /// Send this datagram to the node with this index.
+    Send(u32, Vec<u8>),
+    /// The program has an event for the first time.
+    Received { origin: u32, index: u64 },
+}
+
+/// A request whose response the session waits for.
+#[derive(Debug, Clone, Copy)]
+struct Open {
+    kind: &'static str,
+    id: u64,
+    since: Duration,
+}
+
+/// Counts for the records.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Counts {
+    pub(super) messages_sent: u64,
+    pub(super) messages_received: u64,
+    pub(super) reads: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Session {
+    own: u32,
+    size: u32,
+    /// `None` once it was sent.
+    topology: Option<Topology>,
+    is_ready: bool,
+    /// Lines for the program's input. The driver removes what it has written.
+    pub(super) input: Vec<u8>,
+    lines: u64,
+    requests: u64,
+    open: Option<Open>,
+    next_read: Duration,
+    /// Number of reads since the last input.
+    reads_in_vain: usize,
+    announces: bool,
+    /// Values that the node started or has received.
+    known: BTreeSet<u64>,
+    /// Values that a read has returned, and the time since which the reads lack one of them.
+    returned: BTreeSet<u64>,
+    short_since: Option<Duration>,
+    pub(super) counts: Counts,
+}
+
+impl Session {
+    /// Begins with the `init` of the node with index `own` among `size` nodes.
+    pub(super) fn new(now: Duration, own: u32, size: u32, topology: Topology) -> Self {
+        let mut session = Self {
+            own,
+            size,
+            topology: Some(topology),
+            is_ready: false,
+            input: Vec::new(),
+            lines: 0,
+            requests: 0,
+            open: None,
+            next_read: Duration::MAX,
+            reads_in_vain: 0,
+            announces: false,
+            known: BTreeSet::new(),
+            returned: BTreeSet::new(),
+            short_since: None,
+            counts: Counts::default(),
+        };
+        session.ask(now, "init", json!({ "node_id": id(own), "node_ids": Vec::from_iter((0..size).map(id)) }));
+        session
+    }
+
+    /// Returns true once the program has its topology. It gets no other message before.
+    pub(super) fn is_ready(&self) -> bool {
+        self.is_ready
+    }
+
+    /// Returns true while a request waits for its response.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.open.is_some()
+    }
+
+    /// Lets the program broadcast event `index`. Returns its value. Nothing waits for the response, which a program
+    /// may hold back until all nodes have confirmed.
+    pub(super) fn broadcast(&mut self, index: u32) -> u64 {
+        let value = u64::from(index) * u64::from(self.size) + u64::from(self.own);
+        self.known.insert(value);
+        self.request("broadcast", json!({ "message": value }));
+        value
+    }
+
+    /// Passes a datagram of another adapter to the program.
+    pub(super) fn handle_datagram(&mut self, now: Duration, datagram: &[u8]) {
+        let Ok(message) = serde_json::from_slice(datagram) else { return };
+        self.write(message);
+        self.counts.messages_received += 1;
+        self.read_soon(now);
+    }
+
+    /// Handles one line of the program's output. An error is the way in which the program has failed.
+    pub(super) fn handle_line(&mut self, now: Duration, line: &[u8]) -> Result<Vec<Output>, String> {
+        if line.trim_ascii().is_empty() {
+            return Ok(Vec::new());
+        }
+        let message: Message<'_> = serde_json::from_slice(line).map_err(|error| match error.is_data() {
+            true => format!("printed {}, which is not a message with src, dest and body", excerpt(line)),
+            false => format!("printed {}, which is not JSON: write logs to standard error", excerpt(line)),
+        })?;
+        let number = |letter: char| message.dest.strip_prefix(letter)?.parse::<u32>().ok();
+        if let Some(to) = number('n').filter(|to| *to < self.size) {
+            return self.send(now, to, &message);
+        }
+        if number('c').is_none() && message.dest != LABORATORY {
+            let (dest, last) = (excerpt(message.dest.as_bytes()), id(self.size - 1));
+            return Err(format!("sent a message to {dest}: there are the nodes n0 to {last}, and no services"));
+        }
+        let body = message.body.get().as_bytes();
+        let response: Response =
+            serde_json::from_slice(body).map_err(|_| format!("sent the body {}, which has no type", excerpt(body)))?;
+        if message.dest == LABORATORY {
+            self.announces = true;
+            let value = self.value(&response.message).map_err(|value| format!("announced {value}"))?;
+            return Ok(self.receive(value).into_iter().collect());
+        }
+        let is_answered = |open: &mut Open| response.in_reply_to.as_ref().and_then(whole) == Some(open.id);
+        match (self.open.take_if(is_answered).map(|open| open.kind), response.kind.as_str()) {
+            (Some("init"), "init_ok") => self.send_topology(now),
+            (Some("topology"), "topology_ok") => (self.is_ready, self.next_read) = (true, now),
+            (Some("read"), "read_ok") => return self.on_read(now, &response.messages),
+            (Some(kind), _) => return Err(format!("responded to {kind} with {}", excerpt(body))),
+            (None, "error") if response.in_reply_to.is_some() && number('c') == Some(self.own + 1) => {
+                return Err(format!("responded to broadcast with {}", excerpt(body)));
+            }
+            (None, _) => {}
+        }
+        Ok(Vec::new())
+    }
+
+    /// Ends a burst of input, and serves the timers. An error is the way in which the program has failed.
+    pub(super) fn poll(&mut self, now: Duration) -> Result<(), String> {
+        if now < self.next_due() {
+            return Ok(());
+        }
+        if let Some(Open { kind, since, .. }) = self.open {
+            let seconds = (now - since).as_secs();
+            return Err(format!(
+                "did not respond to {kind} within {seconds} s: it hangs, does not flush each line, or omits in_reply_to"
+            ));
+        }
+        let last = READ_PAUSES.len() - 1;
+        self.next_read = now + READ_PAUSES[if self.announces { last } else { self.reads_in_vain.min(last) }];
+        self.reads_in_vain += 1;
+        self.counts.reads += 1;
+        self.ask(now, "read", json!({}));
+        Ok(())
+    }
+
+    /// Returns the time at which to call [`Self::poll`], unless something else happens before.
+    pub(super) fn next_due(&self) -> Duration {
+        let timeout = if self.is_ready { READ_TIMEOUT } else { START_TIMEOUT };
+        self.open.map_or(self.next_read, |open| open.since + timeout)
+    }
+
+    fn read_soon(&mut self, now: Duration) {
+        if !self.announces {
+            (self.next_read, self.reads_in_vain) = (now, 0);
+        }
+    }
+
+    fn send(&mut self, now: Duration, to: u32, message: &Message<'_>) -> Result<Vec<Output>, String> {
+        let datagram = serde_json::to_vec(message).expect("a message is plain data");
+        if datagram.len() > DATAGRAM_MAX {
+            let (len, to) = (datagram.len(), id(to));
+            return Err(format!("sent {len} bytes to {to}, and a datagram holds {DATAGRAM_MAX}: split the message"));
+        }
+        self.counts.messages_sent += 1;
+        if to == self.own {
+            self.handle_datagram(now, &datagram);
+            return Ok(Vec::new());
+        }
+        // The program may have handled a message that it had kept.
+        if self.is_ready && self.open.is_none() && !self.announces {
+            self.next_read = now;
+        }
+        Ok(vec![Output::Send(to, datagram)])
+    }
+
+    fn send_topology(&mut self, now: Duration) {
+        let neighbours = self.topology.take().unwrap_or_default().neighbours(self.size);
+        let named = (0..).zip(neighbours).map(|(node, others)| (id(node), others.into_iter().map(id).collect()));
+        self.ask(now, "topology", json!({ "topology": named.collect::<BTreeMap<String, Vec<String>>>() }));
+    }
+
+    fn on_read(&mut self, now: Duration, messages: &Value) -> Result<Vec<Output>, String> {
+        let list = match messages {
+            Value::Array(list) => &list[..],
+            Value::Null => &[],
+            _ => return Err("responded to read without a list in \"messages\"".to_owned()),
+        };
+        let values: Result<BTreeSet<u64>, String> = list.iter().map(|value| self.value(value)).collect();
+        let values = values.map_err(|value| format!("responded to read with {value}"))?;
+        let lost = self.returned.difference(&values).next().copied();
+        self.short_since = lost.map(|_| self.short_since.unwrap_or(now));
+        if let Some(lost) = lost.filter(|_| self.short_since.is_some_and(|since| now >= since + READ_TIMEOUT)) {
+            return Err(format!("has lost the value {lost}: earlier reads returned it"));
+        }
+        let new: Vec<u64> = values.difference(&self.returned).copied().collect();
+        self.returned.extend(&new);
+        Ok(new.into_iter().filter_map(|value| self.receive(value)).collect())
+    }
+
+    /// Reads a value of a broadcast. An error describes what it is instead.
+    fn value(&self, value: &Value) -> Result<u64, String> {
+        let number = whole(value).filter(|number| number / u64::from(self.size) < EVENTS_MAX.into());
+        number.ok_or_else(|| format!("the value {}, which nobody broadcast", shortened(&value.to_string())))
+    }
+
+    fn receive(&mut self, value: u64) -> Option<Output> {
+        let size = u64::from(self.size);
+        self.known.insert(value).then(|| Output::Received { origin: (value % size) as u32, index: value / size })
+    }
+
+    fn ask(&mut self, now: Duration, kind: &'static str, body: Value) {
+        self.open = Some(Open { kind, id: self.request(kind, body), since: now });
+    }
+
+    /// Writes a request of this node's client, and returns its `msg_id`.
+    fn request(&mut self, kind: &str, mut body: Value) -> u64 {
+        self.requests += 1;
+        (body["type"], body["msg_id"]) = (kind.into(), self.requests.into());
+        let body = serde_json::value::to_raw_value(&body).expect("a value is JSON");
+        self.write(Message { id: None, src: format!("c{}", self.own + 1), dest: id(self.own), body: &body });
+        self.requests
+    }
+
+    fn write(&mut self, message: Message<'_>) {
+        serde_json::to_writer(&mut self.input, &Message { id: Some(self.lines), ..message }).expect("plain data");
+        self.input.push(b'\n');
+        self.lines += 1;
+    }
+}
+
+/// Returns the name that programs have for the node with this index.
+pub(super) fn id(index: u32) -> String {
+    format!("n{index}")
+}
+
+/// Some languages write all numbers as floating point.
+fn whole(value: &Value) -> Option<u64> {
+    value.as_u64().or_else(|| value.as_f64().filter(|it| it.fract() == 0.0 && *it >= 0.0).map(|it| it as u64))
+}
+
+fn shortened(text: &str) -> String {
+    const CHARS_MAX: usize = 160;
+    let start = text.chars().take(CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c });
+    start.chain(text.chars().nth(CHARS_MAX).map(|_| '…')).collect()
+}
+
+/// Returns the beginning of a program's output, for a message.
+pub(super) fn excerpt(bytes: &[u8]) -> String {
+    format!("`{}`", shortened(String::from_utf8_lossy(bytes).trim()))
+}
+
+#[cfg(test)]
+#[path = "session_tests.rs"]
+mod tests;

@@ -1,0 +1,128 @@
+use super::*;
+
+fn written(session: &mut Session) -> Vec<Value> {
+    let input = std::mem::take(&mut session.input);
+    input.split_inclusive(|byte| *byte == b'\n').map(|line| serde_json::from_slice(line).unwrap()).collect()
+}
+
+fn print(session: &mut Session, now: Duration, dest: &str, body: &Value) -> Result<Vec<Output>, String> {
+    session.handle_line(now, json!({ "src": "n1", "dest": dest, "body": body }).to_string().as_bytes())
+}
+
+/// Responds to the open read.
+fn read_ok(session: &mut Session, now: Duration, messages: &Value) -> Result<Vec<Output>, String> {
+    let id = session.open.expect("a read is open").id;
+    print(session, now, "c2", &json!({ "type": "read_ok", "in_reply_to": id, "messages": messages }))
+}
+
+/// Returns the session of the second of three nodes, after its first read.
+fn ready() -> Session {
+    let mut session = Session::new(ms(0), 1, 3, Topology::Line);
+    let body = json!({ "type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n0", "n1", "n2"] });
+    assert_eq!(written(&mut session), [json!({ "id": 0, "src": "c2", "dest": "n1", "body": body })]);
+    print(&mut session, ms(0), "c2", &json!({ "type": "init_ok", "in_reply_to": 1 })).unwrap();
+    let topology = json!({ "n0": ["n1"], "n1": ["n0", "n2"], "n2": ["n1"] });
+    assert_eq!(written(&mut session)[0]["body"], json!({ "type": "topology", "msg_id": 2, "topology": topology }));
+    assert!(!session.is_ready());
+    print(&mut session, ms(0), "c2", &json!({ "type": "topology_ok", "in_reply_to": 2.0 })).unwrap();
+    session.poll(ms(0)).unwrap();
+    assert_eq!(read_ok(&mut session, ms(0), &Value::Null), Ok(vec![]));
+    written(&mut session);
+    session
+}
+
+const GOSSIP: &[u8] = br#"{"src":"n0","dest":"n1","body":{"any":[1]}}"#;
+
+#[test]
+fn a_burst_of_input_gets_one_read_and_each_value_one_receipt() {
+    let mut session = ready();
+    assert_eq!(session.broadcast(2), 7);
+    (0..3).for_each(|_| session.handle_datagram(ms(0), GOSSIP));
+    session.poll(ms(0)).unwrap();
+    let kinds: Vec<Value> = written(&mut session).iter().map(|line| line["body"]["type"].clone()).collect();
+    assert_eq!(json!(kinds), json!(["broadcast", null, null, null, "read"]));
+    session.handle_datagram(ms(0), GOSSIP);
+    session.poll(ms(0)).unwrap();
+    assert_eq!(session.counts, Counts { messages_sent: 0, messages_received: 4, reads: 2 }, "one read at a time");
+    assert_eq!(read_ok(&mut session, ms(0), &json!([7, 3, 3])), Ok(vec![Output::Received { origin: 0, index: 1 }]));
+    session.poll(ms(0)).unwrap();
+    assert_eq!(read_ok(&mut session, ms(0), &json!([3.0, 7, 2])), Ok(vec![Output::Received { origin: 2, index: 0 }]));
+}
+
+#[test]
+fn reads_become_rare_without_input_and_after_an_announcement() {
+    let mut session = ready();
+    let read = |session: &mut Session| {
+        let due = session.next_due();
+        session.poll(due).unwrap();
+        read_ok(session, due, &json!([])).unwrap();
+        due.as_millis()
+    };
+    assert_eq!([(); 6].map(|()| read(&mut session)), [1, 4, 16, 64, 264, 464]);
+    let announced = print(&mut session, ms(500), "lab", &json!({ "type": "received", "message": 5 }));
+    assert_eq!(announced, Ok(vec![Output::Received { origin: 2, index: 1 }]));
+    session.handle_datagram(ms(500), GOSSIP);
+    assert_eq!([(); 2].map(|()| read(&mut session)), [664, 864]);
+}
+
+#[test]
+fn messages_go_to_their_nodes_as_they_are() {
+    let mut session = ready();
+    let sent = session.handle_line(ms(0), b"{\"body\": {\"b\": 1e400, \"a\": 2}, \"dest\": \"n2\", \"src\": \"n1\"}\r");
+    assert_eq!(sent, Ok(vec![Output::Send(2, br#"{"src":"n1","dest":"n2","body":{"b": 1e400, "a": 2}}"#.to_vec())]));
+    assert_eq!(print(&mut session, ms(0), "n1", &json!({ "type": "tick" })), Ok(vec![]));
+    assert_eq!(written(&mut session)[0]["body"]["type"], "tick");
+    assert_eq!(print(&mut session, ms(0), "c2", &json!({ "type": "broadcast", "message": 1 })), Ok(vec![]));
+}
+
+#[test]
+fn each_failure_names_its_cause() {
+    let line = |line: &str| ready().handle_line(ms(0), line.as_bytes()).unwrap_err();
+    let to = |dest: &str, body: Value| print(&mut ready(), ms(0), dest, &body).unwrap_err();
+    let read = |messages: Value| {
+        let mut session = ready();
+        session.poll(ms(1)).unwrap();
+        read_ok(&mut session, ms(1), &messages).unwrap_err()
+    };
+    let mut hanging = ready();
+    hanging.poll(ms(1)).unwrap();
+    hanging.poll(ms(5_000)).unwrap();
+    let mut forgetting = ready();
+    let mut reads = [(1, json!([3])), (1_000, json!([])), (5_999, json!([])), (6_200, json!([]))].map(|(at, list)| {
+        forgetting.poll(ms(at)).unwrap();
+        read_ok(&mut forgetting, ms(at), &list).err()
+    });
+    assert_eq!(reads[..3], [None, None, None]);
+    for (error, part) in [
+        (line("starting up"), "printed `starting up`, which is not JSON"),
+        (line("{\"type\": \"read_ok\"}"), "not a message with src, dest and body"),
+        (to("seq-kv", json!({})), "`seq-kv`: there are the nodes n0 to n2"),
+        (to("n3", json!({})), "`n3`"),
+        (to("n0", json!("x".repeat(DATAGRAM_MAX))), "sent 65541 bytes to n0"),
+        (to("c2", json!({ "type": "error", "in_reply_to": 9, "code": 10 })), "responded to broadcast with"),
+        (to("lab", json!({ "type": "received" })), "announced the value null"),
+        (read(json!(["3"])), "the value \"3\", which nobody broadcast"),
+        (read(json!({})), "without a list"),
+        (hanging.poll(ms(5_001)).unwrap_err(), "did not respond to read within 5 s"),
+        (Session::new(ms(0), 0, 2, Topology::Total).poll(START_TIMEOUT).unwrap_err(), "to init within 20 s"),
+        (reads[3].take().unwrap(), "has lost the value 3"),
+    ] {
+        assert!(error.contains(part), "{error}");
+    }
+}
+
+#[test]
+fn damaged_lines_cause_no_panic() {
+    let line = br#"{"src":"n1","dest":"c2","body":{"type":"read_ok","in_reply_to":4,"messages":[1,2e9,-3]}}"#;
+    for round in 0..5_000 {
+        let (mut session, mut line, random) = (ready(), line.to_vec(), netem::seed::child(round, "line").to_be_bytes());
+        session.poll(ms(1)).unwrap();
+        for pair in random.chunks(2).take(1 + round as usize % 3) {
+            let index = usize::from(pair[0]) % line.len();
+            line[index] = pair[1];
+        }
+        session.handle_datagram(ms(1), &line);
+        let _ = session.handle_line(ms(1), &line);
+        assert!(written(&mut session).len() <= 2, "a datagram makes at most one line");
+    }
+}
