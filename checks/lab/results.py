@@ -1,0 +1,37 @@
+"""Runs plans for the checks of this area, and reads their records."""
+
+import json
+import os
+from pathlib import Path
+from typing import Any
+
+from lib.harness import Scene, run
+
+Record = dict[str, Any]
+
+
+def experiment(scene: Scene, plan: Path, backend: str, *options: str) -> Path:
+    """Runs a plan and returns its result. The scene's program is the folder of the laboratory's programs."""
+    out = scene.folder / "results"
+    if backend == "sim":
+        run(scene.program / "gossip-sim", "run", plan, "--out", out)
+    else:
+        instance = ["--instance", os.environ["CHECK_LABEL"], "--backend", backend]
+        run(scene.program / "gossip-master", "run", plan, "--out", out, *instance, *options, seconds=600)
+    return (out / "latest").resolve()
+
+
+def records(result: Path) -> list[Record]:
+    return [json.loads(line) for line in (result / "records.jsonl").read_text().splitlines()[1:]]
+
+
+def receipts(result: Path) -> dict[str, list[dict[str, float]]]:
+    """Returns for each setting and event the milliseconds until each node first had it."""
+    log = records(result)
+    settings = {it["run"]: it["key"]["setting"] for it in log if it["what"] == "run_started"}
+    starts = {(it["run"], it["event"]): it["at_ns"] for it in log if it["what"] == "event_started"}
+    times: dict[tuple[int, str], dict[str, float]] = {event: {} for event in starts}
+    for it in log:
+        if it["what"] == "event_received" and (event := (it["run"], it["event"])) in starts:
+            times[event].setdefault(it["node"], (it["at_ns"] - starts[event]) / 1e6)
+    return {name: [nodes for (of, _), nodes in times.items() if of == run] for run, name in settings.items()}
