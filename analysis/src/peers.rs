@@ -7,15 +7,23 @@ use crate::load::{Experiment, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::detection::Departure;
 use crate::metrics::times::{Summary, summarise};
-use crate::plot::PlotError;
 use crate::plot::peers::{Line, times};
-use crate::report::format::{NONE, bytes, interval, ms, or_none, significant};
-use crate::report::{Block, Report, ReportError, Table, write_pages};
+use crate::plot::{PlotError, Titles};
+use crate::report::format::{NONE, bytes, interval, ms, significant};
+use crate::report::page::Page;
+use crate::report::sheet::{Cell, Columns, Sheet};
+use crate::report::{Block, Report, ReportError};
 use crate::stats::{Interval, bootstrap_medians, median, percentile_interval, rng};
 
 /// Runs with fewer events, and those with crashes, are in the table but not in the figure, since their subject is
 /// another one.
 const EVENTS_MIN: usize = 5;
+
+/// Names of the values of a ratio.
+const RATIO: &str = "ratio ratio_low ratio_high";
+
+/// A column for each agent: head, names of the values, and cell.
+type Pair<'a> = (&'a str, &'a str, &'a dyn Fn(&Row, &Side) -> Cell);
 
 /// Results of one agent in one run.
 #[derive(Debug, Clone)]
@@ -87,12 +95,12 @@ impl Peers {
         Self { names, rows, circumstances, seed }
     }
 
-    /// Writes `peers.html`, `peers.md` and the plots into `folder`. Returns the path of the HTML page.
+    /// Writes `peers.html`, `peers.md`, plots and tables into `folder`. Returns the path of the HTML page.
     ///
     /// # Errors
     /// [`ReportError`].
     pub fn write(&self, folder: &Path) -> Result<PathBuf, ReportError> {
-        write_pages(&self.report()?, folder, "peers")
+        self.page()?.write(self.title(), folder, "peers", Titles::Shown)
     }
 
     /// Builds the report.
@@ -100,34 +108,42 @@ impl Peers {
     /// # Errors
     /// [`PlotError`].
     pub fn report(&self) -> Result<Report, PlotError> {
+        Ok(Report { title: self.title(), blocks: self.page()?.blocks })
+    }
+
+    fn title(&self) -> String {
+        self.names.join(" beside ")
+    }
+
+    fn page(&self) -> Result<Page, PlotError> {
         let [a, b] = &self.names;
-        let mut blocks = vec![Block::List(self.circumstances.clone())];
-        blocks.push(Block::Heading(2, "Events".to_owned()));
+        let mut page = Page::from(vec![Block::List(self.circumstances.clone())]);
+        page.heading(2, "Events");
         let lines: Vec<Line> = self.lines();
         if !lines.is_empty() {
-            blocks.push(Block::Figure(times(&self.names, &lines)?));
+            page.figure(times(&self.names, &lines)?);
         }
-        blocks.push(Block::Table(self.events()));
-        blocks.push(Block::Text(format!(
-            "Median over events until 50 and 100 % of the nodes knew, with its 95 % bootstrap interval. An event that did not reach everybody \
-             within the plan's limit counts as later than all others. Ratio: {b}'s median by {a}'s, its interval from drawing the events of \
-             both again."
-        )));
-        blocks.push(Block::Heading(2, "Joining, crashes, false alarms".to_owned()));
-        blocks.push(Block::Table(self.membership()));
-        blocks.push(Block::Text(
-            "Median over the crashes of a run until the first and until all of the others declared the crashed one dead, with its 95 % \
-             bootstrap interval; a crash that some node never detected counts as later than all others."
-                .to_owned(),
+        page.table("peers-events", self.events());
+        page.text(&format!(
+            "Median over events until 50 and 100 % of the nodes knew, with its 95 % bootstrap interval. An event that \
+             did not reach everybody within the plan's limit counts as later than all others. Ratio: {b}'s median by \
+             {a}'s, its interval from drawing the events of both again."
         ));
-        blocks.push(Block::Heading(2, "What they cost".to_owned()));
-        blocks.push(Block::Table(self.costs()));
-        blocks.push(Block::Text(
-            "Bytes are those of UDP payload, and for a peer's streams the bytes beyond 28 bytes of headers per packet. All traffic of the run, \
-             events included. Memory is the median over the nodes of what is resident at the end."
-                .to_owned(),
-        ));
-        Ok(Report { title: format!("{a} beside {b}"), blocks })
+        page.heading(2, "Joining, crashes, false alarms");
+        page.table("peers-membership", self.membership());
+        page.text(
+            "Median over the crashes of a run until the first and until all of the others declared the crashed one \
+             dead, with its 95 % bootstrap interval; a crash that some node never detected counts as later than all \
+             others.",
+        );
+        page.heading(2, "What they cost");
+        page.table("peers-cost", self.costs());
+        page.text(
+            "Bytes are those of UDP payload, and for a peer's streams the bytes beyond 28 bytes of headers per packet. \
+             All traffic of the run, events included. Memory is the median over the nodes of what is resident at the \
+             end.",
+        );
+        Ok(page)
     }
 
     fn lines(&self) -> Vec<Line> {
@@ -151,53 +167,53 @@ impl Peers {
         lines
     }
 
-    fn events(&self) -> Table {
-        let [a, b] = &self.names;
-        let heads = [
-            "plan".to_owned(),
-            "N".to_owned(),
-            "setting".to_owned(),
-            format!("complete, {a}"),
-            format!("complete, {b}"),
-            format!("t50 ms, {a}"),
-            format!("t50 ms, {b}"),
-            format!("t100 ms, {a}"),
-            format!("t100 ms, {b}"),
-            "ratio of t100".to_owned(),
-        ];
-        let mut table = Table { head: heads.to_vec(), rows: Vec::new() };
-        for row in self.rows.iter().filter(|row| row.sides.iter().flatten().any(|side| !side.metrics.curves.is_empty()))
-        {
-            let complete = |side: &Option<Side>| or_none(side.as_ref().filter(|side| side.begun), Side::complete);
-            let time = |side: usize, share: usize| {
-                or_none(row.sides[side].as_ref().and_then(|side| side.time(share)), |summary: &Summary| {
-                    format!("{} {}", ms(summary.median), interval(summary.interval))
-                })
-            };
-            table.row(vec![
-                row.plan.clone(),
-                row.size.to_string(),
-                row.setting.clone(),
-                complete(&row.sides[0]),
-                complete(&row.sides[1]),
-                time(0, 0),
-                time(1, 0),
-                time(0, 3),
-                time(1, 3),
-                self.ratio(row, "t100", |side| side.metrics.times.column(3)),
-            ]);
+    /// Returns the columns that name `rows`, and `pairs` of columns with one for each agent.
+    fn columns<'a>(&self, rows: Vec<&'a Row>, pairs: &[Pair<'_>]) -> Columns<&'a Row> {
+        let mut columns = Columns::of(rows)
+            .add("plan", "plan", |row| Cell::text(&row.plan))
+            .add("N", "size", |row| Cell::whole(row.size as usize))
+            .add("setting", "setting", |row| Cell::text(&row.setting));
+        for pair in pairs {
+            columns = self.pair(columns, pair);
         }
-        table
+        columns
+    }
+
+    fn pair<'a>(&self, mut columns: Columns<&'a Row>, (head, names, cell): &Pair<'_>) -> Columns<&'a Row> {
+        for (side, prefix) in ["ours", "theirs"].into_iter().enumerate() {
+            let names: Vec<String> = names.split(' ').map(|name| format!("{prefix}_{name}")).collect();
+            columns = columns.add(&format!("{head}, {}", self.names[side]), &names.join(" "), |row| {
+                Cell::maybe(row.sides[side].as_ref(), |side| cell(row, side))
+            });
+        }
+        columns
+    }
+
+    fn events(&self) -> Sheet {
+        let rows =
+            self.rows.iter().filter(|row| row.sides.iter().flatten().any(|side| !side.metrics.curves.is_empty()));
+        let time = |side: &Side, share: usize| {
+            Cell::maybe(side.time(share), |Summary { median, interval: range, .. }| {
+                Cell::new(format!("{} {}", ms(*median), interval(*range)), &[*median, range.low, range.high])
+            })
+        };
+        let pairs: [Pair<'_>; 3] = [
+            ("complete", "complete events", &|_, side| side.complete()),
+            ("t50 ms", "t50_ms t50_low_ms t50_high_ms", &|_, side| time(side, 0)),
+            ("t100 ms", "t100_ms t100_low_ms t100_high_ms", &|_, side| time(side, 3)),
+        ];
+        let columns = self.columns(rows.collect(), &pairs);
+        columns.add("ratio of t100", RATIO, |row| self.ratio(row, "t100", |side| side.metrics.times.column(3))).sheet
     }
 
     /// Returns the ratio of the second agent's median to the first one's, for the values that `of` selects.
-    fn ratio(&self, row: &Row, what: &str, of: impl Fn(&Side) -> Vec<f64>) -> String {
-        let [ours, theirs] = [0, 1].map(|side| row.sides[side].as_ref().map(&of).unwrap_or_default());
+    fn ratio(&self, row: &Row, what: &str, of: fn(&Side) -> Vec<f64>) -> Cell {
+        let [ours, theirs] = [0, 1].map(|side| row.sides[side].as_ref().map(of).unwrap_or_default());
         let Some((one, other)) = median(&ours).zip(median(&theirs)).filter(|(one, _)| one.is_finite()) else {
-            return NONE.to_owned();
+            return Cell::none();
         };
         if other.is_infinite() {
-            return "∞".to_owned();
+            return Cell::new("∞".to_owned(), &[other]);
         }
         let mut rng = rng(self.seed, &format!("analysis/peers/{what}/{}/{}/{}", row.plan, row.size, row.setting));
         let replicates = 2_000;
@@ -209,64 +225,52 @@ impl Peers {
         let drawn = bootstrap_medians(&ours, replicates, &mut rng);
         let mut ratios: Vec<f64> = shuffled.iter().zip(&drawn).map(|(theirs, ours)| theirs / ours).collect();
         ratios.sort_unstable_by(f64::total_cmp);
-        let range = or_none(percentile_interval(&ratios), interval);
-        format!("{} {range}", significant(other / one))
+        Cell::maybe(percentile_interval(&ratios), |range| {
+            Cell::new(
+                format!("{} {}", significant(other / one), interval(range)),
+                &[other / one, range.low, range.high],
+            )
+        })
     }
 
-    fn membership(&self) -> Table {
-        let [a, b] = &self.names;
-        let mut heads = vec!["plan".to_owned(), "N".to_owned(), "setting".to_owned()];
-        let whats = ["joined in, s", "crashes", "crash known to the first, s", "crash known to all, s"];
-        for what in whats {
-            heads.extend([format!("{what}, {a}"), format!("{what}, {b}")]);
-        }
-        heads.push("ratio of the last".to_owned());
-        heads.extend([format!("living declared dead, {a}"), format!("living declared dead, {b}")]);
-        let mut table = Table { head: heads, rows: Vec::new() };
-        for row in &self.rows {
-            let both = |of: &dyn Fn(&Side) -> String| [0, 1].map(|side| or_none(row.sides[side].as_ref(), of));
-            let label = |what: &str| format!("analysis/peers/{what}/{}/{}/{}", row.plan, row.size, row.setting);
-            let crash = |of: fn(&Side) -> Vec<f64>, what: &str| {
-                both(&|side: &Side| or_none(summarise(&of(side), self.seed, &label(what)), |summary| seconds(&summary)))
-            };
-            let mut cells = vec![row.plan.clone(), row.size.to_string(), row.setting.clone()];
-            cells.extend(both(&Side::joined));
-            cells.extend(both(&Side::crashes));
-            cells.extend(crash(Side::crash_first, "first"));
-            cells.extend(crash(Side::crash_last, "last"));
-            cells.push(self.ratio(row, "crash", Side::crash_last));
-            cells.extend(both(&Side::false_deaths));
-            table.row(cells);
-        }
-        table
+    fn membership(&self) -> Sheet {
+        let crash = |row: &Row, what: &str, times: &[f64]| {
+            let label = format!("analysis/peers/{what}/{}/{}/{}", row.plan, row.size, row.setting);
+            Cell::maybe(summarise(times, self.seed, &label).as_ref(), seconds)
+        };
+        let pairs: [Pair<'_>; 4] = [
+            ("joined in, s", "joined_s new_nodes", &|_, side| side.joined()),
+            ("crashes", "crashes", &|_, side| side.crashes()),
+            ("crash known to the first, s", "first_s first_low_s first_high_s first_never", &|row, side| {
+                crash(row, "first", &side.crash_first())
+            }),
+            ("crash known to all, s", "all_s all_low_s all_high_s all_never", &|row, side| {
+                crash(row, "last", &side.crash_last())
+            }),
+        ];
+        let columns = self
+            .columns(self.rows.iter().collect(), &pairs)
+            .add("ratio of the last", RATIO, |row| self.ratio(row, "crash", Side::crash_last));
+        let deaths = |_: &Row, side: &Side| Cell::whole(side.metrics.detection.false_deaths_awake());
+        self.pair(columns, &("living declared dead", "false_deaths", &deaths)).sheet
     }
 
-    fn costs(&self) -> Table {
-        let [a, b] = &self.names;
-        let mut heads = vec!["plan".to_owned(), "N".to_owned(), "setting".to_owned()];
-        for what in ["bytes per node and s", "datagrams per node and s", "processor, share of one", "memory"] {
-            heads.extend([format!("{what}, {a}"), format!("{what}, {b}")]);
-        }
-        let mut table = Table { head: heads, rows: Vec::new() };
-        for row in &self.rows {
-            let mut cells = vec![row.plan.clone(), row.size.to_string(), row.setting.clone()];
-            let traffic = |side: usize| row.sides[side].as_ref().and_then(|side| side.metrics.traffic.as_ref());
-            for side in 0..2 {
-                cells.push(or_none(traffic(side), |traffic| bytes(traffic.bytes_per_second)));
-            }
-            for side in 0..2 {
-                cells.push(or_none(traffic(side), |traffic| significant(traffic.datagrams_per_second)));
-            }
-            for side in 0..2 {
-                let share = traffic(side).and_then(|traffic| traffic.cpu_share);
-                cells.push(or_none(share, |share| format!("{} %", significant(share * 100.0))));
-            }
-            for side in 0..2 {
-                cells.push(or_none(traffic(side).and_then(|traffic| traffic.resident_median), bytes));
-            }
-            table.row(cells);
-        }
-        table
+    fn costs(&self) -> Sheet {
+        let size = |value: Option<f64>| Cell::maybe(value, |value| Cell::new(bytes(value), &[value]));
+        let pairs: [Pair<'_>; 4] = [
+            ("bytes per node and s", "bytes_per_s", &|_, side| {
+                size(side.metrics.traffic.map(|it| it.bytes_per_second))
+            }),
+            ("datagrams per node and s", "datagrams_per_s", &|_, side| {
+                Cell::optional(side.metrics.traffic.map(|it| it.datagrams_per_second))
+            }),
+            ("processor, share of one", "processor_percent", &|_, side| {
+                let percent = side.metrics.traffic.and_then(|it| it.cpu_share).map(|share| share * 100.0);
+                Cell::maybe(percent, |percent| Cell::new(format!("{} %", significant(percent)), &[percent]))
+            }),
+            ("memory", "memory_bytes", &|_, side| size(side.metrics.traffic.and_then(|it| it.resident_median))),
+        ];
+        self.columns(self.rows.iter().collect(), &pairs).sheet
     }
 }
 
@@ -280,22 +284,24 @@ impl Side {
         self.metrics.times.summary.get(share)
     }
 
-    fn complete(&self) -> String {
+    fn complete(&self) -> Cell {
         let all = |curve: &&Curve| curve.reached_ms.len() == curve.expected;
         let curves = &self.metrics.curves;
-        format!("{} of {}", curves.iter().filter(all).count(), curves.len())
+        Cell::share(curves.iter().filter(all).count(), curves.len())
     }
 
-    fn joined(&self) -> String {
+    fn joined(&self) -> Cell {
         if !self.begun {
-            return "never".to_owned();
+            return Cell::new("never".to_owned(), &[f64::INFINITY]);
         }
-        or_none(self.joined.filter(|(_, new)| *new > 1), |(took, new)| format!("{} ({new})", significant(took / 1e3)))
+        Cell::maybe(self.joined.filter(|(_, new)| *new > 1), |(took, new)| {
+            Cell::new(format!("{} ({new})", significant(took / 1e3)), &[took / 1e3, new.into()])
+        })
     }
 
-    fn crashes(&self) -> String {
+    fn crashes(&self) -> Cell {
         let crashes = self.metrics.detection.crashes.len();
-        if crashes == 0 { NONE.to_owned() } else { crashes.to_string() }
+        if crashes == 0 { Cell::whole(0).shown_as(NONE) } else { Cell::whole(crashes) }
     }
 
     /// Times until the first node detected each crash, milliseconds.
@@ -308,15 +314,12 @@ impl Side {
         let known = |crash: &Departure| crash.last_ms.filter(|_| crash.declared_dead >= crash.survivors);
         self.metrics.detection.crashes.iter().map(|crash| known(crash).unwrap_or(f64::INFINITY)).collect()
     }
-
-    fn false_deaths(&self) -> String {
-        self.metrics.detection.false_deaths_awake().to_string()
-    }
 }
 
 /// Formats the median and interval of times in milliseconds, in seconds.
-fn seconds(summary: &Summary) -> String {
+fn seconds(summary: &Summary) -> Cell {
     let range = Interval { low: summary.interval.low / 1e3, high: summary.interval.high / 1e3 };
     let never = if summary.censored > 0 { format!(" ({} never)", summary.censored) } else { String::new() };
-    format!("{} {}{never}", significant(summary.median / 1e3), interval(range))
+    let shown = format!("{} {}{never}", significant(summary.median / 1e3), interval(range));
+    Cell::new(shown, &[summary.median / 1e3, range.low, range.high, summary.censored as f64])
 }

@@ -45,6 +45,9 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
     let ratio: f64 = events[9].split(' ').next().and_then(|number| number.parse().ok()).expect("a ratio");
     assert!((0.8..1.25).contains(&ratio), "{events:?}");
 
+    let table = fs::read_to_string(folder.join("tables/peers-events.csv")).expect("it is written");
+    assert!(table.contains("\nbeside,32,no faults,40,40,40,40,"), "{table}");
+
     let (_, membership) = page.split_once("Joining, crashes").expect("a heading");
     assert_eq!(row(membership, "| beside | 32 | no faults |")[5..7], ["–", "–"], "nobody crashed");
     let crashes = row(membership, "| beside | 32 | crashes |");

@@ -31,7 +31,7 @@ pub struct Delivery {
     /// nodes.
     pub unsettled: Vec<(u32, u32)>,
     /// Number of events for which the master waited for another number of nodes than the log accounts for (those
-    /// awake, with or without the sleepers and the nodes that joined during the run).
+    /// awake, with or without the sleepers, the nodes that joined during the run, and an origin that is gone).
     pub disagreements: usize,
     /// Deliveries after the master had stopped waiting.
     pub late: u64,
@@ -99,9 +99,9 @@ impl Delivery {
                 }
             }
             let (awake, asleep) = (audience.awake.len() as u32, audience.asleep.len() as u32);
-            // The master does not wait for a node that is still joining, and the log does not say when that ends.
-            let joiners = audience.awake.iter().filter(|id| experiment.stays[**id].from > run.from).count() as u32;
-            let accounted = awake - joiners..=awake + asleep;
+            // The master waits neither for an origin that is gone nor for a node that is still joining.
+            let is_optional = |id: &&usize| !experiment.stays[**id].covers(run.from, until);
+            let accounted = awake - audience.awake.iter().filter(is_optional).count() as u32..=awake + asleep;
             if event.settled.as_ref().is_some_and(|settled| !accounted.contains(&settled.expected)) {
                 delivery.disagreements += 1;
             }

@@ -2,7 +2,7 @@
 
 use plotters::element::{Circle, PathElement};
 use plotters::prelude::{DashedLineSeries, LineSeries};
-use plotters::style::{Color, RGBColor};
+use plotters::style::Color;
 
 use crate::plot::small::{self, SIZE};
 use crate::plot::style::{Axis, Chart, Drawn, Mark, chart, plain, qualitative, stroke};
@@ -75,11 +75,13 @@ pub(crate) fn figure(
             &Axis { range: 0.0..top, title: quantity, label: &plain, labels: 7 },
         )?;
         small::ticks(&rest, &chart, &ticks)?;
-        (0..lines.len()).try_for_each(|rank| draw_line(&mut chart, values, &lines[rank].1, qualitative(rank)))
+        (0..lines.len()).try_for_each(|rank| draw_line(&mut chart, values, &lines[rank].1, rank))
     })
 }
 
-fn draw_line(chart: &mut Chart<'_, '_>, values: &Values, points: &[Point], color: RGBColor) -> Drawn {
+fn draw_line(chart: &mut Chart<'_, '_>, values: &Values, points: &[Point], rank: usize) -> Drawn {
+    // Later points are smaller, so that they do not hide equal earlier ones.
+    let (color, radius) = (qualitative(rank), [11, 8].get(rank).copied().unwrap_or(6));
     let mut line: Vec<(f64, f64)> = Vec::new();
     for Point { value, y, interval } in points {
         let Some(x) = value.map(|value| values.ticks[value].0) else {
@@ -92,7 +94,7 @@ fn draw_line(chart: &mut Chart<'_, '_>, values: &Values, points: &[Point], color
         if y.is_finite() {
             let bar = interval.map(|it| PathElement::new(vec![(x, it.low.max(0.0)), (x, it.high)], stroke(color, 4)));
             chart.draw_series(bar)?;
-            chart.draw_series([Circle::new((x, *y), 8, color.filled())])?;
+            chart.draw_series([Circle::new((x, *y), radius, color.filled())])?;
         }
     }
     line.sort_by(|a, b| a.0.total_cmp(&b.0));

@@ -37,9 +37,9 @@ pub(super) fn cost(study: &Study, extras: &Extras, page: &mut Page) {
     }
     page.text(
         "Sent datagrams and their UDP payload, processor time (user and system) and resident memory of a node's \
-         process, between the first and the last count of a run; means over the nodes unless said otherwise. Idle \
-         traffic is that of the same cluster just before the run, without events and faults; a dash means that the \
-         log has no idle time.",
+         process, between the first and the last count of a run; means over the nodes unless said otherwise. A \
+         datagram that a fault drops at its sender is not counted. Idle traffic is that of the same cluster just \
+         before the run, without events and faults; a dash means that the log has no idle time.",
     );
     if experiment.manifest.backend == Backend::Sim {
         page.text(

@@ -12,7 +12,7 @@ use crate::report::{Block, Report, ReportError, html, markdown};
 
 /// Blocks that are shown in a special way, by their index.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Layout {
+pub(crate) struct Layout {
     /// The sentence of result, which stands out.
     pub result: Option<usize>,
     /// The warnings after it.
@@ -27,7 +27,7 @@ pub(super) struct Layout {
 
 /// The blocks of a report, with all that a [`Report`] has no field for.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Page {
+pub(crate) struct Page {
     /// The blocks so far.
     pub blocks: Vec<Block>,
     /// Their layout.
@@ -37,26 +37,26 @@ pub(super) struct Page {
 }
 
 impl Page {
-    pub(super) fn heading(&mut self, level: u8, text: &str) {
+    pub(crate) fn heading(&mut self, level: u8, text: &str) {
         self.blocks.push(Block::Heading(level, text.to_owned()));
     }
 
-    pub(super) fn text(&mut self, text: &str) {
+    pub(crate) fn text(&mut self, text: &str) {
         self.blocks.push(Block::Text(text.to_owned()));
     }
 
-    pub(super) fn figure(&mut self, figure: Figure) {
+    pub(crate) fn figure(&mut self, figure: Figure) {
         self.blocks.push(Block::Figure(figure));
     }
 
     /// Adds figures that stand side by side.
-    pub(super) fn beside(&mut self, figures: Vec<Figure>) {
+    pub(crate) fn beside(&mut self, figures: Vec<Figure>) {
         self.layout.beside.push(self.blocks.len()..self.blocks.len() + figures.len());
         self.blocks.extend(figures.into_iter().map(Block::Figure));
     }
 
     /// Adds a table, unless it has no rows. Tables of one name have the same columns, and share `tables/NAME.csv`.
-    pub(super) fn table(&mut self, name: &str, sheet: Sheet) {
+    pub(crate) fn table(&mut self, name: &str, sheet: Sheet) {
         if !sheet.values.is_empty() {
             let path = format!("tables/{name}.csv");
             self.files.entry(path.clone()).or_insert_with(|| vec![sheet.names]).extend(sheet.values);
@@ -66,7 +66,7 @@ impl Page {
     }
 
     /// Adds a table below a heading and a text, unless it has no rows. An empty heading or text is left out.
-    pub(super) fn explained(&mut self, heading: &str, text: &str, name: &str, sheet: Sheet) {
+    pub(crate) fn explained(&mut self, heading: &str, text: &str, name: &str, sheet: Sheet) {
         if !sheet.values.is_empty() {
             self.blocks.extend((!heading.is_empty()).then(|| Block::Heading(3, heading.to_owned())));
             self.blocks.extend((!text.is_empty()).then(|| Block::Text(text.to_owned())));
@@ -76,7 +76,7 @@ impl Page {
 
     /// Writes `STEM.html` and `STEM.md`, with the figures in `plots/` and the tables in `tables/`. Those of an earlier
     /// page are removed. Returns the path of the HTML page.
-    pub(super) fn write(
+    pub(crate) fn write(
         self,
         title: String,
         folder: &Path,

@@ -8,8 +8,8 @@ use crate::result::Supplement;
 /// Most settings with unfinished events that are named.
 const NAMED_MAX: usize = 4;
 
-/// Returns the result: the first setting at its smallest and largest size, the slowest other one, in a comparison also
-/// the fastest, and the settings with unfinished events.
+/// Returns the result: the first setting at its smallest and largest size, the slowest one, in a comparison also the
+/// fastest, and the settings with unfinished events.
 pub(super) fn sentence(supplement: &Supplement) -> String {
     let groups = &supplement.groups;
     let first: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
@@ -31,8 +31,8 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
     } else {
         text.push_str(&format!(" {} {}", verb(largest), outcome(largest)));
     }
-    let fastest = others.first().filter(|_| supplement.compares() && others.len() > 1);
-    for other in fastest.into_iter().chain(others.last()) {
+    let is_faster = |other: &&&Group| supplement.compares() && other.all_know_ms() < largest.all_know_ms();
+    for other in others.first().filter(is_faster).into_iter().chain(others.last().filter(|it| !is_faster(it))) {
         text.push_str(&format!("; under {} it {} {}", name(other), verb(other), outcome(other)));
     }
     let sum = |of: fn(&Group) -> u64| groups.iter().map(of).sum::<u64>();

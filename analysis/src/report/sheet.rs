@@ -10,69 +10,69 @@ use crate::study::Study;
 
 /// One cell of the page, with its values in the CSV file.
 #[derive(Debug, Clone)]
-pub(super) struct Cell {
+pub(crate) struct Cell {
     shown: String,
     plain: Vec<String>,
 }
 
 impl Cell {
     /// Makes a cell that shows `shown` and stands for `values`.
-    pub(super) fn new(shown: String, values: &[f64]) -> Self {
+    pub(crate) fn new(shown: String, values: &[f64]) -> Self {
         Self { shown, plain: values.iter().map(|value| plain(*value)).collect() }
     }
 
     /// Makes a cell without a value.
-    pub(super) fn none() -> Self {
+    pub(crate) fn none() -> Self {
         Self::new(NONE.to_owned(), &[])
     }
 
     /// Makes the cell of `value`, if there is one.
-    pub(super) fn maybe<T>(value: Option<T>, cell: impl FnOnce(T) -> Self) -> Self {
+    pub(crate) fn maybe<T>(value: Option<T>, cell: impl FnOnce(T) -> Self) -> Self {
         value.map_or_else(Self::none, cell)
     }
 
     /// Makes a cell of text, which may be a user's.
-    pub(super) fn text(text: &str) -> Self {
+    pub(crate) fn text(text: &str) -> Self {
         Self { shown: text.to_owned(), plain: vec![inert(text)] }
     }
 
     /// Makes the cell of a small whole number.
-    pub(super) fn whole(value: usize) -> Self {
+    pub(crate) fn whole(value: usize) -> Self {
         Self::new(value.to_string(), &[value as f64])
     }
 
     /// Makes the cell of a count, which is shown in groups of digits.
-    pub(super) fn count(value: u64) -> Self {
+    pub(crate) fn count(value: u64) -> Self {
         Self::new(format::count(value), &[value as f64])
     }
 
     /// Makes the cell of a measured number. An infinite one is a time that was not reached.
-    pub(super) fn number(value: f64) -> Self {
+    pub(crate) fn number(value: f64) -> Self {
         Self::new(format::ms(value), &[value])
     }
 
     /// Same as [`number`](Self::number), if there is one.
-    pub(super) fn optional(value: Option<f64>) -> Self {
+    pub(crate) fn optional(value: Option<f64>) -> Self {
         Self::maybe(value, Self::number)
     }
 
     /// Makes the cell of an interval, with two values.
-    pub(super) fn interval(interval: Interval) -> Self {
+    pub(crate) fn interval(interval: Interval) -> Self {
         Self::new(format::interval(interval), &[interval.low, interval.high])
     }
 
     /// Makes the cell of a percentage.
-    pub(super) fn percent(part: u64, whole: u64) -> Self {
+    pub(crate) fn percent(part: u64, whole: u64) -> Self {
         Self::new(format::percent(part, whole), &[100.0 * part as f64 / whole as f64])
     }
 
     /// Makes the cell "3 of 4", with two values. It has none if `whole` is 0.
-    pub(super) fn share(part: usize, whole: usize) -> Self {
+    pub(crate) fn share(part: usize, whole: usize) -> Self {
         if whole == 0 { Self::none() } else { Self::new(format!("{part} of {whole}"), &[part as f64, whole as f64]) }
     }
 
     /// Replaces what the page shows.
-    pub(super) fn shown_as(self, shown: &str) -> Self {
+    pub(crate) fn shown_as(self, shown: &str) -> Self {
         Self { shown: shown.to_owned(), ..self }
     }
 }
@@ -88,7 +88,7 @@ fn plain(value: f64) -> String {
 
 /// A table in both forms.
 #[derive(Debug, Clone)]
-pub(super) struct Sheet {
+pub(crate) struct Sheet {
     /// The table of the page.
     pub table: Table,
     /// Column names of the CSV file.
@@ -110,7 +110,7 @@ impl Sheet {
 }
 
 /// Builds a [`Sheet`] column by column, with a row for each item.
-pub(super) struct Columns<T> {
+pub(crate) struct Columns<T> {
     items: Vec<T>,
     /// The columns so far.
     pub sheet: Sheet,
@@ -118,7 +118,7 @@ pub(super) struct Columns<T> {
 
 impl<T> Columns<T> {
     /// Begins a sheet without columns.
-    pub(super) fn of(items: Vec<T>) -> Self {
+    pub(crate) fn of(items: Vec<T>) -> Self {
         let rows = vec![Vec::new(); items.len()];
         Self {
             items,
@@ -127,7 +127,7 @@ impl<T> Columns<T> {
     }
 
     /// Begins a sheet whose first column names a run. `items` returns the items of the run at an index of `study`.
-    pub(super) fn of_runs(study: &Study, items: &dyn Fn(usize) -> Vec<T>) -> Self {
+    pub(crate) fn of_runs(study: &Study, items: &dyn Fn(usize) -> Vec<T>) -> Self {
         let (mut all, mut cells) = (Vec::new(), Vec::new());
         for (place, run) in study.experiment.runs.iter().enumerate() {
             let own = items(place);
@@ -141,12 +141,12 @@ impl<T> Columns<T> {
 
     /// Adds a column. `head` is its head on the page, or empty if only the file has it. `names` are the names of its
     /// values in the file, separated by spaces.
-    pub(super) fn add(self, head: &str, names: &str, cell: impl Fn(&T) -> Cell) -> Self {
+    pub(crate) fn add(self, head: &str, names: &str, cell: impl Fn(&T) -> Cell) -> Self {
         self.push(head, names, &cell, true)
     }
 
     /// Same as [`add`](Self::add), but the page has the column only if a cell has a value.
-    pub(super) fn add_if_any(self, head: &str, names: &str, cell: impl Fn(&T) -> Cell) -> Self {
+    pub(crate) fn add_if_any(self, head: &str, names: &str, cell: impl Fn(&T) -> Cell) -> Self {
         self.push(head, names, &cell, false)
     }
 

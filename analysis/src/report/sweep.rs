@@ -46,7 +46,9 @@ pub(super) fn section(supplement: &Supplement, page: &mut Page) -> Result<(), Pl
     let sheet = Columns::of(lines.concat())
         .add("N", "size", |it| Cell::whole(it.group.key.size as usize))
         .add("", "setting", |it| Cell::text(&it.group.key.setting))
-        .add(if has_series { "series" } else { "" }, "series", |it| Cell::text(it.series()))
+        .add(if has_series { "series" } else { "" }, "series", |it| {
+            Cell::text(if has_series { it.series() } else { "" })
+        })
         .add("", "key", |_| Cell::text(key))
         .add(key, "value", |it| Cell::maybe(it.point, |point| Cell::text(&point.value)))
         .add("", "number", |it| Cell::optional(it.point.and_then(|point| point.number)))
@@ -93,7 +95,7 @@ fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Fi
     if rows.iter().any(|row| row.group.all_know_ms().is_infinite()) {
         time.push_str(" A time that was not reached has no point.");
     }
-    let sent = "All that a node sent during the run, mean over nodes and clusters.";
+    let sent = "All that a node sent during the run, except what a fault dropped at the node itself.";
     Ok(vec![
         draw("sweep-time", ["Time", "time until all know (ms)"], &time, |it| Some(it.all_know_ms()))?,
         draw("sweep-datagrams", ["Datagrams", "datagrams per node and second"], sent, |it| {

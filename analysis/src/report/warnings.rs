@@ -76,10 +76,13 @@ fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<Stri
                 Some(Action::Churn(_)) => "another at or a longer duration",
                 _ => "another at, a longer duration or repeat",
             };
+            let every = match study.experiment.manifest.plan.events.every {
+                Some(_) => "",
+                None => ", or set every under [events], so that events do not wait for each other",
+            };
             warnings.push(format!(
                 "N = {} · {}: {met} of {events} events met the fault \"{}\"{like}, so the median time says \
-                 little about it. Give it {remedy}, or set every under [events], so that events do not wait for each \
-                 other.",
+                 little about it. Give it {remedy}{every}.",
                 group.key.size, group.label, study.metrics[first].faults.faults[fault].text
             ));
         }
