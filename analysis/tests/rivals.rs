@@ -6,7 +6,7 @@ use std::fs;
 
 use event_log::manifest::NodeProgram;
 use event_log::plan::Backend;
-use event_log::record::RecordBody;
+use event_log::record::{FaultCounts, RecordBody};
 use synthetic::sweep::{BEGIN, END, Sweep, has, run};
 
 /// Words of a report that are about Hearsay alone.
@@ -108,4 +108,13 @@ fn a_sweep_plots_time_and_cost_against_its_values() {
     has(&table, ",gossip_interval,100ms,100,ms,90,,,0,3,10,500\n");
     has(&table, ",gossip_interval,2s,2000,ms,inf,,,3,3,10,500\n");
     has(&report, "interval 2000 ms");
+}
+
+#[test]
+fn a_loss_at_the_senders_does_not_make_a_protocol_seem_cheaper() {
+    let mut sweep = Sweep::new("", 4, 3, "[sweep]\nloss = [0.5]");
+    let counts = FaultCounts { loss_trials: 1_600, loss_expected: 800.0, loss_dropped: 800, ..FaultCounts::default() };
+    sweep.cluster(0, |_, _| 5, |script| script.node(0, 0, END, RecordBody::Faults(counts)));
+    sweep.analyse();
+    has(&sweep.file("tables/sweep.csv"), ",loss,50 %,50,%,5,,,0,3,20,1000\n");
 }

@@ -1,11 +1,15 @@
 //! The cost of several clusters of one kind, for comparisons between settings.
 
+use event_log::plan::{Backend, Place};
+use netem::spec::Direction;
+
 use crate::load::Extras;
 use crate::metrics::counters;
-use crate::metrics::traffic::TrafficSummary;
+use crate::metrics::traffic::{TrafficSummary, per_node};
 use crate::study::Study;
 
-/// Means over the clusters that have the counts.
+/// Means over the clusters that have the counts. Datagrams that a loss dropped at their sender count as sent, or else
+/// more loss would seem cheaper.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub(crate) struct Cost {
     /// Datagrams sent per node and second.
@@ -25,7 +29,9 @@ impl Cost {
             let values: Vec<f64> = places.iter().filter_map(|place| of(*place)).collect();
             (!values.is_empty()).then(|| values.iter().sum::<f64>() / values.len() as f64)
         };
-        let traffic = |of: fn(TrafficSummary) -> Option<f64>| mean(&|place| study.metrics[place].traffic.and_then(of));
+        let traffic = |of: fn(TrafficSummary) -> Option<f64>| {
+            mean(&|place| Some(study.metrics[place].traffic.and_then(of)? * offered(study, extras, place)))
+        };
         let experiment = &study.experiment;
         Self {
             datagrams_per_second: traffic(|it| Some(it.datagrams_per_second)),
@@ -36,4 +42,18 @@ impl Cost {
             }),
         }
     }
+}
+
+/// Returns the datagrams that the nodes of a run offered, divided by those that left them. A loss does not depend on
+/// the length, so this holds for bytes too. It is 1 if there are other losses too, which share the count.
+fn offered(study: &Study, extras: &Extras, place: usize) -> f64 {
+    let (experiment, run) = (&study.experiment, &study.experiment.runs[place]);
+    let is_at_node = |index: u32| {
+        experiment.manifest.backend == Backend::Sim || extras.plan.place(&run.key.setting, index) == Place::Node
+    };
+    let mut faults = (0..).zip(run.setting.iter().flat_map(|setting| &setting.faults));
+    let are_at_senders =
+        faults.all(|(index, fault)| fault.loss.is_none_or(|it| it.direction == Direction::Out && is_at_node(index)));
+    let sent: f64 = per_node(experiment, run).iter().map(|node| node.datagrams as f64).sum();
+    if are_at_senders && sent > 0.0 { 1.0 + study.metrics[place].faults.counts.loss_dropped as f64 / sent } else { 1.0 }
 }

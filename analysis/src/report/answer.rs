@@ -7,9 +7,9 @@ use crate::result::Supplement;
 const ROUNDS: &str = include_str!("../../../experiments/answer/rounds.csv");
 
 /// The question and its answer.
-pub(super) const TEXT: &str = "Can gossip inform all N nodes in O(log log N) rounds? Not with a fixed number of calls \
-    to uniformly random partners, which takes log N. It can only if some node informs very many others per round, as \
-    with N^(1/log log N) calls. This comes from models, not from this run: see experiments/FINDINGS.md.";
+pub(super) const TEXT: &str = "Can gossip inform all N nodes in O(log log N) rounds? Yes, but only if some node \
+    informs N^Ω(1/log log N) others per round, by calls or by answers. With a fixed number of calls to uniformly \
+    random partners it takes log N. This comes from models, not from this run: see experiments/FINDINGS.md.";
 
 /// Returns true if the report has the answer: the result asks how Hearsay's time grows with N.
 pub(super) fn belongs(supplement: &Supplement) -> bool {

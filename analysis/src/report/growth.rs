@@ -8,11 +8,11 @@ use crate::metrics::times::{SHARE_NAMES, Summary, summarise};
 use crate::plot::PlotError;
 use crate::plot::scaling::{Panel, Scaling, SettingLine, settings};
 use crate::plot::spread::events_in_words;
-use crate::report::Block;
 use crate::report::format::{NONE, ms, or_none, significant};
 use crate::report::page::Page;
 use crate::report::sections::setting_label;
 use crate::report::sheet::{Cell, Columns, Sheet};
+use crate::report::{Block, spread};
 use crate::study::{SettingStudy, Study, by_size, pooled};
 
 /// Names of the four shares in a sentence.
@@ -89,14 +89,13 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
     }
     if study.settings.len() > 1 {
         page.heading(3, "All settings");
-        for share in [2, 3] {
-            let lines: Vec<SettingLine> = study
-                .settings
-                .iter()
-                .map(|setting| (setting_label(study, &setting.name), points(study, setting, share)))
-                .collect();
-            let name = format!("settings-{}", SHARE_NAMES[share]);
-            page.figure(settings(&name, SHARE_WORDS[share], &lines)?);
+        for (suffix, part) in spread::parts(study) {
+            for share in [2, 3] {
+                let line =
+                    |setting: &SettingStudy| (setting_label(study, &setting.name), points(study, setting, share));
+                let lines: Vec<SettingLine> = part.iter().map(line).collect();
+                page.figure(settings(&format!("settings-{}{suffix}", SHARE_NAMES[share]), SHARE_WORDS[share], &lines)?);
+            }
         }
     }
     Ok(())

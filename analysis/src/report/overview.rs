@@ -41,9 +41,7 @@ pub(super) fn sheet(supplement: &Supplement) -> Sheet {
         all if all == groups.len() => "99 %, ms",
         _ => "99 % or slowest, ms",
     };
-    let has_cost =
-        supplement.has_programs() || (supplement.compares() && supplement.extras.plan.extensions.sweep.is_none());
-    let cost = |head: &'static str| if has_cost { head } else { "" };
+    let cost = |head: &'static str| if has_cost(supplement) { head } else { "" };
     Columns::of(groups.iter().collect())
         .add("N", "size", |it| Cell::whole(it.key.size as usize))
         .add("setting", "setting", |it| Cell::text(&it.key.setting).shown_as(&it.label))
@@ -69,6 +67,11 @@ pub(super) fn sheet(supplement: &Supplement) -> Sheet {
             Cell::text(it.program.as_deref().unwrap_or("Hearsay"))
         })
         .sheet
+}
+
+/// Returns true if the table shows the cost. A sweep of Hearsay alone has it in a table of its own.
+fn has_cost(supplement: &Supplement) -> bool {
+    supplement.has_programs() || (supplement.compares() && supplement.extras.plan.extensions.sweep.is_none())
 }
 
 pub(super) fn range(Interval { low, high }: Interval) -> Cell {
@@ -101,8 +104,13 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
     } else {
         text.push_str("The interval is Student's, over the clusters. ");
     }
+    if has_cost(supplement) {
+        text.push_str(
+            "Datagrams and bytes are those that one node sent, including what a loss dropped at the sender. ",
+        );
+    }
     if groups.iter().any(|group| group.cost.messages_per_event.is_some()) {
-        text.push_str("Datagrams and bytes are those that one node sent; messages are those of all nodes together. ");
+        text.push_str("Messages are those of all nodes together. ");
     }
     let clusters = groups.iter().filter_map(|group| supplement.band(&group.key)).map(|band| band.clusters.len()).min();
     text + &match (&supplement.simulated, clusters) {

@@ -8,14 +8,14 @@ use crate::curves::Curve;
 use crate::load::{Extras, Run};
 use crate::metrics::paths::{Paths, VIAS};
 use crate::plot::spread::{Overlay, RunSpread};
-use crate::plot::style::{qualitative, sequential};
+use crate::plot::style::{QUALITATIVE, qualitative, sequential};
 use crate::plot::{PlotError, hops, slug};
 use crate::report::Block;
 use crate::report::page::Page;
 use crate::report::sections::{run_label, setting_label};
 use crate::report::sheet::{Cell, Columns};
 use crate::stats::median;
-use crate::study::{Study, by_size};
+use crate::study::{SettingStudy, Study, by_size};
 
 /// Returns the curves of all events of the runs at `places`.
 fn curves(study: &Study, places: &[usize]) -> Vec<Curve> {
@@ -104,22 +104,26 @@ pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotErr
     Ok(())
 }
 
-/// Adds one figure per size with all settings.
+/// Divides the settings into as many as one figure has colours for, each part with the end of its figure's name.
+pub(super) fn parts(study: &Study) -> impl Iterator<Item = (String, &[SettingStudy])> {
+    let suffix = |part: usize| if part == 0 { String::new() } else { format!("-{}", part + 1) };
+    study.settings.chunks(QUALITATIVE.len()).enumerate().map(move |(part, settings)| (suffix(part), settings))
+}
+
+/// Adds figures of each size with the settings side by side.
 fn side_by_side(study: &Study, page: &mut Page) -> Result<(), PlotError> {
     let size = |place: &usize| study.experiment.runs[*place].key.size;
-    let sizes: BTreeSet<u32> = study.settings.iter().flat_map(|setting| setting.runs.iter().map(size)).collect();
-    for nodes in sizes {
-        // A setting has the same colour in all figures, even if another one has no run there.
-        let series = study.settings.iter().enumerate().filter_map(|(rank, setting)| {
-            let (_, places) = by_size(&study.experiment, &setting.runs).find(|(size, _)| *size == nodes)?;
-            Some((setting_label(study, &setting.name), qualitative(rank), curves(study, places)))
-        });
-        page.blocks.push(overlay(
-            format!("settings-n{nodes}"),
-            format!("N = {nodes}"),
-            "setting",
-            &series.collect::<Vec<_>>(),
-        )?);
+    for (suffix, settings) in parts(study) {
+        let sizes: BTreeSet<u32> = settings.iter().flat_map(|setting| setting.runs.iter().map(size)).collect();
+        for nodes in sizes {
+            // A setting has the same colour in all figures, even if another one has no run there.
+            let series = settings.iter().enumerate().filter_map(|(rank, setting)| {
+                let (_, places) = by_size(&study.experiment, &setting.runs).find(|(size, _)| *size == nodes)?;
+                Some((setting_label(study, &setting.name), qualitative(rank), curves(study, places)))
+            });
+            let name = format!("settings-n{nodes}{suffix}");
+            page.blocks.push(overlay(name, format!("N = {nodes}"), "setting", &series.collect::<Vec<_>>())?);
+        }
     }
     Ok(())
 }

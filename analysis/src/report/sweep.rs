@@ -95,7 +95,7 @@ fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Fi
     if rows.iter().any(|row| row.group.all_know_ms().is_infinite()) {
         time.push_str(" A time that was not reached has no point.");
     }
-    let sent = "All that a node sent during the run, except what a fault dropped at the node itself.";
+    let sent = "All that a node sent during the run, including what a loss dropped at the sender.";
     Ok(vec![
         draw("sweep-time", ["Time", "time until all know (ms)"], &time, |it| Some(it.all_know_ms()))?,
         draw("sweep-datagrams", ["Datagrams", "datagrams per node and second"], sent, |it| {
