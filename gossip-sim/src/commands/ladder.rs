@@ -40,7 +40,7 @@ enum Step {
         #[arg(long)]
         quick: bool,
         /// Only this strategy. Push takes most of the time, because its rounds vary more.
-        #[arg(long, value_parser = ["push", "push-pull"])]
+        #[arg(long, value_parser = ["push", "push-pull", "growing"])]
         strategy: Option<String>,
     },
     /// Step 2: real code at random phases against the growth equation.

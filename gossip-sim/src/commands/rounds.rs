@@ -1,16 +1,18 @@
 //! `gossip-sim rounds`: does the time grow like log N or like log log N?
 
 mod law;
+mod played;
+mod rows;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
 use gossip_sim::jobs::Batch;
-use gossip_sim::kernel::{HeavyTail, ROUNDS_MAX, Spec, Strategy, simulate_chain};
 use gossip_sim::run::Show;
 
 use self::law::Growth;
+use self::rows::{ROWS, Row};
 use super::estimate::{Estimate, Z_95};
 use super::output;
 
@@ -20,31 +22,10 @@ const TABLE: [u32; 4] = [2, 4, 8, 16];
 const CURVE: [u32; 10] = [2, 3, 4, 5, 6, 8, 10, 12, 14, 16];
 /// Number of sizes, spread over one decade, whose mean is the value at a power of ten. This smooths whole rounds.
 const SIZES: u32 = 20;
+/// Size at which the load of the busiest node is counted.
+const LOAD_NODES: u64 = 10_000;
 
-/// A line of the table.
-#[derive(Debug, Clone, Copy)]
-struct Row {
-    name: &'static str,
-    strategy: fn(nodes: u64) -> Strategy,
-    loss: f64,
-}
-
-const ROWS: [Row; 8] = [
-    Row { name: "push 1", strategy: |_| Strategy::Push { fanout: 1 }, loss: 0.0 },
-    Row { name: "push-pull 1", strategy: |_| Strategy::PushPull { fanout: 1 }, loss: 0.0 },
-    Row { name: "push-pull 1", strategy: |_| Strategy::PushPull { fanout: 1 }, loss: 0.2 },
-    Row { name: "push-pull 3", strategy: |_| Strategy::PushPull { fanout: 3 }, loss: 0.0 },
-    Row { name: "push-pull heavy tail", strategy: |_| Strategy::HeavyTail(HeavyTail::new(2.5)), loss: 0.0 },
-    Row { name: "push-pull ln N + 1", strategy: logarithmic, loss: 0.0 },
-    Row { name: "push-pull growing", strategy: |_| Strategy::PushPullGrow, loss: 0.0 },
-    Row { name: "push-pull growing", strategy: |_| Strategy::PushPullGrow, loss: 0.2 },
-];
-
-fn logarithmic(nodes: u64) -> Strategy {
-    Strategy::PushPull { fanout: libm::ceil(libm::log(nodes as f64) + 1.0) as u32 }
-}
-
-/// Answers whether time grows like log N or like log log N, from exact chains of 10² to 10¹⁶ nodes.
+/// Answers whether time grows like log N or like log log N, from Markov chains of 10² to 10¹⁶ nodes.
 ///
 /// Squaring the number of nodes adds rounds. Under log N each addition is twice the one before; under log log N it
 /// stays the same.
@@ -62,32 +43,51 @@ pub(crate) struct Rounds {
     /// Also write the rounds at ten sizes to this file, as CSV with 95 % limits, for figures.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Instead, play skewed partners and direct addressing call by call, at 10², 10⁴ and 10⁶ nodes.
+    #[arg(long, conflicts_with = "out")]
+    node_by_node: bool,
     /// Number of threads, by default one per processor. The numbers do not depend on it.
     #[arg(long)]
     threads: Option<usize>,
 }
 
 pub(crate) fn run(arguments: &Rounds) -> Result<ExitCode, String> {
+    let batch = Batch { noun: "sizes", threads: super::run::threads(arguments.threads), show: Show::Yes };
+    if arguments.node_by_node {
+        output::print(&played::table(arguments, batch)?)?;
+        return Ok(ExitCode::SUCCESS);
+    }
     arguments.out.as_deref().map(output::check_writable).transpose()?;
     let powers: &[u32] = if arguments.out.is_some() { &CURVE } else { &TABLE };
-    let curves = measure(arguments, powers)?;
+    let curves = measure(arguments, powers, batch)?;
     if let Some(path) = &arguments.out {
         output::save(path, &output::csv(&curve_rows(&curves)))?;
     }
     let at = |curve: &[(u32, Estimate)], power| curve.iter().find(|point| point.0 == power).expect("a table size").1;
-    let table: Vec<[Estimate; 4]> = curves.iter().map(|curve| TABLE.map(|power| at(curve, power))).collect();
+    let load = |row: &Row| row.played(LOAD_NODES, arguments.runs, arguments.seed).map(|played| played.busiest);
+    let loads = Batch { noun: "loads", ..batch }.map(&ROWS, |_| 1.0, load)?;
+    let rounds = curves.iter().map(|curve| TABLE.map(|power| at(curve, power)));
+    let table: Vec<Line> = rounds.zip(loads).map(|(rounds, busiest)| Line { rounds, busiest }).collect();
     output::print(&if arguments.csv { output::csv(&csv_rows(&table)) } else { text(&table, arguments) })?;
     Ok(ExitCode::SUCCESS)
 }
 
+/// The values of a row.
+struct Line {
+    rounds: [Estimate; 4],
+    busiest: f64,
+}
+
 /// Returns the rounds of each row at each power of ten.
-fn measure(arguments: &Rounds, powers: &[u32]) -> Result<Vec<Vec<(u32, Estimate)>>, String> {
+fn measure(arguments: &Rounds, powers: &[u32], batch: Batch<'_>) -> Result<Vec<Vec<(u32, Estimate)>>, String> {
     let points: Vec<(Row, u32)> = ROWS.iter().flat_map(|&row| powers.iter().map(move |&power| (row, power))).collect();
     // Each pass takes every point once, so that the passes are equally long and the time left is right.
     let jobs: Vec<(Row, u64)> =
         (0..SIZES).flat_map(|step| points.iter().map(move |&(row, power)| (row, size(power, step)))).collect();
-    let batch = Batch { noun: "sizes", threads: super::run::threads(arguments.threads), show: Show::Yes };
-    let means = batch.map(&jobs, |_| 1.0, |(row, nodes)| mean_rounds(row, *nodes, arguments))?;
+    let mean = |(row, nodes): &(Row, u64)| {
+        row.computed(*nodes, arguments.runs, arguments.seed)?.ok_or_else(|| format!("{} has no chain", row.name))
+    };
+    let means = batch.map(&jobs, |_| 1.0, mean)?;
     let smoothed = |(place, &(_, power)): (usize, &(Row, u32))| {
         let sizes = means[place..].iter().step_by(points.len());
         (power, Estimate::sum(sizes.map(|&mean| (1.0 / f64::from(SIZES), mean))))
@@ -102,17 +102,6 @@ fn size(power: u32, step: u32) -> u64 {
     libm::round(libm::exp10(exponent)) as u64
 }
 
-fn mean_rounds(row: &Row, nodes: u64, arguments: &Rounds) -> Result<Estimate, String> {
-    // With a common seed, the runs at different sizes would be correlated, and the limits wrong.
-    let seed = netem::seed::child(arguments.seed, &format!("rounds/{}/{nodes}/{}", row.name, row.loss));
-    let spec = Spec { strategy: (row.strategy)(nodes), nodes, loss: row.loss, seed };
-    let rounds = |run| {
-        let outcome = simulate_chain(&spec, run).map_err(|error| error.to_string())?;
-        outcome.reached.all.ok_or_else(|| format!("{}: {nodes} nodes need more than {ROUNDS_MAX} rounds", row.name))
-    };
-    Ok(Estimate::mean(&(0..arguments.runs).map(rounds).collect::<Result<Vec<f64>, String>>()?))
-}
-
 fn curve_rows(curves: &[Vec<(u32, Estimate)>]) -> Vec<Vec<String>> {
     let mut rows = vec![output::header("strategy,loss,nodes,rounds,low,high")];
     for (row, curve) in ROWS.iter().zip(curves) {
@@ -125,33 +114,40 @@ fn curve_rows(curves: &[Vec<(u32, Estimate)>]) -> Vec<Vec<String>> {
     rows
 }
 
-/// Returns the cells of a row after its name and loss.
-fn cells(rounds: [Estimate; 4], digits: usize) -> impl Iterator<Item = String> {
+/// Returns the cells of a row after its name and loss. The last two have at least the given widths.
+fn cells(&Line { rounds, busiest }: &Line, digits: usize, [law, load]: [usize; 2]) -> impl Iterator<Item = String> {
     let growth = Growth::of(rounds);
     let values = rounds.map(|estimate| estimate.value).into_iter().chain(growth.additions);
     let limits = [growth.ratio_low, growth.excess_high].map(|limit| format!("{limit:.*}", digits.max(2)));
-    values.map(move |value| format!("{value:.digits$}")).chain(limits).chain([growth.law().to_string()])
+    let last = [format!("{:law$}", growth.law().to_string()), format!("{busiest:load$.0}")];
+    values.map(move |value| format!("{value:.digits$}")).chain(limits).chain(last)
 }
 
-fn csv_rows(table: &[[Estimate; 4]]) -> Vec<Vec<String>> {
-    let header = "strategy,loss,rounds_1e2,rounds_1e4,rounds_1e8,rounds_1e16,a1,a2,a3,ratio_low,excess_high,law";
-    let line = |(row, &rounds): (&Row, _)| {
-        [row.name.to_owned(), row.loss.to_string()].into_iter().chain(cells(rounds, 3)).collect()
+fn csv_rows(table: &[Line]) -> Vec<Vec<String>> {
+    let header =
+        "strategy,loss,rounds_1e2,rounds_1e4,rounds_1e8,rounds_1e16,a1,a2,a3,ratio_low,excess_high,law,busiest_1e4";
+    let line = |(row, line): (&Row, _)| {
+        [row.name.to_owned(), row.loss.to_string()].into_iter().chain(cells(line, 3, [0, 0])).collect()
     };
     [output::header(header)].into_iter().chain(ROWS.iter().zip(table).map(line)).collect()
 }
 
-fn text(table: &[[Estimate; 4]], arguments: &Rounds) -> String {
-    let header = "calls per node and round,loss,10²,10⁴,10⁸,10¹⁶,A₁,A₂,A₃,A₃/A₂ ≥,A₃−A₂ ≤,grows like";
-    let line = |(row, &rounds): (&Row, _)| {
-        [row.name.to_owned(), format!("{} %", row.loss * 100.0)].into_iter().chain(cells(rounds, 1)).collect()
+fn text(table: &[Line], arguments: &Rounds) -> String {
+    let header = "calls per node and round,loss,10²,10⁴,10⁸,10¹⁶,A₁,A₂,A₃,A₃/A₂ ≥,A₃−A₂ ≤,grows like       ,busiest";
+    let line = |(row, line): (&Row, _)| {
+        [row.name.to_owned(), format!("{} %", row.loss * 100.0)].into_iter().chain(cells(line, 1, [17, 7])).collect()
     };
     let rows: Vec<Vec<String>> = [output::header(header)].into_iter().chain(ROWS.iter().zip(table).map(line)).collect();
     format!(
         "Rounds until all N nodes know, and the rounds A₁, A₂, A₃ that each squaring of N adds.\n\n{}\n\
          log N: A₃ is at least 8 and A₃/A₂ at least 1.8. log log N or less: A₃−A₂ is at most 0.5. Limits are 95 %.\n\
          The rule cannot see a small logarithmic term: it takes 0.02 log₂ N + log₂ log₂ N for log log N.\n\
-         Exact chains on the complete graph, seed {}. Each value is the mean of {SIZES} sizes with {} runs each.\n",
+         busiest: the most calls that one node makes, or datagrams that it receives, in one round at 10⁴ nodes.\n\
+         Partners are uniformly random, except skewed ones (rank ⌊N·U⁵⌋) and in the tree (a range of m nodes is split \
+         into √m).\n\
+         Chains on the complete graph, seed {}. Each value is the mean of {SIZES} sizes with {} runs each.\n\
+         The chain for skewed partners is approximate: --node-by-node checks it, and adds direct addressing with one \
+         call.\n",
         output::columns(&rows),
         arguments.seed,
         arguments.runs
@@ -166,6 +162,5 @@ mod tests {
     fn the_sizes_cover_one_decade_around_a_power_of_ten() {
         assert_eq!([0, 9, 10, 19].map(|step| size(2, step)), [33, 94, 106, 299]);
         assert!(TABLE.iter().all(|power| CURVE.contains(power)));
-        assert_eq!(logarithmic(1_000), Strategy::PushPull { fanout: 8 });
     }
 }

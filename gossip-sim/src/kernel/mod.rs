@@ -13,7 +13,11 @@ mod error;
 mod nodes;
 mod outcome;
 mod random;
+#[doc(hidden)]
+pub mod skewed;
 mod strategy;
+#[doc(hidden)]
+pub mod tree;
 
 pub use chain::simulate_chain;
 pub use error::KernelError;

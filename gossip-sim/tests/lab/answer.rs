@@ -7,7 +7,13 @@ fn constant_calls_take_log_n_and_growing_ones_log_log_n() {
     let text = Desk::with_plan("").run("rounds --runs 20 --csv", 0);
     let laws: Vec<&str> = rows(&text, "push").iter().map(|row| row[11]).collect();
     let expected = [["log N"; 4].as_slice(), &["between"; 2], &["log log N or less"; 2]].concat();
-    assert_eq!(laws, expected, "{text}");
+    assert_eq!(laws[..8], expected, "{text}");
+    // Under loss the last nodes fail to learn at a constant rate, whoever their partners are.
+    assert_eq!(laws[8], "log log N or less", "{text}");
+    assert!(rows(&text, "push-pull 1 skewed,0.2,")[0][8].parse::<f64>().unwrap() > 15.0, "{text}");
+    assert_contains(&text, "direct addressing tree,0,");
+    let busiest: f64 = rows(&text, "push-pull 1 skewed,0,")[0][12].parse().unwrap();
+    assert!((busiest / 1e4_f64.powf(0.8) - 1.0).abs() < 0.06, "{busiest}");
     // Push takes log₂ N + ln N rounds and a constant (Pittel 1987).
     let addition: f64 = rows(&text, "push 1,")[0][8].parse().unwrap();
     assert!((addition - 1e8_f64.log2() - 1e8_f64.ln()).abs() < 0.3, "{addition}");
@@ -25,6 +31,11 @@ fn a_file_that_cannot_be_written_is_refused_before_the_work() {
 fn real_code_in_synchronous_rounds_follows_the_chain() {
     let only = if cfg!(debug_assertions) { " --strategy push-pull" } else { "" };
     assert_contains(&Desk::with_plan("").run(&format!("ladder chain --quick{only}"), 0), "holds");
+}
+
+#[test]
+fn real_code_with_growing_calls_follows_the_chain() {
+    assert_contains(&Desk::with_plan("").run("ladder chain --quick --strategy growing", 0), "push-pull growing");
 }
 
 #[test]

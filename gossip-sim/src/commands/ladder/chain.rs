@@ -1,6 +1,6 @@
 //! Step 1: real code in synchronous rounds against the exact chain.
 
-use gossip_core::Strategy;
+use gossip_core::{Fanout, Strategy};
 use gossip_sim::jobs::Batch;
 use gossip_sim::kernel::{self, Spec, simulate_chain};
 
@@ -16,27 +16,30 @@ const ERROR: f64 = 0.025;
 /// Runs of the chain.
 const CHAIN_RUNS: u64 = 30_000;
 
-const STRATEGIES: [(&str, Strategy, kernel::Strategy); 2] = [
-    ("push 1", Strategy::Push, kernel::Strategy::Push { fanout: 1 }),
-    ("push-pull 1", Strategy::PushPull, kernel::Strategy::PushPull { fanout: 1 }),
+/// Least number of clusters. Where the chain hardly varies, the code must still have the chance to.
+const CLUSTERS_MIN: u32 = 200;
+
+/// The value of `--strategy`, the name in the table, the code's settings, and the chain.
+const STRATEGIES: [(&str, &str, (Strategy, Fanout), kernel::Strategy); 3] = [
+    ("push", "push 1", (Strategy::Push, Fanout::Fixed(1)), kernel::Strategy::Push { fanout: 1 }),
+    ("push-pull", "push-pull 1", (Strategy::PushPull, Fanout::Fixed(1)), kernel::Strategy::PushPull { fanout: 1 }),
+    ("growing", "push-pull growing", (Strategy::PushPull, Fanout::Growing), kernel::Strategy::PushPullGrow),
 ];
 
 pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'_>) -> Result<Comparison, String> {
     let sizes: &[u32] = if quick { &[64] } else { &[64, 1_000] };
     let mut rows = Vec::new();
-    for (name, strategy, model) in
-        STRATEGIES.into_iter().filter(|it| only.is_none_or(|only| it.0 == format!("{only} 1")))
-    {
+    for (_, name, strategy, model) in STRATEGIES.into_iter().filter(|it| only.is_none_or(|only| it.0 == only)) {
         for (&nodes, loss) in sizes.iter().flat_map(|nodes| [(nodes, 0.0), (nodes, 0.2)]) {
             let seed = netem::seed::child(seed, &format!("ladder/chain/{name}/{nodes}/{loss}"));
             rows.push((name, strategy, Spec { strategy: model, nodes: nodes.into(), loss, seed }));
         }
     }
     let chains = Batch { noun: "chains", ..batch }.map(&rows, |row| row.2.nodes as f64, |row| chain(&row.2))?;
-    let case = |(&(_, strategy, spec), chain): (&(&str, Strategy, Spec), &Estimate)| {
-        let clusters = (chain.variance * CHAIN_RUNS as f64 / (ERROR * ERROR)).ceil() as u32;
+    let case = |(&(_, (strategy, fanout), spec), chain): (&(&str, (Strategy, Fanout), Spec), &Estimate)| {
+        let clusters = CLUSTERS_MIN.max((chain.variance * CHAIN_RUNS as f64 / (ERROR * ERROR)).ceil() as u32);
         let nodes = spec.nodes as u32;
-        Case { strategy, synchronous: true, nodes, loss: spec.loss, informed: nodes, clusters }
+        Case { strategy, fanout, synchronous: true, nodes, loss: spec.loss, informed: nodes, clusters }
     };
     let cases: Vec<Case> = rows.iter().zip(&chains).map(case).collect();
     let real = mean_rounds(&cases, seed, batch)?;

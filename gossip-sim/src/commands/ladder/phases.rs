@@ -3,7 +3,7 @@
 //! While few know, their number grows like e^(x·t), with t in rounds. So a tenfold cluster takes ln 10 / x rounds more
 //! until half of it knows.
 
-use gossip_core::{Config, Strategy};
+use gossip_core::{Config, Fanout, Strategy};
 use gossip_sim::jobs::Batch;
 
 use super::Comparison;
@@ -18,6 +18,7 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
         if quick { (100, 1_000, &[0.0]) } else { (100, 4_000, &[0.0, 0.2]) };
     let case = |nodes, clusters, loss| Case {
         strategy: Strategy::PushPull,
+        fanout: Fanout::Fixed(1),
         synchronous: false,
         nodes,
         loss,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_core::{Command, Config, Event, Strategy};
+use gossip_core::{Command, Config, Event, Fanout, Strategy};
 use gossip_sim::jobs::Batch;
 use gossip_sim::{Cluster, Latency, Network, NodeId, Observer};
 
@@ -24,6 +24,7 @@ const JOBS: u32 = 50;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Case {
     pub(super) strategy: Strategy,
+    pub(super) fanout: Fanout,
     pub(super) synchronous: bool,
     pub(super) nodes: u32,
     pub(super) loss: f64,
@@ -46,10 +47,15 @@ impl Observer<u16> for Receipts {
 impl Case {
     /// Returns the rounds that the event takes in cluster number `number`: whole ones if they are synchronous.
     fn rounds(&self, seed: u64, number: u32) -> Result<f64, String> {
-        let Self { strategy, synchronous, nodes, loss, .. } = *self;
+        let Self { strategy, fanout, synchronous, nodes, loss, .. } = *self;
         let seed = netem::seed::child(seed, &format!("ladder/{strategy:?}/{synchronous}/{nodes}/{loss}/{number}"));
-        let config =
-            Config { strategy, synchronous_rounds: synchronous, sync_interval: Duration::ZERO, ..Config::lab() };
+        let config = Config {
+            strategy,
+            fanout,
+            synchronous_rounds: synchronous,
+            sync_interval: Duration::ZERO,
+            ..Config::lab()
+        };
         let mut cluster = Cluster::with_members(seed, &config, nodes, Receipts(Vec::new()));
         cluster.set_network(Network { loss, ..Network::with_latency(Latency::Constant(LATENCY)) });
         cluster.set_time_per_byte(TIME_PER_BYTE);

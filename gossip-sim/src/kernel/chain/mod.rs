@@ -1,7 +1,8 @@
 //! Exact Markov chains: one draw per round of how many nodes learn, in place of one per node.
 //!
-//! One file per kind of state: `count` (how many are informed), `classes` (how many of each fan-out), `one_answer`, and
-//! `poisson` (in continuous time); below them the laws: `occupancy`, `binomial`, `law`.
+//! One file per kind of state: `count` (how many are informed), `classes` (how many of each fan-out), `one_answer`,
+//! `poisson` (in continuous time), and `ranks` (skewed partners, the only one that is not exact); below them the laws:
+//! `occupancy`, `binomial`, `law`.
 
 mod binomial;
 mod classes;
@@ -10,6 +11,7 @@ mod law;
 mod occupancy;
 mod one_answer;
 mod poisson;
+pub(super) mod ranks;
 
 use super::error::KernelError;
 use super::outcome::{Outcome, ROUNDS_MAX, Traffic};
@@ -22,7 +24,7 @@ pub use occupancy::{Method, Occupancy};
 pub(crate) const NODES_MAX: u64 = 1_000_000_000_000_000_000;
 
 /// A strategy whose state is one or a few counts.
-trait Chain {
+pub(super) trait Chain {
     /// Plays one round; what it cost.
     fn round(&mut self, stream: &mut Stream) -> Traffic;
     /// Nodes that do not know the rumor.
@@ -41,18 +43,18 @@ pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
     }
     let mut stream = Key::of_run(spec.seed, run).child(0).stream();
     match spec.strategy {
-        Strategy::Push { fanout } => Ok(play(spec, count::Count::new(spec, fanout, true, false), &mut stream)),
-        Strategy::Pull { fanout } => Ok(play(spec, count::Count::new(spec, fanout, false, true), &mut stream)),
-        Strategy::PushPull { fanout } => Ok(play(spec, count::Count::new(spec, fanout, true, true), &mut stream)),
+        Strategy::Push { fanout } => Ok(play(spec.nodes, count::Count::new(spec, fanout, true, false), &mut stream)),
+        Strategy::Pull { fanout } => Ok(play(spec.nodes, count::Count::new(spec, fanout, false, true), &mut stream)),
+        Strategy::PushPull { fanout } => Ok(play(spec.nodes, count::Count::new(spec, fanout, true, true), &mut stream)),
         Strategy::PushPullGrow => {
-            Ok(play(spec, count::Count::new(spec, grown_fanout(spec.nodes), true, true), &mut stream))
+            Ok(play(spec.nodes, count::Count::new(spec, grown_fanout(spec.nodes), true, true), &mut stream))
         }
-        Strategy::PushPullAging => Ok(play(spec, count::Count::aging(spec), &mut stream)),
+        Strategy::PushPullAging => Ok(play(spec.nodes, count::Count::aging(spec), &mut stream)),
         Strategy::HeavyTail(tail) => {
             let chain = classes::Classes::new(spec, &tail, &mut stream);
-            Ok(play(spec, chain, &mut stream))
+            Ok(play(spec.nodes, chain, &mut stream))
         }
-        Strategy::OneAnswer => Ok(play(spec, one_answer::OneAnswer::new(spec), &mut stream)),
+        Strategy::OneAnswer => Ok(play(spec.nodes, one_answer::OneAnswer::new(spec), &mut stream)),
         Strategy::Poisson => Ok(poisson::simulate(spec, &mut stream)),
         other @ (Strategy::MedianCounter | Strategy::SqrtTree { .. } | Strategy::Cluster) => {
             Err(KernelError::NotACount(other))
@@ -60,12 +62,12 @@ pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
     }
 }
 
-fn play(spec: &Spec, mut chain: impl Chain, stream: &mut Stream) -> Outcome {
+pub(super) fn play(nodes: u64, mut chain: impl Chain, stream: &mut Stream) -> Outcome {
     let mut outcome = Outcome::default();
     for round in 0..=ROUNDS_MAX {
-        let informed = spec.nodes - chain.uninformed();
-        outcome.note(f64::from(round), informed, spec.nodes);
-        if informed == spec.nodes {
+        let informed = nodes - chain.uninformed();
+        outcome.note(f64::from(round), informed, nodes);
+        if informed == nodes {
             break;
         }
         outcome.traffic.add(chain.round(stream));

@@ -1,0 +1,41 @@
+//! `gossip-sim rounds --node-by-node`: the strategies with chosen partners, at sizes at which every call can be played.
+
+use gossip_sim::jobs::Batch;
+
+use super::Rounds;
+use super::rows::{CHOSEN, Row};
+use crate::commands::estimate::Z_95;
+use crate::commands::output;
+
+/// The sizes, each with the divisor of its number of runs.
+const SIZES: [(u64, u64); 3] = [(100, 1), (10_000, 1), (1_000_000, 10)];
+
+/// Returns the table as text.
+pub(super) fn table(arguments: &Rounds, batch: Batch<'_>) -> Result<String, String> {
+    let jobs: Vec<(Row, u64, u64)> = CHOSEN
+        .iter()
+        .flat_map(|&row| SIZES.map(|(nodes, fewer)| (row, nodes, (arguments.runs / fewer).max(2))))
+        .collect();
+    let line = |&(row, nodes, runs): &(Row, u64, u64)| {
+        let played = row.played(nodes, runs, arguments.seed)?;
+        let computed = row.computed(nodes, arguments.runs * 10, arguments.seed)?;
+        let (low, high) = played.rounds.limits(Z_95);
+        let names = [row.name.to_owned(), row.loss.to_string(), nodes.to_string(), runs.to_string()];
+        let rounds = [Some(played.rounds.value), Some(low), Some(high), computed.map(|rounds| rounds.value)];
+        let rounds = rounds.map(|value| value.map(|value| format!("{value:.2}")).unwrap_or_default());
+        let width = if arguments.csv { 0 } else { "busiest".len() };
+        Ok::<_, String>(names.into_iter().chain(rounds).chain([format!("{:width$.0}", played.busiest)]).collect())
+    };
+    let mut rows = vec![output::header("strategy,loss,nodes,runs,rounds,low,high,computed,busiest")];
+    rows.extend(batch.map(&jobs, |&(_, nodes, runs)| (nodes * runs) as f64, line)?);
+    if arguments.csv {
+        return Ok(output::csv(&rows));
+    }
+    Ok(format!(
+        "Rounds until all know if every call is played, with 95 % limits. Seed {}.\n\n{}\n\
+         computed: the same by the method of the main table. Clusters (Haeupler and Malkhi) have no such method.\n\
+         busiest: the most calls that one node makes, or datagrams that it receives, in one round.\n",
+        arguments.seed,
+        output::columns(&rows)
+    ))
+}

@@ -1,0 +1,119 @@
+//! The strategies of the tables, and single runs of them.
+
+use gossip_sim::kernel::skewed::Skewed;
+use gossip_sim::kernel::tree::tree_rounds;
+use gossip_sim::kernel::{
+    Detail, HeavyTail, KernelError, Options, Outcome, ROUNDS_MAX, Spec, Strategy, simulate_chain, simulate_nodes,
+};
+
+use crate::commands::estimate::Estimate;
+
+/// A line of a table.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Row {
+    pub(super) name: &'static str,
+    model: Model,
+    pub(super) loss: f64,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Model {
+    /// Uniformly random partners. The strategy may depend on the number of nodes.
+    Uniform(fn(u64) -> Strategy),
+    Skewed,
+    Tree,
+    Clusters,
+}
+
+const fn uniform(name: &'static str, strategy: fn(u64) -> Strategy, loss: f64) -> Row {
+    Row { name, model: Model::Uniform(strategy), loss }
+}
+
+const SKEWED: Row = Row { name: "push-pull 1 skewed", model: Model::Skewed, loss: 0.0 };
+const TREE: Row = Row { name: "direct addressing tree", model: Model::Tree, loss: 0.0 };
+const CLUSTERS: Row = Row { name: "direct addressing clusters", model: Model::Clusters, loss: 0.0 };
+
+/// The rows that can be computed at any size.
+pub(super) const ROWS: [Row; 11] = [
+    uniform("push 1", |_| Strategy::Push { fanout: 1 }, 0.0),
+    uniform("push-pull 1", |_| Strategy::PushPull { fanout: 1 }, 0.0),
+    uniform("push-pull 1", |_| Strategy::PushPull { fanout: 1 }, 0.2),
+    uniform("push-pull 3", |_| Strategy::PushPull { fanout: 3 }, 0.0),
+    uniform("push-pull heavy tail", |_| Strategy::HeavyTail(HeavyTail::new(2.5)), 0.0),
+    uniform("push-pull ln N + 1", logarithmic, 0.0),
+    uniform("push-pull growing", |_| Strategy::PushPullGrow, 0.0),
+    uniform("push-pull growing", |_| Strategy::PushPullGrow, 0.2),
+    SKEWED,
+    Row { loss: 0.2, ..SKEWED },
+    TREE,
+];
+
+/// The rows whose nodes choose their partners.
+pub(super) const CHOSEN: [Row; 4] = [SKEWED, Row { loss: 0.2, ..SKEWED }, TREE, CLUSTERS];
+
+fn logarithmic(nodes: u64) -> Strategy {
+    Strategy::PushPull { fanout: libm::ceil(libm::log(nodes as f64) + 1.0) as u32 }
+}
+
+/// Means of runs that were played node by node.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Played {
+    pub(super) rounds: Estimate,
+    /// The most calls that one node made, or datagrams that it received, in one round.
+    pub(super) busiest: f64,
+}
+
+impl Row {
+    /// Returns the mean rounds without playing the nodes. `None` if the strategy has no such method.
+    pub(super) fn computed(&self, nodes: u64, runs: u64, seed: u64) -> Result<Option<Estimate>, String> {
+        let (loss, seed) = (self.loss, self.seed(nodes, seed));
+        let outcomes = match self.model {
+            Model::Uniform(strategy) => (0..runs)
+                .map(|run| simulate_chain(&Spec { strategy: strategy(nodes), nodes, loss, seed }, run))
+                .collect(),
+            Model::Skewed => Skewed::new(nodes, loss, seed).map(|it| (0..runs).map(|run| it.chain(run)).collect()),
+            Model::Tree => return Ok(Some(Estimate { value: tree_rounds(nodes).into(), variance: 0.0 })),
+            Model::Clusters => return Ok(None),
+        };
+        Ok(Some(self.means(nodes, outcomes)?.rounds))
+    }
+
+    /// Plays every call of every node.
+    pub(super) fn played(&self, nodes: u64, runs: u64, seed: u64) -> Result<Played, String> {
+        let (loss, seed) = (self.loss, self.seed(nodes, seed));
+        let options = Options { threads: 1, detail: Detail::Loads };
+        let play = |strategy, run| simulate_nodes(&Spec { strategy, nodes, loss, seed }, run, &options, &mut |_, _| {});
+        let outcome = |run| match self.model {
+            Model::Uniform(strategy) => play(strategy(nodes), run),
+            Model::Skewed => Skewed::new(nodes, loss, seed).map(|it| it.node_by_node(run)),
+            Model::Tree => play(Strategy::SqrtTree { split_max: None, repair: false }, run),
+            Model::Clusters => play(Strategy::Cluster, run),
+        };
+        self.means(nodes, (0..runs).map(outcome).collect())
+    }
+
+    /// With a common seed, the runs at different sizes would be correlated, and the limits wrong.
+    fn seed(&self, nodes: u64, seed: u64) -> u64 {
+        netem::seed::child(seed, &format!("rounds/{}/{nodes}/{}", self.name, self.loss))
+    }
+
+    fn means(&self, nodes: u64, outcomes: Result<Vec<Outcome>, KernelError>) -> Result<Played, String> {
+        let outcomes = outcomes.map_err(|error| error.to_string())?;
+        let rounds: Option<Vec<f64>> = outcomes.iter().map(|outcome| outcome.reached.all).collect();
+        let rounds =
+            rounds.ok_or_else(|| format!("{}: {nodes} nodes need more than {ROUNDS_MAX} rounds", self.name))?;
+        let load = |outcome: &Outcome| outcome.traffic.out_max.max(outcome.traffic.in_max.unwrap_or(0)) as f64;
+        let busiest = outcomes.iter().map(load).sum::<f64>() / outcomes.len() as f64;
+        Ok(Played { rounds: Estimate::mean(&rounds), busiest })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_logarithmic_fanout_is_rounded_up() {
+        assert_eq!(logarithmic(1_000), Strategy::PushPull { fanout: 8 });
+    }
+}

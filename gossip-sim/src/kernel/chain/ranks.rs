@@ -1,0 +1,117 @@
+//! Push-pull with one call to skewed partners: the state is the number of uninformed nodes in each class of ranks.
+//!
+//! A node of class c is called with probability w_c. With I informed nodes, which together are called with
+//! probability W, each uninformed node of that class stays so with probability
+//!
+//! ```text
+//! (1 − (1−p)·w_c)^I · (1 − (1−p)²·W)      no push arrives, and its pull fails
+//! ```
+//!
+//! This chain is not exact, for two reasons. The nodes of a class share their mean probability. And beyond
+//! [`PUSHES_DRAWN`] informed nodes, pushes hit the nodes independently, although their number is fixed.
+
+use super::Chain;
+use super::binomial::binomial;
+use crate::kernel::outcome::Traffic;
+use crate::kernel::random::Stream;
+use crate::kernel::skewed::{Skewed, partner, share_below};
+
+/// Up to this many informed nodes, each push is drawn.
+const PUSHES_DRAWN: u64 = 64;
+/// Ranks below this have a class each. Above, a class is half as wide as its first rank.
+const SINGLES: u64 = 16;
+/// No class has more than one in so many nodes. Under loss the last nodes to learn are the least called ones, so the
+/// end depends on small differences between them.
+const PARTS: u64 = 32;
+
+/// The chain of several classes.
+#[derive(Debug, Clone)]
+pub(in crate::kernel) struct Ranks {
+    nodes: u64,
+    loss: f64,
+    classes: Vec<Class>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Class {
+    first: u64,
+    nodes: u64,
+    uninformed: u64,
+    /// Probability that a call goes to one given node.
+    called: f64,
+    /// Logarithm of the probability that one push does not inform that node.
+    log_missed: f64,
+}
+
+impl Ranks {
+    /// Makes the classes. No node is informed yet.
+    pub(in crate::kernel) fn new(&Skewed { nodes, loss, .. }: &Skewed) -> Self {
+        let (mut classes, mut first) = (Vec::new(), 0);
+        while first < nodes {
+            let width = if first < SINGLES { 1 } else { (first / 2).min(nodes / PARTS).clamp(1, nodes - first) };
+            let called = (share_below(first + width, nodes) - share_below(first, nodes)) / width as f64;
+            let log_missed = libm::log1p(-(1.0 - loss) * called);
+            classes.push(Class { first, nodes: width, uninformed: width, called, log_missed });
+            first += width;
+        }
+        Self { nodes, loss, classes }
+    }
+
+    /// Informs the node of a rank, unless it knows already. Within a class the informed nodes are a uniform choice.
+    pub(in crate::kernel) fn inform(&mut self, rank: u64, stream: &mut Stream) {
+        let place = self.classes.partition_point(|class| class.first <= rank) - 1;
+        let class = &mut self.classes[place];
+        class.uninformed -= u64::from(stream.below(class.nodes) < class.uninformed);
+    }
+
+    /// Returns the probability that a call goes to one of the nodes that `count` counts.
+    fn called(&self, count: impl Fn(&Class) -> u64) -> f64 {
+        self.classes.iter().map(|class| class.called * count(class) as f64).sum()
+    }
+}
+
+impl Chain for Ranks {
+    fn uninformed(&self) -> u64 {
+        self.classes.iter().map(|class| class.uninformed).sum()
+    }
+
+    fn round(&mut self, stream: &mut Stream) -> Traffic {
+        let both_arrive = (1.0 - self.loss) * (1.0 - self.loss);
+        // Each probability is summed beside its complement, which would lose all digits near 1.
+        let answered = both_arrive * self.called(|class| class.nodes - class.uninformed);
+        let unanswered = (1.0 - both_arrive) + both_arrive * self.called(|class| class.uninformed);
+        let mut pushes = self.nodes - self.uninformed();
+        if pushes <= PUSHES_DRAWN {
+            for _ in 0..std::mem::take(&mut pushes) {
+                if !stream.happens(self.loss) {
+                    self.inform(partner(self.nodes, stream), stream);
+                }
+            }
+        }
+        for class in self.classes.iter_mut().filter(|class| class.uninformed > 0) {
+            let log_missed = class.log_missed * pushes as f64;
+            let (missed, trials) = (libm::exp(log_missed), u128::from(class.uninformed));
+            class.uninformed = if missed * unanswered < 0.5 {
+                binomial(trials, missed * unanswered, stream)
+            } else {
+                trials - binomial(trials, missed * answered - libm::expm1(log_missed), stream)
+            } as u64;
+        }
+        Traffic::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_classes_have_every_node_and_every_call() {
+        for nodes in [2, 17, 100, 12_345, 1_000_000_000_000_000_000] {
+            let chain = Ranks::new(&Skewed::new(nodes, 0.0, 1).unwrap());
+            assert_eq!(chain.uninformed(), nodes);
+            assert!((chain.called(|class| class.nodes) - 1.0).abs() < 1e-12);
+            assert!(chain.classes.len() < 150, "{}", chain.classes.len());
+        }
+    }
+}

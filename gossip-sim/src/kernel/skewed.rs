@@ -1,0 +1,89 @@
+//! Push-pull with one call per round to the node of rank ⌊N·U⁵⌋, U uniform. Rank 0 gets N^0.8 of the N calls.
+//!
+//! The origin is uniformly random. A node that draws itself wastes its call.
+
+use super::chain::ranks::Ranks;
+use super::chain::{NODES_MAX, play};
+use super::error::KernelError;
+use super::outcome::{Outcome, ROUNDS_MAX};
+use super::random::{Key, Stream};
+use super::strategy::{Spec, Strategy};
+
+/// Power of the uniform number.
+const SKEW: u32 = 5;
+
+/// A cluster with skewed partners.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Skewed {
+    pub(super) nodes: u64,
+    pub(super) loss: f64,
+    seed: u64,
+}
+
+/// Draws the rank that a call goes to.
+pub(super) fn partner(nodes: u64, stream: &mut Stream) -> u64 {
+    let unit = stream.unit();
+    ((0..SKEW).fold(nodes as f64, |rank, _| rank * unit) as u64).min(nodes - 1)
+}
+
+/// Returns the probability that a call goes to a rank below `rank`.
+pub(super) fn share_below(rank: u64, nodes: u64) -> f64 {
+    libm::pow(rank as f64 / nodes as f64, 1.0 / f64::from(SKEW))
+}
+
+impl Skewed {
+    /// Takes the values of a [`Spec`].
+    ///
+    /// # Errors
+    /// Values that a chain refuses.
+    pub fn new(nodes: u64, loss: f64, seed: u64) -> Result<Self, KernelError> {
+        let strategy = Strategy::PushPull { fanout: 1 };
+        Spec { strategy, nodes, loss, seed }.check()?;
+        if nodes > NODES_MAX {
+            return Err(KernelError::TooMany { nodes, max: NODES_MAX, method: "the chain of ranks", strategy });
+        }
+        Ok(Self { nodes, loss, seed })
+    }
+
+    /// Draws run number `run` from the chain of classes of ranks. It counts no traffic.
+    #[must_use]
+    pub fn chain(&self, run: u64) -> Outcome {
+        let mut stream = Key::of_run(self.seed, run).child(0).stream();
+        let mut chain = Ranks::new(self);
+        chain.inform(stream.below(self.nodes), &mut stream);
+        play(self.nodes, chain, &mut stream)
+    }
+
+    /// Plays every call of run number `run`, with six bytes per node. Of the traffic it counts only the greatest loads.
+    #[must_use]
+    pub fn node_by_node(&self, run: u64) -> Outcome {
+        let mut stream = Key::of_run(self.seed, run).child(1).stream();
+        let mut knows = vec![false; self.nodes as usize];
+        knows[stream.below(self.nodes) as usize] = true;
+        let mut outcome = Outcome::default();
+        outcome.traffic.out_max = 1;
+        for round in 0..=ROUNDS_MAX {
+            outcome.note(round.into(), knows.iter().filter(|&&knows| knows).count() as u64, self.nodes);
+            if outcome.reached.all.is_some() {
+                break;
+            }
+            let (knew, mut received) = (knows.clone(), vec![0_u32; knows.len()]);
+            for caller in 0..knows.len() {
+                let called = partner(self.nodes, &mut stream) as usize;
+                if called == caller || stream.happens(self.loss) {
+                    continue;
+                }
+                received[called] += 1;
+                if knew[caller] {
+                    knows[called] = true;
+                } else if knew[called] && !stream.happens(self.loss) {
+                    knows[caller] = true;
+                    received[caller] += 1;
+                }
+            }
+            outcome.traffic.in_max = outcome.traffic.in_max.max(received.into_iter().max().map(u64::from));
+        }
+        outcome
+    }
+}

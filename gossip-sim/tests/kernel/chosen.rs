@@ -1,0 +1,37 @@
+//! Strategies that choose their partners: the quick computations against every node.
+
+use gossip_sim::kernel::skewed::Skewed;
+use gossip_sim::kernel::tree::tree_rounds;
+use gossip_sim::kernel::{Options, Outcome, Spec, Strategy, simulate_nodes};
+
+use crate::stats::{counts, passes, runs, same};
+
+#[test]
+fn the_chain_of_ranks_has_the_rounds_of_every_node() {
+    for (nodes, count) in [(30, 40_000), (300, 20_000), (3_000, 5_000), (100_000, 400)] {
+        for loss in [0.0, 0.2] {
+            let skewed = Skewed::new(nodes, loss, 5).unwrap();
+            let played: Vec<Outcome> = (0..runs(count)).map(|run| skewed.node_by_node(run)).collect();
+            let drawn: Vec<Outcome> = (0..runs(40_000)).map(|run| skewed.chain(run)).collect();
+            let half = |all: &[Outcome]| counts(all.iter().map(|one| one.reached.half.unwrap() as u64));
+            let all = |all: &[Outcome]| counts(all.iter().map(|one| one.reached.all.unwrap() as u64));
+            passes(&format!("skewed, {nodes} nodes, loss {loss}, half"), same(&half(&played), &half(&drawn)));
+            passes(&format!("skewed, {nodes} nodes, loss {loss}, all"), same(&all(&played), &all(&drawn)));
+        }
+    }
+}
+
+#[test]
+fn the_first_rank_receives_n_to_the_power_of_four_fifths() {
+    let load = Skewed::new(100_000, 0.0, 1).unwrap().node_by_node(0).traffic.in_max.unwrap();
+    assert!((9_900..10_400).contains(&load), "{load}");
+}
+
+#[test]
+fn the_recursion_has_the_rounds_of_the_tree() {
+    for nodes in (2..700).chain((5_000..5_500).step_by(7)).chain([100_000, 1_000_000]) {
+        let spec = Spec { strategy: Strategy::SqrtTree { split_max: None, repair: false }, nodes, loss: 0.0, seed: 1 };
+        let played = simulate_nodes(&spec, 0, &Options::default(), &mut |_, _| {}).unwrap();
+        assert_eq!(played.reached.all, Some(tree_rounds(nodes).into()), "{nodes} nodes");
+    }
+}
