@@ -1,21 +1,26 @@
-//! The propagation gate: fails when events spread slower than a stored table says.
+//! The propagation gate: fails when spreading, cost or failure detection is worse than a stored table says.
 //!
-//! A plan runs under several seeds in virtual time, so the same build measures the same numbers on every machine. A change that does
-//! not touch the spreading of events changes none of them.
+//! A plan runs under several seeds in virtual time, so the same build measures the same numbers on every machine.
+//! A change that does not touch the protocol changes none of them.
 
+mod metrics;
+mod records;
 mod table;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use event_log::circumstances::Build;
 use event_log::folder::RECORDS;
 use event_log::plan::{ExtendedPlan, Plan, RunKey};
 use event_log::read::{ReadError, Visit, visit};
-use event_log::record::{EventKey, Line, RecordBody};
+use event_log::record::Line;
 use thiserror::Error;
 
+use self::metrics::{DETECTION, METRICS, REQUIRED, Sample};
+use self::records::Run;
 use self::table::HEADER;
+#[doc(hidden)]
+pub use self::table::Table;
 pub use self::table::{TableError, check_rows, from_csv, read_table, to_csv};
 use crate::meter::Meter;
 use crate::run::{Show, SimError, Sweep};
@@ -38,6 +43,21 @@ pub struct Cell {
     pub bytes: f64,
     /// Events that did not reach every node within the plan's limit.
     pub incomplete: u64,
+}
+
+impl Cell {
+    fn new(nodes: u32, setting: String, [half_know_ms, all_know_ms, bytes, incomplete]: [f64; REQUIRED]) -> Self {
+        Self { nodes, setting, half_know_ms, all_know_ms, bytes, incomplete: incomplete as u64 }
+    }
+
+    /// Returns the values of the metrics that every table has.
+    fn values(&self) -> [f64; REQUIRED] {
+        [self.half_know_ms, self.all_know_ms, self.bytes, self.incomplete as f64]
+    }
+
+    fn name(&self) -> String {
+        format!("{} nodes, setting {}", self.nodes, self.setting)
+    }
 }
 
 /// Reason why the gate has no result.
@@ -76,21 +96,106 @@ pub fn measure(plan: &Plan, seeds: u64, threads: usize) -> Result<Vec<Cell>, Gat
 /// # Errors
 /// [`GateError`].
 pub fn measure_extended(plan: &ExtendedPlan, seeds: u64, threads: usize, show: Show) -> Result<Vec<Cell>, GateError> {
-    let (mut plan, keys) = (plan.clone(), keys_of(plan));
-    plan.extensions.idle = netem::spec::Span::default();
-    let mut samples = vec![Samples::default(); keys.len()];
-    let mut meter = Meter::new(show);
-    for done in 0..seeds {
-        meter.update(done as f64 / seeds as f64, &format!("{done} of {seeds} seeds"));
-        let out = tempfile::tempdir()?;
-        let mut sweep = Sweep::new(&plan, Build { commit: String::new(), dirty: false });
-        sweep.threads = threads;
-        let mut log = Reading { runs: vec![Run::default(); sweep.runs().len()] };
-        visit(&sweep.start(out.path(), "")?.folder.join(RECORDS), &mut log)?;
-        log.runs.iter().enumerate().for_each(|(index, run)| samples[index % keys.len()].add(run));
-        plan.plan.seed = plan.plan.seed.wrapping_add(1);
+    Ok(Measurement::of(plan, seeds, threads, show)?.table.cells)
+}
+
+/// All metrics of a plan, with their scatter between clusters.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct Measurement {
+    /// The values.
+    pub table: Table,
+    /// For each row of the table, the sample of each metric.
+    samples: Vec<[Sample; METRICS.len()]>,
+}
+
+/// The values that exceed the stored ones by more than their tolerance, in words.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Verdict {
+    /// Those that fail the gate.
+    pub worse: Vec<String>,
+    /// Those that other seeds alone could cause.
+    pub chance: Vec<String>,
+}
+
+struct Reading<'a>(Vec<Run<'a>>);
+
+impl Visit for Reading<'_> {
+    fn line(&mut self, line: Line) {
+        self.0[line.run as usize].read(line);
     }
-    keys.into_iter().zip(samples).map(|(key, samples)| samples.cell(key.size, key.setting)).collect()
+}
+
+impl Measurement {
+    /// Measures as [`measure_extended`] does.
+    ///
+    /// # Errors
+    /// [`GateError`].
+    pub fn of(plan: &ExtendedPlan, seeds: u64, threads: usize, show: Show) -> Result<Self, GateError> {
+        let (mut plan, keys) = (plan.clone(), keys_of(plan));
+        plan.extensions.idle = netem::spec::Span::default();
+        let (planned, limit_ns) = (plan.plan.events.count, plan.plan.events.limit.get().as_nanos() as u64);
+        let mut samples: Vec<[Sample; METRICS.len()]> = vec![Default::default(); keys.len()];
+        let mut meter = Meter::new(show);
+        for done in 0..seeds {
+            meter.update(done as f64 / seeds as f64, &format!("{done} of {seeds} seeds"));
+            let out = tempfile::tempdir()?;
+            let mut sweep = Sweep::new(&plan, Build { commit: String::new(), dirty: false });
+            sweep.threads = threads;
+            let setting = |name: &str| plan.plan.setting(name).expect("runs are made from the plan's settings");
+            let mut log = Reading(sweep.runs().iter().map(|run| Run::new(setting(&run.key.setting))).collect());
+            visit(&sweep.start(out.path(), "")?.folder.join(RECORDS), &mut log)?;
+            for (index, run) in log.0.iter().enumerate() {
+                metrics::add(&mut samples[index % keys.len()], run, planned, limit_ns);
+            }
+            plan.plan.seed = plan.plan.seed.wrapping_add(1);
+        }
+        let mut table = Table::with_columns((0..METRICS.len()).collect());
+        for (key, samples) in keys.into_iter().zip(&samples) {
+            let values: [Option<f64>; METRICS.len()] = std::array::from_fn(|at| METRICS[at].value(&samples[at]));
+            values[0].ok_or(GateError::NoEvent(key.size))?;
+            table.push(key.size, key.setting, values);
+        }
+        Ok(Self { table, samples })
+    }
+
+    /// Judges the columns that `stored` has. A table that has only the required ones is judged by [`compare`].
+    ///
+    /// # Errors
+    /// Only one side has a time for the detection of crashes.
+    pub fn judge(&self, stored: &Table) -> Result<Verdict, String> {
+        if stored.columns.len() == REQUIRED {
+            return Ok(Verdict { worse: compare(&stored.cells, &self.table.cells), chance: Vec::new() });
+        }
+        let (mut worse, mut chance) = (Vec::new(), Vec::new());
+        for ((cell, values), samples) in self.table.cells.iter().zip(&self.table.values).zip(&self.samples) {
+            let name = cell.name();
+            let Some(row) = table::row_of(&stored.cells, cell.nodes, &cell.setting) else {
+                worse.push(format!("{name}: not in the table"));
+                continue;
+            };
+            for &at in &stored.columns {
+                let (was, now) = match (stored.values[row][at], values[at]) {
+                    (Some(was), Some(now)) => (was, now),
+                    (None, None) => continue,
+                    (was, _) => {
+                        let (cell, crashes) =
+                            if was.is_some() { ("has a value", "no node") } else { ("is empty", "a node") };
+                        let column = METRICS[DETECTION].column;
+                        return Err(format!(
+                            "{name}: {column} {cell}, but {crashes} crashes. Restore the table, or store a new one if the \
+                             plan's faults have changed"
+                        ));
+                    }
+                };
+                let list = if METRICS[at].may_be_chance(was, &samples[at]) { &mut chance } else { &mut worse };
+                list.extend(METRICS[at].excess(was, now).map(|text| format!("{name}: {text}")));
+            }
+        }
+        Ok(Verdict { worse, chance })
+    }
 }
 
 /// Returns the sizes and settings of a plan, each once.
@@ -99,96 +204,19 @@ pub fn keys_of(plan: &ExtendedPlan) -> Vec<RunKey> {
     plan.runs().into_iter().filter(|run| run.repetition == 0).map(|run| run.key).collect()
 }
 
-/// The records of one run that the gate needs.
-#[derive(Debug, Clone, Default)]
-struct Run {
-    /// For each event the times at which nodes learnt of it, its start first.
-    events: BTreeMap<EventKey, Vec<u64>>,
-    incomplete: u64,
-    /// For each node the bytes that it had sent at the first and at the last count.
-    bytes: BTreeMap<String, (u64, u64)>,
-}
-
-struct Reading {
-    runs: Vec<Run>,
-}
-
-impl Visit for Reading {
-    fn line(&mut self, line: Line) {
-        let run = &mut self.runs[line.run as usize];
-        match line.record.what {
-            RecordBody::EventStarted { event, .. } | RecordBody::EventReceived { event, .. } => {
-                run.events.entry(event).or_default().push(line.record.at_ns);
-            }
-            RecordBody::EventCompleted { expected, informed, .. } => run.incomplete += u64::from(informed < expected),
-            RecordBody::Traffic { bytes_sent, .. } => {
-                run.bytes.entry(line.node).or_insert((bytes_sent, bytes_sent)).1 = bytes_sent;
-            }
-            _ => {}
-        }
-    }
-}
-
-/// Measurements of one size and setting under all seeds.
-#[derive(Debug, Clone, Default)]
-struct Samples {
-    half_know_ms: Vec<f64>,
-    all_know_ms: f64,
-    bytes: f64,
-    incomplete: u64,
-}
-
-impl Samples {
-    fn add(&mut self, run: &Run) {
-        let nodes = run.bytes.len().max(1);
-        for times in run.events.values() {
-            let after_ms = |place: usize| (times[place.min(times.len() - 1)] - times[0]) as f64 / 1e6;
-            self.half_know_ms.push(after_ms(nodes.div_ceil(2) - 1));
-            self.all_know_ms += after_ms(nodes - 1);
-        }
-        self.bytes += run.bytes.values().map(|(first, last)| (last - first) as f64).sum::<f64>() / nodes as f64;
-        self.incomplete += run.incomplete;
-    }
-
-    fn cell(mut self, nodes: u32, setting: String) -> Result<Cell, GateError> {
-        self.half_know_ms.sort_by(f64::total_cmp);
-        let events = self.half_know_ms.len();
-        let &half_know_ms = self.half_know_ms.get(events / 2).ok_or(GateError::NoEvent(nodes))?;
-        // As they are stored, so that a table that was just stored is met exactly.
-        let rounded = |value: f64, digits: f64| (value * digits).round() / digits;
-        Ok(Cell {
-            nodes,
-            setting,
-            half_know_ms: rounded(half_know_ms, 1e3),
-            all_know_ms: rounded(self.all_know_ms / events as f64, 1e3),
-            bytes: rounded(self.bytes / events as f64, 10.0),
-            incomplete: self.incomplete,
-        })
-    }
-}
-
 /// Names every metric that is worse than the stored one by more than its tolerance.
-///
-/// The tolerances are several times the scatter between sets of seeds, which differs by metric.
 #[must_use]
 pub fn compare(stored: &[Cell], measured: &[Cell]) -> Vec<String> {
     let mut worse = Vec::new();
     for now in measured {
-        let name = format!("{} nodes, setting {}", now.nodes, now.setting);
+        let name = now.name();
         let Some(was) = table::row_of(stored, now.nodes, &now.setting) else {
             worse.push(format!("{name}: not in the table"));
             continue;
         };
-        let mut check = |metric: &str, was: f64, now: f64, tolerance: f64| {
-            if now > was * (1.0 + tolerance) {
-                let percent = (now / was - 1.0) * 100.0;
-                worse.push(format!("{name}: {metric} {now}, stored {was} ({percent:+.0} %)"));
-            }
-        };
-        check("half know after ms", was.half_know_ms, now.half_know_ms, 0.05);
-        check("all know after ms", was.all_know_ms, now.all_know_ms, 0.3);
-        check("bytes per node and event", was.bytes, now.bytes, 0.05);
-        check("incomplete events", was.incomplete as f64, now.incomplete as f64, 0.0);
+        let values = stored[was].values().into_iter().zip(now.values());
+        let excesses = METRICS.iter().zip(values).filter_map(|(metric, (was, now))| metric.excess(was, now));
+        worse.extend(excesses.map(|text| format!("{name}: {text}")));
     }
     worse
 }
@@ -206,7 +234,8 @@ mod tests {
     const PLAN: &str = include_str!("../../experiments/gate.toml");
 
     fn measured(fanout: &str) -> Vec<Cell> {
-        let text = PLAN.replace("sizes = [50, 150]", "sizes = [50]").replace("\"logarithmic\"", fanout);
+        let losses = PLAN.split("[[setting]]\nname = \"outages\"").next().expect("a first part");
+        let text = losses.replace("sizes = [50, 150]", "sizes = [50]").replace("\"logarithmic\"", fanout);
         measure(&Plan::parse("gate.toml", &text).expect("a valid plan"), 4, 2).expect("it runs")
     }
 

@@ -1,4 +1,4 @@
-//! `gossip-sim gate`: fails when events spread slower than before.
+//! `gossip-sim gate`: fails when spreading, cost or failure detection is worse than before.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -6,12 +6,13 @@ use std::process::ExitCode;
 
 use clap::Args;
 use event_log::plan::ExtendedPlan;
-use gossip_sim::gate::{SEEDS, check_rows, compare, keys_of, measure_extended, read_table, table_of, to_csv};
+use gossip_sim::gate::{Measurement, SEEDS, Table, check_rows, keys_of, read_table, table_of};
 use gossip_sim::run::Show;
 
 use super::{output, plans};
 
-/// Compares how fast events spread with a stored table: ends with 0 if it is as fast, 1 if it is slower, 2 if that cannot be told.
+/// Compares spreading, cost and failure detection with a stored table: ends with 0 if all are as good, 1 if one is
+/// worse, 2 if that cannot be told.
 #[derive(Debug, Args)]
 pub(crate) struct Gate {
     /// File of the plan.
@@ -31,7 +32,7 @@ pub(crate) fn run(arguments: &Gate) -> ExitCode {
     match check(arguments) {
         Ok(worse) if worse.is_empty() => ExitCode::SUCCESS,
         Ok(worse) => {
-            let _ = writeln!(std::io::stderr(), "events spread slower than the table says:\n{}", worse.join("\n"));
+            let _ = writeln!(std::io::stderr(), "these values are worse than the table says:\n{}", worse.join("\n"));
             ExitCode::from(1)
         }
         Err(error) => {
@@ -51,28 +52,35 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
             return Err(named(&"this is not a regular file: name another one with --table"));
         }
         output::check_writable(&path)?;
-        Vec::new()
+        None
     } else {
         let bytes = event_log::file::read(&path).map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => format!("{} (make the first table with --store)", named(&error)),
             _ => named(&error),
         })?;
-        let stored = read_table(&bytes).map_err(|error| named(&error))?;
-        check_rows(&stored, &keys_of(&plan)).map_err(|error| named(&error))?;
-        stored
+        let stored = Table::read(&bytes).map_err(|error| named(&error))?;
+        check_rows(&stored.cells, &keys_of(&plan)).map_err(|error| named(&error))?;
+        if !stored.lacks().is_empty() {
+            let columns = stored.lacks().join(", ");
+            output::note(&named(&format!("not judged, because the table lacks them: {columns}. --store writes all")));
+        }
+        Some(stored)
     };
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
-    let measured = measure_extended(&plan, SEEDS, threads, Show::Yes).map_err(|error| error.to_string())?;
-    let table = to_csv(&measured);
+    let measured = Measurement::of(&plan, SEEDS, threads, Show::Yes).map_err(|error| error.to_string())?;
+    let table = measured.table.to_csv();
     let _ = write!(std::io::stdout(), "{table}");
-    if arguments.store {
-        if path.exists() && !event_log::file::read(&path).is_ok_and(|bytes| read_table(&bytes).is_ok()) {
-            let kept = gossip_node::set_aside(&path).map_err(|error| named(&error))?;
-            let _ =
-                writeln!(std::io::stderr(), "warning: the old table is unreadable: set aside as {}", kept.display());
+    if let Some(stored) = stored {
+        let verdict = measured.judge(&stored).map_err(|error| named(&error))?;
+        for text in &verdict.chance {
+            output::warn(&format!("{text}, which may be chance: more events or `repeat` would decide"));
         }
-        std::fs::write(&path, table).map_err(|error| named(&error))?;
-        return Ok(Vec::new());
+        return Ok(verdict.worse);
     }
-    Ok(compare(&stored, &measured))
+    if path.exists() && !event_log::file::read(&path).is_ok_and(|bytes| read_table(&bytes).is_ok()) {
+        let kept = gossip_node::set_aside(&path).map_err(|error| named(&error))?;
+        output::warn(&format!("the old table is unreadable: set aside as {}", kept.display()));
+    }
+    std::fs::write(&path, table).map_err(|error| named(&error))?;
+    Ok(Vec::new())
 }

@@ -4,9 +4,10 @@ use event_log::plan::RunKey;
 use event_log::sheet::{self, Notation, Row, Sheet};
 use thiserror::Error;
 
+use super::metrics::{DETECTION, METRICS, REQUIRED};
 use super::{Cell, GateError};
 
-/// Names of the columns.
+/// Names of the columns that every table has.
 pub(super) const HEADER: &str = "nodes,setting,half_know_ms,all_know_ms,bytes_per_node_and_event,incomplete_events";
 
 /// Reason why a stored table cannot serve as the baseline.
@@ -26,15 +27,25 @@ impl TableError {
     }
 }
 
+/// A table with all its columns.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Table {
+    /// The rows, with the columns that every table has.
+    pub cells: Vec<Cell>,
+    /// For each row, the value of each metric.
+    pub(super) values: Vec<[Option<f64>; METRICS.len()]>,
+    /// Places of the metrics that have a column, in order.
+    pub(super) columns: Vec<usize>,
+}
+
 /// Writes a table as CSV.
 #[must_use]
 pub fn to_csv(cells: &[Cell]) -> String {
-    let row = |Cell { nodes, setting, half_know_ms, all_know_ms, bytes, incomplete }: &Cell| {
-        let values = [half_know_ms, all_know_ms, bytes].map(f64::to_string);
-        [nodes.to_string(), setting.clone()].into_iter().chain(values).chain([incomplete.to_string()]).collect()
-    };
-    let header = HEADER.split(',').map(str::to_owned).collect();
-    sheet::write(&[header].into_iter().chain(cells.iter().map(row)).collect::<Vec<_>>())
+    let mut table = Table::with_columns((0..REQUIRED).collect());
+    for cell in cells {
+        table.push(cell.nodes, cell.setting.clone(), std::array::from_fn(|at| cell.values().get(at).copied()));
+    }
+    table.to_csv()
 }
 
 /// Reads a table as [`read_table`] does.
@@ -51,70 +62,106 @@ pub fn from_csv(text: &str) -> Result<Vec<Cell>, GateError> {
 /// # Errors
 /// [`TableError`], also for a value that is not finite and for a repeated row.
 pub fn read_table(bytes: &[u8]) -> Result<Vec<Cell>, TableError> {
-    let sheet = Sheet::parse(&sheet::decode(bytes).map_err(|fault| TableError::new(None, &fault))?);
-    // Titles may stand above the header.
-    let is_header = |row: &Row| HEADER.split(',').filter(|name| columns_named(row, name).next().is_some()).count() > 1;
-    let Some([header, rows @ ..]) = sheet.rows.iter().position(is_header).map(|at| &sheet.rows[at..]) else {
-        return Err(TableError::new(None, &format!("there is no header `{HEADER}`")));
-    };
-    let column = |name| match columns_named(header, name).collect::<Vec<usize>>()[..] {
-        [column] => Ok(column),
-        [] => Err(TableError::new(Some(header.line), &format!("the column `{name}` is missing"))),
-        _ => Err(TableError::new(Some(header.line), &format!("there are two columns `{name}`"))),
-    };
-    let columns = HEADER.split(',').map(column).collect::<Result<Vec<usize>, TableError>>()?;
-    let notation = sheet.notation(rows.iter().flat_map(|row| columns[2..].iter().map(|&at| row.cells[at].as_str())));
-    let mut cells: Vec<Cell> = Vec::new();
-    for row in rows {
-        let wrong = |fault: String| TableError::new(Some(row.line), &fault);
-        let cell = cell(row, header, &columns, notation).map_err(wrong)?;
-        if cells.iter().any(|other| (other.nodes, &other.setting) == (cell.nodes, &cell.setting)) {
-            return Err(wrong(format!("a second row for {} nodes, setting {:?}", cell.nodes, cell.setting)));
-        }
-        cells.push(cell);
+    Table::read(bytes).map(|table| table.cells)
+}
+
+impl Table {
+    pub(super) fn with_columns(columns: Vec<usize>) -> Self {
+        Self { cells: Vec::new(), values: Vec::new(), columns }
     }
-    Ok(cells)
+
+    pub(super) fn push(&mut self, nodes: u32, setting: String, values: [Option<f64>; METRICS.len()]) {
+        self.cells.push(Cell::new(nodes, setting, std::array::from_fn(|at| values[at].unwrap_or_default())));
+        self.values.push(values);
+    }
+
+    /// Returns the names of the columns that it lacks.
+    #[must_use]
+    pub fn lacks(&self) -> Vec<&'static str> {
+        (0..METRICS.len()).filter(|at| !self.columns.contains(at)).map(|at| METRICS[at].column).collect()
+    }
+
+    /// Writes it as CSV.
+    #[must_use]
+    pub fn to_csv(&self) -> String {
+        let names = ["nodes", "setting"].into_iter().chain(self.columns.iter().map(|&at| METRICS[at].column));
+        let mut rows: Vec<Vec<String>> = vec![names.map(str::to_owned).collect()];
+        for (cell, values) in self.cells.iter().zip(&self.values) {
+            let values = self.columns.iter().map(|&at| values[at].map(|value| value.to_string()).unwrap_or_default());
+            rows.push([cell.nodes.to_string(), cell.setting.clone()].into_iter().chain(values).collect());
+        }
+        sheet::write(&rows)
+    }
+
+    /// Reads it as [`read_table`] does.
+    ///
+    /// # Errors
+    /// [`TableError`].
+    pub fn read(bytes: &[u8]) -> Result<Self, TableError> {
+        let sheet = Sheet::parse(&sheet::decode(bytes).map_err(|fault| TableError::new(None, &fault))?);
+        // Titles may stand above the header.
+        let is_header =
+            |row: &Row| HEADER.split(',').filter(|name| columns_named(row, name).next().is_some()).count() > 1;
+        let Some([header, rows @ ..]) = sheet.rows.iter().position(is_header).map(|at| &sheet.rows[at..]) else {
+            return Err(TableError::new(None, &format!("there is no header `{HEADER}`")));
+        };
+        let column = |name| match columns_named(header, name).collect::<Vec<usize>>()[..] {
+            [column] => Ok(column),
+            [] => Err(TableError::new(Some(header.line), &format!("the column `{name}` is missing"))),
+            _ => Err(TableError::new(Some(header.line), &format!("there are two columns `{name}`"))),
+        };
+        let is_there = |&at: &usize| at < REQUIRED || columns_named(header, METRICS[at].column).next().is_some();
+        let mut table = Self::with_columns((0..METRICS.len()).filter(is_there).collect());
+        let names = ["nodes", "setting"].into_iter().chain(table.columns.iter().map(|&at| METRICS[at].column));
+        let columns = names.map(column).collect::<Result<Vec<usize>, TableError>>()?;
+        let notation =
+            sheet.notation(rows.iter().flat_map(|row| columns[2..].iter().map(|&at| row.cells[at].as_str())));
+        for row in rows {
+            table.read_row(row, header, &columns, notation).map_err(|fault| TableError::new(Some(row.line), &fault))?;
+        }
+        Ok(table)
+    }
+
+    /// Adds a row. `columns` has the places of its size, its setting and its metrics.
+    fn read_row(&mut self, row: &Row, header: &Row, columns: &[usize], notation: Notation) -> Result<(), String> {
+        // An unquoted decimal comma shifts every later value by one column.
+        let mut beyond = row.cells.iter().zip(&header.cells).skip(columns.iter().max().map_or(0, |last| last + 1));
+        if beyond.any(|(cell, name)| name.is_empty() && !cell.is_empty()) {
+            return Err(
+                "the row has more cells than the header: a cell that contains the separator needs quotes".to_owned()
+            );
+        }
+        let number = |column: usize, is_whole: bool| {
+            let (name, text) = (&header.cells[column], &row.cells[column]);
+            match notation.read(text).map_err(|fault| format!("{name}: {fault}"))? {
+                number if !is_whole || (number.fract() == 0.0 && number <= f64::from(u32::MAX)) => Ok(number),
+                _ => Err(format!("{name}: {text:?} is not a whole number")),
+            }
+        };
+        let (nodes, setting) = (number(columns[0], true)? as u32, &row.cells[columns[1]]);
+        let mut values = [None; METRICS.len()];
+        for (&at, &column) in self.columns.iter().zip(&columns[2..]) {
+            if at != DETECTION || !row.cells[column].is_empty() {
+                values[at] = Some(number(column, METRICS[at].is_count())?);
+            }
+        }
+        if self.cells.iter().any(|other| (other.nodes, &other.setting) == (nodes, setting)) {
+            return Err(format!("a second row for {nodes} nodes, setting {setting:?}"));
+        }
+        self.push(nodes, setting.clone(), values);
+        Ok(())
+    }
 }
 
 fn columns_named<'a>(row: &'a Row, name: &'a str) -> impl Iterator<Item = usize> + 'a {
     (0..row.cells.len()).filter(move |&at| row.cells[at].replace([' ', '-'], "_").eq_ignore_ascii_case(name))
 }
 
-fn cell(row: &Row, header: &Row, columns: &[usize], notation: Notation) -> Result<Cell, String> {
-    // An unquoted decimal comma shifts every later value by one column.
-    if row
-        .cells
-        .iter()
-        .zip(&header.cells)
-        .skip(columns.iter().max().map_or(0, |last| last + 1))
-        .any(|(cell, name)| name.is_empty() && !cell.is_empty())
-    {
-        return Err(
-            "the row has more cells than the header: a cell that contains the separator needs quotes".to_owned()
-        );
-    }
-    let name = |place: usize| &header.cells[columns[place]];
-    let text = |place: usize| &row.cells[columns[place]];
-    let number = |place| notation.read(text(place)).map_err(|fault| format!("{}: {fault}", name(place)));
-    let whole = |place| match number(place)? {
-        number if number.fract() == 0.0 && number <= f64::from(u32::MAX) => Ok(number as u32),
-        _ => Err(format!("{}: {:?} is not a whole number", name(place), text(place))),
-    };
-    Ok(Cell {
-        nodes: whole(0)?,
-        setting: text(1).clone(),
-        half_know_ms: number(2)?,
-        all_know_ms: number(3)?,
-        bytes: number(4)?,
-        incomplete: whole(5)?.into(),
-    })
-}
-
-/// Returns the row of a size and setting. Letter case counts only if it has to.
-pub(super) fn row_of<'a>(table: &'a [Cell], nodes: u32, setting: &str) -> Option<&'a Cell> {
-    let rows = || table.iter().filter(move |cell| cell.nodes == nodes);
-    let exact = rows().find(|cell| cell.setting.trim() == setting.trim());
-    exact.or_else(|| rows().find(|cell| cell.setting.trim().to_lowercase() == setting.trim().to_lowercase()))
+/// Returns the place of the row of a size and setting. Letter case counts only if it has to.
+pub(super) fn row_of(table: &[Cell], nodes: u32, setting: &str) -> Option<usize> {
+    let find =
+        |same: &dyn Fn(&str) -> bool| table.iter().position(|cell| cell.nodes == nodes && same(cell.setting.trim()));
+    find(&|name| name == setting.trim()).or_else(|| find(&|name| name.to_lowercase() == setting.trim().to_lowercase()))
 }
 
 /// Checks that a table has a row for each size and setting of a plan, and no other.
@@ -126,7 +173,7 @@ pub fn check_rows(table: &[Cell], runs: &[RunKey]) -> Result<(), TableError> {
     let mut unused: Vec<&Cell> = table.iter().collect();
     let mut faults = Vec::new();
     for key in runs {
-        let row = row_of(table, key.size, &key.setting);
+        let row = row_of(table, key.size, &key.setting).map(|at| &table[at]);
         match unused.iter().position(|&cell| Some(cell) == row) {
             Some(at) => drop(unused.remove(at)),
             None => faults.push(format!("there is no row for {}", name(key.size, &key.setting))),

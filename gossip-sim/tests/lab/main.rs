@@ -2,6 +2,7 @@
 
 mod answer;
 mod extended;
+mod gate;
 mod inputs;
 mod script;
 mod sweeps;

@@ -1,0 +1,168 @@
+//! The quantities that the gate judges, and the test that tells a change from chance.
+
+use super::records::Run;
+
+/// A difference is no chance if it exceeds so many of its standard errors. With 40 clusters, chance does that in about
+/// one comparison of 1,700.
+const ERRORS: f64 = 3.5;
+/// Lost events where the table has none are no chance if so many clusters have one. Whatever their rate, fewer than one
+/// pair of measurements in 100 differs so much.
+const CLUSTERS_WITH_LOSSES: usize = 5;
+
+/// The way in which the values of all clusters become one.
+#[derive(Debug, Clone, Copy)]
+enum Summary {
+    Mean,
+    Quantile(f64),
+    Sum,
+    /// A sum of lost events.
+    Losses,
+}
+
+/// A column of the table.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Metric {
+    pub(super) column: &'static str,
+    words: &'static str,
+    summary: Summary,
+    /// Share by which a value may exceed the stored one.
+    tolerance: f64,
+    /// A value is stored as a multiple of one over this.
+    scale: f64,
+}
+
+const fn time(column: &'static str, words: &'static str, summary: Summary, tolerance: f64) -> Metric {
+    Metric { column, words, summary, tolerance, scale: 1e3 }
+}
+
+const fn count(column: &'static str, words: &'static str, summary: Summary, tolerance: f64) -> Metric {
+    Metric { column, words, summary, tolerance, scale: 1.0 }
+}
+
+/// The columns after size and setting.
+pub(super) const METRICS: [Metric; 10] = [
+    time("half_know_ms", "half know after ms", Summary::Quantile(0.5), 0.05),
+    time("all_know_ms", "all know after ms", Summary::Mean, 0.3),
+    Metric { scale: 10.0, ..time("bytes_per_node_and_event", "bytes per node and event", Summary::Mean, 0.05) },
+    count("incomplete_events", "incomplete events", Summary::Losses, 0.0),
+    time("awake_half_know_ms", "half of the awake nodes know after ms", Summary::Quantile(0.5), 0.05),
+    time("awake_all_know_ms", "all awake nodes know after ms", Summary::Mean, 0.1),
+    time("awake_all_know_p99_ms", "99 % of the events reach all awake nodes within ms", Summary::Quantile(0.99), 0.2),
+    count("unfinished_events", "unfinished events", Summary::Losses, 0.0),
+    time("crash_detection_ms", "crashes are detected after ms", Summary::Mean, 0.1),
+    count("false_deaths", "false deaths", Summary::Sum, 0.1),
+];
+/// Number of the metrics that every table has. They come first.
+pub(super) const REQUIRED: usize = 4;
+/// Place of the metric that a setting without crashes lacks.
+pub(super) const DETECTION: usize = 8;
+
+/// The values of each cluster.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Sample(Vec<Vec<f64>>);
+
+/// Adds a cluster, which should have started `planned` events, to the samples of [`METRICS`].
+pub(super) fn add(samples: &mut [Sample; METRICS.len()], run: &Run<'_>, planned: u32, limit_ns: u64) {
+    let (half, all): (Vec<f64>, Vec<f64>) = run.spreads().map(|spread| (spread.half, spread.all)).unzip();
+    let awake: Vec<_> = run.awake_spreads(limit_ns).collect();
+    let awake_all: Vec<f64> = awake.iter().map(|(spread, _)| spread.all).collect();
+    let finished = awake.iter().filter(|(_, is_finished)| *is_finished).count();
+    let bytes = vec![run.bytes() / all.len() as f64; all.len()];
+    let values = [
+        half,
+        all,
+        bytes,
+        vec![run.incomplete as f64],
+        awake.iter().map(|(spread, _)| spread.half).collect(),
+        awake_all.clone(),
+        awake_all,
+        vec![(planned as usize).saturating_sub(finished) as f64],
+        run.detections().collect(),
+        vec![run.false_deaths as f64],
+    ];
+    samples.iter_mut().zip(values).for_each(|(sample, values)| sample.0.push(values));
+}
+
+impl Sample {
+    /// Returns the mean of `of` over all values, and its variance. The values of one cluster depend on each other, so
+    /// the variance comes from the differences between clusters.
+    fn mean(&self, of: impl Fn(f64) -> f64) -> (f64, f64) {
+        let sum = |values: &Vec<f64>| values.iter().map(|&value| of(value)).sum::<f64>();
+        let (count, clusters) = (self.0.iter().map(Vec::len).sum::<usize>() as f64, self.0.len() as f64);
+        let mean = self.0.iter().map(sum).sum::<f64>() / count;
+        let square = |residual: f64| residual * residual;
+        let squares: f64 = self.0.iter().map(|values| square(sum(values) - mean * values.len() as f64)).sum();
+        (mean, squares * clusters / (clusters - 1.0).max(1.0) / square(count))
+    }
+}
+
+impl Metric {
+    pub(super) fn is_count(&self) -> bool {
+        matches!(self.summary, Summary::Sum | Summary::Losses)
+    }
+
+    /// Returns the value as it is stored, so that a table that was just stored is met exactly.
+    pub(super) fn value(&self, sample: &Sample) -> Option<f64> {
+        let mut values = sample.0.concat();
+        values.first()?;
+        let value = match self.summary {
+            Summary::Mean => sample.mean(|value| value).0,
+            Summary::Sum | Summary::Losses => values.iter().sum(),
+            Summary::Quantile(share) => {
+                values.sort_by(f64::total_cmp);
+                values[(values.len() as f64 * share) as usize]
+            }
+        };
+        Some((value * self.scale).round() / self.scale)
+    }
+
+    /// Describes a value that exceeds the stored one by more than the tolerance.
+    pub(super) fn excess(&self, was: f64, now: f64) -> Option<String> {
+        let percent = if was > 0.0 { format!(" ({:+.0} %)", (now / was - 1.0) * 100.0) } else { String::new() };
+        (now > was * (1.0 + self.tolerance)).then(|| format!("{} {now}, stored {was}{percent}", self.words))
+    }
+
+    /// Returns true if other seeds alone could explain why `sample` is worse than the stored value.
+    ///
+    /// A quantile jumps where times fall into groups, so it is judged by the share of the values above the stored one.
+    pub(super) fn may_be_chance(&self, was: f64, sample: &Sample) -> bool {
+        let (was, (now, variance)) = match self.summary {
+            Summary::Mean => (was, sample.mean(|value| value)),
+            Summary::Losses if was == 0.0 => {
+                return sample.0.iter().flatten().filter(|&&lost| lost > 0.0).count() < CLUSTERS_WITH_LOSSES;
+            }
+            Summary::Sum | Summary::Losses => (was / sample.0.len() as f64, sample.mean(|value| value)),
+            Summary::Quantile(share) => (1.0 - share, sample.mean(|value| f64::from(value > was + 0.5 / self.scale))),
+        };
+        // The stored value has an error too. Its variance is taken to be in proportion to the value, as that of a
+        // count is.
+        now - was <= ERRORS * (variance * (1.0 + was / now)).sqrt()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Makes 40 clusters of 40 values.
+    fn sample(value: impl Fn(u32, u32) -> f64) -> Sample {
+        Sample((0..40).map(|cluster| (0..40).map(|event| value(cluster, event)).collect()).collect())
+    }
+
+    #[test]
+    fn a_quantile_that_jumps_to_the_next_group_is_judged_by_its_share() {
+        let tail = |slow: u32| sample(|cluster, event| if event * 40 + cluster < slow { 200.0 } else { 3.0 });
+        let p99 = METRICS[6];
+        assert_eq!([15, 17].map(|slow| p99.value(&tail(slow))), [Some(3.0), Some(200.0)]);
+        assert_eq!([17, 60].map(|slow| p99.may_be_chance(3.0, &tail(slow))), [true, false]);
+    }
+
+    #[test]
+    fn a_count_from_one_cluster_is_weaker_evidence_than_the_same_from_all() {
+        let counts = |count: fn(u32) -> f64| Sample((0..40).map(|cluster| vec![count(cluster)]).collect());
+        assert!(METRICS[9].may_be_chance(0.0, &counts(|cluster| if cluster == 0 { 40.0 } else { 0.0 })));
+        assert!(!METRICS[9].may_be_chance(0.0, &counts(|_| 1.0)));
+        assert!(METRICS[7].may_be_chance(0.0, &counts(|cluster| f64::from(cluster < 4))));
+        assert!(!METRICS[7].may_be_chance(0.0, &counts(|cluster| f64::from(cluster < 5))));
+    }
+}

@@ -1,0 +1,229 @@
+//! The facts that the gate takes from the records of one cluster.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use event_log::plan::{Action, Setting};
+use event_log::record::{EventKey, Line, MemberState, RecordBody};
+
+/// The time of something that has not happened.
+const NEVER: u64 = u64::MAX;
+
+/// A node from its start to its end. A restart begins another life.
+#[derive(Debug)]
+struct Life {
+    name: String,
+    born: u64,
+    gone: u64,
+    /// The fault, start and end of each time in which it slept or was cut off.
+    outages: Vec<(u32, u64, u64)>,
+    /// Greatest incarnation that a node has recorded for it.
+    incarnation: u32,
+    /// The same for the previous life at its address.
+    previous: Option<u32>,
+    /// Present if it was killed: when each observer declared it dead.
+    declared: Option<BTreeMap<usize, u64>>,
+    /// Start of the next life at its address.
+    replaced: u64,
+}
+
+impl Life {
+    fn is_awake(&self, from: u64, to: u64) -> bool {
+        !self.outages.iter().any(|&(_, start, end)| start <= to && end > from)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Event {
+    /// The lives that learnt it, with the times, in order. The origin is the first.
+    receipts: Vec<(usize, u64)>,
+    /// The lives that lacked it when the wait for it ended.
+    missing: Vec<usize>,
+}
+
+/// Reads the records of one run.
+#[derive(Debug)]
+pub(super) struct Run<'a> {
+    setting: &'a Setting,
+    lives: Vec<Life>,
+    by_name: BTreeMap<String, usize>,
+    by_addr: BTreeMap<SocketAddr, usize>,
+    events: BTreeMap<EventKey, Event>,
+    /// For each node the bytes that it had sent at the first and at the last count.
+    bytes: BTreeMap<String, (u64, u64)>,
+    started: u64,
+    ended: u64,
+    /// Events that some node lacked when the wait for them ended.
+    pub(super) incomplete: u64,
+    /// Times that a node declared a running one dead.
+    pub(super) false_deaths: u64,
+}
+
+/// Milliseconds until half and all of some nodes knew an event.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct Spread {
+    pub(super) half: f64,
+    pub(super) all: f64,
+}
+
+impl Spread {
+    /// Takes sorted nanoseconds. Of `nodes`, those without a time count with the last one.
+    fn of(times: &[u64], nodes: usize) -> Self {
+        let at = |place: usize| times[place.min(times.len() - 1)] as f64 / 1e6;
+        Self { half: at(nodes.div_ceil(2) - 1), all: at(nodes - 1) }
+    }
+}
+
+impl<'a> Run<'a> {
+    pub(super) fn new(setting: &'a Setting) -> Self {
+        Self {
+            setting,
+            lives: Vec::new(),
+            by_name: BTreeMap::new(),
+            by_addr: BTreeMap::new(),
+            events: BTreeMap::new(),
+            bytes: BTreeMap::new(),
+            started: NEVER,
+            ended: NEVER,
+            incomplete: 0,
+            false_deaths: 0,
+        }
+    }
+
+    /// Takes the next line of the run.
+    pub(super) fn read(&mut self, line: Line) {
+        let (at, node) = (line.record.at_ns, self.by_name.get(&line.node).copied());
+        match (line.record.what, node) {
+            (RecordBody::RunStarted { .. }, _) => self.started = at,
+            (RecordBody::RunEnded { .. }, _) => self.ended = at,
+            (RecordBody::NodeAdded { name, addr }, _) => self.add(name, addr, at),
+            (RecordBody::NodeKilled { name }, _) => {
+                if let Some(&life) = self.by_name.get(&name) {
+                    (self.lives[life].gone, self.lives[life].declared) = (at, Some(BTreeMap::new()));
+                }
+            }
+            (RecordBody::NodeStopped, Some(life)) if self.ended == NEVER => self.lives[life].gone = at,
+            (RecordBody::EventStarted { event, .. } | RecordBody::EventReceived { event, .. }, Some(life)) => {
+                self.events.entry(event).or_default().receipts.push((life, at));
+            }
+            (RecordBody::EventCompleted { event, expected, informed, missing }, _) => {
+                self.complete(&event, expected.saturating_sub(informed) as usize, &missing);
+            }
+            (RecordBody::FaultApplied { fault, active }, Some(life)) => self.apply(life, fault, active, at),
+            (RecordBody::MemberChanged { member, state, incarnation, .. }, Some(observer)) => {
+                self.change(observer, member, state, incarnation, at);
+            }
+            (RecordBody::Traffic { bytes_sent, .. }, _) => {
+                self.bytes.entry(line.node).or_insert((bytes_sent, bytes_sent)).1 = bytes_sent;
+            }
+            _ => {}
+        }
+    }
+
+    fn add(&mut self, name: String, addr: SocketAddr, born: u64) {
+        self.by_name.insert(name.clone(), self.lives.len());
+        let previous = self.by_addr.insert(addr, self.lives.len()).map(|previous| {
+            self.lives[previous].replaced = born;
+            self.lives[previous].incarnation
+        });
+        let outages = Vec::new();
+        let incarnation = previous.unwrap_or(0);
+        self.lives.push(Life {
+            name,
+            born,
+            gone: NEVER,
+            outages,
+            incarnation,
+            previous,
+            declared: None,
+            replaced: NEVER,
+        });
+    }
+
+    /// `named` are the first of the `lacking` nodes.
+    fn complete(&mut self, key: &EventKey, lacking: usize, named: &[String]) {
+        let Some(event) = self.events.get_mut(key).filter(|_| lacking > 0) else { return };
+        self.incomplete += 1;
+        let mut knows = vec![false; self.lives.len()];
+        event.receipts.iter().for_each(|&(life, _)| knows[life] = true);
+        let start = event.receipts[0].1;
+        let is_awaited = |life: &Life| {
+            life.gone == NEVER && life.born <= start && (lacking > named.len() || named.contains(&life.name))
+        };
+        event.missing = (0..knows.len()).filter(|&life| !knows[life] && is_awaited(&self.lives[life])).collect();
+    }
+
+    fn apply(&mut self, life: usize, fault: u32, active: bool, at: u64) {
+        let action = self.setting.faults.get(fault as usize).and_then(|fault| fault.action().ok());
+        let outages = &mut self.lives[life].outages;
+        if !active {
+            outages.iter_mut().filter(|it| it.0 == fault && it.2 == NEVER).for_each(|it| it.2 = at);
+        } else if matches!(action, Some(Action::Sleep(_) | Action::Partition(_))) {
+            outages.push((fault, at, NEVER));
+        }
+    }
+
+    fn change(&mut self, observer: usize, member: SocketAddr, state: MemberState, incarnation: u32, at: u64) {
+        let Some(member) = self.by_addr.get(&member).map(|&life| &mut self.lives[life]) else { return };
+        member.incarnation = member.incarnation.max(incarnation);
+        if state != MemberState::Dead {
+            return;
+        }
+        if let Some(declared) = &mut member.declared {
+            declared.entry(observer).or_insert(at);
+        } else if member.gone == NEVER && member.previous.is_none_or(|previous| incarnation > previous) {
+            self.false_deaths += 1;
+        }
+    }
+
+    /// Returns the bytes that a node sent on average.
+    pub(super) fn bytes(&self) -> f64 {
+        self.bytes.values().map(|&(first, last)| last.saturating_sub(first) as f64).sum::<f64>() / self.nodes() as f64
+    }
+
+    fn nodes(&self) -> usize {
+        self.bytes.len().max(1)
+    }
+
+    /// Returns the spread of each event among all nodes that ever got it.
+    pub(super) fn spreads(&self) -> impl Iterator<Item = Spread> {
+        self.events.values().map(|Event { receipts, .. }| {
+            Spread::of(&receipts.iter().map(|&(_, at)| at - receipts[0].1).collect::<Vec<u64>>(), self.nodes())
+        })
+    }
+
+    /// Returns the spread of each event among the nodes that were awake until they got it, and whether all of them did
+    /// so within `limit` nanoseconds. The others count with that limit.
+    pub(super) fn awake_spreads(&self, limit: u64) -> impl Iterator<Item = (Spread, bool)> {
+        self.events.values().map(move |Event { receipts, missing }| {
+            let start = receipts[0].1;
+            let in_time = receipts[1..].iter().filter(|(life, _)| missing.binary_search(life).is_err()).copied();
+            let all = in_time.chain(missing.iter().map(|&life| (life, NEVER)));
+            let awake = all.filter(|&(life, at)| {
+                self.lives[life].born <= start && self.lives[life].is_awake(start, at.min(start + limit))
+            });
+            let mut times: Vec<u64> = awake.map(|(_, at)| at - start).chain([0]).collect();
+            let is_finished = times.iter().all(|&time| time <= limit);
+            times.iter_mut().for_each(|time| *time = limit.min(*time));
+            times.sort_unstable();
+            (Spread::of(&times, times.len()), is_finished)
+        })
+    }
+
+    /// Returns for each crash the milliseconds until the last awake survivor declared it. One that never did counts
+    /// until the node's restart or the end of the run, unless it joined during the run and may never have known it.
+    pub(super) fn detections(&self) -> impl Iterator<Item = f64> {
+        self.lives.iter().filter_map(|crashed| {
+            let (declared, end) = (crashed.declared.as_ref()?, crashed.replaced.min(self.ended));
+            let time = |(observer, life): (usize, &Life)| {
+                let waits = life.born <= self.started && life.gone > end;
+                let at = declared.get(&observer).copied().or(waits.then_some(end))?;
+                (life.born <= crashed.gone && life.is_awake(crashed.gone, at)).then_some(at - crashed.gone)
+            };
+            let last = self.lives.iter().enumerate().filter_map(time).max();
+            // Without an awake survivor, those that woke up decide.
+            let last = last.or(declared.values().max().map(|at| at - crashed.gone));
+            Some(last.unwrap_or(end - crashed.gone) as f64 / 1e6)
+        })
+    }
+}

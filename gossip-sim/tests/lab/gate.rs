@@ -1,0 +1,106 @@
+//! The gate against planted regressions and against chance.
+
+use crate::{Desk, assert_contains, rows};
+
+/// Returns a plan of preloaded nodes. `protocol` and `rest` are lines of TOML.
+fn plan(nodes: u32, events: &str, protocol: &str, rest: &str) -> String {
+    format!(
+        "name = 'p'\nseed = 1\ncluster = {{ sizes = [{nodes}], start = 'preloaded' }}\nevents = {{ {events} }}\n\
+         [protocol]\n{protocol}\n{rest}\n"
+    )
+}
+
+/// Stores the table of a plan with the default protocol.
+fn baseline(plan: impl Fn(&str) -> String) -> Desk {
+    let desk = Desk::with_plan(&plan(""));
+    desk.run("gate p.toml --store", 0);
+    desk
+}
+
+/// Returns the complaints about a plan.
+#[track_caller]
+fn complaints(desk: &Desk, plan: &str) -> String {
+    desk.write("p.toml", plan);
+    desk.run("gate p.toml", 1).split_once("worse than the table says:").unwrap().1.to_owned()
+}
+
+fn fault(fault: &str) -> String {
+    format!("[[setting]]\nname = 's'\n[[setting.fault]]\nnodes = {{ random = 1 }}\n{fault}")
+}
+
+#[test]
+fn a_node_that_sleeps_or_is_cut_off_does_not_hide_slower_events() {
+    for outage in ["sleep", "partition"] {
+        let outage = fault(&format!("{outage} = {{ duration = '3s' }}"));
+        let plan = |protocol: &str| plan(20, "count = 10, every = '500ms'", protocol, &outage);
+        let desk = baseline(plan);
+        assert_contains(&complaints(&desk, &plan("fanout = 4")), "all awake nodes");
+    }
+}
+
+#[test]
+fn a_table_with_the_first_six_columns_is_judged_by_them_alone() {
+    let plan =
+        |protocol: &str| plan(20, "count = 10, every = '500ms'", protocol, &fault("sleep = { duration = '3s' }"));
+    let desk = baseline(plan);
+    let table = desk.read("p.csv");
+    desk.write("p.csv", rows(&table, "").iter().map(|row| row[..6].join(",") + "\n").collect::<String>());
+    desk.write("p.toml", plan("fanout = 4"));
+    assert_contains(&desk.run("gate p.toml", 0), "not judged, because the table lacks them: awake_half_know_ms");
+}
+
+#[test]
+fn lost_events_fail() {
+    let plan =
+        |protocol: &str| plan(40, "count = 40, limit = '5s', every = '200ms'", protocol, "[network]\nloss = 0.2");
+    let text = complaints(&baseline(plan), &plan("sync_interval = '0s'\nretransmit_multiplier = 3"));
+    assert_contains(&text, "unfinished events");
+    assert_contains(&text, "incomplete events");
+}
+
+#[test]
+fn slower_detection_and_false_deaths_fail() {
+    let crash = |protocol: &str| plan(20, "count = 40", protocol, &fault("crash = {}"));
+    let desk = baseline(crash);
+    assert_contains(&complaints(&desk, &crash("suspicion_min = '15s'")), "crashes are detected after ms");
+    desk.write("p.toml", plan(20, "count = 2", "", &fault("leave = {}")));
+    assert_contains(&desk.run("gate p.toml", 2), "crash_detection_ms has a value, but no node crashes");
+
+    let sleep = |protocol: &str| plan(20, "count = 5", protocol, &fault("sleep = { duration = '3s' }"));
+    let desk = baseline(sleep);
+    assert_eq!(rows(&desk.read("p.csv"), "20,")[0][9..], ["0", "", "0"]);
+    assert_contains(&complaints(&desk, &sleep("suspicion_min = '1s'")), "false deaths");
+}
+
+#[test]
+fn a_restart_is_neither_a_lost_event_nor_a_false_death() {
+    let desk =
+        baseline(|_| plan(10, "count = 30, every = '500ms'", "", &fault("at = '1s'\ncrash = { restart = '9s' }")));
+    let table = desk.read("p.csv");
+    let row = &rows(&table, "10,")[0];
+    assert_eq!([row[9], row[11]], ["0", "0"], "{table}");
+    assert!((4_000.0..9_000.0).contains(&row[10].parse::<f64>().unwrap()), "{table}");
+}
+
+/// Constant latency makes the times fall into groups, between which quantiles jump.
+#[test]
+fn other_seeds_raise_no_alarm() {
+    let rest = format!("[network]\nloss = 0.3\n{}", fault("crash = {}"));
+    let plan =
+        |protocol: &str| plan(10, "count = 10, every = '200ms', limit = '300ms', quiet = '300ms'", protocol, &rest);
+    let desk = baseline(plan);
+    for set in 1..=20 {
+        desk.write("p.toml", plan("").replace("seed = 1", &format!("seed = {}", 1 + 40 * set)));
+        desk.run("gate p.toml", 0);
+    }
+}
+
+#[test]
+fn a_latency_file_is_never_taken_for_the_table() {
+    let desk = Desk::with_plan(&plan(4, "count = 1", "", "[network]\nlatency.file = 'p.csv'"));
+    desk.write("p.csv", "1ms\n2ms\n");
+    assert_contains(&desk.run("gate p.toml --store", 2), "name another file with --table");
+    desk.run("gate p.toml --store --table t.csv", 0);
+    desk.run("gate p.toml --table t.csv", 0);
+    assert_eq!(desk.read("p.csv"), "1ms\n2ms\n");
+}
