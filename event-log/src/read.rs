@@ -13,7 +13,7 @@ use crate::{SCHEMA, Version, compat, file};
 
 /// Longest line that is read, bytes. It is far longer than any record or manifest. A file with a longer line is not
 /// a log, and the limit avoids reading it into memory.
-pub const LINE_LENGTH_MAX: usize = 16 << 20;
+pub const LINE_LENGTH_MAX: usize = 128 << 20;
 
 /// A log in memory.
 #[derive(Debug, Clone, PartialEq)]

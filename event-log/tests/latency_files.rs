@@ -1,13 +1,23 @@
 //! Files of latencies as researchers have them.
 
 use event_log::plan::Plan;
-use event_log::plan::network::{Latency, Network};
+use event_log::plan::network::{Latency, Network, describe_files};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::RngSeed;
 
-fn load(bytes: &[u8], keys: &str) -> Result<Network, String> {
+/// Writes the file `times`, and a plan with these further keys beside `file`.
+fn folder(bytes: &[u8], keys: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("times"), bytes).unwrap();
     let plan = format!("name = \"p\"\n[cluster]\nsizes = [4]\n[network]\nlatency = {{ file = \"times\"{keys} }}\n");
     std::fs::write(folder.path().join("plan.toml"), plan).unwrap();
+    folder
+}
+
+fn load(bytes: &[u8], keys: &str) -> Result<Network, String> {
+    let folder = folder(bytes, keys);
     let plan = Plan::load(&folder.path().join("plan.toml")).map_err(|error| error.to_string())?;
     Ok(plan.network.unwrap())
 }
@@ -96,7 +106,11 @@ fn what_cannot_be_read_is_refused_with_its_place_and_a_remedy() {
         ("latency\nn/a\n5\n7\n", keys, "times:2:"),
         ("about 3\n5\n7\n", keys, "times:1:"),
         ("NaN\n5\n7\n", keys, "times:1:"),
-        ("0,10,20\n10,0,5\n20,5,0\n", keys, "must name the regions"),
+        ("0,10,20,30\n10,0,5,7\n20,5,0,9\n", keys, "3 rows of 4 numbers are no square"),
+        ("1;120\n2;130\n", keys, "column = 2"),
+        ("seq;time\n1;120\n2;130\n3;95\n", keys, "column = 2"),
+        ("src,dst,first,second\na,b,1,2\nb,a,1,2\n", keys, "as in column = 3"),
+        ("src,dst,rtt\na,b,1\n,a,1\n", keys, "times:3: a site of this pair has no name"),
         ("0.5\n0.7\n", "", "times:1: 0.5 has no unit"),
         ("5\n7\n", ", unit = \"min\"", "`ms`"),
         ("5\n7\n", ", units = \"ms\"", "`round_trip`"),
@@ -104,5 +118,211 @@ fn what_cannot_be_read_is_refused_with_its_place_and_a_remedy() {
     ] {
         let error = load(text.as_bytes(), keys).expect_err(text);
         assert!(error.contains(part), "{text}: {error}");
+    }
+}
+
+const MS: &str = ", unit = \"ms\", round_trip = true";
+/// Three sites with round trips of 10, 20 and 40 ms, and 1 ms one way within each.
+const THREE: [u128; 9] = [1_000, 5_000, 10_000, 5_000, 1_000, 20_000, 10_000, 20_000, 1_000];
+
+/// Returns the lines for the terminal.
+fn described(text: &str, keys: &str) -> String {
+    let folder = folder(text.as_bytes(), keys);
+    describe_files(&folder.path().join("plan.toml")).join("\n")
+}
+
+#[test]
+fn squares_need_no_names() {
+    for text in [
+        "0 10 20\n10 0 40\n20 40 0\n",
+        "  0.0  10.0  20.0 \n 10.0   0.0  40.0 \n 20.0  40.0   0.0 \n",
+        "0\t10\t20\t\n10\t0\t40\t\n20\t40\t0\t\n",
+        "0,10,20\n10,0,40\n20,40,0\n",
+        "0, 10, 20\n10, 0, 40\n20, 40, 0\n",
+        "0;10,0;20,0\n10,0;0;40,0\n20,0;40,0;0\n",
+        ",10,20\n10,,40\n20,40,\n",
+        "0\n10 0\n20 40 0\n",
+        "nan 10 -1\n10 nan 40\n20 40 nan\n",
+        "# a b c\n0.00e+00 1.00e+01 2.00e+01\n1.00e+01 0.00e+00 4.00e+01\n-1.00e+00 4.00e+01 0.00e+00\n",
+        // The ways of pandas, with and without names, index and header.
+        ",0,1,2\n0,0.0,10.0,20.0\n1,10.0,0.0,40.0\n2,20.0,40.0,0.0\n",
+        ",0,1,2\n0,0,10,20\n1,10,0,40\n2,20,40,0\n",
+        ",0,1,2\n0,,10.0,20.0\n1,10.0,,40.0\n2,20.0,40.0,\n",
+        "0,1,2\n0,10,20\n10,0,40\n20,40,0\n",
+        "a,b,c\n0,10,20\n10,0,40\n20,40,0\n",
+        "a,0,10,20\nb,10,0,40\nc,20,40,0\n",
+        ",a,b,c\n0,0,10,20\n1,10,0,40\n2,20,40,0\n",
+        ",0,1,2\na,0,10,20\nb,10,0,40\nc,20,40,0\n",
+        ",city,a,b,c\n0,a,0,10,20\n1,b,10,0,40\n2,c,20,40,0\n",
+        "src,7,12,31\n7,,10,20\n12,10,,40\n31,20,40,\n",
+        "    a   b   c\na   0  10  20\nb  10   0  40\nc  20  40   0\n",
+    ] {
+        assert_eq!(micros(text, MS), THREE, "{text}");
+    }
+}
+
+#[test]
+fn pairs_may_have_either_direction_and_further_columns() {
+    for (text, keys) in [
+        ("src,dst,rtt\na,b,10\na,c,20\nb,c,40\n", ", unit = \"ms\""),
+        ("src,dst,rtt_ms\na,b,10\nb,a,10\nc,a,20\nA,C,20\nb,c,40\nc,b,-1\nc,c,0\n", ""),
+        (",src,dst,rtt\n0,a,b,10.0\n1,a,c,20.0\n2,b,c,40.0\n", MS),
+        (",0,1,2\n0,a,b,10.0\n1,a,c,20.0\n2,b,c,40.0\n", MS),
+        (",src,dst,rtt\n0,0,1,10.0\n1,0,2,20.0\n2,1,2,40.0\n", MS),
+        ("a,b,10\na,c,20\nb,c,40\n", MS),
+        ("city1;city2;ms\na;b;10,0\na;c;20\nb;c;40\n", MS),
+        ("0 1 10\n0 2 20\n1 2 40\n", MS),
+        ("# i j rtt (ms)\n0.0e+00 1.0e+00 1.0e+01\n0.0e+00 2.0e+00 2.0e+01\n1.0e+00 2.0e+00 4.0e+01\n", ""),
+        ("avgRtt,To,From\n10,b,a\n20,c,a\n40,c,b\n", ", unit = \"ms\""),
+        ("from,to,p50,p99\na,b,1,10\na,c,1,20\nb,c,1,40\n", ", unit = \"ms\", round_trip = true, column = \"P99\""),
+        (
+            "\"source\",\"destination\",\"timestamp\",\"min\",\"avg\",\"max\",\"mdev\"\n\
+             1,2,2020-07-19 00:00:30,1,9,99,1\n1,2,2020-07-19 01:00:30,1,10,99,1\n1,2,2020-07-19 02:00:30,1,500,999,1\n\
+             3,1,2020-07-19 00:00:30,1,20,99,1\n2,3,2020-07-19 00:00:30,1,40,99,1\n",
+            MS,
+        ),
+    ] {
+        assert_eq!(micros(text, keys), THREE, "{text}");
+    }
+}
+
+#[test]
+fn gaps_need_a_key_that_the_error_names() {
+    let with = |text: &str, gaps: &str| micros(text, &format!("{MS}, gaps = \"{gaps}\""));
+    for text in [
+        "0 10 -1\n10 0 40\nnan 40 0\n",
+        ",a,b,c\na,,10,\nb,,,40\n",
+        "src,dst,rtt\na,b,10\nb,c,40\n",
+        "Source,a,b\nb,10,\nc,,40\n",
+    ] {
+        let error = load(text.as_bytes(), MS).unwrap_err();
+        assert!(error.contains("gaps = \"detour\""), "{error}");
+        for (gaps, time) in [("detour", 25_000), ("median", 12_500), ("7ms", 7_000)] {
+            assert_eq!(with(text, gaps), THREE.map(|it| if it == 10_000 { time } else { it }), "{text}");
+        }
+        assert_eq!(with(text, "drop"), [1_000, 5_000, 5_000, 1_000], "{text}");
+    }
+    let unequal = "Source,a,b,c\na,,10,20\nb,10,,40\nd,4,6,\n";
+    assert!(load(unequal.as_bytes(), MS).unwrap_err().contains("gaps = "));
+    assert_eq!(with(unequal, "detour")[12..], [2_000, 3_000, 12_000, 1_000]);
+    let text = described(unequal, &format!("{MS}, gaps = \"detour\""));
+    assert!(text.ends_with("4 sites, 6 times, 1 of 6 pairs filled, median 5.00ms one way"), "{text}");
+}
+
+#[test]
+fn sites_are_selected_by_count_or_by_name() {
+    let square = "0 10 20\n10 0 40\n20 40 0\n";
+    for (text, sites, time) in
+        [(square, "2", 5_000), (square, "[2, 1]", 20_000), ("src,dst,rtt\na,b,10\nb,c,40\n", "[\"C\", \"b\"]", 20_000)]
+    {
+        assert_eq!(micros(text, &format!("{MS}, sites = {sites}")), [1_000, time, time, 1_000]);
+    }
+    for (keys, part) in [
+        ("sites = [0, 3]", "no site \"3\": correct `sites`. It has \"1\", \"2\""),
+        ("sites = [1, 1]", "\"1\" twice"),
+        ("sites = 4", "has 3 sites, not 4"),
+        ("sites = 0", "select 1 to 1000"),
+        ("sites = \"a\"", "expected a number such as 100"),
+        ("gaps = \"mean\"", "expected \"detour\""),
+        ("column = 4", "from 1 to 3"),
+    ] {
+        let error = load(square.as_bytes(), &format!("{MS}, {keys}")).unwrap_err();
+        assert!(error.contains(part), "{keys}: {error}");
+    }
+}
+
+#[test]
+fn lists_that_may_be_misread_keep_their_meaning_and_get_a_warning() {
+    let ms = ", unit = \"ms\"";
+    for (text, read, remedy, key, meant) in [
+        ("1,120\n2,130\n3,95\n", vec![1_120, 2_130, 3_950], "column = 2", "column = 2", vec![95, 120, 130]),
+        ("1 120\n2 130\n", vec![1_120_000, 2_130_000], "column = 2", "column = 2", vec![120, 130]),
+        ("# rtt_ms\n1.2e+02\n9.0e+01\n", vec![90_000, 120_000], "round_trip = true", "round_trip = true", vec![45, 60]),
+    ] {
+        assert_eq!(micros(text, ms), read);
+        let lines = described(text, ms);
+        assert!(lines.contains("warning: ") && lines.contains("times:1: ") && lines.contains(remedy), "{lines}");
+        let keys = format!("{ms}, {key}");
+        assert_eq!(micros(text, &keys), meant.iter().map(|ms| ms * 1_000).collect::<Vec<u128>>());
+        assert!(!described(text, &keys).contains("warning"));
+    }
+    assert!(described("123,5\n34,1\n50,7\n", ms).ends_with("times: 3 times, median 50.70ms one way"));
+}
+
+#[test]
+fn a_column_is_found_by_name_or_number() {
+    for (text, keys) in [
+        ("seq,host,rtt_ms\n1,a,68\n2,a,\n3,b,247\n", ", column = \"RTT_ms\""),
+        ("Measured in May\nseq;rtt (ms)\n1;68\n2;247,0\n", ", column = 2"),
+        ("# seq rtt_ms\n1 68\n2 247\n", ", column = \"rtt_ms\""),
+        ("68\n247\n", ", column = 1, unit = \"ms\", round_trip = true"),
+        (",rtt_ms\n0,68\n1,247\n", ""),
+        (",0\n0,68.0\n1,247.0\n", MS),
+    ] {
+        assert_eq!(micros(text, keys), [34_000, 123_500], "{text}");
+    }
+}
+
+/// Writes sites as a square or as pairs. `time` gives the round trip in milliseconds.
+fn written(count: usize, form: usize, time: impl Fn(usize, usize) -> u32) -> String {
+    let row = |from: usize, separator: &str| {
+        (0..count).map(|to| if from == to { 0 } else { time(from, to) }.to_string()).collect::<Vec<_>>().join(separator)
+    };
+    let header = (0..count).map(|to| format!(",{to}")).collect::<String>();
+    let pairs = || (0..count).flat_map(|from| (0..count).filter(move |&to| to != from).map(move |to| (from, to)));
+    let lines: Vec<String> = match form {
+        0..3 => (0..count).map(|from| row(from, [" ", "\t", ";"][form])).collect(),
+        3 => [header].into_iter().chain((0..count).map(|from| format!("{from},{}", row(from, ",")))).collect(),
+        _ => ["src,dst,rtt".to_owned()]
+            .into_iter()
+            .chain(pairs().map(|(a, b)| format!("s{a},s{b},{}", time(a, b))))
+            .collect(),
+    };
+    lines.join("\n")
+}
+
+#[test]
+fn many_sites_are_read_and_stored_compactly() {
+    let time = |from: usize, to: usize| (from * 1_000 + to + 2) as u32;
+    let networks = [0, 4].map(|form| load(written(200, form, time).as_bytes(), MS).unwrap());
+    assert_eq!(networks[0], networks[1]);
+    let json = serde_json::to_string(&networks[0]).unwrap();
+    assert!(json.len() < 200 * 200 * 13, "{}", json.len());
+    assert_eq!(serde_json::from_str::<Network>(&json).unwrap(), networks[0]);
+    let small = serde_json::to_string(&load(written(64, 0, time).as_bytes(), MS).unwrap()).unwrap();
+    assert!(small.starts_with(r#"{"latency":{"regions":{"between":[[{"constant":"1ms"},"#));
+    let error = load((written(200, 4, time) + "\ns1,s2,soon").as_bytes(), MS).unwrap_err();
+    assert!(error.contains("times:39802: from s1 to s2"), "{error}");
+}
+
+#[test]
+fn more_than_a_thousand_sites_need_a_selection() {
+    let pairs: String = (1..=1_000).map(|to| format!("s0,s{to},10\n")).collect();
+    for text in [format!("src,dst,rtt\n{pairs}"), format!("0{}\n", " 10".repeat(2_000)).repeat(3)] {
+        assert!(load(text.as_bytes(), MS).unwrap_err().contains("more than 1000 sites: select some"));
+    }
+    assert_eq!(micros(&format!("src,dst,rtt\n{pairs}"), &format!("{MS}, sites = 2")), [1_000, 5_000, 5_000, 1_000]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::with_cases(1_000) })]
+
+    #[test]
+    fn every_layout_gives_the_times_that_were_written(count in 2_usize..7, form in 0_usize..5, times in vec(2_u32..2_000, 49)) {
+        let time = |from: usize, to: usize| times[from * 7 + to];
+        let cell = |at: usize| if at / count == at % count { 1_000 } else { u128::from(time(at / count, at % count)) * 500 };
+        prop_assert_eq!(micros(&written(count, form, time), MS), (0..count * count).map(cell).collect::<Vec<u128>>());
+    }
+
+    #[test]
+    fn no_table_causes_a_panic(
+        rows in vec(vec(select(&["", "0", "1", "2", "10", "2.5", "-1", "nan", "a", "b", "src", "dst", "rtt", "é", "\"", "#"][..]), 1..5), 0..6),
+        separator in select(&[",", " ", "\t", ";"][..]),
+        keys in select(&["", ", column = 2", ", gaps = \"detour\"", ", gaps = \"drop\"", ", sites = 1", ", sites = [\"a\", 1]"][..]),
+    ) {
+        let text = rows.iter().map(|row| row.join(separator)).collect::<Vec<_>>().join("\n");
+        if let Err(error) = load(text.as_bytes(), &format!("{MS}{keys}")) {
+            prop_assert!(error.contains("times"), "{}", error);
+        }
     }
 }

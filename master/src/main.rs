@@ -182,6 +182,9 @@ async fn clean_up(instance: &Instance) -> Result<(), LaunchError> {
 fn check(path: &std::path::Path) -> Result<(), LaunchError> {
     let plan = ExtendedPlan::load(path)?;
     event_log::compat::plan::warn(path);
+    for line in event_log::plan::network::describe_files(path) {
+        let _ = writeln!(std::io::stderr(), "{line}");
+    }
     let (runs, repeat) = (plan.runs(), plan.extensions.repeat);
     let mut text =
         format!("{} is a valid plan: {} runs of {} events\n", path.display(), runs.len(), plan.plan.events.count);

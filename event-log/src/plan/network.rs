@@ -1,7 +1,14 @@
 //! The network between simulated nodes. It applies to all nodes at all times, while faults affect chosen nodes.
 //! Real backends use the real network.
 
+mod labels;
+mod list;
 mod matrix;
+mod options;
+mod pairs;
+mod rows;
+mod scale;
+mod sites;
 mod source;
 
 use std::fmt;
@@ -12,13 +19,18 @@ use netem::spec::{Probability, Span};
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use self::source::Options;
+use self::options::Options;
+#[doc(hidden)]
+pub use self::source::describe_files;
 
 /// Number of quantiles that a longer file of measurements is reduced to.
 pub const QUANTILES_MAX: usize = 1001;
 
 /// Largest number of regions.
-pub const REGIONS_MAX: usize = 64;
+pub const REGIONS_MAX: usize = 1000;
+
+/// Largest number of pairs of regions in all networks of a plan. They must fit into the first line of its log.
+const PAIRS_MAX: usize = 8 * REGIONS_MAX * REGIONS_MAX;
 
 /// The network between any two nodes.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -59,9 +71,9 @@ pub enum Latency {
     Lognormal(Lognormal),
     /// Quantiles at equal distances from the least to the greatest time, with linear interpolation.
     Table(Vec<Span>),
-    /// A file beside the plan: one measured time per line, or a labelled matrix of regions. It becomes a table or
-    /// regions when the plan is loaded, so that the result has everything that is needed to repeat the run. The keys
-    /// `unit`, `round_trip` and `within` may stand beside `file`.
+    /// A file beside the plan: a list of measured times, a matrix, or pairs of sites. It becomes a table or regions
+    /// when the plan is loaded, so that the result has everything that is needed to repeat the run. The keys `unit`,
+    /// `round_trip`, `within`, `column`, `sites` and `gaps` may stand beside `file`.
     File(String),
     /// Depends on the regions of the two nodes. n001 is in the first region, n002 in the second, and so on in turn.
     Regions(Regions),
@@ -102,12 +114,25 @@ pub struct Lognormal {
 #[serde(deny_unknown_fields)]
 pub struct Regions {
     /// `between[from][to]`: latency from one region to another.
+    #[serde(with = "rows")]
     pub between: Vec<Vec<Latency>>,
 }
 
 /// The keys of [`Latency`] as a table: one distribution, and the options of a file.
-const KEYS: [&str; 9] =
-    ["constant", "uniform", "lognormal", "table", "file", "regions", "unit", "round_trip", "within"];
+const KEYS: [&str; 12] = [
+    "constant",
+    "uniform",
+    "lognormal",
+    "table",
+    "file",
+    "regions",
+    "unit",
+    "round_trip",
+    "within",
+    "column",
+    "sites",
+    "gaps",
+];
 
 fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
     let (mut found, mut options) = (Vec::new(), Options::default());
@@ -119,16 +144,19 @@ fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
             "table" => found.push(Latency::Table(map.next_value()?)),
             "file" => found.push(Latency::File(map.next_value()?)),
             "regions" => found.push(Latency::Regions(map.next_value()?)),
-            "unit" => options.unit = Some(map.next_value()?),
-            "round_trip" => options.round_trip = Some(map.next_value()?),
+            "unit" => options.scale.unit = Some(map.next_value()?),
+            "round_trip" => options.scale.round_trip = Some(map.next_value()?),
             "within" => options.within = Some(map.next_value()?),
+            "column" => options.column = Some(map.next_value()?),
+            "sites" => options.sites = Some(map.next_value()?),
+            "gaps" => options.gaps = Some(map.next_value()?),
             other => return Err(Error::unknown_variant(other, &KEYS)),
         }
     }
     match <[Latency; 1]>::try_from(found) {
         Ok([Latency::File(name)]) => Ok(Latency::File(options.attach(name))),
         Ok([latency]) if options == Options::default() => Ok(latency),
-        Ok(_) => Err(Error::custom("unit, round_trip and within belong to a file: remove them")),
+        Ok(_) => Err(Error::custom(format!("{} belong to a file: remove them", KEYS[6..].join(", ")))),
         Err(_) => Err(Error::custom(format!("expected exactly one of {}", KEYS[..6].join(", ")))),
     }
 }
@@ -171,6 +199,18 @@ impl Network {
         }
         if self.mtu == Some(0) {
             return Err(("mtu", "mtu = 0 lets nothing pass".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Adds its pairs of regions to those of a plan's other networks, and refuses too many.
+    pub(super) fn count_pairs(&self, pairs: &mut usize) -> Result<(), String> {
+        *pairs += if let Latency::Regions(Regions { between }) = &self.latency { between.len().pow(2) } else { 0 };
+        if *pairs > PAIRS_MAX {
+            return Err(format!(
+                "the networks of this plan have more than {PAIRS_MAX} pairs of sites: select fewer with `sites`, or \
+                 share one [network] between the settings"
+            ));
         }
         Ok(())
     }
@@ -218,16 +258,21 @@ impl Latency {
 
     /// Returns the names of the files that are not read yet.
     pub(super) fn files(&self) -> Vec<&str> {
+        self.sources().into_iter().map(|text| Options::detach(text).0).collect()
+    }
+
+    /// Returns the same with their options.
+    fn sources(&self) -> Vec<&str> {
         match self {
-            Self::File(name) => vec![source::Options::detach(name).0],
-            Self::Regions(Regions { between }) => between.iter().flatten().flat_map(Self::files).collect(),
+            Self::File(text) => vec![text],
+            Self::Regions(Regions { between }) => between.iter().flatten().flat_map(Self::sources).collect(),
             Self::Constant(_) | Self::Uniform(_) | Self::Lognormal(_) | Self::Table(_) => Vec::new(),
         }
     }
 
     fn resolve(&mut self, folder: &Path) -> Result<(), String> {
         match self {
-            Self::File(name) => *self = source::read(folder, name)?,
+            Self::File(name) => *self = source::read(folder, name)?.latency,
             Self::Regions(Regions { between }) => {
                 between.iter_mut().flatten().try_for_each(|latency| latency.resolve(folder))?;
             }

@@ -200,8 +200,9 @@ fn located(path: &Path, fail: Fail) -> PlanError {
 /// Reads the files that the plan refers to.
 fn resolve(plan: &mut Plan, folder: &Path) -> Result<(), Fail> {
     let key = |key: &str| Step::Key(key.to_owned());
-    let here = |network: &mut Network, mut path: Vec<Step>| {
-        network.resolve(folder).map_err(|message| {
+    let mut pairs = 0;
+    let mut here = |network: &mut Network, mut path: Vec<Step>| {
+        network.resolve(folder).and_then(|()| network.count_pairs(&mut pairs)).map_err(|message| {
             path.extend([key("network"), key("latency")]);
             Fail { path, message: format!("network: latency: {message}") }
         })

@@ -73,6 +73,19 @@ fn latencies_without_their_unit_give_a_warning_on_the_terminal_and_in_the_result
 }
 
 #[test]
+fn a_result_with_many_sites_is_repeated_without_its_file() {
+    let latency = "{ file = 'square.txt', unit = 'ms', round_trip = true }";
+    let desk =
+        Desk::with_plan(&format!("name = 'p'\ncluster.sizes = [3]\nevents.count = 1\nnetwork.latency = {latency}"));
+    let row = |from: u32| (0..99).map(|to: u32| format!("{} ", from.abs_diff(to))).collect::<String>() + "\n";
+    desk.write("square.txt", (0..99).map(row).collect::<String>());
+    assert_contains(&desk.run("run p.toml --out .", 0), "square.txt: 99 sites, 9702 times, median 14.50ms one way");
+    std::fs::remove_file(desk.path("square.txt")).unwrap();
+    desk.run("verify latest", 0);
+    desk.run("rerun latest", 0);
+}
+
+#[test]
 fn a_plan_that_cannot_fit_is_refused_before_anything_is_written() {
     for (cluster, part) in
         [("{ sizes = [1000000], start = 'preloaded' }", "1000000 nodes need"), ("{ sizes = [60000] }", "\"preloaded\"")]

@@ -1,197 +1,120 @@
-//! A file of latencies and the keys that say how to read it.
+//! Reads a file of latencies: finds out which layout it has, and says what was read.
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
 
-use netem::spec::Span;
-use serde::{Deserialize, Serialize};
+use super::options::{Name, Options};
+use super::scale::{is_gap, is_numeric};
+use super::sites::too_many;
+use super::{Latency, REGIONS_MAX, list, matrix, pairs};
+use crate::plan::ExtendedPlan;
+use crate::sheet;
 
-use super::{Latency, QUANTILES_MAX, matrix};
-use crate::sheet::{self, Notation};
-
-/// Separates the file's name from the other keys in [`Latency::File`]. No path contains it.
-const SEPARATOR: char = '\0';
-
-/// The unit of numbers that have none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Unit {
-    Ns,
-    #[serde(alias = "µs", alias = "μs")]
-    Us,
-    Ms,
-    S,
-}
-
-impl Unit {
-    fn named(word: &str) -> Option<Self> {
-        match word.to_lowercase().as_str() {
-            "ns" | "nsec" | "nanoseconds" => Some(Self::Ns),
-            "us" | "µs" | "μs" | "usec" | "microseconds" => Some(Self::Us),
-            "ms" | "msec" | "millis" | "milliseconds" => Some(Self::Ms),
-            "s" | "sec" | "seconds" => Some(Self::S),
-            _ => None,
-        }
-    }
-
-    /// Finds the unit in a heading such as `RTT (ms)` or `latency_us`. In `us-east` and `US` it is none.
-    pub(super) fn in_heading(heading: &str) -> Option<Self> {
-        let bracketed = heading.split(['(', '[']).skip(1).filter_map(|rest| rest.split([')', ']']).next());
-        let words = heading.split([' ', '_', ',', '/', '.', '(', ')', '[', ']']);
-        // A region's name can be or end with these words.
-        let is_clear = |word: &&str| !matches!(*word, "US" | "S" | "NS") && (heading != *word || *word != "us");
-        bracketed.chain(words).filter(is_clear).find_map(Self::named)
-    }
-
-    fn nanoseconds(self) -> f64 {
-        match self {
-            Self::Ns => 1.0,
-            Self::Us => 1e3,
-            Self::Ms => 1e6,
-            Self::S => 1e9,
-        }
-    }
-}
-
-/// The keys beside `file`.
-#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
-pub(super) struct Options {
-    pub(super) unit: Option<Unit>,
-    /// True if the times are round trips, which are halved.
-    pub(super) round_trip: Option<bool>,
-    /// One-way time within a region, where a matrix has none.
-    pub(super) within: Option<Span>,
-}
-
-impl Options {
-    /// Returns the text of [`Latency::File`]. That type cannot gain a field, so the options follow the name until the
-    /// file is read.
-    pub(super) fn attach(self, name: String) -> String {
-        if self == Self::default() {
-            return name;
-        }
-        format!("{name}{SEPARATOR}{}", serde_json::to_string(&self).expect("plain data"))
-    }
-
-    /// Reverses [`attach`](Self::attach).
-    pub(super) fn detach(text: &str) -> (&str, Self) {
-        let attached = text.split_once(SEPARATOR);
-        attached
-            .and_then(|(name, json)| Some((name, serde_json::from_str(json).ok()?)))
-            .unwrap_or((text, Self::default()))
-    }
-
-    /// Adds what a heading of the file says. The keys of the plan must not contradict its unit.
-    pub(super) fn with_heading(mut self, heading: &str) -> Result<Self, String> {
-        if let Some(unit) = Unit::in_heading(heading) {
-            if self.unit.is_some_and(|stated| stated != unit) {
-                return Err(format!("the unit in {heading:?} contradicts `unit` or another heading: correct one"));
-            }
-            self.unit = Some(unit);
-        }
-        let lower_case = heading.to_lowercase();
-        let words: Vec<&str> = lower_case.split(|letter: char| !letter.is_alphabetic()).collect();
-        let joined = words.concat();
-        let is_one_way = joined.contains("oneway");
-        let is_round_trip = joined.contains("roundtrip") || words.contains(&"rtt") || words.contains(&"ping");
-        let is_stated = is_one_way || is_round_trip;
-        if is_stated && *self.round_trip.get_or_insert(!is_one_way) == is_one_way {
-            return Err(format!("{heading:?} contradicts `round_trip` or another heading: correct one"));
-        }
-        Ok(self)
-    }
-
-    /// Reads a time such as `34`, `0,85 ms` or `1s 500ms`, and returns its one-way part.
-    pub(super) fn time(self, text: &str, notation: Notation) -> Result<Span, String> {
-        let (number, word) = split_unit(text);
-        let time = match (Unit::named(word).or(self.unit.filter(|_| word.is_empty())), text.parse::<Span>()) {
-            (_, Ok(time)) => time.get(),
-            (Some(unit), _) => Duration::from_nanos((notation.read(number)? * unit.nanoseconds()).round() as u64),
-            (None, _) if word.is_empty() && notation.read(number).is_ok() => {
-                return Err(format!("{text} has no unit: state it beside the file's name, as in unit = \"ms\""));
-            }
-            (None, Err(error)) => return Err(error.to_string()),
-        };
-        Span::new(if self.round_trip == Some(true) { time / 2 } else { time }).map_err(|error| error.to_string())
-    }
-}
-
-/// Splits a time into its number and the letters at its end.
-pub(super) fn split_unit(text: &str) -> (&str, &str) {
-    let number = text.trim_end_matches(char::is_alphabetic);
-    (number.trim_end(), &text[number.len()..])
-}
-
-/// Returns true if a cell is a number, with or without a unit.
-pub(super) fn is_numeric(cell: &str) -> bool {
-    let (number, word) = split_unit(cell);
-    let is_number = Notation::of([number], false).read(number.trim_start_matches('-')).is_ok();
-    (is_number && (word.is_empty() || Unit::named(word).is_some())) || cell.parse::<Span>().is_ok()
-}
-
-/// Reads the file that `text` of [`Latency::File`] names: a list of times, or a matrix of regions.
-pub(super) fn read(folder: &Path, text: &str) -> Result<Latency, String> {
-    let (name, options) = Options::detach(text);
-    let path = folder.join(name);
-    let text = crate::file::read(&path).map_err(|error| error.to_string()).and_then(|bytes| sheet::decode(&bytes));
-    let read = text.map_err(|message| (None, message)).and_then(|text| {
-        let lines = (1..).zip(text.lines()).map(|(number, line)| {
-            let line = line.split('#').next().unwrap_or_default();
-            (number, line.trim().trim_end_matches([',', ';']).trim_matches('"').trim())
-        });
-        let lines: Vec<(usize, &str)> = lines.filter(|(_, line)| !line.is_empty()).collect();
-        let has_cells = |(_, line): &&(usize, &str)| line.contains([',', ';', '\t', '|']) && !is_numeric(line);
-        if lines.iter().filter(has_cells).count() > 1 { matrix::read(&text, options) } else { list(&lines, options) }
-    });
-    read.map_err(|(line, message)| match line {
-        Some(line) => format!("{}:{line}: {message}", path.display()),
-        None => format!("{}: {message}", path.display()),
-    })
-}
+/// Columns that a matrix may have beside those of its sites: names, summaries and remarks.
+const FURTHER_COLUMNS: usize = 16;
 
 /// The line of a fault in a file, if it has one, and the message.
 pub(super) type Fault = (Option<usize>, String);
 
-/// Returns true for a title or the name of a list's column. Just above the times, `n/a` and `about 5` are bad times.
-fn is_heading(line: &str, next: &str) -> bool {
-    let is_like_a_time =
-        || matrix::is_blank(line) || line.parse::<f64>().is_ok() || line.rsplit(' ').next().is_some_and(is_numeric);
-    line.starts_with(|letter: char| letter.is_alphabetic() || matches!(letter, '(' | '['))
-        && !(is_numeric(next) && is_like_a_time())
+/// The outcome of reading a file.
+pub(super) struct Contents {
+    pub(super) latency: Latency,
+    /// Count and median, by which a reader can notice a misread file.
+    pub(super) summary: String,
+    pub(super) warnings: Vec<Fault>,
 }
 
-/// Returns the quantiles of a list of times, which may have a heading. Without any unit, whole numbers are nanoseconds.
-fn list(mut lines: &[(usize, &str)], mut options: Options) -> Result<Latency, Fault> {
-    if options.within.is_some() {
-        return Err((
-            None,
-            "`within` belongs to a matrix of regions, and this is a list of times: remove it".to_owned(),
-        ));
+/// Reads the file that `text` of [`Latency::File`] names.
+pub(super) fn read(folder: &Path, text: &str) -> Result<Contents, String> {
+    let (name, options) = Options::detach(text);
+    let path = folder.join(name);
+    let text = crate::file::read(&path).map_err(|error| error.to_string()).and_then(|bytes| sheet::decode(&bytes));
+    text.map_err(|message| (None, message)).and_then(|text| parse(&text, &options)).map_err(|fault| at(&path, &fault))
+}
+
+fn at(path: &Path, (line, message): &Fault) -> String {
+    format!("{}{}: {message}", path.display(), line.map(|line| format!(":{line}")).unwrap_or_default())
+}
+
+/// Returns lines for the terminal about the latency files of the valid plan at `path`: a summary of each, and its
+/// warnings. A plan has no place for them, so this reads the files again.
+#[must_use]
+pub fn describe_files(path: &Path) -> Vec<String> {
+    let plan = crate::file::read_text(path).ok().and_then(|text| ExtendedPlan::unchecked(&text).ok());
+    let Some(ExtendedPlan { plan, .. }) = plan else { return Vec::new() };
+    let networks = plan.network.iter().chain(plan.settings.iter().filter_map(|setting| setting.network.as_ref()));
+    let (folder, mut seen, mut lines) = (path.parent().unwrap_or(Path::new("")), BTreeSet::new(), Vec::new());
+    for source in networks.flat_map(|network| network.latency.sources()).filter(|&source| seen.insert(source)) {
+        let Ok(Contents { summary, warnings, .. }) = read(folder, source) else { continue };
+        let file = folder.join(Options::detach(source).0);
+        lines.push(at(&file, &(None, summary)));
+        lines.extend(warnings.iter().map(|warning| format!("warning: {}", at(&file, warning))));
     }
-    while let [(number, heading), rest @ ..] = lines
-        && is_heading(heading, rest.first().map_or("", |next| next.1))
-    {
-        if heading.contains(',') && rest.iter().any(|(_, line)| is_numeric(line) && line.contains(',')) {
-            let message = "these commas may separate columns or be decimal marks: a list of times must have only one \
-                           column, and no comma in its heading";
-            return Err((Some(*number), message.to_owned()));
-        }
-        options = options.with_heading(heading).map_err(|message| (Some(*number), message))?;
-        lines = rest;
+    lines
+}
+
+fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
+    let lines = (1..).zip(text.lines()).map(|(number, line)| {
+        let line = line.split('#').next().unwrap_or_default();
+        (number, line.trim().trim_end_matches([',', ';']).trim_matches('"').trim())
+    });
+    let lines: Vec<(usize, &str)> = lines.filter(|(_, line)| !line.is_empty()).collect();
+    let has_cells = |(_, line): &&(usize, &str)| line.contains([',', ';', '\t', '|']) && !is_numeric(line);
+    let has_separators = lines.iter().filter(has_cells).nth(1).is_some();
+    let last = lines.last().map_or("", |(_, line)| line);
+    // A line such as `1 120` or `1,120` is one number, unless the plan names a column.
+    let is_spaced = has_spaced_cells(last) && (options.column.is_some() || (lines.len() > 1 && !is_numeric(last)));
+    // The header of pandas for one column and its index.
+    let is_series = matches!(&lines[..], [(_, header), (_, first), ..]
+        if header.rfind(',') == Some(0) && first.starts_with("0,") && !lines.iter().all(|(_, line)| is_numeric(line)));
+    if !(has_separators || is_spaced || is_series || options.column.is_some()) {
+        return list::read(text, &lines, options);
     }
-    let notation = Notation::of(lines.iter().map(|(_, line)| split_unit(line).0), false);
-    let time = |&(number, line): &(usize, &str)| {
-        let unit = options.unit.or(line.parse::<u64>().is_ok().then_some(Unit::Ns));
-        Options { unit, ..options }.time(line, notation).map_err(|message| (Some(number), message))
+    let width = |(_, line): &(usize, &str)| {
+        let separator = ['\t', ';', '|', ','].into_iter().find(|&it| !is_spaced && line.contains(it)).unwrap_or(' ');
+        line.split(separator).filter(|cell| !cell.trim().is_empty()).count()
     };
-    let mut times = lines.iter().map(time).collect::<Result<Vec<Span>, Fault>>()?;
-    if times.len() < 2 {
-        return Err((None, "a distribution needs two times at least".to_owned()));
+    let width = lines.iter().take(3).map(width).max().unwrap_or(0);
+    if width > REGIONS_MAX + FURTHER_COLUMNS && options.sites.is_none() && options.column.is_none() {
+        return Err(too_many());
     }
-    times.sort_unstable();
-    let last = times.len() - 1;
-    if times.len() > QUANTILES_MAX {
-        times = (0..QUANTILES_MAX).map(|quantile| times[quantile * last / (QUANTILES_MAX - 1)]).collect();
+    let text =
+        if is_spaced { Cow::Owned(with_tabs(text, last.split_whitespace().count())) } else { Cow::Borrowed(text) };
+    drop(lines);
+    match (pairs::Layout::of(&text, options)?, &options.column) {
+        (Some(layout), _) => layout.read(&text, options),
+        (None, Some(column)) => list::read_column(&text, column, options),
+        (None, None) if is_series => list::read_column(&text, &Name::Number(2), options),
+        (None, None) => matrix::read(&text, options),
     }
-    Ok(Latency::Table(times))
+}
+
+/// Returns true if only spaces separate the cells of a line that ends with a time.
+fn has_spaced_cells(line: &str) -> bool {
+    let cells: Vec<&str> = line.split_whitespace().collect();
+    let is_time = |cell: &&str| is_numeric(cell) || is_gap(cell);
+    cells.len() > 1
+        && !line.contains(['\t', ';', '|'])
+        && cells.iter().all(|cell| !cell.contains(',') || (is_numeric(cell) && !cell.ends_with(',')))
+        && cells.last().is_some_and(is_time)
+}
+
+/// Separates the cells by tabs. Comments stay as they are, and so do titles: lines of words of another `width`.
+fn with_tabs(text: &str, width: usize) -> String {
+    let mut table = String::with_capacity(text.len());
+    let mut has_begun = false;
+    for line in text.lines() {
+        let cells: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
+        let is_corner_missing = !has_begun && cells.len() + 1 == width && width > 2;
+        if cells.len() == width || is_corner_missing || (has_begun && !cells.is_empty()) {
+            has_begun = true;
+            table += if is_corner_missing && !is_numeric(cells[0]) { "\t" } else { "" };
+            table += &cells.join("\t");
+        } else {
+            table += line;
+        }
+        table.push('\n');
+    }
+    table
 }

@@ -1,0 +1,121 @@
+//! The keys beside `file`, which say how to read it.
+
+use std::fmt;
+
+use netem::spec::Span;
+use serde::{Deserialize, Serialize};
+
+use super::scale::Scale;
+use super::source::Fault;
+
+/// Separates the file's name from the other keys in [`Latency::File`](super::Latency::File). No path contains it.
+const SEPARATOR: char = '\0';
+
+/// The values of the keys.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub(super) struct Options {
+    pub(super) scale: Scale,
+    /// One-way time within a site, where the file has none.
+    pub(super) within: Option<Span>,
+    /// The column of the times.
+    pub(super) column: Option<Name>,
+    pub(super) sites: Option<Selection>,
+    pub(super) gaps: Option<Gaps>,
+}
+
+/// A column or a site.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(untagged, expecting = "expected a name in quotes, or a whole number")]
+pub(super) enum Name {
+    Number(usize),
+    Text(String),
+}
+
+/// The sites that are used.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(untagged, expecting = "sites: expected a number such as 100, or names such as [\"Dallas\", \"London\"]")]
+pub(super) enum Selection {
+    First(usize),
+    Named(Vec<Name>),
+}
+
+/// The treatment of two sites that have no time in either direction.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(expecting = "gaps: expected \"detour\", \"median\", \"drop\", or a one-way time such as \"80ms\"")]
+#[serde(untagged)]
+pub(super) enum Gaps {
+    Rule(Rule),
+    Time(Span),
+}
+
+/// See [`Gaps`].
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Rule {
+    /// The shortest time through one other site.
+    Detour,
+    /// The median of the times between sites.
+    Median,
+    /// The site with the most gaps is removed, until there are none.
+    Drop,
+}
+
+impl Options {
+    /// Returns the text of `Latency::File`. That type cannot gain a field, so the options follow the name until the
+    /// file is read.
+    pub(super) fn attach(self, name: String) -> String {
+        if self == Self::default() {
+            return name;
+        }
+        format!("{name}{SEPARATOR}{}", serde_json::to_string(&self).expect("plain data"))
+    }
+
+    /// Reverses [`attach`](Self::attach).
+    pub(super) fn detach(text: &str) -> (&str, Self) {
+        let attached = text.split_once(SEPARATOR);
+        attached
+            .and_then(|(name, json)| Some((name, serde_json::from_str(json).ok()?)))
+            .unwrap_or((text, Self::default()))
+    }
+
+    /// Refuses the keys that mean nothing for a list.
+    pub(super) fn check_list(&self) -> Result<(), Fault> {
+        let keys = [("within", self.within.is_some()), ("sites", self.sites.is_some()), ("gaps", self.gaps.is_some())];
+        keys.iter().find(|(_, is_stated)| *is_stated).map_or(Ok(()), |(key, _)| {
+            Err((
+                None,
+                format!("`{key}` belongs to a matrix or to pairs of sites, and this is a list of times: remove it"),
+            ))
+        })
+    }
+}
+
+impl Name {
+    /// Returns the place of this column in a table of `width` columns. Numbers count from 1.
+    pub(super) fn column(&self, header: &[String], width: usize) -> Result<usize, Fault> {
+        let found = match self {
+            Self::Number(number) => number.checked_sub(1),
+            Self::Text(name) => header.iter().position(|cell| cell.to_lowercase() == name.trim().to_lowercase()),
+        };
+        found.filter(|&at| at < width).ok_or_else(|| {
+            let names = if header.is_empty() { String::new() } else { format!(", or one of {}", some(header)) };
+            (None, format!("there is no column `{self}`: set `column` to a number from 1 to {width}{names}"))
+        })
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(number) => number.fmt(f),
+            Self::Text(text) => text.fmt(f),
+        }
+    }
+}
+
+/// Lists the first of some names for a message.
+pub(super) fn some(names: &[String]) -> String {
+    const NAMED_MAX: usize = 8;
+    let quoted: Vec<String> = names.iter().take(NAMED_MAX).map(|name| format!("{name:?}")).collect();
+    quoted.join(", ") + if names.len() > NAMED_MAX { ", …" } else { "" }
+}

@@ -1,0 +1,192 @@
+//! Reads rows of source, destination and time.
+
+use std::collections::BTreeSet;
+
+use super::labels::diagonal;
+use super::matrix::{has_several_cells, key};
+use super::options::{Options, some};
+use super::scale::{Scale, Unit, is_gap, is_numeric, split_unit, whole};
+use super::sites::Sites;
+use super::source::{Contents, Fault};
+use crate::sheet::{Notation, Row, Sheet};
+
+/// A file is split into cells in pieces of about so many bytes, because it may have millions of rows. The first piece
+/// decides its layout.
+const PIECE: usize = 1 << 18;
+
+/// Words in the names of the columns of the two sites.
+const SOURCES: [&str; 7] = ["src", "source", "from", "origin", "sender", "client", "sending"];
+const DESTINATIONS: [&str; 8] = ["dst", "dest", "destination", "to", "target", "receiver", "server", "receiving"];
+/// Words in the name of the column of the times, the best ones first.
+const TIMES: [&[&str]; 3] =
+    [&["avg", "average", "mean"], &["median", "p50"], &["rtt", "latency", "ping", "delay", "trip", "way"]];
+/// Words in the names of other columns.
+const OTHERS: [&str; 14] =
+    ["min", "max", "mdev", "std", "stddev", "stdev", "jitter", "loss", "count", "p90", "p95", "p99", "timestamp", "id"];
+
+/// The columns of a file of pairs, and the meaning of its numbers.
+pub(super) struct Layout {
+    sites: [usize; 2],
+    time: usize,
+    /// Line of the first row that has all columns: the header, if there is one.
+    model: usize,
+    /// Line of the first pair.
+    start: usize,
+    scale: Scale,
+    notation: Notation,
+}
+
+/// Puts spaces between the words of a name such as `avgRtt`.
+fn spaced(name: &str) -> String {
+    let mut spaced = String::new();
+    for letter in name.chars() {
+        if letter.is_uppercase() && spaced.ends_with(char::is_lowercase) {
+            spaced.push(' ');
+        }
+        spaced.push(letter);
+    }
+    spaced
+}
+
+fn has_word(name: &str, words: &[&str]) -> bool {
+    spaced(name).to_lowercase().split(|letter: char| !letter.is_alphanumeric()).any(|word| words.contains(&word))
+}
+
+/// Returns the name of a site. NumPy writes its number as 7.000e+00.
+fn site(cell: &str) -> String {
+    whole(cell).filter(|_| cell.contains('.')).map_or_else(|| cell.to_owned(), |number| number.to_string())
+}
+
+/// Splits a text into pieces of whole lines.
+fn pieces(mut text: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let end = text.bytes().skip(PIECE).position(|byte| byte == b'\n').map_or(text.len(), |at| PIECE + at + 1);
+        let piece;
+        (piece, text) = text.split_at(end);
+        Some(piece).filter(|piece| !piece.is_empty())
+    })
+}
+
+/// Finds a header that names the columns of the sites. Returns its place and theirs.
+fn named_columns(rows: &[Row]) -> Option<(usize, [usize; 2])> {
+    let headings = rows.iter().take_while(|row| !row.cells.iter().any(|cell| is_numeric(cell)));
+    headings.enumerate().find_map(|(at, row)| {
+        let find = |words: &[&str]| row.cells.iter().position(|name| has_word(name, words));
+        let sites = [find(&SOURCES)?, find(&DESTINATIONS)?];
+        (sites[0] != sites[1] && row.cells.iter().filter(|name| !name.is_empty()).count() > 2).then_some((at, sites))
+    })
+}
+
+/// Takes the first two columns, behind an index of pandas, if some site is in both. Returns the place of the header, if
+/// there is one, and of the first pair.
+fn unnamed_columns(rows: &[Row], has_column: bool) -> Option<(Option<usize>, usize, [usize; 2])> {
+    let top = rows.iter().position(has_several_cells)?;
+    let first = usize::from(rows[top].cells[0].is_empty());
+    let has_header = first == 1 || !rows[top].cells.iter().any(|cell| is_numeric(cell));
+    let start = top + usize::from(has_header);
+    let (body, width) = (&rows[start..], rows[top].cells.len() - first);
+    if width < 3 {
+        return None;
+    }
+    let cells = || body.iter().filter(|row| has_several_cells(row)).flat_map(|row| &row.cells[first..first + 2]);
+    let are_names = cells().all(|cell| !cell.is_empty() && !is_numeric(cell));
+    // A square of three sites has three columns too, and may have the header of pandas.
+    let square = if body.len() == 4 && body[0].cells == ["0", "1", "2"] { &body[1..] } else { body };
+    let is_square = || square.len() == 3 && diagonal(square, first) == 3;
+    let are_numbers = width == 3 && !has_column && cells().all(|cell| whole(cell).is_some()) && !is_square();
+    let column = |at: usize| cells().skip(at).step_by(2).map(|cell| key(&site(cell))).collect::<BTreeSet<String>>();
+    ((are_names || are_numbers) && !column(0).is_disjoint(&column(1))).then_some((
+        has_header.then_some(top),
+        start,
+        [first, first + 1],
+    ))
+}
+
+/// Chooses the column of the times.
+fn time_column(header: &[String], body: &[Row], sites: [usize; 2], options: &Options) -> Result<usize, Fault> {
+    let width = body[0].cells.len();
+    if let Some(column) = &options.column {
+        let at = column.column(header, width)?;
+        let taken = (None, format!("the column `{column}` names sites: set `column` to that of the times"));
+        return if sites.contains(&at) { Err(taken) } else { Ok(at) };
+    }
+    let name = |at: usize| header.get(at).map_or("", String::as_str);
+    let is_index = |at: usize| at == 0 && !header.is_empty() && name(at).is_empty();
+    let has_times =
+        |&at: &usize| !sites.contains(&at) && !is_index(at) && body.iter().any(|row| is_numeric(&row.cells[at]));
+    let numeric: Vec<usize> = (0..width).filter(has_times).collect();
+    let with = |fits: &dyn Fn(&str) -> bool| -> Vec<usize> {
+        numeric.iter().copied().filter(|&at| fits(name(at)) && !has_word(name(at), &OTHERS)).collect()
+    };
+    let ranked = TIMES.iter().map(|words| with(&|name| has_word(name, words)));
+    let best = ranked.chain([with(&|name| Unit::in_heading(name).is_some())]).find(|found| !found.is_empty());
+    match best.as_deref().unwrap_or(&numeric) {
+        &[at] => Ok(at),
+        [] => Err((Some(body[0].line), "no column beside the two sites has times: add one".to_owned())),
+        several => {
+            let names: Vec<String> = several.iter().map(|&at| name(at).to_owned()).collect();
+            let names = if header.is_empty() { String::new() } else { format!(" ({})", some(&names)) };
+            let example = several[0] + 1;
+            Err((None, format!("several columns may have the times{names}: choose one, as in column = {example}")))
+        }
+    }
+}
+
+impl Layout {
+    /// Returns `None` for a table that has no pairs.
+    pub(super) fn of(text: &str, options: &Options) -> Result<Option<Self>, Fault> {
+        let head = pieces(text).next().unwrap_or_default();
+        let sheet = Sheet::parse(head);
+        let named = named_columns(&sheet.rows).map(|(at, sites)| (Some(at), at + 1, sites));
+        let Some((header, start, sites)) = named.or_else(|| unnamed_columns(&sheet.rows, options.column.is_some()))
+        else {
+            return Ok(None);
+        };
+        let (names, body) = (header.map_or(&[][..], |at| &sheet.rows[at].cells), &sheet.rows[start..]);
+        // In a matrix the rows are named after the columns.
+        let columns: BTreeSet<String> = names.iter().skip(1).map(|name| key(name)).collect();
+        let label = sites[0].min(sites[1]).min(usize::from(body.first().is_some_and(|row| is_numeric(&row.cells[0]))));
+        if body.is_empty()
+            || body.iter().any(|row| !row.cells[label].is_empty() && columns.contains(&key(&row.cells[label])))
+        {
+            return Ok(None);
+        }
+        let time = time_column(names, body, sites, options)?;
+        let model = header.unwrap_or(start);
+        let name = names.get(time).map(|name| spaced(name));
+        let headings = sheet.rows[..model].iter().map(|row| &row.cells[0]).chain(&name).map(String::as_str);
+        let model = sheet.rows[model].line;
+        let scale = options.scale.with_headings(head, headings).map_err(|message| (Some(model), message))?;
+        let cells = body.iter().map(|row| &row.cells[time]).filter(|cell| !is_gap(cell));
+        let notation = sheet.notation(cells.map(|cell| split_unit(cell).0));
+        Ok(Some(Self { sites, time, model, start: body[0].line, scale, notation }))
+    }
+
+    /// Reads all pairs. The sites are in the order in which they first appear.
+    pub(super) fn read(&self, text: &str, options: &Options) -> Result<Contents, Fault> {
+        let model = text.lines().nth(self.model - 1).unwrap_or_default();
+        let (mut sites, mut lines_before) = (Sites::new(options)?, 0);
+        for piece in pieces(text) {
+            // Behind the model, every piece gets the same separator and the same columns.
+            let whole = if lines_before == 0 { piece.to_owned() } else { format!("{model}\n{piece}") };
+            let (first, shift) = if lines_before == 0 { (self.start, 0) } else { (2, lines_before - 1) };
+            let rows = Sheet::parse(&whole).rows;
+            let width = rows.iter().find(|row| has_several_cells(row)).map_or(0, |row| row.cells.len());
+            for row in rows.iter().filter(|row| row.line >= first && width > 1 && has_several_cells(row)) {
+                self.add(row, row.line + shift, &mut sites)?;
+            }
+            lines_before += piece.lines().count();
+        }
+        sites.finish(self.scale)
+    }
+
+    fn add(&self, row: &Row, line: usize, sites: &mut Sites<'_>) -> Result<(), Fault> {
+        let cell = |at: usize| row.cells.get(at).map_or("", String::as_str);
+        if self.sites.iter().any(|&at| cell(at).is_empty()) {
+            return Err((Some(line), "a site of this pair has no name: add it, or remove the row".to_owned()));
+        }
+        let [from, to] = self.sites.map(|at| site(cell(at)));
+        let (Some(from), Some(to)) = (sites.place(&from)?, sites.place(&to)?) else { return Ok(()) };
+        sites.add(from, to, cell(self.time), self.scale, self.notation).map_err(|message| (Some(line), message))
+    }
+}

@@ -1,0 +1,139 @@
+//! Turns the cells of a file into one-way times.
+
+use std::time::Duration;
+
+use netem::spec::Span;
+use serde::{Deserialize, Serialize};
+
+use crate::sheet::Notation;
+
+/// Cells that stand for no measurement.
+const BLANKS: [&str; 9] = ["", "-", "--", "–", "—", "x", "n/a", "na", "nan"];
+
+/// The unit of numbers that have none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Unit {
+    Ns,
+    #[serde(alias = "µs", alias = "μs")]
+    Us,
+    Ms,
+    S,
+}
+
+impl Unit {
+    fn named(word: &str) -> Option<Self> {
+        match word.to_lowercase().as_str() {
+            "ns" | "nsec" | "nanoseconds" => Some(Self::Ns),
+            "us" | "µs" | "μs" | "usec" | "microseconds" => Some(Self::Us),
+            "ms" | "msec" | "millis" | "milliseconds" => Some(Self::Ms),
+            "s" | "sec" | "seconds" => Some(Self::S),
+            _ => None,
+        }
+    }
+
+    /// Finds the unit in a heading such as `RTT (ms)` or `latency_us`. In `us-east` and `US` it is none.
+    pub(super) fn in_heading(heading: &str) -> Option<Self> {
+        let bracketed = heading.split(['(', '[']).skip(1).filter_map(|rest| rest.split([')', ']']).next());
+        let words = heading.split([' ', '_', ',', '/', '.', '(', ')', '[', ']']);
+        // A region's name can be or end with these words.
+        let is_clear = |word: &&str| !matches!(*word, "US" | "S" | "NS") && (heading != *word || *word != "us");
+        bracketed.chain(words).filter(is_clear).find_map(Self::named)
+    }
+
+    fn nanoseconds(self) -> f64 {
+        match self {
+            Self::Ns => 1.0,
+            Self::Us => 1e3,
+            Self::Ms => 1e6,
+            Self::S => 1e9,
+        }
+    }
+}
+
+/// The meaning of the numbers in a file, as far as the plan or the file states it.
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
+pub(super) struct Scale {
+    pub(super) unit: Option<Unit>,
+    /// True if the times are round trips, which are halved.
+    pub(super) round_trip: Option<bool>,
+}
+
+impl Scale {
+    /// Adds what the comments of a file and its other `headings` say.
+    pub(super) fn with_headings<'a>(
+        self,
+        text: &'a str,
+        headings: impl Iterator<Item = &'a str>,
+    ) -> Result<Self, String> {
+        comments(text).map(|(_, line)| line).chain(headings).try_fold(self, Self::with_heading)
+    }
+
+    /// Adds what a heading of the file says. The keys of the plan must not contradict its unit.
+    pub(super) fn with_heading(mut self, heading: &str) -> Result<Self, String> {
+        if let Some(unit) = Unit::in_heading(heading) {
+            if self.unit.is_some_and(|stated| stated != unit) {
+                return Err(format!("the unit in {heading:?} contradicts `unit` or another heading: correct one"));
+            }
+            self.unit = Some(unit);
+        }
+        let lower_case = heading.to_lowercase();
+        let words: Vec<&str> = lower_case.split(|letter: char| !letter.is_alphabetic()).collect();
+        let joined = words.concat();
+        let is_one_way = joined.contains("oneway");
+        let is_round_trip = joined.contains("roundtrip") || words.contains(&"rtt") || words.contains(&"ping");
+        let is_stated = is_one_way || is_round_trip;
+        if is_stated && *self.round_trip.get_or_insert(!is_one_way) == is_one_way {
+            return Err(format!("{heading:?} contradicts `round_trip` or another heading: correct one"));
+        }
+        Ok(self)
+    }
+
+    /// Reads a time such as `34`, `0,85 ms` or `1s 500ms`, and returns its one-way part.
+    pub(super) fn time(self, text: &str, notation: Notation) -> Result<Span, String> {
+        let (number, word) = split_unit(text);
+        let time = match (Unit::named(word).or(self.unit.filter(|_| word.is_empty())), text.parse::<Span>()) {
+            (_, Ok(time)) => time.get(),
+            (Some(unit), _) => Duration::from_nanos((notation.read(number)? * unit.nanoseconds()).round() as u64),
+            (None, _) if word.is_empty() && notation.read(number).is_ok() => {
+                return Err(format!("{text} has no unit: state it beside the file's name, as in unit = \"ms\""));
+            }
+            (None, Err(error)) => return Err(error.to_string()),
+        };
+        Span::new(if self.round_trip == Some(true) { time / 2 } else { time }).map_err(|error| error.to_string())
+    }
+}
+
+/// Splits a time into its number and the letters at its end.
+pub(super) fn split_unit(text: &str) -> (&str, &str) {
+    let number = text.trim_end_matches(char::is_alphabetic);
+    (number.trim_end(), &text[number.len()..])
+}
+
+/// Returns true if a cell is a number, with or without a unit.
+pub(super) fn is_numeric(cell: &str) -> bool {
+    let (number, word) = split_unit(cell);
+    let is_number = Notation::of([number], false).read(number.trim_start_matches('-')).is_ok();
+    (is_number && (word.is_empty() || Unit::named(word).is_some())) || cell.parse::<Span>().is_ok()
+}
+
+pub(super) fn is_blank(cell: &str) -> bool {
+    BLANKS.iter().any(|blank| cell.eq_ignore_ascii_case(blank))
+}
+
+/// Returns true for a cell of a table that has no measurement: a blank, or a mark that programs write for one.
+pub(super) fn is_gap(cell: &str) -> bool {
+    is_blank(cell)
+        || ["null", "none", "<na>"].iter().any(|mark| cell.eq_ignore_ascii_case(mark))
+        || (cell.starts_with('-') && split_unit(cell).0.replace(',', ".").parse() == Ok(-1.0))
+}
+
+/// Returns the value of a cell that is a whole number, also in NumPy's notation.
+pub(super) fn whole(cell: &str) -> Option<u64> {
+    cell.parse::<f64>().ok().filter(|number| number.fract() == 0.0 && (0.0..1e15).contains(number)).map(|it| it as u64)
+}
+
+/// Returns the lines that are comments, with their numbers.
+pub(super) fn comments(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| line.starts_with('#'))
+}

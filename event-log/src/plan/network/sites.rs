@@ -1,0 +1,218 @@
+//! Collects the times between sites, and makes a complete matrix of them.
+
+use std::collections::BTreeMap;
+
+use netem::spec::Span;
+
+use super::options::{Gaps, Options, Rule, Selection, some};
+use super::scale::{Scale, is_gap};
+use super::source::{Contents, Fault};
+use super::{Latency, REGIONS_MAX, Regions};
+use crate::sheet::Notation;
+
+/// The remedy for missing times.
+pub(super) const FILL_THE_GAPS: &str = "say what to do with missing times beside the file's name: gaps = \"detour\" (the \
+    shortest time through another site), \"median\", a one-way time such as \"80ms\", or \"drop\" (removes sites)";
+
+/// Stands for a missing time in nanoseconds. The sum of two still fits.
+const MISSING: u64 = u64::MAX / 2;
+
+pub(super) fn too_many() -> Fault {
+    let remedy = format!("select some beside the file's name, as in sites = {REGIONS_MAX} or sites = [\"A\", \"B\"]");
+    (None, format!("there are more than {REGIONS_MAX} sites: {remedy}"))
+}
+
+/// Returns the median of sorted times, of which there must be one.
+pub(super) fn median(sorted: &[Span]) -> Span {
+    let middle = (sorted[(sorted.len() - 1) / 2].get() + sorted[sorted.len() / 2].get()) / 2;
+    Span::new(middle).expect("between two spans")
+}
+
+/// The sites of a file that the plan selects, and their measurements.
+pub(super) struct Sites<'a> {
+    options: &'a Options,
+    names: Vec<String>,
+    /// The place of each name in lower case, and whether the file has it.
+    places: BTreeMap<String, (u16, bool)>,
+    /// The first names that are not selected, for a message.
+    others: Vec<String>,
+    /// Sender, receiver and nanoseconds.
+    times: Vec<(u16, u16, u64)>,
+}
+
+impl<'a> Sites<'a> {
+    pub(super) fn new(options: &'a Options) -> Result<Self, Fault> {
+        let (count, names) = match &options.sites {
+            Some(Selection::Named(names)) => (names.len(), names.iter().map(ToString::to_string).collect()),
+            Some(Selection::First(count)) => (*count, Vec::new()),
+            None => (1, Vec::<String>::new()),
+        };
+        if !(1..=REGIONS_MAX).contains(&count) {
+            return Err((None, format!("`sites` selects {count} sites: select 1 to {REGIONS_MAX}")));
+        }
+        let mut places = BTreeMap::new();
+        if let Some((_, name)) =
+            (0..).zip(&names).find(|(at, name)| places.insert(name.to_lowercase(), (*at, false)).is_some())
+        {
+            return Err((None, format!("`sites` has {name:?} twice: remove one")));
+        }
+        Ok(Self { options, names, places, others: Vec::new(), times: Vec::new() })
+    }
+
+    /// Returns the place of a site, or `None` if it is not selected.
+    pub(super) fn place(&mut self, name: &str) -> Result<Option<u16>, Fault> {
+        let key = name.to_lowercase();
+        if let Some((place, is_there)) = self.places.get_mut(&key) {
+            *is_there = true;
+            return Ok(Some(*place));
+        }
+        match self.options.sites {
+            None if self.names.len() == REGIONS_MAX => return Err(too_many()),
+            Some(Selection::First(count)) if self.names.len() == count => return Ok(None),
+            Some(Selection::Named(_)) => {
+                if self.others.len() < 10 && !self.others.iter().any(|other| other == name) {
+                    self.others.push(name.to_owned());
+                }
+                return Ok(None);
+            }
+            _ => {}
+        }
+        let place = self.names.len() as u16;
+        self.places.insert(key, (place, true));
+        self.names.push(name.to_owned());
+        Ok(Some(place))
+    }
+
+    /// Adds the time in a cell, unless it is a gap. Zero is one too.
+    pub(super) fn add(
+        &mut self,
+        from: u16,
+        to: u16,
+        cell: &str,
+        scale: Scale,
+        notation: Notation,
+    ) -> Result<(), String> {
+        if is_gap(cell) {
+            return Ok(());
+        }
+        let name = |site: u16| &self.names[usize::from(site)];
+        let time =
+            scale.time(cell, notation).map_err(|fault| format!("from {} to {}: {fault}", name(from), name(to)))?;
+        if !time.get().is_zero() {
+            self.times.push((from, to, time.get().as_nanos() as u64));
+        }
+        Ok(())
+    }
+
+    /// Makes the regions. A pair with several times takes their median, and one with none that of the opposite
+    /// direction. Within a site the default is 1 ms, or the shortest time if that is less.
+    pub(super) fn finish(mut self, scale: Scale) -> Result<Contents, Fault> {
+        self.check_selection()?;
+        let shortest = self.times.iter().map(|time| time.2).min();
+        let shortest = shortest.or(self.options.within.map(|_| 0)).ok_or((None, "the file has no times".to_owned()))?;
+        let within = self.options.within.map_or(shortest.min(1_000_000), |within| within.get().as_nanos() as u64);
+        let count = self.names.len();
+        let mut matrix = vec![vec![MISSING; count]; count];
+        self.times.sort_unstable();
+        for pair in self.times.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
+            let median = u64::midpoint(pair[(pair.len() - 1) / 2].2, pair[pair.len() / 2].2);
+            matrix[usize::from(pair[0].0)][usize::from(pair[0].1)] = median;
+        }
+        for (from, to) in pairs(count) {
+            if matrix[from][to] == MISSING {
+                matrix[from][to] = if from == to { within } else { matrix[to][from] };
+            }
+        }
+        let mut measured: Vec<Span> = between_sites(&matrix).collect::<Result<_, _>>()?;
+        measured.sort_unstable();
+        let (remark, warnings) = self.close_gaps(&mut matrix, &measured)?;
+        if scale.round_trip.is_none() {
+            let message = "the file does not say which times it has: add round_trip = true beside the file's name if \
+                           they are round trips, as most published ones are, or round_trip = false if they are one-way";
+            return Err((None, message.to_owned()));
+        }
+        let middle = if measured.is_empty() { span(within)? } else { median(&measured) };
+        let summary =
+            format!("{} sites, {} times{remark}, median {:.2?} one way", matrix.len(), self.times.len(), middle.get());
+        let row = |row: &Vec<u64>| row.iter().map(|&time| span(time).map(Latency::Constant)).collect();
+        let between = matrix.iter().map(row).collect::<Result<_, Fault>>()?;
+        Ok(Contents { latency: Latency::Regions(Regions { between }), summary, warnings })
+    }
+
+    fn check_selection(&self) -> Result<(), Fault> {
+        if let Some(name) = self.names.iter().find(|name| !self.places[&name.to_lowercase()].1) {
+            let others =
+                if self.others.is_empty() { String::new() } else { format!(". It has {}", some(&self.others)) };
+            return Err((None, format!("the file has no site {name:?}: correct `sites`{others}")));
+        }
+        match self.options.sites {
+            Some(Selection::First(count)) if count > self.names.len() => Err((
+                None,
+                format!("the file has {} sites, not {count}: lower `sites`, or remove it", self.names.len()),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Applies `gaps`. Returns a remark for the summary, and a warning if most times are made up.
+    fn close_gaps(&self, matrix: &mut Vec<Vec<u64>>, measured: &[Span]) -> Result<(String, Vec<Fault>), Fault> {
+        let count = matrix.len();
+        let gaps: Vec<(usize, usize)> = pairs(count).filter(|&(from, to)| matrix[from][to] == MISSING).collect();
+        let Some(&(from, to)) = gaps.first() else { return Ok(Default::default()) };
+        let between = |from: usize, to: usize| format!("between {} and {}", self.names[from], self.names[to]);
+        let share = format!("{} of {} pairs", gaps.len() / 2, count * (count - 1) / 2);
+        let Some(rule) = self.options.gaps.filter(|_| !measured.is_empty()) else {
+            let remedy = if measured.is_empty() { "add one" } else { FILL_THE_GAPS };
+            return Err((None, format!("there is no time {} ({share} have none): {remedy}", between(from, to))));
+        };
+        let filled: Vec<u64> = match rule {
+            Gaps::Time(time) => vec![time.get().as_nanos() as u64; gaps.len()],
+            Gaps::Rule(Rule::Median) => vec![median(measured).get().as_nanos() as u64; gaps.len()],
+            Gaps::Rule(Rule::Detour) => {
+                let arriving: Vec<Vec<u64>> = (0..count).map(|to| matrix.iter().map(|row| row[to]).collect()).collect();
+                let detour = |&(from, to): &(usize, usize)| {
+                    let shortest = matrix[from].iter().zip(&arriving[to]).map(|(first, second)| first + second).min();
+                    shortest.filter(|&time| time < MISSING).ok_or_else(|| {
+                        let remedy = "set `gaps` to \"median\", \"drop\" or a time";
+                        (None, format!("no other site gives a detour {}: {remedy}", between(from, to)))
+                    })
+                };
+                gaps.iter().map(detour).collect::<Result<_, Fault>>()?
+            }
+            Gaps::Rule(Rule::Drop) => {
+                let dropped: Vec<String> = drop_sites(matrix).into_iter().map(|at| self.names[at].clone()).collect();
+                return Ok((format!(", {} sites dropped ({})", dropped.len(), some(&dropped)), Vec::new()));
+            }
+        };
+        gaps.iter().zip(filled).for_each(|(&(from, to), time)| matrix[from][to] = time);
+        let warning = (None, format!("{share} have no time: check that a site has the same name everywhere"));
+        Ok((format!(", {share} filled"), (gaps.len() > measured.len() / 2).then_some(warning).into_iter().collect()))
+    }
+}
+
+fn pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
+    (0..count).flat_map(move |from| (0..count).map(move |to| (from, to)))
+}
+
+fn span(nanoseconds: u64) -> Result<Span, Fault> {
+    Span::new(std::time::Duration::from_nanos(nanoseconds)).map_err(|error| (None, error.to_string()))
+}
+
+/// Returns the known times between different sites.
+fn between_sites(matrix: &[Vec<u64>]) -> impl Iterator<Item = Result<Span, Fault>> {
+    let times = pairs(matrix.len()).filter(|(from, to)| from != to).map(|(from, to)| matrix[from][to]);
+    times.filter(|&time| time != MISSING).map(span)
+}
+
+/// Removes the site with the most gaps, the last of equals, until there are none. Returns the former places.
+fn drop_sites(matrix: &mut Vec<Vec<u64>>) -> Vec<usize> {
+    let mut gaps: Vec<usize> = matrix.iter().map(|row| row.iter().filter(|&&time| time == MISSING).count()).collect();
+    let mut is_kept = vec![true; matrix.len()];
+    while let Some(worst) = (0..gaps.len()).filter(|&at| is_kept[at] && gaps[at] > 0).max_by_key(|&at| gaps[at]) {
+        is_kept[worst] = false;
+        (0..gaps.len()).filter(|&at| matrix[at][worst] == MISSING).for_each(|at| gaps[at] -= 1);
+    }
+    let (kept, dropped): (Vec<usize>, Vec<usize>) = (0..matrix.len()).partition(|&at| is_kept[at]);
+    *matrix = kept.iter().map(|&from| kept.iter().map(|&to| matrix[from][to]).collect()).collect();
+    dropped
+}
