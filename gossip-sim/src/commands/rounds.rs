@@ -146,8 +146,8 @@ fn text(table: &[Line], arguments: &Rounds) -> String {
          Partners are uniformly random, except skewed ones (rank ⌊N·U⁵⌋) and in the tree (a range of m nodes is split \
          into √m).\n\
          Chains on the complete graph, seed {}. Each value is the mean of {SIZES} sizes with {} runs each.\n\
-         The chain for skewed partners is approximate: --node-by-node checks it, and adds direct addressing with one \
-         call.\n",
+         The chain for skewed partners is approximate: --node-by-node checks it, and adds the clusters of Haeupler \
+         and Malkhi.\n",
         output::columns(&rows),
         arguments.seed,
         arguments.runs

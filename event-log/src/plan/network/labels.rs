@@ -37,8 +37,9 @@ pub(super) fn complete(all: &mut Vec<Row>) -> Result<(), Fault> {
     let (line, width, height) = (header.line, header.cells.len(), end - start);
     let first_column = || body.iter().map(|row| &row.cells[0]);
     let is_indexed = header.cells[0].is_empty() && counts_from_zero(first_column());
-    let has_numbers_above =
-        header.cells[1..].iter().all(|cell| is_time(cell)) && header.cells.iter().any(|cell| is_numeric(cell));
+    // One bad cell does not make the first row a header.
+    let words_above = header.cells[1..].iter().filter(|cell| !is_time(cell)).count();
+    let has_numbers_above = words_above <= usize::from(width > 3) && header.cells.iter().any(|cell| is_numeric(cell));
     let has_numbers_left = first_column().all(|cell| is_time(cell)) && first_column().any(|cell| is_numeric(cell));
     let check = |rows: &[Row], first: usize| {
         if diagonal(rows, first) * 2 > rows.len() {

@@ -64,7 +64,9 @@ fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
     let has_separators = lines.iter().filter(has_cells).nth(1).is_some();
     let last = lines.last().map_or("", |(_, line)| line);
     // A line such as `1 120` or `1,120` is one number, unless the plan names a column.
-    let is_spaced = has_spaced_cells(last) && (options.column.is_some() || (lines.len() > 1 && !is_numeric(last)));
+    let is_spaced = has_spaced_cells(last)
+        && lines.iter().filter(has_cells).filter(|(_, line)| !has_spaced_cells(line)).nth(1).is_none()
+        && (options.column.is_some() || (lines.len() > 1 && !is_numeric(last)));
     // The header of pandas for one column and its index.
     let is_series = matches!(&lines[..], [(_, header), (_, first), ..]
         if header.rfind(',') == Some(0) && first.starts_with("0,") && !lines.iter().all(|(_, line)| is_numeric(line)));

@@ -6,7 +6,7 @@ use gossip_sim::kernel::{
     Detail, HeavyTail, KernelError, Options, Outcome, ROUNDS_MAX, Spec, Strategy, simulate_chain, simulate_nodes,
 };
 
-use crate::commands::estimate::Estimate;
+use crate::commands::estimate::{Estimate, median};
 
 /// A line of a table.
 #[derive(Debug, Clone, Copy)]
@@ -55,11 +55,11 @@ fn logarithmic(nodes: u64) -> Strategy {
     Strategy::PushPull { fanout: libm::ceil(libm::log(nodes as f64) + 1.0) as u32 }
 }
 
-/// Means of runs that were played node by node.
+/// A summary of runs.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Played {
     pub(super) rounds: Estimate,
-    /// The most calls that one node made, or datagrams that it received, in one round.
+    /// The most calls that one node made, or datagrams that it received, in one round: the median of the runs.
     pub(super) busiest: f64,
 }
 
@@ -75,7 +75,7 @@ impl Row {
             Model::Tree => return Ok(Some(Estimate { value: tree_rounds(nodes).into(), variance: 0.0 })),
             Model::Clusters => return Ok(None),
         };
-        Ok(Some(self.means(nodes, outcomes)?.rounds))
+        Ok(Some(self.summary(nodes, outcomes)?.rounds))
     }
 
     /// Plays every call of every node.
@@ -89,7 +89,7 @@ impl Row {
             Model::Tree => play(Strategy::SqrtTree { split_max: None, repair: false }, run),
             Model::Clusters => play(Strategy::Cluster, run),
         };
-        self.means(nodes, (0..runs).map(outcome).collect())
+        self.summary(nodes, (0..runs).map(outcome).collect())
     }
 
     /// With a common seed, the runs at different sizes would be correlated, and the limits wrong.
@@ -97,13 +97,13 @@ impl Row {
         netem::seed::child(seed, &format!("rounds/{}/{nodes}/{}", self.name, self.loss))
     }
 
-    fn means(&self, nodes: u64, outcomes: Result<Vec<Outcome>, KernelError>) -> Result<Played, String> {
+    fn summary(&self, nodes: u64, outcomes: Result<Vec<Outcome>, KernelError>) -> Result<Played, String> {
         let outcomes = outcomes.map_err(|error| error.to_string())?;
         let rounds: Option<Vec<f64>> = outcomes.iter().map(|outcome| outcome.reached.all).collect();
         let rounds =
             rounds.ok_or_else(|| format!("{}: {nodes} nodes need more than {ROUNDS_MAX} rounds", self.name))?;
         let load = |outcome: &Outcome| outcome.traffic.out_max.max(outcome.traffic.in_max.unwrap_or(0)) as f64;
-        let busiest = outcomes.iter().map(load).sum::<f64>() / outcomes.len() as f64;
+        let busiest = median(outcomes.iter().map(load).collect());
         Ok(Played { rounds: Estimate::mean(&rounds), busiest })
     }
 }
