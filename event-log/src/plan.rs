@@ -421,7 +421,7 @@ impl Plan {
     /// Returns the network under a setting: its own, else the plan's, else the default.
     #[must_use]
     pub fn network(&self, setting: &Setting) -> Network {
-        setting.network.clone().or_else(|| self.network.clone()).unwrap_or_default()
+        self.network_of(setting).into_owned()
     }
 
     /// Returns the SHA-256 of the plan's canonical JSON (with all defaults, without spaces), hexadecimal.

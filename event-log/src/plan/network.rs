@@ -11,6 +11,7 @@ mod scale;
 mod sites;
 mod source;
 
+use std::borrow::Cow;
 use std::fmt;
 use std::path::Path;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use self::options::Options;
 #[doc(hidden)]
 pub use self::source::describe_files;
+use super::{Plan, Setting};
 
 /// Number of quantiles that a longer file of measurements is reduced to.
 pub const QUANTILES_MAX: usize = 1001;
@@ -177,6 +179,15 @@ impl<'de> Deserialize<'de> for Latency {
             }
         }
         deserializer.deserialize_any(Either)
+    }
+}
+
+impl Plan {
+    /// Same as [`network`](Self::network) without a copy, which has 40 MB for 1,000 sites.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn network_of<'a>(&'a self, setting: &'a Setting) -> Cow<'a, Network> {
+        setting.network.as_ref().or(self.network.as_ref()).map_or_else(Cow::default, Cow::Borrowed)
     }
 }
 

@@ -81,7 +81,7 @@ fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> 
         |it| it.busy.busiest_datagrams,
     ];
     let values = [time.value, low.max(0.0), high, slowest].into_iter().chain(traffic.map(|of| mean(of).value));
-    let loss = plan.plan.network(plan.plan.setting(&key.setting).expect("a setting of the plan")).loss.value();
+    let loss = plan.plan.network_of(plan.plan.setting(&key.setting).expect("a setting of the plan")).loss.value();
     let names = [plan.plan.name.clone(), loss.to_string()].into_iter();
     names.chain(values.map(|value| format!("{value:.2}"))).chain([key.size.to_string(), key.setting.clone()]).collect()
 }

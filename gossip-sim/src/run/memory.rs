@@ -102,7 +102,7 @@ impl Members {
             Action::Delay(_) | Action::DropNext(_) => false,
             Action::Sleep(_) | Action::Partition(_) | Action::Leave | Action::Crash(_) | Action::Churn(_) => true,
         };
-        let is_lossy = |setting| plan.network(setting).loss.value() >= SUSPICIOUS_LOSS;
+        let is_lossy = |setting| plan.network_of(setting).loss.value() >= SUSPICIOUS_LOSS;
         if plan.cluster.start != Start::Preloaded {
             Self::Joined
         } else if actions(extended, run).any(changes) || plan.setting(&run.key.setting).is_some_and(is_lossy) {

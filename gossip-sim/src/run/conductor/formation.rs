@@ -131,7 +131,7 @@ impl Conductor<'_> {
 
     pub(super) fn start(&mut self, id: NodeId, members: Option<&MemberTable<SocketAddr>>) {
         let name = node_name(id);
-        let drift = self.plan.network(self.setting).drift_ppm;
+        let drift = self.plan.network_of(self.setting).drift_ppm;
         let drift_ppm = if drift == 0 {
             0
         } else {

@@ -131,7 +131,7 @@ impl<'a> Conductor<'a> {
         let setting = plan.setting(&key.setting).expect("runs are made from the plan's settings");
         let seed = child(run.seed, &format!("run/{}/{}", key.size, key.setting));
         let mut cluster = Cluster::new(seed, recorder);
-        cluster.set_network(network(&plan.network(setting)).map_err(RunError::Plan)?);
+        cluster.set_network(network(&plan.network_of(setting)).map_err(RunError::Plan)?);
         cluster.set_time_per_byte(extended.time_per_byte(&key.setting));
         Ok(Self {
             extended,
@@ -183,7 +183,7 @@ impl<'a> Conductor<'a> {
         }
         self.cluster.observer_mut().formed();
         if let Prelude::Idle(idle) = self.prelude {
-            if let Some(warning) = self.plan.network(self.setting).warning() {
+            if let Some(warning) = self.plan.network_of(self.setting).warning() {
                 self.warn(warning);
             }
             self.await_end_of_news()?;
