@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use crate::load::{Experiment, Extras, Run};
 
 /// Returns what the counter `name` of all nodes added from the first event of `run` on, with the reflector's counts
-/// for them. `None` if no record of the run has it. Counters are cumulative over a node's life, and may be omitted if 0.
+/// for them. `None` if no record of the run has it. Counters are cumulative over a node's life, and may be omitted
+/// if 0.
 pub(crate) fn sum(experiment: &Experiment, extras: &Extras, run: &Run, name: &str) -> Option<u64> {
     let added = |last: &BTreeMap<String, u64>, base: Option<&BTreeMap<String, u64>>| {
         Some(last.get(name)?.saturating_sub(base.and_then(|base| base.get(name)).copied().unwrap_or(0)))

@@ -13,7 +13,7 @@ use crate::plot::spread::events_in_words;
 use crate::plot::style::{
     Area, Axis, GREY, INK, MIDDLE_LEFT, Mark, QUALITATIVE, SvgError, chart, legend, plain, stroke, text_style, titled,
 };
-use crate::plot::{Figure, PlotError, sizes};
+use crate::plot::{Figure, PlotError, raster, sizes};
 use crate::stats::Interval;
 
 const SIZE: (u32, u32) = (1400, 860);
@@ -105,10 +105,12 @@ pub(crate) fn laws(points: &[Point]) -> Result<Figure, PlotError> {
     let alt = "Rounds until all nodes know against N in the models, for each strategy".to_owned();
     Figure::draw("model-rounds".to_owned(), alt, caption.to_owned(), small::SIZE, |area| {
         let rest = small::head(area, "Models, not this run: rounds against N", &[])?;
-        let (plot, _) = rest.split_horizontally(small::SIZE.0 - 260);
+        let widest = points.iter().map(|point| raster::text_width(&point.strategy, small::TYPE)).max().unwrap_or(0);
+        let names = small::SIZE.0 as i32 - widest.min(400) - 8;
+        let (plot, _) = rest.split_horizontally(names + 10);
         let top = points.iter().map(|point| point.y * 1.05).fold(1.0, f64::max).min(fastest(&points) * 7.0).max(1.0);
         let ends = rounds_panel(&plot, &points, "rounds until all know, in the model", top, 0)?;
-        small::name_ends(&rest, small::SIZE.0 as i32 - 280, ends)
+        small::name_ends(&rest, names, ends)
     })
 }
 

@@ -20,7 +20,7 @@ pub(crate) const SIZE: (u32, u32) = (880, 640);
 pub(super) const TITLE: Range<i32> = 8..40;
 
 /// Height of labels, pixels.
-const TYPE: f64 = 22.0;
+pub(super) const TYPE: f64 = 22.0;
 
 /// Longest name in a legend, characters.
 const NAME_MAX: usize = 50;

@@ -119,9 +119,9 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
             "There is no band of simulated clusters: simulated.csv has other sizes or settings.".to_owned()
         }
         (Ok(_), Some(clusters)) => format!(
-            "The band holds the middle 95 % of {clusters} simulated clusters. A row is marked if it is beyond the limits \
-             of chance, which are set so that about {:.0} % of all reports have a mark without a cause. A busy machine \
-             puts rows above them.",
+            "The band holds the middle 95 % of {clusters} simulated clusters. A row is marked if it is beyond the \
+             limits of chance, which are set so that about {:.0} % of all reports have a mark without a cause. A busy \
+             machine puts rows above them.",
             100.0 * FALSE_ALARMS
         ),
     }
