@@ -121,13 +121,15 @@ impl Band {
     }
 
     /// Returns the range within which chance explains the mean of `further` clusters, in a report that judges `rows`
-    /// such means. The rows share [`FALSE_ALARMS`] equally (Bonferroni). The range includes the band, and has no upper
-    /// end if a simulated cluster did not finish. `None` with too few simulated clusters.
+    /// such means. The rows share [`FALSE_ALARMS`] equally (Bonferroni). The range includes the band, and for one
+    /// cluster all simulated ones. It has no upper end if one of these did not finish. `None` if they are too few.
     pub(crate) fn limits(&self, further: usize, rows: usize) -> Option<Interval> {
         let finite: Vec<f64> = self.clusters.iter().copied().filter(|ms| ms.is_finite()).collect();
         let predicted = prediction(&finite, further, 1.0 - FALSE_ALARMS / rows as f64).unwrap_or(self.all_know);
-        let high = if finite.len() < self.clusters.len() { f64::INFINITY } else { predicted.high };
-        let limits = Interval { low: predicted.low.min(self.all_know.low), high: high.max(self.all_know.high) };
+        // Times are not always log-normal: those of few hops come in steps.
+        let seen = self.clusters.iter().copied().filter(|ms| further == 1 || ms.is_infinite());
+        let values = || seen.clone().chain([predicted.low, predicted.high, self.all_know.low, self.all_know.high]);
+        let limits = Interval { low: values().fold(f64::INFINITY, f64::min), high: values().fold(0.0, f64::max) };
         (self.clusters.len() >= CLUSTERS_MIN).then_some(limits)
     }
 }

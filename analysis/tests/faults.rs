@@ -53,7 +53,7 @@ fn a_fault_that_under_half_of_the_events_met_has_a_warning() {
         has(&sweep.file("tables/faults.csv"), &format!(",yes,node,{met},10,\n"));
         let warning = format!("warning: N = 4 · s: {met} of 10 events met the fault \"partition for 3s of 1 node\"");
         assert_eq!(said.contains(&warning), met < 5, "{said}");
-        assert_eq!(said.contains("at, a longer duration or repeat, or set every"), met < 5, "{said}");
+        assert_eq!(said.contains(r#""at", "duration" or "repeat", or set "every""#), met < 5, "{said}");
     }
 }
 

@@ -70,19 +70,19 @@ fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<Stri
         // A fault that never happened has a warning of its own.
         if group.runs.iter().any(|run| study.metrics[*run].faults.faults[fault].happened) {
             let remedy = match study.experiment.runs[first].action(fault as u32) {
-                Some(Action::Leave | Action::Crash(Crash { restart: None, .. })) => "an earlier at",
-                Some(Action::Crash(_)) => "another at, a later restart or repeat",
-                Some(Action::DropNext(_)) => "another at, a larger count or repeat",
-                Some(Action::Churn(_)) => "another at or a longer duration",
-                _ => "another at, a longer duration or repeat",
+                Some(Action::Leave | Action::Crash(Crash { restart: None, .. })) => r#""at""#,
+                Some(Action::Crash(_)) => r#""at", "restart" or "repeat""#,
+                Some(Action::DropNext(_)) => r#""at", "count" or "repeat""#,
+                Some(Action::Churn(_)) => r#""at" or "duration""#,
+                _ => r#""at", "duration" or "repeat""#,
             };
             let every = match study.experiment.manifest.plan.events.every {
                 Some(_) => "",
-                None => ", or set every under [events], so that events do not wait for each other",
+                None => ", or set \"every\" under [events], so that events do not wait for each other",
             };
             warnings.push(format!(
                 "N = {} · {}: {met} of {events} events met the fault \"{}\"{like}, so the median time says \
-                 little about it. Give it {remedy}{every}.",
+                 little about it. Change its {remedy}{every}.",
                 group.key.size, group.label, study.metrics[first].faults.faults[fault].text
             ));
         }
