@@ -115,6 +115,10 @@ fn what_makes_no_sense_is_refused_with_its_line() {
         ("{ loss = { probability = 1 }, peers = { named = [\"n005\"] } }".to_owned(), "n001 to n004"),
         ("{ loss = { probability = 1 }, nodes = { share = 25 } }".to_owned(), "such as 0.25"),
         ("{ crash = {}, nodes = { share = 0.7 } }".to_owned(), "two must stay"),
+        (
+            "{ loss = { probability = 1 }, nodes = { named = [\"n001\"] }, peers = { named = [\"n001\"] } }".to_owned(),
+            "no link to itself",
+        ),
         ("{ bandwidth = { rate = \"fast\" } }".to_owned(), "is not a rate"),
     ] {
         let error = with_fault(&fault).unwrap_err();
@@ -132,6 +136,7 @@ fn what_makes_no_sense_is_refused_with_its_line() {
         ("traffic = { rate = -1 }", "not a number of requests"),
         ("traffic = { rate = 1, request_bytes = 5000 }", "to fit into a datagram"),
         ("sweep = { fanout = [1], loss = [0] }", "exactly one key"),
+        ("sweep = { fanout = [1] }\nsetting = [{ name = \"a\", protocol = { fanout = 3 } }]", "a fanout of its own"),
         ("sweep = { fanout = [] }", "has 0 values"),
         ("sweep = { fanout = [1, 1] }", "appears twice"),
         ("sweep = { fanout = [0] }", "fanout"),

@@ -11,6 +11,7 @@ use toml::de::{DeTable, DeValue};
 use super::check::{Fail, Step, check, check_backend};
 use super::{Backend, ExtendedPlan, Extensions, Network, Plan, Topology, extended};
 use crate::compat;
+use crate::manifest::NodeProgram;
 
 /// Reason why a plan cannot be used. The text names the place.
 #[derive(Debug, Error)]
@@ -84,11 +85,15 @@ impl ExtendedPlan {
         let text = read_text(path).map_err(|error| error.to_string())?;
         let Self { plan, extensions } =
             Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+        let programs = program_files(&extensions, &path.with_file_name("")).into_iter();
         let topologies = extensions.settings.iter().filter_map(|own| own.topology.as_ref()).chain(&extensions.topology);
         let edges = topologies.filter_map(|it| if let Topology::File(it) = it { Some(it.file.as_str()) } else { None });
         let networks = plan.settings.iter().filter_map(|setting| setting.network.as_ref()).chain(&plan.network);
-        let named =
-            networks.flat_map(|network| network.latency.files()).chain(edges).map(|name| path.with_file_name(name));
+        let named = networks
+            .flat_map(|network| network.latency.files())
+            .chain(edges)
+            .chain(programs)
+            .map(|name| path.with_file_name(name));
         Ok(named.chain([path.to_owned()]).collect())
     }
 
@@ -165,6 +170,11 @@ fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> 
     let refused = |fail: Fail| invalid(locate(text, &fail.path), fail.message);
     resolve(&mut extended.plan, folder).map_err(refused)?;
     resolve_topologies(&mut extended.extensions, folder).map_err(refused)?;
+    let hashed = program_files(&extended.extensions, folder).into_iter().filter_map(|name| {
+        // A program that cannot be read may still run.
+        Some((name.to_owned(), NodeProgram::of(&folder.join(name)).ok()?.sha256))
+    });
+    extended.extensions.program_files = hashed.collect();
     check_all(&extended).map_err(refused)?;
     if let Some(sweep) = sweep {
         let path: Vec<Step> = ["sweep"].into_iter().chain(sweep.keys().map(String::as_str)).map(Step::from).collect();
@@ -180,6 +190,12 @@ fn check_all(extended: &ExtendedPlan) -> Result<(), Fail> {
     check(extended)?;
     extended::rules::check(extended)?;
     extended::options::check_nodes(extended)
+}
+
+/// Returns the words of all programs that name a file.
+fn program_files<'a>(extensions: &'a Extensions, folder: &Path) -> Vec<&'a str> {
+    let programs = extensions.settings.iter().filter_map(|own| own.program.as_ref()).chain(&extensions.program);
+    programs.flatten().map(String::as_str).filter(|word| folder.join(word).is_file()).collect()
 }
 
 fn resolve_topologies(extensions: &mut Extensions, folder: &Path) -> Result<(), Fail> {

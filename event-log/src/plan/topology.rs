@@ -150,7 +150,9 @@ fn parse(text: &str) -> Result<Vec<(u32, u32)>, (usize, String)> {
     let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim_start_matches('"').starts_with("sep="));
     let mut is_first = true;
     for (line_number, line) in lines {
-        let line = line.split('#').next().unwrap_or_default();
+        // A spreadsheet's errors look like comments.
+        let is_error = ["#N/A", "#REF!", "#VALUE!", "#NAME?"].iter().any(|error| line.starts_with(error));
+        let line = if is_error { line } else { line.split('#').next().unwrap_or_default() };
         let cells: Vec<&str> =
             line.split(|c: char| c.is_whitespace() || ",;|\"".contains(c)).filter(|cell| !cell.is_empty()).collect();
         let Some(first) = cells.first() else { continue };
@@ -209,6 +211,7 @@ mod tests {
         for (text, line, part) in [
             ("", 1, "no edge"),
             ("0 1\n2\n", 2, "is not an edge"),
+            ("0 1\n#N/A,2\n", 2, "is not an edge"),
             ("0 1 2\n", 1, "is not an edge"),
             ("0 1\na b\n", 2, "is not an edge"),
             ("0 1\n1 1\n", 2, "to itself"),

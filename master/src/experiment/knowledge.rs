@@ -14,6 +14,8 @@ pub struct Knowledge {
     informed: BTreeMap<EventKey, BTreeSet<String>>,
     /// Last reported state by observer and member.
     opinions: BTreeMap<String, BTreeMap<SocketAddr, MemberState>>,
+    /// Nodes of a program that have received a message.
+    addressed: BTreeSet<String>,
 }
 
 impl Knowledge {
@@ -29,6 +31,9 @@ impl Knowledge {
             }
             RecordBody::MemberChanged { member, state, .. } => {
                 self.opinions.entry(node.to_owned()).or_default().insert(*member, *state);
+            }
+            RecordBody::Counters { counts } if counts.contains_key("messages_received") => {
+                self.addressed.insert(node.to_owned());
             }
             _ => {}
         }
@@ -71,6 +76,16 @@ impl Knowledge {
         let started: BTreeSet<&EventKey> = self.started.values().map(|(event, _)| event).collect();
         let invented = self.informed.iter().filter(|(event, _)| !started.contains(event));
         invented.flat_map(|(_, nodes)| nodes.iter().map(String::as_str)).collect()
+    }
+
+    /// Returns the nodes of a program that have the event of another node, but have never received a message.
+    pub(super) fn informed_without_messages(&self) -> Vec<&str> {
+        let receivers = self.started.values().flat_map(|(event, origin)| {
+            self.informed.get(event).into_iter().flatten().filter(move |node| *node != origin)
+        });
+        let nodes: BTreeSet<&str> =
+            receivers.filter(|node| !self.addressed.contains(*node)).map(String::as_str).collect();
+        nodes.into_iter().collect()
     }
 
     /// Returns those of `awaited` that have not received `event`.

@@ -10,7 +10,7 @@ use event_log::record::{EventKey, RecordBody};
 use tokio::time::Instant;
 
 use super::conductor::{Conductor, ExperimentError, owned};
-use crate::backend::Backend;
+use crate::backend::{Backend, BackendError};
 use crate::fleet::State;
 
 /// Interval between two collections from the nodes that have not received an event yet.
@@ -96,10 +96,12 @@ impl<B: Backend> Conductor<B> {
         let living = owned(&self.fleet.names(|node| node.is_living() && node.life.is_some()));
         self.collect(&living).await?;
         self.collect_network().await?;
-        let inventors = Vec::from_iter(self.knowledge.inventors());
-        if self.program().is_some() && !inventors.is_empty() {
-            let names = super::convergence::list(&inventors);
-            self.warn(format!("{names} returned values that nobody broadcast, so their receipts prove nothing"))?;
+        let bypassing = super::convergence::list(&self.knowledge.informed_without_messages());
+        if self.program().is_some() && !bypassing.is_empty() {
+            self.warn(format!(
+                "{bypassing} got values without a message through the adapter: that traffic is not in the cost, and \
+                 only faults with place = \"network\" affect it"
+            ))?;
         }
         if !self.requests.is_empty() {
             let names = super::convergence::list(&self.requests.keys().map(String::as_str).collect::<Vec<_>>());
@@ -162,6 +164,11 @@ impl<B: Backend> Conductor<B> {
                 break;
             }
             self.wait_until((now + COLLECT_INTERVAL).min(deadline)).await?;
+        }
+        let inventors = super::convergence::list(&Vec::from_iter(self.knowledge.inventors()));
+        let are_all_known = started.iter().all(|event| self.knowledge.event(event.index).is_some());
+        if self.program().is_some() && are_all_known && !inventors.is_empty() {
+            return Err(BackendError::new(inventors, "the program returned values that nobody broadcast").into());
         }
         for event in started {
             self.settle(event)?;

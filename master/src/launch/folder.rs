@@ -84,6 +84,14 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
     let is_same_backend = job.extras.await_nodes.is_some() == stored.awaited.is_some()
         && old.backend != Kind::Sim
         && [Choice::Auto, Choice::Fixed(old.backend)].contains(&request.backend);
+    let is_copy = request.plan.canonicalize().ok() == result.join(PLAN).canonicalize().ok();
+    if is_copy && job.runs_in_plan_folder() {
+        return Err(fail(
+            "an application or program runs in the folder of its plan: name the original plan, not the copy".to_owned(),
+        ));
+    }
+    let files = &stored.extensions.program_files;
+    let changed = files.iter().find(|(name, hash)| job.plan.extensions.program_files.get(*name) != Some(hash));
     let differences = [
         (!is_same_backend, backend),
         (build.commit != old.commit, format!("commit {}, and this is {}", old.commit, build.commit)),
@@ -92,16 +100,11 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
         // Earlier schemas did not record the program.
         (job.node_program != stored.node_program && old.schema.minor >= 5, "another --node-binary".to_owned()),
         (job.plan.extensions.place != stored.extensions.place, format!("--place {}", stored.extensions.place)),
+        (changed.is_some(), format!("another version of {}", changed.map_or("", |(name, _)| name))),
         (job.plan != stored.plan(), format!("another plan, of which {} is a copy", result.join(PLAN).display())),
     ];
     if let Some((_, made_with)) = differences.into_iter().find(|(differs, _)| *differs) {
         return Err(fail(format!("it was made with {made_with}: use the same, or begin a new result")));
-    }
-    let is_copy = request.plan.canonicalize().ok() == result.join(PLAN).canonicalize().ok();
-    if is_copy && job.runs_in_plan_folder() {
-        return Err(fail(
-            "an application or program runs in the folder of its plan: name the original plan, not the copy".to_owned(),
-        ));
     }
     if (build.dirty || old.dirty) && !request.inside {
         say("warning: a build had local changes, so the commit does not prove that all runs have the same code");

@@ -85,6 +85,7 @@ fn a_failing_program_is_named_with_its_node_and_cause() {
     for (misdeed, cause) in [
         ("1 / 0", "ended with exit status: 1; its last line on standard error: `ZeroDivisionError"),
         ("time.sleep(60)", "did not respond to read within 5 s"),
+        ("len(values) == 8 and values.remove(0)", "has lost the value 0"),
         ("print('got it', flush=True)", "printed `got it`, which is not JSON"),
         ("send('n0', text='x' * 70000)", "sent 70044 bytes to n0, and a datagram holds 65507"),
     ] {
@@ -101,13 +102,22 @@ fn a_failing_program_is_named_with_its_node_and_cause() {
 }
 
 #[test]
-fn a_program_that_invents_values_gets_a_warning() {
+fn invented_values_fail_and_a_way_around_the_adapter_gets_a_warning() {
     if !require(&[need::PYTHON]) {
         return;
     }
     let place = place("inv", ON_A_LINE, 2, "");
-    fs::write(place.folder.path().join("flood.py"), FLOOD.replace("list(values)", "list(range(99))")).unwrap();
-    assert!(succeed(&mut place.master("local")).contains("n001, n002 returned values that nobody broadcast"));
+    let script = place.folder.path().join("flood.py");
+    fs::write(&script, FLOOD.replace("list(values)", "list(range(99))")).unwrap();
+    refuse(&mut place.master("local"), "n001, n002: the program returned values that nobody broadcast");
+    assert!(informed(&place.log(), 0).is_empty());
+
+    let shared = FLOOD.replace("values.add(value)", "os.mkdir(f'v{value}'); neighbours = []");
+    let shared = shared.replace("list(values)", "[int(it[1:]) for it in os.listdir() if it[0] == 'v']");
+    fs::write(&script, format!("import os\n{shared}")).unwrap();
+    let latest = place.folder.path().join("out/latest");
+    refuse(place.master("local").arg("--resume").arg(latest), "another version of flood.py");
+    assert!(succeed(&mut place.master("local")).contains("n002 got values without a message through the adapter"));
 }
 
 /// A node in the shell, so that its image is small. It floods to the whole cluster of two.

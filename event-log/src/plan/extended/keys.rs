@@ -75,7 +75,7 @@ pub(in crate::plan) fn take(document: &mut DeTable<'_>) -> Result<Taken, Error> 
         traffic: remove(document, "traffic")?,
         origin: remove_below(document, "events", "origin")?,
         judge: remove(document, "judge")?.unwrap_or_default(),
-        sweep: None,
+        ..defaults
     };
     Ok(Taken { extensions, has_preset, sweep: remove(document, "sweep")? })
 }

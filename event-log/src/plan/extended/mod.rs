@@ -7,6 +7,7 @@ mod part;
 pub(super) mod rules;
 pub(super) mod sweep;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -53,6 +54,9 @@ pub struct Extensions {
     /// A node for Maelstrom's broadcast workload with its arguments, which runs instead of Hearsay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub program: Option<Vec<String>>,
+    /// SHA-256 of each file that the words of a program name, so that a result never mixes two versions of it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub program_files: BTreeMap<String, String>,
     /// The neighbours that programs are told.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topology: Option<Topology>,
@@ -80,6 +84,7 @@ impl Default for Extensions {
             time_per_byte: Span::default(),
             settings: Vec::new(),
             program: None,
+            program_files: BTreeMap::new(),
             topology: None,
             traffic: None,
             origin: None,

@@ -33,6 +33,9 @@ pub(in crate::plan) fn check_fault(
             return refuse("peers", "this affects whole nodes, not links: remove peers");
         }
         (Some(Nodes::All), _) => return refuse("peers", "without the key peers a fault affects all links: remove it"),
+        (Some(peers @ Nodes::Named(names)), _) if names.len() == 1 && *peers == fault.nodes => {
+            return refuse("peers", "a node has no link to itself: name another peer");
+        }
         (Some(Nodes::Named(names)), _) => check::named(names, smallest).map_err(|message| ("peers", message))?,
         (Some(Nodes::Random(count)), _) if !(1..smallest).contains(count) => {
             return Err(("peers", format!("a node of the smallest cluster has 1 to {} peers", smallest - 1)));

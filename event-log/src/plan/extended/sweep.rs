@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::{ExtendedPlan, SettingExtensions};
 use crate::plan::{Fault, Setting, default_settings, round};
@@ -32,12 +32,15 @@ pub struct SweepPoint {
     pub unit: String,
 }
 
-/// Returns `base` with the keys that `own` has. Its preset counts only if it was written.
-pub(super) fn overlay(base: &Protocol, own: &Protocol, has_preset: bool) -> Protocol {
-    let as_map = |protocol: &Protocol| match serde_json::to_value(protocol) {
+fn as_map(protocol: &Protocol) -> Map<String, Value> {
+    match serde_json::to_value(protocol) {
         Ok(Value::Object(keys)) => keys,
         _ => unreachable!("a protocol is a table of plain data"),
-    };
+    }
+}
+
+/// Returns `base` with the keys that `own` has. Its preset counts only if it was written.
+pub(super) fn overlay(base: &Protocol, own: &Protocol, has_preset: bool) -> Protocol {
     let mut all = as_map(base);
     all.extend(as_map(own).into_iter().filter(|(key, _)| has_preset || key != "preset"));
     serde_json::from_value(Value::Object(all)).expect("each key was read before")
@@ -58,6 +61,12 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
         if extended.program(&setting.name).is_some() && !["loss", "delay"].contains(&key.as_str()) {
             all.push((setting.clone(), more));
             continue;
+        }
+        if as_map(extended.protocol(&setting.name)).get(&key) != as_map(&extended.plan.protocol).get(&key) {
+            return Err(format!(
+                "setting {:?} has a {key} of its own, which would be replaced: remove it",
+                setting.name
+            ));
         }
         for value in &values {
             let (mut setting, mut more) = (setting.clone(), more.clone());

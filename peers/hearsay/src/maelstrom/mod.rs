@@ -59,7 +59,7 @@ struct Adapter {
     process: Option<Process>,
     /// The way in which the program has failed, until the master is told.
     failure: Option<String>,
-    /// True if the master waits for the records. They follow the response to an open read, so no hang goes unnoticed.
+    /// True if the master waits for the records. They follow a complete read, so no hang or loss goes unnoticed.
     is_collecting: bool,
 }
 
@@ -158,9 +158,8 @@ impl Adapter {
             error!("{reason}");
             self.reports.send(Report::Refused { reason });
         }
-        let is_waiting =
-            self.process.is_some() && self.session.as_ref().is_some_and(|it| it.is_ready() && it.is_waiting());
-        if self.is_collecting && !is_waiting {
+        let is_in_doubt = self.process.is_some() && self.session.as_ref().is_some_and(Session::is_in_doubt);
+        if self.is_collecting && !is_in_doubt {
             self.send_records();
         }
         let session = self.session.as_mut().filter(|_| self.process.is_some());

@@ -138,9 +138,9 @@ impl Session {
         self.is_ready
     }
 
-    /// Returns true while a request waits for its response.
-    pub(super) fn is_waiting(&self) -> bool {
-        self.open.is_some()
+    /// Returns true while a read has no response, or the last one lacked a value. Either may end in a failure.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.is_ready && (self.open.is_some() || self.short_since.is_some())
     }
 
     /// Lets the program broadcast event `index`. Returns its value. Nothing waits for the response, which a program
