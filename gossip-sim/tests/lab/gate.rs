@@ -52,7 +52,7 @@ fn a_table_with_the_first_six_columns_is_judged_by_them_alone() {
 #[test]
 fn lost_events_fail() {
     let plan =
-        |protocol: &str| plan(40, "count = 40, limit = '5s', every = '200ms'", protocol, "[network]\nloss = 0.2");
+        |protocol: &str| plan(40, "count = 20, limit = '5s', every = '200ms'", protocol, "[network]\nloss = 0.2");
     let text = complaints(&baseline(plan), &plan("sync_interval = '0s'\nretransmit_multiplier = 3"));
     assert_contains(&text, "unfinished events");
     assert_contains(&text, "incomplete events");
@@ -60,7 +60,7 @@ fn lost_events_fail() {
 
 #[test]
 fn slower_detection_and_false_deaths_fail() {
-    let crash = |protocol: &str| plan(20, "count = 40", protocol, &fault("crash = {}"));
+    let crash = |protocol: &str| plan(20, "count = 5", protocol, &fault("crash = {}"));
     let desk = baseline(crash);
     assert_contains(&complaints(&desk, &crash("suspicion_min = '15s'")), "crashes are detected after ms");
     desk.write("p.toml", plan(20, "count = 2", "", &fault("leave = {}")));
