@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::load::{Event, Experiment, Nanos, Run, Settled, Stay, StayId};
+use crate::load::{Event, Experiment, Gone, Nanos, Run, Settled, Stay, StayId};
 use crate::stats::quantile;
 
 /// The nodes that an event had to reach.
@@ -42,7 +42,9 @@ pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
         }
         if id == event.origin {
             audience.awake.push(id);
-        } else if !stay.covers(event.t0, until) || (stay.from > run.from && was_passed_over(event, id, stay, until)) {
+        } else if !stay.covers(event.t0, until)
+            || (is_passing(stay, run, until) && was_passed_over(event, id, stay, until))
+        {
             audience.gone.push(id);
         } else if sleepers.contains(&id) {
             audience.asleep.push(id);
@@ -51,6 +53,11 @@ pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
         }
     }
     audience
+}
+
+/// Returns true if a node joined during `run`, or left or crashed by `until`. The master may or may not wait for it.
+pub(crate) fn is_passing(stay: &Stay, run: &Run, until: Nanos) -> bool {
+    stay.from > run.from || stay.gone.is_some_and(|(at, how)| at <= until && how != Gone::Stopped)
 }
 
 /// Returns true if the master did not wait for a node: it lacked the event at the end, and is not among the missing.

@@ -142,15 +142,18 @@ fn an_event_is_not_unfinished_for_a_node_that_was_still_joining() {
 }
 
 #[test]
-fn the_master_need_not_wait_for_an_origin_that_has_left() {
-    let mut sweep = with("{ leave = {}, nodes = { random = 1 } }", |script| order(script, 0, 0, t0(9) + 10 * MS));
-    let last = sweep.script.lines.iter_mut().rev().find_map(|line| match &mut line.record.what {
-        RecordBody::EventCompleted { expected, informed, .. } => Some((expected, informed)),
-        _ => None,
-    });
-    let (expected, informed) = last.expect("an event");
-    (*expected, *informed) = (3, 3);
-    assert!(!sweep.analyse().0.contains("another number of nodes"));
+fn the_master_need_not_wait_for_an_origin_that_has_left_or_a_node_that_leaves_at_the_last_moment() {
+    for (node, ms) in [(0, 10), (3, 1_500)] {
+        let leave = "{ leave = {}, nodes = { random = 1 } }";
+        let mut sweep = with(leave, |script| order(script, 0, node, t0(9) + ms * MS));
+        let last = sweep.script.lines.iter_mut().rev().find_map(|line| match &mut line.record.what {
+            RecordBody::EventCompleted { expected, informed, .. } => Some((expected, informed)),
+            _ => None,
+        });
+        let (expected, informed) = last.expect("an event");
+        (*expected, *informed) = (3, 3);
+        assert!(!sweep.analyse().0.contains("another number of nodes"));
+    }
 }
 
 #[test]

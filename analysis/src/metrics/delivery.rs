@@ -1,6 +1,6 @@
 //! Delivery: whether every event reached every node that it had to reach, exactly once, and how sleepers caught up.
 
-use crate::curves::{audience, waited_until};
+use crate::curves::{audience, is_passing, waited_until};
 use crate::load::{Experiment, Run};
 use crate::metrics::times::ms;
 
@@ -99,8 +99,7 @@ impl Delivery {
                 }
             }
             let (awake, asleep) = (audience.awake.len() as u32, audience.asleep.len() as u32);
-            // The master waits neither for an origin that is gone nor for a node that is still joining.
-            let is_optional = |id: &&usize| !experiment.stays[**id].covers(run.from, until);
+            let is_optional = |id: &&usize| is_passing(&experiment.stays[**id], run, until);
             let accounted = awake - audience.awake.iter().filter(is_optional).count() as u32..=awake + asleep;
             if event.settled.as_ref().is_some_and(|settled| !accounted.contains(&settled.expected)) {
                 delivery.disagreements += 1;
