@@ -40,6 +40,8 @@ pub(crate) struct Group {
     pub clusters: Vec<f64>,
     /// The events of all clusters.
     pub events: Timely,
+    /// Deliveries that nodes missed in their sleep and never got.
+    pub lost_to_sleepers: u64,
 }
 
 impl Group {
@@ -51,6 +53,7 @@ impl Group {
                 let runs = || places.iter().map(|place| &timely[*place]);
                 let curves: Vec<Curve> = runs().flat_map(|run| run.curves.iter().cloned()).collect();
                 let sum = |of: fn(&Timely) -> u64| runs().map(of).sum();
+                let deliveries = places.iter().map(|place| &study.metrics[*place].delivery);
                 groups.push(Self {
                     key: RunKey { size, setting: setting.name.clone() },
                     label: label::setting(&study.experiment.manifest.plan, &setting.name),
@@ -58,6 +61,7 @@ impl Group {
                     cost: Cost::of(study, extras, places),
                     runs: places.to_vec(),
                     setting: index,
+                    lost_to_sleepers: deliveries.map(|it| it.expected_asleep - it.delivered_asleep).sum(),
                     clusters: runs().filter_map(|run| median(&run.all_know_ms())).collect(),
                     events: Timely {
                         curves,
@@ -202,6 +206,7 @@ mod tests {
             let events = Timely { curves: (0..events).map(curve).collect(), due: 0, in_time: 0, late: 0 };
             let key = RunKey { size: 2, setting: String::new() };
             Group {
+                lost_to_sleepers: 0,
                 key,
                 label: String::new(),
                 program: None,

@@ -3,7 +3,8 @@
 //!
 //! The origin counts as informed at time 0. A curve keeps two lists. `expected` holds the nodes that had to receive
 //! the event at once: they were in the cluster from its start until the master stopped waiting, and did not sleep
-//! in between. `all` holds every node that was in the cluster when the event started, including sleepers and nodes
+//! in between. If events do not wait for each other, a node that had the event before its outage is among them too.
+//! `all` holds every node that was in the cluster when the event started, including sleepers and nodes
 //! that left. The thin curves show `all`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +35,10 @@ pub fn waited_until(run: &Run, event: &Event) -> Nanos {
 pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
     let until = waited_until(run, event);
     let naps = run.naps().into_iter().filter(|nap| nap.from <= until && nap.to.is_none_or(|to| to >= event.t0));
-    let sleepers: BTreeSet<StayId> = naps.map(|nap| nap.node).collect();
+    // With `every` the wait lasts until the last event. An outage long after a receipt must not remove that receipt.
+    let is_stream = experiment.manifest.plan.events.every.is_some();
+    let had_it = |id: StayId, by: Nanos| is_stream && event.learnt.get(&id).is_some_and(|learning| learning.at <= by);
+    let sleepers: BTreeSet<StayId> = naps.filter(|nap| !had_it(nap.node, nap.from)).map(|nap| nap.node).collect();
     let mut audience = Audience::default();
     for (id, stay) in experiment.stays.iter().enumerate() {
         if id != event.origin && !stay.present(event.t0) {
@@ -42,7 +46,7 @@ pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
         }
         if id == event.origin {
             audience.awake.push(id);
-        } else if !stay.covers(event.t0, until)
+        } else if !(stay.covers(event.t0, until) || had_it(id, until))
             || (is_passing(stay, run, until) && was_passed_over(event, id, stay, until))
         {
             audience.gone.push(id);

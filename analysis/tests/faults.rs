@@ -169,3 +169,31 @@ fn packets_that_no_fault_judged_have_a_warning_if_the_network_has_faults() {
         assert_eq!(said.contains("57 IP packets between nodes") && said.contains("judge = \"ip\""), warns, "{said}");
     }
 }
+
+#[test]
+fn a_later_outage_does_not_make_the_events_of_a_stream_faster() {
+    let faults = "{ crash = {}, nodes = { random = 1 } }, { sleep = { duration = \"1s\" }, nodes = { random = 1 } }";
+    for is_crash in [true, false] {
+        let mut sweep = Sweep::new("", 4, 1, &format!("every = \"2s\"\n[[setting]]\nname = \"s\"\nfault = [{faults}]"));
+        let at = t0(0) + 1_000 * MS;
+        let outage = |script: &mut Script| match is_crash {
+            true => script.master(0, at, RecordBody::NodeKilled { name: node_name(3) }),
+            false => period(script, 1, at, at + 1_000 * MS),
+        };
+        sweep.cluster(0, |_, node| 10 * u64::from(node), outage);
+        has(&sweep.analyse().0, "reached all 4 nodes in 30.0 ms");
+    }
+}
+
+#[test]
+fn the_result_names_what_a_sleeper_never_got() {
+    let fault = "[[setting]]\nname = \"s\"\nfault = [{ sleep = { duration = \"1s\" }, nodes = { random = 1 } }]";
+    let mut sweep = Sweep::new("", 4, 1, fault);
+    sweep.cluster(
+        0,
+        |_, node| if node == 3 { 9_000 } else { 5 },
+        |script| period(script, 0, BEGIN, BEGIN + 1_000 * MS),
+    );
+    sweep.script.lines.retain(|it| it.node != "n004" || !matches!(it.record.what, RecordBody::EventReceived { .. }));
+    has(&sweep.analyse().0, "nodes that slept never got 1 of their deliveries");
+}

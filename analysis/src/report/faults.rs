@@ -171,7 +171,7 @@ fn drops(study: &Study, page: &mut Page) {
         .add("next dropped", "next_dropped", |it| Cell::count(it.next_dropped))
         .add("dropped asleep", "dropped_asleep", |it| Cell::count(it.sleep_dropped))
         .add("dropped at a partition", "dropped_at_partition", |it| Cell::count(it.partition_dropped))
-        .add("queue full", "queue_full", |it| Cell::count(it.queue_dropped))
+        .add("too many delayed", "too_many_delayed", |it| Cell::count(it.queue_dropped))
         .add("delayed", "delayed", |it| Cell::count(it.delayed))
         .sheet;
     if sheet.values.is_empty() {

@@ -67,10 +67,9 @@ fn plan(extras: &Extras, row: &mut dyn FnMut(&str, String)) {
     let sizes: Vec<String> = plan.cluster.sizes.iter().map(ToString::to_string).collect();
     row("sizes", sizes.join(", "));
     let events = &plan.events;
-    row(
-        "events",
-        format!("{} per run, {} bytes each, waited for {}", events.count, events.payload_bytes, events.limit),
-    );
+    let has_payload = plan.settings.iter().any(|setting| extras.plan.program(&setting.name).is_none());
+    let payload = if has_payload { format!(", {} bytes each", events.payload_bytes) } else { String::new() };
+    row("events", format!("{} per run{payload}, waited for {}", events.count, events.limit));
     let is_used = |setting: &Setting| {
         extras.program(&setting.name).is_none()
             && *extras.plan.protocol(&setting.name) == plan.protocol

@@ -47,8 +47,8 @@ pub(super) fn page(study: &Study, supplement: &Supplement) -> Result<Page, PlotE
     page.text(
         "Times are medians over the events of a run, milliseconds from the event's start at its origin until that \
          share of the nodes was informed (nodes that were in the cluster and awake throughout), even after the wait \
-         for the event. Datagrams and bytes are what a node gave to its kernel, everything included: failure detection \
-         and idle rounds as well as events. \"Delivered\" counts late deliveries, and sleepers, who may catch up until \
+         for the event. Datagrams and bytes are what a node gave to its kernel, for events and for anything \
+         else. \"Delivered\" counts late deliveries, and sleepers, who may catch up until \
          the end; \"in time\" counts neither.",
     );
     growth::section(study, extras, &mut page)?;

@@ -40,6 +40,10 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
     if in_time < due {
         text.push_str(&format!("; {} of {} deliveries were in time", count(in_time), count(due)));
     }
+    let lost = sum(|group| group.lost_to_sleepers);
+    if lost > 0 {
+        text.push_str(&format!("; nodes that slept never got {} of their deliveries", count(lost)));
+    }
     text + "." + &incomplete(groups)
 }
 

@@ -184,7 +184,8 @@ fn events(plan: &Plan) -> Result<(), Fail> {
     if events.every.is_some_and(|every| every.get().is_zero()) {
         return fail(path!["events", "every"], "every = 0s starts all events at once");
     }
-    protocol(plan, &plan.protocol, plan.cluster.sizes.iter().copied().max().unwrap_or(0), &path!["protocol"]).map(drop)
+    protocol(plan, &plan.protocol, plan.cluster.sizes.iter().copied().max().unwrap_or(0), &["protocol".into()])
+        .map(drop)
 }
 
 /// Checks the protocol in `section` for clusters of up to `largest` nodes, and returns its configuration.

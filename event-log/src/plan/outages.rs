@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use netem::spec::Span;
+
 use super::Action;
 
 /// Returns for how long a fault makes its nodes unreachable. `None` if it does not.
@@ -10,7 +12,7 @@ pub(super) fn length(action: &Action) -> Option<Duration> {
     match action {
         Action::Sleep(sleep) => Some(sleep.duration.get()),
         Action::Partition(partition) => Some(partition.duration.get()),
-        Action::Crash(crash) => Some(crash.restart.map_or(Duration::MAX, |after| after.get())),
+        Action::Crash(crash) => Some(crash.restart.map_or(Duration::MAX, Span::get)),
         Action::Leave => Some(Duration::MAX),
         Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) | Action::Churn(_) => None,
     }

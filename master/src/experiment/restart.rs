@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::conductor::{Conductor, ExperimentError};
 use crate::backend::Backend;
-use crate::fleet::State;
+use crate::fleet::{Node, State};
 
 /// Interval at which a restarted node is asked whether it has joined.
 const JOIN_INTERVAL: Duration = Duration::from_millis(20);
@@ -96,7 +96,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Returns the restarted nodes that have not joined yet.
     pub(super) fn rejoining(&self) -> Vec<String> {
-        let is_outside = |name: &&String| self.fleet.get(name).is_some_and(|node| node.is_joining());
+        let is_outside = |name: &&String| self.fleet.get(name).is_some_and(Node::is_joining);
         self.restarts.born.keys().filter(is_outside).cloned().collect()
     }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use netem::spec::Span;
+
 use super::{ExtendedPlan, FaultOptions, Judge};
 use crate::plan::check::{self, Fail, Step, fail};
 use crate::plan::{Action, Backend, Fault, Nodes, Setting, outages};
@@ -21,7 +23,7 @@ pub(in crate::plan) fn check_fault(
         return refuse("bandwidth", "a fault can do only one thing: give bandwidth a fault of its own");
     }
     let action = fault.action().ok();
-    let length = options.duration.map(|it| it.get()).or_else(|| action.as_ref().and_then(outages::length));
+    let length = options.duration.map(Span::get).or_else(|| action.as_ref().and_then(outages::length));
     if length == Some(Duration::ZERO) && (options.duration.is_some() || options.peers.is_some()) {
         return refuse("", "duration = \"0s\" does nothing");
     }

@@ -66,7 +66,7 @@ struct Adapter {
 /// Runs the program that follows the flags until the master ends the node.
 pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeError> {
     let Flags { name, bind, config, laboratory: options } = flags;
-    let command = Vec::from_iter(options.application.iter().map(|word| word.to_string_lossy())).join(" ");
+    let command = options.application.join(" ".as_ref()).to_string_lossy().into_owned();
     let failed = |reason: String| NodeError::Application { name: command.clone(), reason };
     let (Some(master), Some((program, arguments))) = (options.master, options.application.split_first()) else {
         return Err(failed("--maelstrom needs --master, and a program after --".to_owned()));
@@ -75,7 +75,7 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
     // The kernel may grant less.
     let _ = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER);
     let receive_buffer_bytes = SockRef::from(&socket).recv_buffer_size().map_or(0, |bytes| bytes as u64);
-    let mut timer = Timer::new(Time::system()).map_err(|error| failed(format!("cannot make a timer: {error}")))?;
+    let timer = Timer::new(Time::system()).map_err(|error| failed(format!("cannot make a timer: {error}")))?;
 
     let life = now_ns();
     let seed = config.seed.map_or(life, |seed| netem::seed::child(seed, "netem"));
@@ -90,8 +90,8 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
     };
     let (schema, pid) = (event_log::SCHEMA, std::process::id());
     let hello = Report::Hello { schema, name, addr: bind, pid, boot_id: boot_id(), life };
-    let (mut messages, extended) = link::connect_extended(master, hello);
-    let mut adapter = Adapter {
+    let (messages, extended) = link::connect_extended(master, hello);
+    let adapter = Adapter {
         command,
         address: bind,
         socket,
@@ -106,7 +106,16 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
         is_collecting: false,
     };
 
-    let patience = options.orphan_timeout.get();
+    serve(adapter, messages, timer, master, options.orphan_timeout.get()).await
+}
+
+async fn serve(
+    mut adapter: Adapter,
+    mut messages: mpsc::Receiver<AnyMessage>,
+    mut timer: Timer,
+    master: SocketAddr,
+    patience: Duration,
+) -> Result<(), NodeError> {
     let mut orphaned = now() + patience;
     let (mut buffer, mut no_input) = (vec![0; DATAGRAM_MAX], Vec::new());
     loop {

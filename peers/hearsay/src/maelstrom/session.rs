@@ -65,7 +65,7 @@ fn missing() -> Value {
 pub(super) enum Output {
     /// Send this datagram to the node with this index.
     Send(u32, Vec<u8>),
-    /// The program has an event for the first time.
+    /// The program has an event for the first time, or has begun to list it twice.
     Received { origin: u32, index: u64 },
 }
 
@@ -106,6 +106,8 @@ pub(super) struct Session {
     /// Values that a read has returned, and the time since which the reads lack one of them.
     returned: BTreeSet<u64>,
     short_since: Option<Duration>,
+    /// Values that a read has listed twice.
+    duplicated: BTreeSet<u64>,
     pub(super) counts: Counts,
 }
 
@@ -127,6 +129,7 @@ impl Session {
             known: BTreeSet::new(),
             returned: BTreeSet::new(),
             short_since: None,
+            duplicated: BTreeSet::new(),
             counts: Counts::default(),
         };
         session.ask(now, "init", json!({ "node_id": id(own), "node_ids": Vec::from_iter((0..size).map(id)) }));
@@ -260,8 +263,11 @@ impl Session {
             Value::Null => &[],
             _ => return Err("responded to read without a list in \"messages\"".to_owned()),
         };
-        let values: Result<BTreeSet<u64>, String> = list.iter().map(|value| self.value(value)).collect();
-        let values = values.map_err(|value| format!("responded to read with {value}"))?;
+        let (mut values, mut again) = (BTreeSet::new(), Vec::new());
+        for value in list {
+            let value = self.value(value).map_err(|value| format!("responded to read with {value}"))?;
+            again.extend((!values.insert(value) && self.duplicated.insert(value)).then_some(value));
+        }
         let lost = self.returned.difference(&values).next().copied();
         self.short_since = lost.map(|_| self.short_since.unwrap_or(now));
         if let Some(lost) = lost.filter(|_| self.short_since.is_some_and(|since| now >= since + READ_TIMEOUT)) {
@@ -269,7 +275,8 @@ impl Session {
         }
         let new: Vec<u64> = values.difference(&self.returned).copied().collect();
         self.returned.extend(&new);
-        Ok(new.into_iter().filter_map(|value| self.receive(value)).collect())
+        let first: Vec<Output> = new.into_iter().filter_map(|value| self.receive(value)).collect();
+        Ok(first.into_iter().chain(again.into_iter().map(|value| self.receipt(value))).collect())
     }
 
     /// Reads a value of a broadcast. An error describes what it is instead.
@@ -279,8 +286,12 @@ impl Session {
     }
 
     fn receive(&mut self, value: u64) -> Option<Output> {
+        self.known.insert(value).then(|| self.receipt(value))
+    }
+
+    fn receipt(&self, value: u64) -> Output {
         let size = u64::from(self.size);
-        self.known.insert(value).then(|| Output::Received { origin: (value % size) as u32, index: value / size })
+        Output::Received { origin: (value % size) as u32, index: value / size }
     }
 
     fn ask(&mut self, now: Duration, kind: &'static str, body: Value) {

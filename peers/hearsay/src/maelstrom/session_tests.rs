@@ -44,9 +44,13 @@ fn a_burst_of_input_gets_one_read_and_each_value_one_receipt() {
     session.handle_datagram(ms(0), GOSSIP);
     session.poll(ms(0)).unwrap();
     assert_eq!(session.counts, Counts { messages_sent: 0, messages_received: 4, reads: 2 }, "one read at a time");
-    assert_eq!(read_ok(&mut session, ms(0), &json!([7, 3, 3])), Ok(vec![Output::Received { origin: 0, index: 1 }]));
+    assert_eq!(read_ok(&mut session, ms(0), &json!([7, 3])), Ok(vec![Output::Received { origin: 0, index: 1 }]));
     session.poll(ms(0)).unwrap();
     assert_eq!(read_ok(&mut session, ms(0), &json!([3.0, 7, 2])), Ok(vec![Output::Received { origin: 2, index: 0 }]));
+    for (at, duplicates) in [(100, 1), (400, 0)] {
+        session.poll(ms(at)).unwrap();
+        assert_eq!(read_ok(&mut session, ms(at), &json!([3, 7, 2, 3, 3])).unwrap().len(), duplicates);
+    }
 }
 
 #[test]
