@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Computes every number of the tables in FINDINGS.md again, and fails if one has moved or is missing.
 #
-#   experiments/answer.sh [--no-docker | --result FOLDER] [--text-only] [--store] [--limit SECONDS] [--bin DIR]
+#   experiments/answer.sh [--no-docker | --result FOLDER...] [--text-only] [--store] [--limit SECONDS] [--bin DIR]
 #
 #   --no-docker      skip the rows that need Docker, also where there is one
-#   --result FOLDER  take this Docker result of plans/ladder/containers.toml, instead of making one
+#   --result FOLDER  take this Docker result of plans/{ladder,traffic}/containers.toml, instead of making one; repeatable
 #   --text-only      compute nothing: only compare FINDINGS.md with answer.csv, and the figures' data with their hashes
 #   --store          first replace the figures' data in answer/, and draw the figures
 #   --limit SECONDS  time after which a command counts as failed (1200)
@@ -13,7 +13,7 @@
 # A row of answer.csv is one value: the section of FINDINGS.md and the first cell of its table row (`label`); the
 # value and its tolerance, absolute or in %; the command that prints it as CSV; the first cells of its row there,
 # joined by `/`, and its column; and `docker` if it needs real containers. No cell may contain a comma. In a
-# command, the word RESULT stands for the result of the containers.
+# command, the words RESULT and TRAFFIC stand for the results of these two plans.
 #
 # The exit code is 0 if nothing failed. Skipped rows are counted separately.
 set -euo pipefail
@@ -23,7 +23,7 @@ here=$(dirname -- "$(readlink -f -- "${BASH_SOURCE[0]}")")
 root=$(dirname -- "$here")
 header=section,label,value,tolerance,command,row,column,needs
 containers='experiments/run.sh experiments/plans/ladder/containers.toml --backend docker'
-docker=yes result='' compute=yes store=no limit=1200 bin=''
+docker=yes result='' traffic='' compute=yes store=no limit=1200 bin=''
 passed=0 failed=0 skipped=0
 
 fail() {
@@ -43,7 +43,12 @@ while [ $# -gt 0 ]; do
         --store) store=yes ;;
         --result | --bin)
             [ -d "${2-}" ] || fail "$1 needs an existing folder"
-            case $1 in --result) result=$(readlink -f -- "$2") ;; --bin) bin=$(readlink -f -- "$2") ;; esac
+            case $1:$(head -n 1 -- "$2/records.jsonl" 2>/dev/null) in
+                --bin:*) bin=$(readlink -f -- "$2") ;;
+                *'"name":"traffic-containers"'*'"backend":"docker"'*) traffic=$(readlink -f -- "$2") ;;
+                *'"backend":"docker"'*) result=$(readlink -f -- "$2") ;;
+                *) fail "$2 is not a result of the backend docker" ;;
+            esac
             shift ;;
         --limit)
             [[ ${2-} =~ ^[1-9][0-9]*$ ]] || fail '--limit needs a number of seconds'
@@ -54,9 +59,6 @@ while [ $# -gt 0 ]; do
     shift
 done
 [ "$store$compute" != yesno ] || fail '--store computes, and --text-only does not: give only one'
-if [ -n "$result" ] && ! head -n 1 "$result/records.jsonl" | grep -q '"backend":"docker"'; then
-    fail "$result is not a result of the backend docker"
-fi
 
 work=$(mktemp -d)
 trap 'rm -rf -- "$work"' EXIT
@@ -117,6 +119,7 @@ run() {
         for word in $1; do
             case $word in
                 RESULT) words+=("$result") ;;
+                TRAFFIC/*) words+=("$traffic/${word#TRAFFIC/}") ;;
                 WORK/*) words+=("$work/${word#WORK/}") ;;
                 *) words+=("$word") ;;
             esac
@@ -137,6 +140,13 @@ run_containers() {
     [ -z "$result" ] || return 0
     run "$containers --out WORK/results"
     [ -n "$trouble" ] || result=$work/results/latest
+}
+
+# The same for `traffic`.
+run_traffic() {
+    [ -z "$traffic" ] || return 0
+    run "${containers/ladder/traffic} --out WORK/traffic"
+    [ -n "$trouble" ] || traffic=$work/traffic/latest
 }
 
 # Prints the cell of a CSV file whose row begins with some cells: cell FILE ROW COLUMN
@@ -167,7 +177,7 @@ check_numbers() {
             skipped=$((skipped + 1))
             continue
         fi
-        [ "$needs" != docker ] || run_containers
+        case $needs:$command in docker:*TRAFFIC*) run_traffic ;; docker:*) run_containers ;; esac
         [ -n "$trouble" ] || run "$command"
         if [ -n "$trouble" ]; then
             wrong "$name: $trouble"

@@ -127,7 +127,9 @@ if grep -Eq '^[^#=]*application"?[[:space:]]*=' "$plan"; then
     export HEARSAY_NODE=${HEARSAY_NODE:-$bin/hearsay-node-application}
 fi
 if [ -n "$page" ]; then
-    cargo build --manifest-path "$root/Cargo.toml" --release -p gossip-page >&2 ||
+    # With the other programs selected, the crates that they share with the page keep their features.
+    cargo build --manifest-path "$root/Cargo.toml" --release -p gossip-page -p gossip-sim -p master -p analysis \
+        -p hearsay-node >&2 ||
         fail 'the build of the page failed: see above'
 fi
 
