@@ -4,7 +4,7 @@
 #   experiments/answer.sh [--no-docker | --result FOLDER...] [--text-only] [--store] [--limit SECONDS] [--bin DIR]
 #
 #   --no-docker      skip the rows that need Docker, also where there is one
-#   --result FOLDER  take this Docker result of plans/{ladder,traffic}/containers.toml, instead of making one; repeatable
+#   --result FOLDER  take this Docker result of plans/{ladder,traffic}/containers.toml, instead of making it
 #   --text-only      compute nothing: only compare FINDINGS.md with answer.csv, and the figures' data with their hashes
 #   --store          first replace the figures' data in answer/, and draw the figures
 #   --limit SECONDS  time after which a command counts as failed (1200)
@@ -12,8 +12,8 @@
 #
 # A row of answer.csv is one value: the section of FINDINGS.md and the first cell of its table row (`label`); the
 # value and its tolerance, absolute or in %; the command that prints it as CSV; the first cells of its row there,
-# joined by `/`, and its column; and `docker` if it needs real containers. No cell may contain a comma. In a
-# command, the words RESULT and TRAFFIC stand for the results of these two plans.
+# or COLUMN=VALUE, joined by `/`, and its column; and `docker` if it needs real containers. No cell may contain a
+# comma. In a command, the words RESULT and TRAFFIC stand for the results of these two plans.
 #
 # The exit code is 0 if nothing failed. Skipped rows are counted separately.
 set -euo pipefail
@@ -149,11 +149,16 @@ run_traffic() {
     [ -n "$trouble" ] || traffic=$work/traffic/latest
 }
 
-# Prints the cell of a CSV file whose row begins with some cells: cell FILE ROW COLUMN
+# Prints the cell of a CSV file in the row that answer.csv describes: cell FILE ROW COLUMN
 cell() {
-    awk -F, -v row="$2," -v name="$3" '
-        NR == 1 { gsub("/", ",", row); for (i = 1; i <= NF; i++) if ($i == name) column = i; next }
-        column && index($0, row) == 1 { count++; found = $column }
+    awk -F, -v row="$2" -v name="$3" '
+        function is_wanted(i, pair) {
+            for (i = 1; i <= parts; i++)
+                if (split(wanted[i], pair, "=") == 2 ? $(place[pair[1]]) != pair[2] : $i "" != wanted[i]) return 0
+            return 1
+        }
+        NR == 1 { parts = split(row, wanted, "/"); for (i = 1; i <= NF; i++) place[$i] = i; next }
+        name in place && is_wanted() { count++; found = $(place[name]) }
         END { if (count == 1) print found }
     ' "$1"
 }

@@ -2,8 +2,8 @@
 """Measures `gossip-master reflect` with programs that know nothing of it, in two network namespaces. It needs root.
 
 A UDP echo pair must lose 19 % ± 1 of its round trips under 10 % loss each way, and suffer a delay twice. TCP must pass
-intact. Fragments over IPv4 and IPv6 must share the fate of their datagram. With --serf, two Serf agents must measure
-the delay too. Exits with 1 if one of these fails.
+intact, and suffer only with --judge ip. Fragments over IPv4 and IPv6 must share the fate of their datagram. With
+--serf, two Serf agents must measure the delay too. Exits with 1 if one of these fails.
 """
 
 import argparse
@@ -134,6 +134,13 @@ def echo(hosts: list[list[str]], count: int, rate: int) -> tuple[float, float]:
     return lost, trip
 
 
+def tcp_connects(hosts: list[list[str]]) -> bool:
+    with running([*hosts[1], sys.executable, __file__, "--serve"]) as server:
+        await_line(server, "ready")
+        client = f"import socket; socket.create_connection({(ADDRESSES[1], PORT)}, timeout=2)"
+        return subprocess.run([*hosts[0], sys.executable, "-c", client], capture_output=True).returncode == 0
+
+
 def serf_round_trip(hosts: list[list[str]]) -> float:
     """Returns the round trip in milliseconds that two Serf agents estimate from their probes."""
     with ExitStack() as stack:
@@ -171,6 +178,10 @@ def main() -> None:
             failures.append("the delay lost datagrams, or was too short")
         if arguments.serf and abs(serf_round_trip(hosts) / (2 * DELAY_MS) - 1) > 0.1:
             failures.append("Serf did not measure the delay within 10 %")
+    for judge in ("udp", "ip"):
+        with network(arguments.master, "--loss", "100%", "--judge", judge) as hosts:
+            if tcp_connects(hosts) != (judge == "udp"):
+                failures.append(f"--judge {judge} has the wrong effect on TCP")
     if failures:
         sys.exit("FAILED: " + "; ".join(failures))
 

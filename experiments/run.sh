@@ -193,7 +193,12 @@ if [ "$code" -ne 0 ]; then
 fi
 # The report draws real clusters over simulated ones. It says so if there are none.
 if [ "$backend" != sim ] && [ -z "$is_foreign" ] && [ "$code" -eq 0 ]; then
-    "$bin/gossip-sim" times "$result" --clusters 40 >&2 || say 'run.sh: the report has no simulated band'
+    if [[ $(head -n 1 -- "$result/records.jsonl") == *'"program":['* ]]; then
+        # Only the settings that run Hearsay get a band, and there may be none.
+        "$bin/gossip-sim" times "$result" --clusters 40 >/dev/null 2>&1 || true
+    else
+        "$bin/gossip-sim" times "$result" --clusters 40 >&2 || say 'run.sh: the report has no simulated band'
+    fi
 fi
 if ! "$bin/gossip-analysis" "$result"; then
     [ "$code" -ne 0 ] || code=1

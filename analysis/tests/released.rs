@@ -73,3 +73,16 @@ fn a_log_of_schema_1_4_opens_with_its_extensions() {
     assert_contains(&report, "| 1 of 1 killed | yes | network |");
     assert_contains(&report, "| 1661 | 0 | 23.6 | 91.1 |");
 }
+
+/// The sample is a real sweep over Hearsay with traffic and a program, with the faults of this schema.
+#[test]
+fn a_log_of_schema_1_5_opens_with_its_programs_and_options() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("records.jsonl.gz"), include_bytes!("data/schema-1.5.jsonl.gz")).unwrap();
+    run("gzip", &folder, "-d records.jsonl.gz", 0);
+    assert_contains(&run(PROGRAM, &folder, ".", 0), "topology edges.txt) it reached all 4 nodes in 24.3 ms");
+    let report = read_to_string(folder.path().join("report.md")).unwrap();
+    assert_contains(&report, "for 300ms at 50 % of the nodes to 1 node, 2 times, every 400ms | 2 | 2 | 15 of 15");
+    assert_contains(&report, "12 datagrams passed a queue, 0 found it full | yes | network | 4 of 4 events");
+    assert_contains(&report, "5 requests per node and second to skewed partners");
+}

@@ -9,6 +9,7 @@
 . "$repository/checks/lib/experiment.sh"
 
 for plan in ladder traffic; do
-    experiments/run.sh "experiments/plans/$plan/containers.toml" --backend docker --instance "$label" --out "$work/$plan"
+    experiments/run.sh "experiments/plans/$plan/containers.toml" --backend docker \
+        --instance "$label" --out "$work/$plan"
 done
 experiments/answer.sh --bin "$target/release" --result "$work/ladder/latest" --result "$work/traffic/latest"

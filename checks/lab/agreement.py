@@ -9,7 +9,7 @@ from statistics import mean
 from lab.results import experiment, receipts
 from lib.harness import Scene, expect, main
 
-BASE = '{ delay = { mean = "20ms" } }'
+BASE = '{ delay = { mean = "40ms" } }'
 N001, N002 = ('nodes = { named = ["n001"] }', 'nodes = { named = ["n002"] }')
 # Each case has its faults, and the nodes whose times count.
 CASES = {
@@ -27,14 +27,14 @@ CASES = {
     # The others forward too late to help the origin.
     "bandwidth": (
         [
-            f'{{ bandwidth = {{ rate = "500kbit/s" }}, {N001} }}',
-            '{ delay = { mean = "150ms" }, nodes = { named = ["n002", "n003", "n004", "n005"] } }',
+            f'{{ bandwidth = {{ rate = "300kbit/s" }}, {N001} }}',
+            '{ delay = { mean = "220ms" }, nodes = { named = ["n002", "n003", "n004", "n005"] } }',
         ],
         [2, 3, 4, 5],
     ),
 }
 # A node that gets an event later has missed its forwarding. When it catches up is left to chance.
-CAP_MS = 130
+CAP_MS = 200
 PLAN = """name = "agreement"
 cluster = { sizes = [5] }
 protocol = { fanout = 4 }

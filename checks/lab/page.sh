@@ -9,7 +9,9 @@ export CHECK_PICTURES=${CHECK_PICTURES:+$(realpath -m "$CHECK_PICTURES")}
 # shellcheck source=checks/lib/experiment.sh
 . "$repository/checks/lib/experiment.sh"
 
-features() { cargo tree --locked --edges normal,build --prefix none --format '{p} {f}' "$@" | sed 's/ (\*)//' | sort -u; }
+features() {
+    cargo tree --locked --edges normal,build --prefix none --format '{p} {f}' "$@" | sed 's/ (\*)//' | sort -u
+}
 again=$(comm -23 <(features) <(features -p gossip-page -p gossip-sim -p master -p analysis -p hearsay-node))
 [ -z "$again" ] || fail "the page compiles these crates again: $again"
 

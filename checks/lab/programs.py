@@ -40,10 +40,10 @@ def hub(scene: Scene) -> None:
     """The hub of a star needs the time that its bandwidth says for its seven copies, within 10 %."""
     (scene.folder / "star.txt").write_text("".join(f"0 {leaf}\n" for leaf in range(1, 8)))
     for place in ("node", "network"):
-        setting = 'setting = [{ name = "a", fault = [{ bandwidth = { rate = "200kbit/s" } }] }]'
+        setting = 'setting = [{ name = "a", fault = [{ bandwidth = { rate = "70kbit/s" } }] }]'
         result = run_flood(scene, "netns", f'topology = "star.txt"\nplace = "{place}"\n{setting}')
         sent = [it for it in records(result) if it["what"] == "traffic" and it["node"] == "n001"][-1]
-        expected = 7 * (sent["bytes_sent"] / sent["datagrams_sent"] + 28) * 8 / 200
+        expected = 7 * (sent["bytes_sent"] / sent["datagrams_sent"] + 28) * 8 / 70
         measured = median(max(event.values()) for event in receipts(result)["a"])
         print(f"{place}: {measured:.1f} ms, computed {expected:.1f} ms")
         expect(abs(measured / expected - 1) < 0.1, "the time of seven copies")

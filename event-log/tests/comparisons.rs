@@ -159,7 +159,8 @@ fn a_file_of_edges_must_connect_each_cluster_and_backends_refuse_what_they_canno
     let path = folder.path().join("p.toml");
     let load = |edges: &str| {
         std::fs::write(folder.path().join("e.txt"), edges).unwrap();
-        let plan = "name = \"p\"\ncluster = { sizes = [3, 4] }\nsweep = { loss = [0, 0.1] }\n[[setting]]\nname = \"a\"\n\
+        let plan = "name = \"p\"\ncluster = { sizes = [3, 4] }\nsweep = { loss = [0, 0.1] }\n\
+                    [[setting]]\nname = \"a\"\n\
                     [[setting]]\nname = \"b\"\nprogram = [\"b\"]\ntopology = { file = \"e.txt\" }";
         std::fs::write(&path, plan).unwrap();
         ExtendedPlan::load(&path).map_err(|error| error.to_string())

@@ -307,20 +307,31 @@ fn more_than_a_thousand_sites_need_a_selection() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::with_cases(1_000) })]
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::with_cases(1_000)
+    })]
 
     #[test]
-    fn every_layout_gives_the_times_that_were_written(count in 2_usize..7, form in 0_usize..5, times in vec(2_u32..2_000, 49)) {
+    fn every_layout_gives_the_times_that_were_written(
+        count in 2_usize..7,
+        form in 0_usize..5,
+        times in vec(2_u32..2_000, 49),
+    ) {
         let time = |from: usize, to: usize| times[from * 7 + to];
-        let cell = |at: usize| if at / count == at % count { 1_000 } else { u128::from(time(at / count, at % count)) * 500 };
+        let cell = |at: usize|
+            if at / count == at % count { 1_000 } else { u128::from(time(at / count, at % count)) * 500 };
         prop_assert_eq!(micros(&written(count, form, time), MS), (0..count * count).map(cell).collect::<Vec<u128>>());
     }
 
     #[test]
     fn no_table_causes_a_panic(
-        rows in vec(vec(select(&["", "0", "1", "2", "10", "2.5", "-1", "nan", "a", "b", "src", "dst", "rtt", "é", "\"", "#"][..]), 1..5), 0..6),
+        rows in vec(vec(select(&["", "0", "1", "2", "10", "2.5", "-1", "nan",
+            "a", "b", "src", "dst", "rtt", "é", "\"", "#"][..]), 1..5), 0..6),
         separator in select(&[",", " ", "\t", ";"][..]),
-        keys in select(&["", ", column = 2", ", gaps = \"detour\"", ", gaps = \"drop\"", ", sites = 1", ", sites = [\"a\", 1]"][..]),
+        keys in select(&["", ", column = 2", ", gaps = \"detour\"", ", gaps = \"drop\"",
+            ", sites = 1", ", sites = [\"a\", 1]"][..]),
     ) {
         let text = rows.iter().map(|row| row.join(separator)).collect::<Vec<_>>().join("\n");
         if let Err(error) = load(text.as_bytes(), &format!("{MS}{keys}")) {

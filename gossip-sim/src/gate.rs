@@ -185,8 +185,8 @@ impl Measurement {
                             if was.is_some() { ("has a value", "no node") } else { ("is empty", "a node") };
                         let column = METRICS[DETECTION].column;
                         return Err(format!(
-                            "{name}: {column} {cell}, but {crashes} crashes. Restore the table, or store a new one if the \
-                             plan's faults have changed"
+                            "{name}: {column} {cell}, but {crashes} crashes. Restore the table, or store a new one \
+                             if the plan's faults have changed"
                         ));
                     }
                 };

@@ -135,7 +135,8 @@ impl Topology {
             if let Some(apart) = (0..size).find(|node| !reached.contains(node)) {
                 let (apart, first) = (node_name(apart), node_name(0));
                 return Err(format!(
-                    "in a cluster of {size}, {file} has no path from {first} to {apart}: add an edge, or remove this size"
+                    "in a cluster of {size}, {file} has no path from {first} to {apart}: add an edge, or remove \
+                     this size"
                 ));
             }
         }

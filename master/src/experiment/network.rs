@@ -77,8 +77,8 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn collect_network(&mut self) -> Result<(), ExperimentError> {
         let Some(network) = &mut self.network else { return Ok(()) };
         network.client.call(&Instruction::Heal).await?;
-        let Tally { changes, counts, bandwidth, unjudged, frames, frames_dropped, lateness_median_ns, lateness_p99_ns } =
-            network.client.call(&Instruction::Collect).await?.unwrap_or_default();
+        let tally = network.client.call(&Instruction::Collect).await?.unwrap_or_default();
+        let Tally { changes, counts, bandwidth, frames_dropped, .. } = tally;
         let (names, now_ns) = (self.network_names(), clock::now_ns());
         for change in changes {
             let Some(name) = names.get(&change.host) else { continue };
@@ -94,11 +94,11 @@ impl<B: Backend> Conductor<B> {
             self.tell_network(name, now_ns, RecordBody::Counters { counts })?;
         }
         let counters = [
-            ("unjudged_packets", unjudged),
-            ("frames", frames),
+            ("unjudged_packets", tally.unjudged),
+            ("frames", tally.frames),
             ("frames_dropped", frames_dropped),
-            ("lateness_median_ns", lateness_median_ns),
-            ("lateness_p99_ns", lateness_p99_ns),
+            ("lateness_median_ns", tally.lateness_median_ns),
+            ("lateness_p99_ns", tally.lateness_p99_ns),
         ];
         let counts = counters.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
         self.tell_network(NETWORK, now_ns, RecordBody::Counters { counts })?;

@@ -128,7 +128,8 @@ while read -r line; do
     kind=$(field type | tr -d '"'); me=$(field dest); more=
     case $kind in
         broadcast) say '"n1"' "\"type\":\"flood\",\"message\":$(field message)" ;;
-        flood) values=${values:+$values,}$(field message); say '"lab"' "\"type\":\"received\",\"message\":$(field message)"; continue ;;
+        flood) values=${values:+$values,}$(field message)
+            say '"lab"' "\"type\":\"received\",\"message\":$(field message)"; continue ;;
         read) more=",\"messages\":[$values]" ;;
     esac
     say "$(field src)" "\"type\":\"${kind}_ok\",\"in_reply_to\":$(field msg_id)$more"

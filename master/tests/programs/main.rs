@@ -186,8 +186,8 @@ fn refuse(command: &mut Command, words: &str) {
 
 /// Makes an image of this machine's shell and one more program.
 fn import_image(image: &str, program: &str) {
-    let import = "set -- /bin/sh $(command -v $1); { echo $@; ldd $@ | grep -o '/[^ :]* '; } | tr ' ' '\\n' | sort -u | \
-                  grep . | tar --create --dereference --files-from - | docker import - \"$0\"";
+    let import = "set -- /bin/sh $(command -v $1); { echo $@; ldd $@ | grep -o '/[^ :]* '; } | tr ' ' '\\n' | \
+                  sort -u | grep . | tar --create --dereference --files-from - | docker import - \"$0\"";
     succeed(Command::new("sh").args(["-c", import, image, program]));
 }
 

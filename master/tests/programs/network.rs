@@ -91,6 +91,7 @@ fn an_echo_pair_suffers_the_faults_and_tcp_passes() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/reflector.py");
     let output = succeed(Command::new("python3").arg(script).args([MASTER_PROGRAM, "--count=12000", "--rate=3000"]));
     assert!(output.contains("loss: asked 10.00 %") && output.contains("delay: asked 20.000 ms"), "{output}");
+    assert!(output.contains("were not UDP, and no fault judged them: add --judge ip"), "{output}");
     assert!(output.contains("datagrams: 4800\n"), "2,400 round trips, with each datagram counted once: {output}");
 }
 

@@ -312,8 +312,8 @@ impl ExtendedPlan {
         self.setting(setting).and_then(|own| own.origin.as_deref()).or(self.extensions.origin.as_deref())
     }
 
-    /// Returns the place of the setting called `setting` in the [sweep](Extensions::sweep). A program has none in a sweep
-    /// of a protocol key.
+    /// Returns the place of the setting called `setting` in the [sweep](Extensions::sweep). A program has none in a
+    /// sweep of a protocol key.
     #[must_use]
     pub fn sweep_point(&self, setting: &str) -> Option<&SweepPoint> {
         self.setting(setting)?.point.as_ref()

@@ -1,5 +1,5 @@
-//! The rows of [`Regions`](super::Regions) in a manifest. A long row of constant times is one text of nanoseconds, which
-//! takes a third of the space, and little memory where a manifest is compared as JSON.
+//! The rows of [`Regions`](super::Regions) in a manifest. A long row of constant times is one text of nanoseconds,
+//! which takes a third of the space, and little memory where a manifest is compared as JSON.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;

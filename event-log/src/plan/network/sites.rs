@@ -11,8 +11,8 @@ use super::{Latency, REGIONS_MAX, Regions};
 use crate::sheet::Notation;
 
 /// The remedy for missing times.
-pub(super) const FILL_THE_GAPS: &str = "say what to do with missing times beside the file's name: gaps = \"detour\" (the \
-    shortest time through another site), \"median\", a one-way time such as \"80ms\", or \"drop\" (removes sites)";
+pub(super) const FILL_THE_GAPS: &str = "say what to do with missing times beside the file's name: gaps = \"detour\" \
+    (the shortest time through another site), \"median\", a one-way time such as \"80ms\", or \"drop\" (removes sites)";
 
 /// Stands for a missing time in nanoseconds. The sum of two still fits.
 const MISSING: u64 = u64::MAX / 2;
