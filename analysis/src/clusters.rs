@@ -30,7 +30,7 @@ pub(crate) struct Group {
     pub label: String,
     /// The program of its nodes, unless they ran Hearsay.
     pub program: Option<String>,
-    /// What its nodes sent.
+    /// The traffic of its nodes.
     pub cost: Cost,
     /// Indices of its runs in the log.
     pub runs: Vec<usize>,

@@ -1,4 +1,4 @@
-//! What the report says of faults: the events that met them, repeated outages, departures, and unjudged packets.
+//! Faults in the report: the events that met them, repeated outages, departures, and unjudged packets.
 
 mod synthetic;
 

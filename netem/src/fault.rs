@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::spec::{Delay, Direction, DropNext, Loss, Span};
 use crate::{Bandwidth, Burst};
 
-/// What a fault does to a datagram.
+/// The effect of a fault on a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -28,7 +28,7 @@ pub enum Effect {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Fault<P> {
-    /// What it does.
+    /// Its effect.
     pub effect: Effect,
     /// The peers whose links it affects. `None` means all.
     pub peers: Option<Vec<P>>,

@@ -82,7 +82,7 @@ impl Extras {
     /// Returns the plan for the model of a setting, which has the setting's protocol.
     ///
     /// # Errors
-    /// What the setting has that the model does not know.
+    /// The part of the setting that the model does not know.
     pub(crate) fn modelled(&self, setting: &Setting) -> Result<Plan, String> {
         let (plan, name) = (&self.plan, &setting.name);
         let mut texts = (0..).zip(plan.describe_faults(name));

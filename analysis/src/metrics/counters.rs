@@ -21,7 +21,7 @@ pub(crate) fn sum(experiment: &Experiment, extras: &Extras, run: &Run, name: &st
     at_nodes.chain(reflected.filter_map(|counts| added(counts, None))).reduce(u64::saturating_add)
 }
 
-/// What the queues of limited bandwidth did in one run.
+/// Counts of the queues of limited bandwidth in one run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Queued {
     /// Datagrams that passed a queue.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use crate::plot::Figure;
 use crate::plot::{small, style};
 
-/// Whether the files of figures have titles.
+/// Figures with or without titles in their files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Titles {

@@ -8,7 +8,7 @@ fn constant_calls_take_log_n_and_growing_ones_log_log_n() {
     let laws: Vec<&str> = rows(&text, "push").iter().map(|row| row[11]).collect();
     let expected = [["log N"; 4].as_slice(), &["between"; 2], &["log log N or less"; 2]].concat();
     assert_eq!(laws[..8], expected, "{text}");
-    // Under loss the last nodes fail to learn at a constant rate, whoever their partners are.
+    // Under loss the last nodes fail to learn at a constant rate, with any partners.
     assert_eq!(laws[8], "log log N or less", "{text}");
     assert!(rows(&text, "push-pull 1 skewed,0.2,")[0][8].parse::<f64>().unwrap() > 15.0, "{text}");
     assert_contains(&text, "direct addressing tree,0,");
