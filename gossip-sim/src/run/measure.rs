@@ -13,8 +13,8 @@ use super::{Gauge, RunError, Show, pool};
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Measured {
-    /// For each event, the sorted times in milliseconds after which its origin and the nodes that it had to reach knew
-    /// it. The time of a node that did not know it within the plan's `limit` is infinite.
+    /// For each event, the sorted times in milliseconds after which its origin and the awake nodes knew it.
+    /// The time of a node that did not know it within the plan's `limit` is infinite.
     pub events: Vec<Vec<f64>>,
     /// The traffic before the first event. `None` without idle time.
     pub idle: Option<Rates>,

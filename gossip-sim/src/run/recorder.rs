@@ -240,6 +240,12 @@ impl Recorder {
         self.events[place].1.get(id)
     }
 
+    /// Returns whether a node had an event at a time. Only known while measuring.
+    pub(super) fn knew_at(&self, place: usize, id: NodeId, at: Duration) -> bool {
+        let known = &self.events[place].1;
+        known.get(id) && known.times.get(id as usize).is_some_and(|time| *time <= at)
+    }
+
     /// Returns the times of an event that began at `start`, as [`Measured::events`](super::measure::Measured::events)
     /// has them, and forgets them. Returns `None` unless measuring.
     pub(super) fn take_times(

@@ -27,20 +27,28 @@ fn edit(desk: &Desk, old: &str, new: &str) {
 }
 
 #[test]
+fn sleepers_do_not_count_as_they_do_not_in_a_report() {
+    let setting = "setting = [{ name = 'asleep', fault = [{ sleep.duration = '10m', nodes.random = 1 }] }]";
+    let text = Desk::with_plan(&format!("{PLAN}{setting}")).run("times p.toml --clusters 1", 0);
+    let last = rows(&text, "16,asleep,").pop().unwrap();
+    assert!(last[3] == "15" && last[4].parse::<f64>().unwrap() < 1_000.0, "{last:?}");
+}
+
+#[test]
 fn each_cluster_has_a_rising_curve_that_is_infinite_beyond_the_limit() {
     let settings = "setting = [{ name = 'none' }, \
-                    { name = 'asleep', fault = [{ sleep.duration = '10m', nodes.random = 1 }] }]";
+                    { name = 'apart', fault = [{ partition.duration = '10m', nodes.random = 1 }] }]";
     let desk = Desk::with_plan(&format!("{PLAN}{settings}"));
     let text = desk.run("times p.toml --clusters 3", 0);
     assert!(text.starts_with("size,setting,cluster,informed,ms\n16,none,1,1,0.000\n"), "{text}");
     assert_eq!(rows(&text, "16,"), rows(&desk.run("times p.toml --clusters 3 --threads 1", 0), "16,"));
     assert_ne!(rows(&text, "16,"), rows(&desk.run("times p.toml --clusters 3 --seed 2", 0), "16,"));
-    for (setting, cluster) in ["none", "asleep"].into_iter().flat_map(|name| (1..=3).map(move |it| (name, it))) {
+    for (setting, cluster) in ["none", "apart"].into_iter().flat_map(|name| (1..=3).map(move |it| (name, it))) {
         let rows = rows(&text, &format!("16,{setting},{cluster},"));
         assert!(rows.iter().map(|row| row[3].parse::<u32>().unwrap()).eq(1..=16));
         let ms: Vec<f64> = rows.iter().map(|row| row[4].parse().unwrap()).collect();
         assert!(ms.is_sorted() && (200.0..700.0).contains(&ms[14]), "{ms:?}");
-        assert_eq!(ms[15].is_infinite(), setting == "asleep");
+        assert_eq!(ms[15].is_infinite(), setting == "apart");
     }
 }
 

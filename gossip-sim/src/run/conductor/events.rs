@@ -1,8 +1,9 @@
 //! Starts events and waits until all nodes have them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use event_log::plan::{node_name, origins};
+use event_log::plan::{Action, node_name, origins};
 use event_log::record::RecordBody;
 use gossip_core::{Command, Outcome};
 
@@ -153,7 +154,23 @@ impl Conductor<'_> {
             missing: missing.iter().take(MISSING_MAX).map(|&id| node_name(id)).collect(),
         };
         self.tell(what);
-        let times = self.cluster.observer_mut().take_times(place, start, &awaited, self.plan.events.limit.get());
+        let sleepers = self.sleepers(place, start);
+        let awake: Vec<NodeId> = awaited.into_iter().filter(|id| !sleepers.contains(id)).collect();
+        let times = self.cluster.observer_mut().take_times(place, start, &awake, self.plan.events.limit.get());
         self.measured.events.extend(times);
+    }
+
+    /// Returns the nodes that a report does not count for an event, because they slept while the run waited for it.
+    /// In a stream of events, one that had the event before its sleep still counts.
+    fn sleepers(&self, place: usize, start: Duration) -> BTreeSet<NodeId> {
+        let mut sleepers = BTreeSet::new();
+        for strike in &self.strikes {
+            let (Action::Sleep(sleep), from) = (strike.action, self.run_start + strike.at) else { continue };
+            if from <= self.now() && from + sleep.duration.get() >= start {
+                let had_it = |id| self.plan.events.every.is_some() && self.cluster.observer().knew_at(place, id, from);
+                sleepers.extend(strike.victims.iter().map(|name| self.id(name)).filter(|id| !had_it(*id)));
+            }
+        }
+        sleepers
     }
 }
