@@ -14,7 +14,7 @@ use crate::laboratory::Laboratory;
 /// Most requests that wait for their response. Further ones get none.
 const WAITING_MAX: usize = 4_096;
 
-/// Where the hook puts the responses that are due, with their receivers.
+/// The traffic, and the queue into which the hook puts each response with its receiver.
 pub(crate) type Responder = (Traffic, mpsc::Sender<(SocketAddr, Vec<u8>)>);
 
 /// The running traffic of a node.
