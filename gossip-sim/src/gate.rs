@@ -120,9 +120,9 @@ pub struct Verdict {
     pub chance: Vec<String>,
 }
 
-struct Reading<'a>(Vec<Run<'a>>);
+struct Reading(Vec<Run>);
 
-impl Visit for Reading<'_> {
+impl Visit for Reading {
     fn line(&mut self, line: Line) {
         self.0[line.run as usize].read(line);
     }
@@ -144,8 +144,7 @@ impl Measurement {
             let out = tempfile::tempdir()?;
             let mut sweep = Sweep::new(&plan, Build { commit: String::new(), dirty: false });
             sweep.threads = threads;
-            let setting = |name: &str| plan.plan.setting(name).expect("runs are made from the plan's settings");
-            let mut log = Reading(sweep.runs().iter().map(|run| Run::new(setting(&run.key.setting))).collect());
+            let mut log = Reading(sweep.runs().iter().map(|run| Run::new(&plan, &run.key.setting)).collect());
             visit(&sweep.start(out.path(), "")?.folder.join(RECORDS), &mut log)?;
             for (index, run) in log.0.iter().enumerate() {
                 metrics::add(&mut samples[index % keys.len()], run, planned, limit_ns);

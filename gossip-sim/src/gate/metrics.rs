@@ -62,7 +62,7 @@ pub(super) const DETECTION: usize = 8;
 pub(super) struct Sample(Vec<Vec<f64>>);
 
 /// Adds a cluster, which should have started `planned` events, to the samples of [`METRICS`].
-pub(super) fn add(samples: &mut [Sample; METRICS.len()], run: &Run<'_>, planned: u32, limit_ns: u64) {
+pub(super) fn add(samples: &mut [Sample; METRICS.len()], run: &Run, planned: u32, limit_ns: u64) {
     let (half, all): (Vec<f64>, Vec<f64>) = run.spreads().map(|spread| (spread.half, spread.all)).unzip();
     let awake: Vec<_> = run.awake_spreads(limit_ns).collect();
     let awake_all: Vec<f64> = awake.iter().map(|(spread, _)| spread.all).collect();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use event_log::plan::{Action, Setting};
+use event_log::plan::{Action, ExtendedPlan, Fault};
 use event_log::record::{EventKey, Line, MemberState, RecordBody};
 
 /// The time of something that has not happened.
@@ -43,8 +43,9 @@ struct Event {
 
 /// Reads the records of one run.
 #[derive(Debug)]
-pub(super) struct Run<'a> {
-    setting: &'a Setting,
+pub(super) struct Run {
+    /// The faults that make their nodes sleep or cut them off. A partition of single links does neither.
+    outages: Vec<u32>,
     lives: Vec<Life>,
     by_name: BTreeMap<String, usize>,
     by_addr: BTreeMap<SocketAddr, usize>,
@@ -74,10 +75,15 @@ impl Spread {
     }
 }
 
-impl<'a> Run<'a> {
-    pub(super) fn new(setting: &'a Setting) -> Self {
+impl Run {
+    pub(super) fn new(plan: &ExtendedPlan, setting: &str) -> Self {
+        let is_outage = |(index, fault): &(u32, &Fault)| {
+            matches!(fault.action(), Ok(Action::Sleep(_) | Action::Partition(_)))
+                && plan.fault_options(setting, *index).peers.is_none()
+        };
+        let faults = plan.plan.setting(setting).into_iter().flat_map(|setting| &setting.faults);
         Self {
-            setting,
+            outages: (0..).zip(faults).filter(is_outage).map(|(index, _)| index).collect(),
             lives: Vec::new(),
             by_name: BTreeMap::new(),
             by_addr: BTreeMap::new(),
@@ -154,11 +160,10 @@ impl<'a> Run<'a> {
     }
 
     fn apply(&mut self, life: usize, fault: u32, active: bool, at: u64) {
-        let action = self.setting.faults.get(fault as usize).and_then(|fault| fault.action().ok());
         let outages = &mut self.lives[life].outages;
         if !active {
             outages.iter_mut().filter(|it| it.0 == fault && it.2 == NEVER).for_each(|it| it.2 = at);
-        } else if matches!(action, Some(Action::Sleep(_) | Action::Partition(_))) {
+        } else if self.outages.contains(&fault) {
             outages.push((fault, at, NEVER));
         }
     }

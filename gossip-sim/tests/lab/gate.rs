@@ -39,6 +39,15 @@ fn a_node_that_sleeps_or_is_cut_off_does_not_hide_slower_events() {
 }
 
 #[test]
+fn nodes_with_a_cut_link_count_as_awake() {
+    let link = "[[setting]]\nname = 's'\nfault = [{ partition = { duration = '1m' }, nodes = { random = 18 }, \
+                peers = { named = ['n001'] } }]";
+    let table = baseline(|_| plan(20, "count = 10, every = '500ms'", "", link)).read("p.csv");
+    let row = &rows(&table, "20,")[0];
+    assert_eq!(row[6..8], row[2..4], "{table}");
+}
+
+#[test]
 fn a_table_with_the_first_six_columns_is_judged_by_them_alone() {
     let plan =
         |protocol: &str| plan(20, "count = 10, every = '500ms'", protocol, &fault("sleep = { duration = '3s' }"));
