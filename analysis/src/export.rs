@@ -10,8 +10,14 @@ use crate::metrics::times::SHARE_NAMES;
 use crate::study::Study;
 
 /// Returns `text` so that a spreadsheet does not take it for a formula: with an apostrophe before it, if necessary.
+/// A quantity with a sign, such as `+20 ms`, has no operator and stays as it is.
 pub(crate) fn inert(text: &str) -> String {
-    let is_formula = text.trim_start().starts_with(['=', '+', '-', '@']) || text.starts_with(['\t', '\r']);
+    let is_quantity = text.strip_prefix(['+', '-']).is_some_and(|rest| {
+        rest.starts_with(|c: char| c.is_ascii_digit())
+            && rest.chars().all(|c| c.is_alphanumeric() || " .,%".contains(c))
+    });
+    let is_formula =
+        text.starts_with(['\t', '\r']) || (text.trim_start().starts_with(['=', '+', '-', '@']) && !is_quantity);
     if is_formula { format!("'{text}") } else { text.to_owned() }
 }
 
@@ -102,4 +108,19 @@ pub(crate) fn departures(study: &Study, departed: &[Vec<Departed>], path: &Path)
         }
     }
     out.flush().map_err(csv::Error::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn formulas_get_an_apostrophe_and_quantities_do_not() {
+        for text in ["+20 ms", "-0.5 %", "+20 ms, fanout 2", "a=b"] {
+            assert_eq!(inert(text), text);
+        }
+        for text in ["=1", " =1", "+1+1", "-2+3", "+A1", "@SUM(1)", "-1|a!A0", "\t1"] {
+            assert_eq!(inert(text), format!("'{text}"));
+        }
+    }
 }
