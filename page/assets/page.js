@@ -148,6 +148,7 @@ function show({ result, problem, reading, unchanged_s, report }) {
   showPhase(result);
   showFaults(result.faults);
   showEvent(result.event);
+  byId("membership").hidden = !result.has_membership;
   const { beliefs } = result;
   const isMatrix = beliefs.form === "matrix";
   byId("legend").hidden = !isMatrix;

@@ -41,6 +41,10 @@ pub(crate) enum Phase {
 pub(crate) struct State {
     manifest: ExtendedManifest,
     planned: Vec<Run>,
+    /// The settings that run a Maelstrom program, which has no members.
+    with_program: BTreeSet<String>,
+    /// False for another node program, until it records the state of a member.
+    reports_members: bool,
     complete: BTreeSet<u32>,
     run: Option<u32>,
     phase: Phase,
@@ -73,6 +77,8 @@ pub(crate) struct View {
     pub running: usize,
     pub faults: Vec<Fault>,
     pub event: Option<Curve>,
+    /// False if the nodes do not tell what they know of members, so that `beliefs` means nothing.
+    pub has_membership: bool,
     pub beliefs: Table,
     pub warnings: VecDeque<String>,
 }
@@ -89,8 +95,12 @@ pub(crate) struct Fault {
 impl State {
     /// Returns the state of a log that has only its manifest.
     pub(crate) fn new(manifest: ExtendedManifest) -> Self {
+        let plan = manifest.plan();
+        let settings = plan.plan.settings.iter().map(|setting| setting.name.clone());
         Self {
             planned: manifest.runs(),
+            with_program: settings.filter(|name| plan.program(name).is_some()).collect(),
+            reports_members: manifest.node_program.is_none(),
             manifest,
             complete: BTreeSet::new(),
             run: None,
@@ -184,7 +194,10 @@ impl State {
             node.heard = node.heard.max(at);
         }
         match what {
-            RecordBody::MemberChanged { member, state, .. } => self.cluster.changed(name, member, state),
+            RecordBody::MemberChanged { member, state, .. } => {
+                self.reports_members = true;
+                self.cluster.changed(name, member, state);
+            }
             RecordBody::EventStarted { event, index, .. } => {
                 self.curves.started(event, index, name, at, self.cluster.running());
             }
@@ -235,6 +248,8 @@ impl State {
             running: self.cluster.running(),
             faults: self.faults.values().filter(|(_, nodes)| !nodes.is_empty()).map(fault).collect(),
             event: self.curves.last(),
+            has_membership: self.reports_members
+                && present.is_none_or(|run| !self.with_program.contains(&run.key.setting)),
             beliefs: self.cluster.table(self.now),
             warnings: self.warnings.clone(),
         }

@@ -75,6 +75,21 @@ impl Log {
 }
 
 #[test]
+fn other_programs_have_no_beliefs_unless_they_record_some() {
+    let with = |from: &str, to: &str| {
+        let text = include_str!("../tests/manifest.json").replace(from, to);
+        let manifest = extended_manifest_from("manifest", text.as_bytes()).expect("a manifest");
+        Log { state: State::new(manifest), run: 0, ms: 0 }
+    };
+    assert!(Log::begun(3).state.view().has_membership);
+    assert!(!with(r#""repeat":2"#, r#""program":["./node"]"#).state.view().has_membership);
+    let mut log = with(r#""seed""#, r#""node_program":{"name":"mine","sha256":""},"seed""#);
+    assert!(!log.state.view().has_membership);
+    log.believe(0, 1, MemberState::Alive);
+    assert!(log.state.view().has_membership);
+}
+
+#[test]
 fn a_crash_makes_beliefs_wrong_until_each_observer_has_noticed() {
     let mut log = Log::begun(3);
     assert_eq!(log.matrix(), "Alive Alive Alive aaa aaa aaa");
