@@ -309,22 +309,20 @@ proptest! {
         assert_eq!(decoded.items.collect::<Vec<_>>(), items);
     }
 
-    /// Random bytes never panic. If they can be decoded, encoding the values gives the same bytes.
+    /// Damaged bytes never panic. If they can be decoded, encoding the values gives the same bytes, except for the
+    /// extensions that the decoder skips.
     #[test]
-    fn a_decoded_datagram_is_encoded_to_the_same_bytes(mut bytes in prop::collection::vec(any::<u8>(), 0..300), kind in 0_u8..20, tag: u8) {
-        if bytes.len() > 20 {
-            // Lead the random bytes into the decoder instead of failing at the header.
-            bytes[..4].copy_from_slice(&[MAGIC, VERSION, 0xbe, 0xef]);
-            bytes[8] = kind | tag & WANTS_SHORT;
-            bytes[9] &= 0x7f;
-            bytes[15] = match tag % 4 {
-                0 => TAG_RUMOR | tag >> 2,
-                1 => TAG_UPDATE | tag >> 2,
-                2 => TAG_REMOVAL,
-                _ => TAG_COORDINATE,
-            };
-            reseal(&mut bytes);
+    fn a_decoded_datagram_is_encoded_to_the_same_bytes(
+        message in arb_message(),
+        owned in prop::collection::vec(arb_item(), 0..4),
+        changes in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..4),
+    ) {
+        let items: Vec<_> = owned.iter().map(OwnedItem::item).collect();
+        let mut bytes = encode(Sender { incarnation: 1, digest: 2 }, &message, &items);
+        for (place, byte) in changes {
+            *place.get_mut(&mut bytes[HEADER_LEN..]) = byte;
         }
+        reseal(&mut bytes);
         if let Ok(datagram) = decode::<u16>(&bytes, CLUSTER) {
             let items: Vec<_> = datagram.items.clone().collect();
             let mut again = encode(datagram.sender, &datagram.message, &items);
@@ -332,7 +330,10 @@ proptest! {
                 again[HEADER_LEN] |= WANTS_SHORT;
                 reseal(&mut again);
             }
-            assert_eq!(again, bytes);
+            assert!(again == bytes || again.len() < bytes.len(), "{again:?} from {bytes:?}");
+            let decoded = decode::<u16>(&again, CLUSTER).unwrap();
+            assert_eq!((decoded.sender, decoded.message), (datagram.sender, datagram.message));
+            assert_eq!(decoded.items.collect::<Vec<_>>(), items);
         }
     }
 
