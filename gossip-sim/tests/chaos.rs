@@ -47,6 +47,8 @@ fn plans_that_failed_once_break_no_promise() {
         include_str!("plans/unequal-lifetimes.toml"),
         // An event that a process received right after a pause counted as older by that pause.
         include_str!("plans/received-after-a-pause.toml"),
+        // A newcomer took events that had waited at a paused member for ones of its own life, and reported their gaps.
+        include_str!("plans/forwarded-after-a-pause.toml"),
         // A newcomer heard of itself after seconds, took that for a former life, and seemed restarted.
         include_str!("plans/newcomer-on-a-slow-path.toml"),
         // A restored node whose clock was set forward refused events that it had missed.

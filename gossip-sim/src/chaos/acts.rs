@@ -173,7 +173,11 @@ impl Run<'_> {
                 let seeds = self.some_seeds(*node, "arrive");
                 self.join(*node, &seeds);
             }
-            ActKind::Pause { node } => self.cluster.pause(*node, left),
+            ActKind::Pause { node } => {
+                let now = self.now();
+                self.suite().world_mut(now).pause(left);
+                self.cluster.pause(*node, left);
+            }
             ActKind::Suspend { node } => self.suspend(*node, left),
             ActKind::Forge { node, count } => self.forge(*node, *count),
             ActKind::Starve { .. } | ActKind::Slow { .. } => self.apply_scarcity(act.what.nodes()[0]),

@@ -50,8 +50,9 @@ impl Accounting {
         let birth = self.births.get(&receiver).copied().unwrap_or_default();
         let period = world.bounds(receiver).map(|bounds| bounds.config.probe_interval).unwrap_or_default();
         let error = (world.now() - birth) / 48 + 2 * period;
-        let suspended: Duration = world.ids().map(|id| world.suspended(id)).sum();
-        [birth.saturating_sub(error + suspended), birth + error + world.suspended(receiver) + world.suspended(origin)]
+        // The age of a forwarded event omits the time that it spent at a suspended or paused member.
+        let held = world.ids().map(|id| world.suspended(id)).sum::<Duration>() + world.paused();
+        [birth.saturating_sub(error + held), birth + error + world.suspended(receiver) + world.suspended(origin)]
     }
 
     /// Returns true if an account is balanced, and an error if that is overdue.

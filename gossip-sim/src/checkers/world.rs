@@ -68,6 +68,7 @@ pub struct World {
     settled_since: Option<Duration>,
     idle_since: Option<Duration>,
     everywhere: u32,
+    paused: Duration,
 }
 
 impl World {
@@ -168,6 +169,16 @@ impl World {
     /// Returns the time for which the clock of a host has stood still.
     pub(super) fn suspended(&self, id: NodeId) -> Duration {
         self.node(id).map(|host| host.suspended).unwrap_or_default()
+    }
+
+    /// Reports that a process will be paused for a time, in which datagrams wait for it.
+    pub(crate) fn pause(&mut self, span: Duration) {
+        self.paused += span;
+    }
+
+    /// Returns the sum of the pauses of all processes.
+    pub(super) fn paused(&self) -> Duration {
+        self.paused
     }
 
     /// Reports a new fault of a host.
