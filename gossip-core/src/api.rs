@@ -172,6 +172,25 @@ pub enum Request<A> {
         /// At most [`event_payload_max`](crate::event_payload_max) bytes.
         payload: Bytes,
     },
+    /// Like [`SendService`](Self::SendService), for a message that had no response. A copy goes through a third
+    /// member, so it may arrive twice.
+    RepeatService {
+        /// The member.
+        to: A,
+        /// At most [`event_payload_max`](crate::event_payload_max) bytes.
+        payload: Bytes,
+    },
+    /// Sends the query that the next command starts directly to these members, and not by gossip. It always asks for
+    /// receipts. If one of them runs release a4a1164 or an earlier one, all members receive the query.
+    Address {
+        /// At most [`ADDRESSEES_MAX`](crate::ADDRESSEES_MAX). Addresses that are no other live member are left out.
+        members: Vec<A>,
+    },
+    /// Forgets a member that is dead or has left, as the end of its tombstone would. Other members are not told.
+    Forget {
+        /// The member.
+        member: A,
+    },
 }
 
 /// Result of an accepted input.
@@ -247,6 +266,11 @@ pub enum CommandError {
     /// A key has no secret, or there is no key. Recorded keyrings have no secrets: see [`Keyring::with_secrets`].
     #[cfg(feature = "keyring")]
     NoSecrets,
+    /// A direct query names too many members.
+    TooManyAddressees {
+        /// The most allowed.
+        max: usize,
+    },
 }
 
 impl From<ConfigError> for CommandError {
@@ -265,6 +289,7 @@ impl fmt::Display for CommandError {
             Self::NoSuchQuery => f.write_str("the query is unknown, closed or answered"),
             Self::NoRoom => f.write_str("unspread events or events of higher priority take all the room"),
             Self::TooManySeeds { count, max } => write!(f, "there are {count} seeds, at most {max} are allowed"),
+            Self::TooManyAddressees { max } => write!(f, "a query can go directly to at most {max} members"),
             Self::NotAMember => f.write_str("the receiver is not a live member"),
             Self::NotDead => f.write_str("only a dead member can be removed"),
             Self::Left => f.write_str("the node is leaving or has left"),
@@ -435,7 +460,7 @@ pub enum Event<A> {
         received: u32,
         /// Number of members that answered.
         answered: u32,
-        /// Number of other live members when the query started.
+        /// Number of other live members when the query started, or of those to which it went directly.
         members: u32,
     },
     /// The application of another member sent a message.

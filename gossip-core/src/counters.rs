@@ -119,7 +119,7 @@ counters! {
     events_duplicate,
     /// Copies that were beyond their lifetime, or older than the remembered identities.
     events_expired,
-    /// Events that were too long to forward.
+    /// Events and queries that this node could not pass on, because their origin has a greater `datagram_max`.
     events_too_long,
     /// Events that were forgotten early because of a bound, and those that found no room among events of higher priority.
     events_evicted,
@@ -160,4 +160,13 @@ counters! {
     events_resent,
     /// Times that there was no room to track another origin. Losses of its events are not reported.
     event_origins_refused,
+    /// Datagrams that repeated events to the successor on the ring.
+    events_repeated,
+    /// Messages of this node that went through a third member.
+    datagrams_detoured,
+    /// Messages that this node passed on between two other members.
+    datagrams_relayed,
+    /// Messages for or through a third member that were dropped: one of the three is no live member, the helper cannot
+    /// relay at present, or the kind of message is not relayed.
+    detours_refused,
 }

@@ -106,7 +106,7 @@ pub use model::event::{EventId, EventOptions, Priority, QueryOptions, Via};
 #[cfg(feature = "keyring")]
 pub use model::keyring::{self, Key, Keyring, KeyringError, Plain};
 pub use model::member::{Claim, INCARNATION_MAX, METADATA_MAX, MemberState, Metadata};
-pub use node::{Change, Member, Node, SEEDS_MAX, SHORT_LEN, Setup};
+pub use node::{ADDRESSEES_MAX, Change, Member, Node, SEEDS_MAX, SHORT_LEN, Setup};
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub use snapshot::sealed_snapshot;

@@ -61,6 +61,8 @@ struct ReceivedQuery {
     /// Time of the next transmission of the answer or receipt.
     next: Option<Instant>,
     attempts: u8,
+    /// True if few members were asked, so that none has to wait for the others.
+    is_direct: bool,
 }
 
 impl ReceivedQuery {
@@ -109,9 +111,19 @@ impl<A: Address> Queries<A> {
         draw: &mut Draw<'_>,
     ) {
         let next = receipt.then(|| now + draw.first(deadline.since(now)));
-        let query = ReceivedQuery { deadline, answer: None, next, attempts: 0 };
+        let query = ReceivedQuery { deadline, answer: None, next, attempts: 0, is_direct: false };
         self.wakes.insert((query.wake(), id));
         self.received.insert(id, query);
+    }
+
+    /// Lets the receipt and the answer of a query that was just received go without a random delay.
+    pub(crate) fn respond_at_once(&mut self, now: Instant, id: EventId<A>) {
+        self.update(id, |query| (query.next, query.is_direct) = (query.next.map(|_| now), true));
+    }
+
+    /// Returns true if a query of this node is open, and a member is not known to have received it.
+    pub(crate) fn awaits(&self, now: Instant, sequence: u64, member: Slot) -> bool {
+        self.own.get(&sequence).is_some_and(|own| own.deadline > now && !own.received.contains(member))
     }
 
     /// Ends a query of this node now.
@@ -168,6 +180,7 @@ impl<A: Address> Queries<A> {
         // An unsent receipt need not go any more: the answer takes its time.
         let time = match query.next {
             Some(next) if query.attempts == 0 => next,
+            _ if query.is_direct => now,
             _ => now + draw.first(query.deadline.since(now)),
         };
         self.update(id, |query| {
@@ -270,6 +283,10 @@ struct Slots {
 }
 
 impl Slots {
+    fn contains(&self, slot: Slot) -> bool {
+        self.words.get(slot as usize / 64).is_some_and(|word| word >> (slot % 64) & 1 == 1)
+    }
+
     /// Returns true if the slot is new.
     fn insert(&mut self, slot: Slot) -> bool {
         let (word, bit) = (slot as usize / 64, 1 << (slot % 64));

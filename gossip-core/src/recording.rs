@@ -30,9 +30,10 @@ use crate::typed::{LIMIT, TypedError, decode, encode};
 /// First bytes of a recording.
 pub const MAGIC: [u8; 8] = *b"hsinputs";
 
-/// Version of the recordings that this code writes. It also reads the one before, which has no requests.
+/// Version of the recordings that this code writes. It also reads version 3, which has fewer kinds of requests, and
+/// version 2, which has none.
 /// Without the feature `keyring` they have fewer fields, and another version.
-pub const RECORDING_VERSION: u16 = if cfg!(feature = "keyring") { 3 } else { 0x8003 };
+pub const RECORDING_VERSION: u16 = if cfg!(feature = "keyring") { 4 } else { 0x8004 };
 
 /// First byte of a frame with a request. It follows the variants of [`Entry`].
 const REQUEST_TAG: u8 = 3;
@@ -327,7 +328,7 @@ impl<'a> Reader<'a> {
             return Err(ReplayError::Foreign);
         }
         let version = u16::from_le_bytes([head[8], head[9]]);
-        if !(RECORDING_VERSION - 1..=RECORDING_VERSION).contains(&version) {
+        if !(RECORDING_VERSION - 2..=RECORDING_VERSION).contains(&version) {
             return Err(ReplayError::Version(version));
         }
         let mut reader = Self { bytes: rest, at: HEAD_LEN as u64, version };
@@ -335,10 +336,19 @@ impl<'a> Reader<'a> {
         Ok((birth, reader))
     }
 
-    /// Returns true if an earlier release wrote the recording. Its node spoke another protocol, so a replay may differ.
+    /// Returns true if a node of wire version 1 wrote the recording. It spoke another protocol, so a replay may differ.
     #[must_use]
     pub const fn is_older(&self) -> bool {
-        self.version < RECORDING_VERSION
+        self.version < RECORDING_VERSION - 1
+    }
+
+    /// Makes the new node of a replay behave like the release that wrote the recording.
+    pub fn prepare<A: Address>(&self, node: &mut Node<A>) {
+        if self.is_older() {
+            node.emulate_version_1();
+        } else if self.version < RECORDING_VERSION {
+            node.emulate_a4a1164();
+        }
     }
 
     /// Returns the next entry, and skips requests. To replay a driver that makes some, use

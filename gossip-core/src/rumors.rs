@@ -71,7 +71,7 @@ struct Record<A> {
     started: Start,
     /// Time at which the identity is forgotten.
     forget: Instant,
-    /// True if a former life received the event and this one did not yet.
+    /// True if the event was never kept here, but is when a copy comes: a former life received it, or it was only noted.
     is_restored: bool,
     event: Option<Kept>,
 }
@@ -222,7 +222,7 @@ impl<A: Address> Rumors<A> {
     ) -> (Received, Evicted) {
         let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
         let stated_age = Duration::from_millis(u64::from(rumor.age_ms));
-        let age = stated_age + delayed_since.map_or(Duration::ZERO, |since| now.since(since));
+        let age = age_at_most(now, stated_age, delayed_since);
         let is_expired = age >= lifetime(&rumor.attributes, config);
         let is_too_long = rumor.payload.len() > event_payload_max::<A>(config);
         let kept = || {
@@ -242,10 +242,7 @@ impl<A: Address> Rumors<A> {
             }
             return (Received::Duplicate, evicted);
         }
-        // Ages do not count the time on the wire, hence the margin.
-        let margin = i64::try_from(config.gossip_interval.as_nanos()).unwrap_or(i64::MAX);
-        let is_forgotten = |before: Start| Start::new(now, age).0 <= before.0.saturating_add(margin);
-        if is_expired || self.floors.is_old(&id) || self.forgotten_before.is_some_and(is_forgotten) {
+        if is_expired || self.may_have_forgotten(&id, Start::new(now, age), config) {
             return (Received::Expired, Evicted::default());
         }
         if is_too_long {
@@ -256,6 +253,40 @@ impl<A: Address> Rumors<A> {
         let payload = kept.payload.clone();
         let (kept, evicted) = self.keep(slot, kept, config);
         (Received::New { payload, kept }, evicted)
+    }
+
+    /// Like [`receive`](Self::receive), for an event that this node delivers but does not pass on.
+    pub(crate) fn note(
+        &mut self,
+        now: Instant,
+        rumor: &Rumor<'_, A>,
+        delayed_since: Option<Instant>,
+        config: &Config,
+    ) -> (Received, Evicted) {
+        let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
+        let stated_age = Duration::from_millis(u64::from(rumor.age_ms));
+        let age = age_at_most(now, stated_age, delayed_since);
+        if self.remembers(&id) {
+            return (Received::Duplicate, Evicted::default());
+        }
+        if age >= lifetime(&rumor.attributes, config) || self.may_have_forgotten(&id, Start::new(now, age), config) {
+            return (Received::Expired, Evicted::default());
+        }
+        let ids = self.note_identity(now, id, stated_age, config);
+        (Received::New { payload: Bytes::copy_from_slice(rumor.payload), kept: false }, Evicted { events: 0, ids })
+    }
+
+    /// Adds the identity of an event that is not known. Returns the number of identities that this displaces.
+    pub(crate) fn note_identity(&mut self, now: Instant, id: EventId<A>, age: Duration, config: &Config) -> u64 {
+        self.remember(id, Start::new(now, age), now + remembered(config), true);
+        self.forget_excess(config)
+    }
+
+    fn may_have_forgotten(&self, id: &EventId<A>, started: Start, config: &Config) -> bool {
+        // Ages do not count the time on the wire, hence the margin.
+        let margin = i64::try_from(config.gossip_interval.as_nanos()).unwrap_or(i64::MAX);
+        self.floors.is_old(id)
+            || self.forgotten_before.is_some_and(|before| started.0 <= before.0.saturating_add(margin))
     }
 
     /// Adds an identity that is not known.
@@ -547,6 +578,11 @@ impl Start {
     fn age(self, now: Instant) -> Duration {
         Duration::from_nanos(u64::try_from(i128::from(now.as_nanos()) - i128::from(self.0)).unwrap_or(0))
     }
+}
+
+/// Returns the age of a copy that may have waited unread.
+fn age_at_most(now: Instant, stated_age: Duration, delayed_since: Option<Instant>) -> Duration {
+    stated_age + delayed_since.map_or(Duration::ZERO, |since| now.since(since))
 }
 
 /// Returns the time for which an event is sent, from its start on.

@@ -163,6 +163,29 @@ fn the_stored_recording_of_version_3_is_read_with_its_requests() {
     }
 }
 
+/// `data/version-4.rec` is the recording of a node with the requests that this version has added. It never changes.
+#[test]
+fn the_stored_recording_of_version_4_is_read_with_its_requests() {
+    let mut recorded = Recorded::new(1, None);
+    let (now, member) = (Instant::from_millis(2), SocketAddr::from(([10, 0, 0, 9], 7)));
+    let repeat = Request::RepeatService { to: member, payload: "call".into() };
+    for request in [repeat, Request::Address { members: vec![member] }, Request::Forget { member }] {
+        recorded.recording.request(now, &request).unwrap();
+        let _ = recorded.node.request(now, request);
+        recorded.handle(now, Input::Command(Command::event(b"event")));
+    }
+    recorded.recording.end();
+    let fresh = recorded.recording.take();
+    for bytes in [std::fs::read("tests/data/version-4.rec").unwrap(), fresh] {
+        let (birth, reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
+        let mut trace = Trace { out: Vec::new(), born: birth.at, between: (Duration::ZERO, Duration::MAX), keys: &[] };
+        let played = play(&birth, reader, &[], &mut trace).unwrap();
+        assert_eq!((played.inputs, played.end), (6, End::Regular));
+        let text = String::from_utf8(trace.out).unwrap();
+        assert!(["#1 RepeatService", "#3 Address", "#5 Forget"].iter().all(|line| text.contains(line)), "{text}");
+    }
+}
+
 #[test]
 fn an_older_recording_whose_replay_differs_is_read_whole() {
     let mut bytes = recorded(None);
@@ -171,6 +194,6 @@ fn an_older_recording_whose_replay_differs_is_read_whole() {
         let (birth, reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
         play(&birth, reader, &[], &mut ()).unwrap()
     };
-    let (current, older) = (replay(3), replay(2));
+    let (current, older) = (replay(4), replay(2));
     assert_eq!((older.inputs, older.end), (current.inputs, End::Different));
 }

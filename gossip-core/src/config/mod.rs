@@ -272,6 +272,11 @@ impl Config {
         if self.sync_interval.is_zero() { self.gossip_interval * 10 } else { self.sync_interval }
     }
 
+    /// Returns the least time before a message is repeated: G of RFC 6298.
+    pub(crate) fn retransmission_min(&self) -> Duration {
+        self.probe_timeout_min / u32::from(self.probe_pings)
+    }
+
     fn check_bounds(&self) -> Result<(), ConfigError> {
         rule((2..=1 << 24).contains(&self.members_max), "members_max", "must be 2 to 16,777,216")?;
         rule((1..=1 << 20).contains(&self.events_max), "events_max", "must be 1 to 1,048,576")?;

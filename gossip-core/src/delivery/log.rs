@@ -28,7 +28,7 @@ pub(crate) struct Log {
     timeline: Timeline,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub(crate) started: Instant,
     pub(crate) attributes: RumorAttributes,

@@ -27,6 +27,10 @@ pub(crate) struct Suspicion<A> {
     confirmations_max: u8,
     min: Duration,
     max: Duration,
+    /// The timeout if no further confirmation can come.
+    limit: Option<Duration>,
+    /// A datagram of the suspect has arrived, although no refutation.
+    pub(crate) is_heard: bool,
     /// Member that declared the suspect dead.
     declared_by: Option<A>,
 }
@@ -46,6 +50,8 @@ impl<A: Address> Suspicion<A> {
             confirmations_max: possible as u8,
             min,
             max: min.saturating_mul(u32::from(config.suspicion_max_multiplier)),
+            limit: None,
+            is_heard: false,
             declared_by: None,
         }
     }
@@ -90,7 +96,22 @@ impl<A: Address> Suspicion<A> {
 
     /// Returns the time at which the suspect is declared dead.
     pub(crate) fn deadline(&self) -> Instant {
-        self.started + timeout(self.confirmations(), self.confirmations_max, self.min, self.max)
+        let timeout = timeout(self.confirmations(), self.confirmations_max, self.min, self.max);
+        self.started + self.limit.map_or(timeout, |limit| limit.min(timeout))
+    }
+
+    /// Returns the deadline that it would have with all confirmations.
+    pub(crate) fn earliest_end(&self) -> Instant {
+        self.started + self.min
+    }
+
+    /// Sets or lifts a latest deadline, which is not before the earliest one.
+    pub(crate) fn limit(&mut self, end: Option<Instant>) {
+        self.limit = end.map(|end| end.since(self.started).max(self.min));
+    }
+
+    pub(crate) fn accusers(&self) -> &[A] {
+        &self.accusers[..usize::from(self.count)]
     }
 
     /// Extends the suspicion by a time in which this node could not hear a refutation. At most the suspicion starts anew, even if the same

@@ -20,6 +20,17 @@ use super::Slot;
 /// Longest name, in bytes.
 pub const NAME_LEN_MAX: usize = 63;
 
+/// Least rise of the metadata's version when a node outbids those of a former process at its address. A change by the
+/// application raises it by one.
+pub(crate) const TAKEOVER_STEP: u32 = 64;
+
+/// Returns true if metadata of version `after` follow those of version `before` by changes of the same process. Within
+/// one life, that tells a renamed member from another one that took its address unnoticed.
+#[must_use]
+pub const fn is_same_process(before: u32, after: u32) -> bool {
+    before < after && after - before < TAKEOVER_STEP / 2
+}
+
 /// Returns metadata that begin with `name`, or `None` if it is empty or longer than [`NAME_LEN_MAX`].
 #[must_use]
 pub fn with_name(name: &str, rest: &[u8]) -> Option<Vec<u8>> {

@@ -145,8 +145,10 @@ impl<A: Address> Table<A> {
         let (before, after) = (item(old, known), item(claim, metadata.unwrap_or(known)));
         before.into_iter().chain(after).for_each(|item| self.digests.toggle(item));
         self.live = self.live + u32::from(after.is_some()) - u32::from(before.is_some());
-        if let Some(Metadata { version, bytes }) = metadata {
-            self.metadata.insert(slot, (version, bytes.into()));
+        match metadata {
+            Some(Metadata { version: 0, .. }) => _ = self.metadata.remove(&slot),
+            Some(Metadata { version, bytes }) => _ = self.metadata.insert(slot, (version, bytes.into())),
+            None => {}
         }
     }
 

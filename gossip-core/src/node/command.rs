@@ -1,7 +1,7 @@
 //! Commands of the application.
 
 use super::transmit::Content;
-use super::{Node, Phase, SEEDS_MAX};
+use super::{ADDRESSEES_MAX, Node, Phase, SEEDS_MAX};
 use crate::api::{Command, CommandError, Outcome, Request};
 use crate::base::time::Instant;
 use crate::model::address::Address;
@@ -30,7 +30,13 @@ impl<A: Address> Node<A> {
             }
             Request::CloseQuery { id } => self.queries.forget(id),
             Request::KeepQueries { max } => self.queries.keep(max),
-            Request::SendService { to, payload } => self.send_payload(to, payload, Content::Service)?,
+            Request::SendService { to, payload } => self.send_call(now, to, &payload, false)?,
+            Request::RepeatService { to, payload } => self.send_call(now, to, &payload, true)?,
+            Request::Address { members } if members.len() > ADDRESSEES_MAX => {
+                return Err(CommandError::TooManyAddressees { max: ADDRESSEES_MAX });
+            }
+            Request::Address { members } => self.addressees = Some(members),
+            Request::Forget { member } => self.forget_early(&member)?,
             Request::PostService { .. } if self.is_rate_limited() => return Err(CommandError::Busy),
             Request::PostService { to, payload } => {
                 self.send_payload(to, payload, |body| Content::Extension { kind: KIND_SERVICE, body: body.into() })?;

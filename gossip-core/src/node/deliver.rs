@@ -10,6 +10,7 @@ use super::Node;
 use super::transmit::Content;
 use crate::api::Event;
 use crate::base::time::Instant;
+use crate::config::event_payload_max;
 use crate::delivery::ledger::{Ledger, Stream};
 use crate::delivery::{QUERY_BIT, split};
 use crate::model::address::Address;
@@ -25,13 +26,21 @@ pub(super) struct Arrival<A> {
     pub(super) via: Via,
     /// True in a `Repair`, which this node asked for.
     pub(super) is_repair: bool,
+    /// True in an `Ask`, whose query is for few members.
+    pub(super) is_direct: bool,
 }
 
 impl<A: Address> Node<A> {
     /// Returns true if the event is new and is kept.
     pub(super) fn on_rumor(&mut self, now: Instant, arrival: Arrival<A>, (rumor, stamp): Stamped<'_, A>) -> bool {
-        let (received, evicted) =
-            self.rumors.receive(now, &rumor, self.detector.stall.input_delayed_since(), &self.config);
+        let is_too_long = self.is_current && rumor.payload.len() > event_payload_max::<A>(&self.config);
+        let is_event = rumor.attributes.kind == RumorKind::Event;
+        let delayed_since = self.detector.stall.input_delayed_since();
+        let (received, evicted) = if is_too_long || (arrival.is_direct && !is_event) {
+            self.rumors.note(now, &rumor, delayed_since, &self.config)
+        } else {
+            self.rumors.receive(now, &rumor, delayed_since, &self.config)
+        };
         self.count_evicted(evicted);
         let stamp = if self.has_extensions() { stamp } else { 0 };
         let is_repair = arrival.is_repair && arrival.from == rumor.origin;
@@ -42,6 +51,9 @@ impl<A: Address> Node<A> {
                 self.rumors.stamp(&id, stamp);
                 if is_repair {
                     self.rumors.stop_sending(&id);
+                }
+                if is_too_long && !arrival.is_direct {
+                    self.on_too_long(now, rumor.origin, is_event && !is_repair);
                 }
                 if self.enter(now, &rumor) {
                     self.deliver(now, arrival, (rumor, stamp), payload);
@@ -62,6 +74,19 @@ impl<A: Address> Node<A> {
             Received::TooLong => self.counters.events_too_long += 1,
         }
         false
+    }
+
+    /// This node cannot pass a new event on, so it asks the origin to resend it to all that lack it.
+    fn on_too_long(&mut self, now: Instant, origin: A, asks_origin: bool) {
+        self.counters.events_too_long += 1;
+        if asks_origin && self.live_peer(&origin).is_some() {
+            let uptime_ms = self.ledgers.uptime(now).as_millis() as u64;
+            let receipt = Receipt { token: 0, uptime_ms, wants_owed: false, wants_polls: true, holes: Vec::new() };
+            self.enqueue_request(now, origin, false, || Content::Extension {
+                kind: KIND_RECEIPT,
+                body: receipt.to_bytes(),
+            });
+        }
     }
 
     /// Enters an event into its ledger. Returns false if it was delivered or reported missing before.
@@ -105,7 +130,7 @@ impl<A: Address> Node<A> {
             RumorKind::Query { receipts } => {
                 let age = Duration::from_millis(u64::from(rumor.age_ms));
                 let respond_within = lifetime(&rumor.attributes, &self.config).saturating_sub(age);
-                if !self.on_query(now, id, receipts, respond_within) {
+                if !self.on_query(now, id, (receipts, arrival.is_direct), respond_within) {
                     return;
                 }
                 Event::Query { id, payload, hops, from, via, respond_within }
@@ -128,7 +153,7 @@ impl<A: Address> Node<A> {
         let Some((wants_owed, holes)) = self.with_ledger(now, stream, read) else { return };
         if token != 0 || wants_owed {
             let uptime_ms = self.ledgers.uptime(now).as_millis() as u64;
-            let body = Receipt { token, uptime_ms, wants_owed, holes }.to_bytes();
+            let body = Receipt { token, uptime_ms, wants_owed, wants_polls: false, holes }.to_bytes();
             self.enqueue(stream.0, Content::Extension { kind: KIND_RECEIPT, body });
         }
     }

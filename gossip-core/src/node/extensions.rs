@@ -6,7 +6,10 @@ use super::Node;
 use crate::api::Event;
 use crate::base::time::Instant;
 use crate::model::address::Address;
-use crate::wire::extension::{Extension, KIND_OWED, KIND_RECEIPT, KIND_SERVICE, Owed, Receipt, VERSION_MIN};
+use crate::wire::extension::{
+    Extension, KIND_ASK, KIND_OWED, KIND_RECEIPT, KIND_RELAY, KIND_RELAYED, KIND_SERVICE, Owed, Receipt, Relay,
+    VERSION_MIN,
+};
 use crate::wire::{Header, Items, Message};
 
 /// Extension items of one datagram.
@@ -45,8 +48,15 @@ impl<A: Address> Node<A> {
     /// Makes a new node behave like one of wire version 1, to replay its recordings and to simulate mixed clusters.
     #[doc(hidden)]
     pub fn emulate_version_1(&mut self) {
+        self.emulate_a4a1164();
         self.version = 1;
         self.header = Header::new(1, self.config.cluster);
+    }
+
+    /// Makes a new node behave like one of release a4a1164, for the same purposes.
+    #[doc(hidden)]
+    pub const fn emulate_a4a1164(&mut self) {
+        self.is_current = false;
     }
 
     pub(super) const fn has_extensions(&self) -> bool {
@@ -92,9 +102,22 @@ impl<A: Address> Node<A> {
             Message::Extension { kind: KIND_SERVICE, body } => {
                 self.events.push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(body) });
             }
+            Message::Extension { kind: KIND_RELAY, body }
+                if self.is_current
+                    && let Some(relay) = Relay::read(body) =>
+            {
+                self.on_relay(from, relay);
+            }
+            Message::Extension { kind: KIND_RELAYED, body }
+                if self.is_current
+                    && let Some(relay) = Relay::read(body) =>
+            {
+                self.on_relayed(now, from, relay);
+            }
             Message::Ack { seq } => self.on_poll_ack(now, from, seq),
             _ => {}
         }
-        matches!(*message, Message::Extension { kind, .. } if kind <= KIND_SERVICE)
+        let last = if self.is_current { KIND_ASK } else { KIND_SERVICE };
+        matches!(*message, Message::Extension { kind, .. } if kind <= last)
     }
 }

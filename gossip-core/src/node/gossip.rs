@@ -70,6 +70,7 @@ impl<A: Address> Node<A> {
                 return;
             }
             self.sweep_ledgers(now);
+            self.sweep_routes(now);
             self.on_repair_round(now);
         }
         if self.has_news() || self.config.calls_without_news() {
@@ -88,16 +89,15 @@ impl<A: Address> Node<A> {
     }
 
     /// Forwards the events that `sender` just brought, if the strategy says so. The backlog decides what the datagrams carry.
-    pub(super) fn forward(&mut self, sender: Option<A>) {
+    pub(super) fn forward(&mut self, now: Instant, sender: Option<A>) {
         if !self.config.strategy.rules().forwards_at_once {
             return;
         }
         let except = sender.and_then(|sender| self.members.find(&sender));
         let count = self.config.fanout.calls(&self.local(), self.members.live()) as usize;
         self.members.random_peers(count, except, &mut self.rng, &mut self.drawn);
-        if self.config.fanout == Fanout::Logarithmic && self.has_extensions() {
-            self.draw_successor(except);
-        }
+        let has_successor =
+            self.config.fanout == Fanout::Logarithmic && self.has_extensions() && self.draw_successor(except);
         let allowed = usize::from(self.config.forwards_max.saturating_sub(self.round.forwards));
         if self.drawn.len() > allowed {
             self.drawn.truncate(allowed);
@@ -106,16 +106,20 @@ impl<A: Address> Node<A> {
         let calls = self.call_drawn(false);
         self.round.forwards += calls as u16;
         self.counters.events_forwarded += calls as u64;
+        if has_successor && calls > 0 && self.is_current {
+            self.on_successor_called(now);
+        }
     }
 
     /// Makes the successor the first of the drawn members. Random calls alone often miss some node, which would wait
-    /// for a round. Now its predecessor calls it.
-    fn draw_successor(&mut self, except: Option<Slot>) {
-        let Some(successor) = self.members.successor().filter(|&slot| Some(slot) != except) else { return };
+    /// for a round. Now its predecessor calls it. Returns false if there is none to call.
+    fn draw_successor(&mut self, except: Option<Slot>) -> bool {
+        let Some(successor) = self.members.successor().filter(|&slot| Some(slot) != except) else { return false };
         match self.drawn.iter().position(|&slot| slot == successor) {
             Some(place) => self.drawn.swap(0, place),
             None => self.drawn[0] = successor,
         }
+        true
     }
 
     /// Calls the drawn members and returns their number. While the rate limit delays earlier datagrams, all calls are skipped: later ones

@@ -1,5 +1,7 @@
 //! Changes of the membership, and everything that follows from them.
 
+use alloc::vec::Vec;
+
 use super::Node;
 use super::former::Entry;
 use super::timers::Timer;
@@ -7,7 +9,7 @@ use crate::api::Event;
 use crate::base::backlog::TRANSMISSIONS_MAX;
 use crate::base::time::Instant;
 use crate::detection::suspicion::Suspicion;
-use crate::members::names::split_name;
+use crate::members::names::{TAKEOVER_STEP, split_name};
 use crate::members::{Row, Slot};
 use crate::model::address::Address;
 use crate::model::member::{Claim, INCARNATION_MAX, MemberState, Metadata, life_of};
@@ -37,7 +39,11 @@ impl<A: Address> Node<A> {
     ) {
         let old = self.members.row(slot).claim();
         let known = self.members.metadata(slot);
-        let newer = metadata.filter(|metadata| *metadata > known);
+        let newer = if self.is_new_life(slot, claim.incarnation) {
+            Some(metadata.unwrap_or_default())
+        } else {
+            metadata.filter(|metadata| *metadata > known)
+        };
         let changed = newer.is_some_and(|newer| newer.bytes != known.bytes);
         self.members.set(slot, claim, newer);
         self.updates.insert(slot);
@@ -53,6 +59,26 @@ impl<A: Address> Node<A> {
         if changed || !old.state.is_live() {
             self.check_name(slot);
         }
+    }
+
+    /// Returns true if an incarnation ends the life to which the known metadata of a member belong.
+    #[inline]
+    pub(super) fn is_new_life(&self, slot: Slot, incarnation: u32) -> bool {
+        let known = self.members.row(slot).incarnation;
+        life_of(incarnation) > life_of(known) && incarnation < INCARNATION_MAX && self.is_current
+    }
+
+    /// Raises the incarnation of this node above a claim. The first such claim may be about a former process, so the
+    /// metadata get a version that outbids those of that process, also at members that do not notice the restart.
+    pub(super) fn raise_incarnation(&mut self, incarnation: u32) {
+        let me = self.members.me();
+        let (own, is_first) = (self.members.metadata(me), self.members.row(me).incarnation == 0);
+        let version = incarnation.checked_mul(TAKEOVER_STEP).filter(|&version| version < INCARNATION_MAX);
+        let version = version.filter(|&version| self.is_current && is_first && (1..version).contains(&own.version));
+        let bytes = version.map(|_| Vec::from(own.bytes)).unwrap_or_default();
+        let metadata = version.map(|version| Metadata { version, bytes: &bytes });
+        self.members.set(me, Claim { incarnation, state: MemberState::Alive }, metadata);
+        self.updates.insert(me);
     }
 
     /// Adds a member. Returns false if the table is full.
@@ -110,11 +136,13 @@ impl<A: Address> Node<A> {
             self.former.insert(Entry { addr, incarnation, state, answers, calls: 0, minutes });
             self.detector.detours.remove(&slot);
             self.polls.peers.remove(&slot);
+            self.routes.remove(&slot);
             if self.detector.probe.as_ref().is_some_and(|probe| probe.target == slot) {
                 self.detector.probe = None;
                 self.clear_probe_timers();
             }
         }
+        self.review_suspicions();
         if old.map(|old| old.state) != Some(claim.state) {
             let (accuser, confirmations) = match claim.state {
                 MemberState::Suspect => (Some(accuser), 0),

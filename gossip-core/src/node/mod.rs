@@ -10,6 +10,7 @@
 mod anti_entropy;
 mod command;
 mod deliver;
+mod direct;
 mod extensions;
 mod former;
 mod gossip;
@@ -24,6 +25,7 @@ mod query;
 mod read;
 mod receive;
 mod reconfigure;
+mod relay;
 mod removal;
 mod repair;
 #[cfg(feature = "keyring")]
@@ -33,10 +35,11 @@ mod restore;
 mod sealing;
 mod setup;
 mod strangers;
+mod successor;
 mod timers;
 mod transmit;
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -58,6 +61,7 @@ use crate::queries::Queries;
 use crate::rumors::Rumors;
 use crate::wire::{Header, Message};
 use anti_entropy::AntiEntropy;
+pub use direct::ADDRESSEES_MAX;
 use former::Former;
 use gossip::GossipRound;
 use outbox::Outbox;
@@ -117,17 +121,25 @@ pub struct Node<A: Address> {
     rumors: Rumors<A>,
     /// Wire version that this node speaks.
     version: u8,
+    /// False if the node emulates release a4a1164 or an earlier one.
+    is_current: bool,
     header: Header,
     log: Log,
     polls: Polls,
     ledgers: Ledgers<A>,
     /// Stamp for the next command, or 0.
     stamp: u64,
+    /// The only receivers of the query that the next command starts.
+    addressees: Option<Vec<A>>,
     /// Members whose last datagram had wire version 1.
     old_members: BTreeSet<Slot>,
     /// Queries of this node, and those that it may answer.
     queries: Queries<A>,
+    /// Queries of this node that go directly, by their numbers.
+    asking: BTreeMap<u64, direct::Asking<A>>,
+    routes: BTreeMap<Slot, relay::Route>,
     round: GossipRound<A>,
+    unconfirmed: successor::Unconfirmed<A>,
     anti_entropy: AntiEntropy<A>,
     seeds: Vec<A>,
     proofs: Proofs,
@@ -172,7 +184,7 @@ impl<A: Address> Node<A> {
             }
             Input::Command(command) => {
                 let result = self.on_command(now, command);
-                self.stamp = 0;
+                (self.stamp, self.addressees) = (0, None);
                 result.map_err(InputError::from)
             }
         }
@@ -217,6 +229,8 @@ impl<A: Address> Node<A> {
                 Timer::Suspicion(slot) => self.on_suspicion_timeout(now, slot),
                 Timer::IndirectProbe(seq) => self.on_indirect_probe(now, seq),
                 Timer::Tombstone(slot) => self.forget(slot),
+                Timer::Successor => self.on_successor_timeout(now),
+                Timer::Ask(sequence) => self.on_ask_timeout(now, sequence),
             }
         }
         self.rumors.expire(now, &self.config);

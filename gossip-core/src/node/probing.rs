@@ -8,11 +8,12 @@ use super::transmit::Content;
 use super::{Node, Phase, next_tick};
 use crate::api::Event;
 use crate::base::time::Instant;
-use crate::config::HELPERS_MAX;
+use crate::config::{ACCUSERS_MAX, HELPERS_MAX};
 use crate::detection::probe::ProbeTimeouts;
+use crate::detection::suspicion::Suspicion;
 use crate::members::Slot;
 use crate::model::address::Address;
-use crate::model::member::{Claim, INCARNATION_MAX, MemberState, next_incarnation};
+use crate::model::member::{Claim, INCARNATION_MAX, MemberState, next_incarnation, next_life};
 use crate::wire::Message;
 
 impl<A: Address> Node<A> {
@@ -157,7 +158,38 @@ impl<A: Address> Node<A> {
         let (addr, confirmations) = (self.members.row(slot).addr, suspicion.confirmations());
         self.events.push_back(Event::SuspicionConfirmed { addr, accuser, confirmations, reported_by });
         self.updates.insert(slot);
+        self.review_suspicions();
         true
+    }
+
+    /// Shortens the suspicions that nobody is left to confirm, because all other members are accusers or silent suspects.
+    /// They end when the last of those suspects has had its time to refute.
+    pub(super) fn review_suspicions(&mut self) {
+        let Self { detector, members, timers, .. } = self;
+        let witnesses = members.live() as usize - detector.suspicions.len();
+        // With one more than can accuse, all limits are lifted.
+        if witnesses > ACCUSERS_MAX + 1 || !self.is_current {
+            return;
+        }
+        let end = detector.suspicions.values().map(Suspicion::earliest_end).max();
+        let end = end.filter(|_| detector.suspicions.values().all(|suspicion| !suspicion.is_heard));
+        let is_witness =
+            |addr: &&A| members.find(addr).is_some_and(|slot| members.row(slot).state == MemberState::Alive);
+        for (&slot, suspicion) in &mut detector.suspicions {
+            let (before, accusers) = (suspicion.deadline(), suspicion.accusers().iter().filter(is_witness).count());
+            suspicion.limit(end.filter(|_| accusers >= witnesses));
+            if suspicion.deadline() != before {
+                timers.set(Timer::Suspicion(slot), suspicion.deadline());
+            }
+        }
+    }
+
+    /// A suspect has sent a datagram, so it may yet confirm the suspicions of others.
+    #[cold]
+    pub(super) fn on_suspect_heard(&mut self, slot: Slot) {
+        if self.detector.suspicions.get_mut(&slot).is_some_and(|it| !core::mem::replace(&mut it.is_heard, true)) {
+            self.review_suspicions();
+        }
     }
 
     /// Another member declared a live one dead. It may have been cut off itself, so for this node that is only an accusation: the member
@@ -297,7 +329,10 @@ impl<A: Address> Node<A> {
     pub(super) fn refute(&mut self, now: Instant, claim: Claim, reported_by: A) {
         let me = self.members.me();
         let known = self.members.row(me).claim();
-        let incarnation = next_incarnation(claim.incarnation);
+        // A process this young cannot have been declared dead, so it has met the end of a former one.
+        let is_young = self.ledgers.uptime(now) < self.config.probe_interval * self.config.suspicion_multiplier.into();
+        let is_new_life = self.is_current && is_young && known.incarnation == 0 && !claim.state.is_live();
+        let incarnation = if is_new_life { next_life(claim.incarnation) } else { next_incarnation(claim.incarnation) };
         let leaving = matches!(self.phase, Phase::Leaving(_) | Phase::Left);
         if leaving || !claim.supersedes(known) || incarnation == known.incarnation {
             return;
@@ -317,8 +352,7 @@ impl<A: Address> Node<A> {
             self.detector.awareness.on_bad_sign(self.config.awareness_max);
         }
         self.counters.refutations += 1;
-        self.members.set(me, Claim { incarnation, state: MemberState::Alive }, None);
-        self.updates.insert(me);
+        self.raise_incarnation(incarnation);
         self.events.push_back(Event::Refuted { claim, reported_by, incarnation });
     }
 }

@@ -60,7 +60,7 @@ impl<A: Address> Node<A> {
         let evicted = self.rumors.start(now, id, attributes, payload, &self.config);
         self.rumors.stamp(&id, self.stamp);
         self.count_evicted(evicted);
-        self.forward(None);
+        self.forward(now, None);
     }
 
     /// Returns the identity of the next event or query.
@@ -102,17 +102,24 @@ impl<A: Address> Node<A> {
         payload: Bytes,
         content: fn(Bytes) -> Content<A>,
     ) -> Result<(), CommandError> {
-        self.check_payload(&payload)?;
-        let to = to.canonical();
-        let is_live = |slot| self.members.row(slot).state.is_live();
-        if !self.members.find(&to).is_some_and(|slot| slot != self.members.me() && is_live(slot)) {
-            return Err(CommandError::NotAMember);
-        }
-        if self.outbox.len() >= self.config.outbox_max {
-            return Err(CommandError::Busy);
-        }
+        let to = self.check_receiver(to, &payload)?;
         self.enqueue(to, content(payload));
         Ok(())
+    }
+
+    /// Sends a call to the driver of a member.
+    pub(super) fn send_call(&mut self, now: Instant, to: A, payload: &Bytes, again: bool) -> Result<(), CommandError> {
+        let to = self.check_receiver(to, payload)?;
+        self.enqueue_request(now, to, again, || Content::Service(payload.clone()));
+        Ok(())
+    }
+
+    /// Returns the canonical address, if the payload can be sent to it now.
+    fn check_receiver(&self, to: A, payload: &[u8]) -> Result<A, CommandError> {
+        self.check_payload(payload)?;
+        let to = to.canonical();
+        self.live_peer(&to).ok_or(CommandError::NotAMember)?;
+        if self.outbox.len() >= self.config.outbox_max { Err(CommandError::Busy) } else { Ok(to) }
     }
 
     pub(super) fn check_payload(&self, payload: &[u8]) -> Result<(), CommandError> {

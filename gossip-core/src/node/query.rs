@@ -5,9 +5,11 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::Node;
+use super::direct::Ask;
 use super::transmit::Content;
 use crate::api::{CommandError, Event};
 use crate::base::time::Instant;
+use crate::delivery::log::Entry;
 use crate::model::address::Address;
 use crate::model::event::{EventId, QueryOptions};
 use crate::queries::{Draw, Due, Noted};
@@ -26,21 +28,41 @@ impl<A: Address> Node<A> {
             return Err(CommandError::TooManyQueries { max: self.config.queries_max });
         }
         self.check_room(&payload, options.priority)?;
-        let kind = RumorKind::Query { receipts: options.receipts };
+        let mut addressees = self.addressees.take();
+        if let Some(members) = &mut addressees {
+            members.iter_mut().for_each(|member| *member = member.canonical());
+            members.retain(|member| self.live_peer(member).is_some());
+            members.sort_unstable();
+            members.dedup();
+        }
+        let kind = RumorKind::Query { receipts: options.receipts || addressees.is_some() };
         let id = self.next_id(kind);
         self.counters.queries_started += 1;
-        self.queries.start(id, now + deadline, self.members.peers());
+        let count = addressees.as_ref().map_or(self.members.peers(), |members| members.len() as u32);
+        self.queries.start(id, now + deadline, count);
         let attributes = RumorAttributes {
             priority: options.priority,
             lifetime_ms: Some(u32::try_from(deadline.as_millis()).unwrap_or(u32::MAX)),
             kind,
         };
-        self.start_rumor(now, id, attributes, payload);
+        if let Some(members) = addressees {
+            self.counters.event_ids_evicted += self.rumors.note_identity(now, id, Duration::ZERO, &self.config);
+            let entry = Entry { started: now, attributes, stamp: self.stamp, payload };
+            self.ask_directly(now, Ask { sequence: id.sequence, entry }, members);
+        } else {
+            self.start_rumor(now, id, attributes, payload);
+        }
         Ok(id)
     }
 
     /// Receives a query. Returns false for one of a former life of this node, or a forged one: there is nobody to answer.
-    pub(super) fn on_query(&mut self, now: Instant, id: EventId<A>, receipts: bool, respond_within: Duration) -> bool {
+    pub(super) fn on_query(
+        &mut self,
+        now: Instant,
+        id: EventId<A>,
+        (receipts, is_direct): (bool, bool),
+        respond_within: Duration,
+    ) -> bool {
         if id.origin == self.local() {
             self.counters.queries_dropped += 1;
             return false;
@@ -48,6 +70,9 @@ impl<A: Address> Node<A> {
         let mut draw = Draw::new(&mut self.rng, self.members.live(), &self.config);
         let deadline = now + respond_within;
         self.queries.receive(now, id, deadline, receipts, &mut draw);
+        if is_direct {
+            self.queries.respond_at_once(now, id);
+        }
         true
     }
 
@@ -103,13 +128,15 @@ impl<A: Address> Node<A> {
             let Some(due) = self.queries.take_due(local, now, &mut draw) else { return };
             match due {
                 Due::Closed { id, received, answered, members } => {
+                    self.stop_asking(id.sequence);
                     self.events.push_back(Event::QueryClosed { id, received, answered, members });
                 }
                 Due::Respond { id, answer, again } => {
                     // Only to a member: a query must not make this node send datagrams to any address.
                     if self.members.find(&id.origin).is_some_and(|slot| self.members.row(slot).state.is_live()) {
                         self.counters.responses_repeated += u64::from(again);
-                        self.enqueue(id.origin, Content::Response { sequence: id.sequence, answer });
+                        let response = || Content::Response { sequence: id.sequence, answer: answer.clone() };
+                        self.enqueue_request(now, id.origin, again, response);
                     }
                 }
                 Due::GivenUp => self.counters.responses_given_up += 1,

@@ -7,14 +7,17 @@ use bytes::Bytes;
 use super::deliver::Arrival;
 use super::extensions::Extras;
 use super::membership::Source;
+use super::successor::is_repetition;
+use super::transmit::Content;
 use super::{Node, Phase};
 use crate::api::{Event, InputError};
 use crate::base::time::Instant;
 use crate::members::Slot;
+use crate::members::names::{TAKEOVER_STEP, split_name};
 use crate::model::address::Address;
 use crate::model::event::Via;
-use crate::model::member::{Claim, INCARNATION_MAX, MemberState, Metadata};
-use crate::wire::extension::KIND_REPAIR;
+use crate::model::member::{Claim, INCARNATION_MAX, MemberState, Metadata, life_of};
+use crate::wire::extension::{KIND_ASK, KIND_REPAIR};
 use crate::wire::{self, Datagram, DecodeError, Item, Items, Message, Sender, Update};
 
 impl<A: Address> Node<A> {
@@ -134,7 +137,11 @@ impl<A: Address> Node<A> {
         self.on_silence_ended(now);
         let leaves = matches!(message, Message::Leave);
         let is_proven = proof.is_some() || self.answers_probe(from, message);
-        let sender_is_live = leaves || self.on_sender(now, (from, slot), sender.incarnation, is_proven);
+        let metadata = slot.and_then(|slot| self.metadata_of_new_life(slot, sender.incarnation, items));
+        let sender_is_live = leaves || self.on_sender(now, (from, slot), (sender.incarnation, metadata), is_proven);
+        if let Some(slot) = slot.filter(|_| !self.routes.is_empty()) {
+            self.on_direct_message(slot, message);
+        }
         if sender_is_live && !leaves && self.phase == Phase::Alone {
             self.phase = Phase::Member;
             self.events.push_back(Event::Joined { through: from });
@@ -165,7 +172,7 @@ impl<A: Address> Node<A> {
     /// Reads the items of a datagram. `begins` says that a claim about this node is about a former life. Returns the members about which the
     /// sender is to be corrected, and the extensions.
     #[inline(never)]
-    fn on_items<'a>(
+    pub(super) fn on_items<'a>(
         &mut self,
         now: Instant,
         from: A,
@@ -175,7 +182,8 @@ impl<A: Address> Node<A> {
         begins: bool,
     ) -> (Vec<Slot>, Extras<'a>) {
         let is_repair = matches!(message, Message::Extension { kind: KIND_REPAIR, .. });
-        let arrival = Arrival { from, via: if is_repair { Via::Sync } else { via(message) }, is_repair };
+        let is_direct = self.is_current && matches!(message, Message::Extension { kind: KIND_ASK, .. });
+        let arrival = Arrival { from, via: if is_repair { Via::Sync } else { via(message) }, is_repair, is_direct };
         let mut extras = Extras::default();
         // Members that are dead or left are in no digest. So an exchange corrects a sender that considers them alive.
         let corrects = matches!(message, Message::SyncWant { .. });
@@ -203,9 +211,24 @@ impl<A: Address> Node<A> {
             }
         }
         if has_new_events && !is_repair {
-            self.forward(Some(from));
+            self.forward(now, Some(from));
         }
         (corrections, extras)
+    }
+
+    /// Returns the metadata among the items, if the header is the first sign of the sender's restart. They replace the
+    /// former ones in one step.
+    #[inline]
+    fn metadata_of_new_life<'a>(&self, sender: Slot, incarnation: u32, items: &Items<'a, A>) -> Option<Metadata<'a>> {
+        let addr = self.members.row(sender).addr;
+        if !self.is_new_life(sender, incarnation) {
+            return None;
+        }
+        let own = items.clone().find_map(|item| match item {
+            Item::Update(update) if update.addr == addr && update.claim.incarnation == incarnation => update.metadata,
+            _ => None,
+        });
+        own.filter(|metadata| metadata.bytes.len() <= self.config.metadata_max)
     }
 
     /// A datagram shows that its sender is alive. Returns false if the sender does not count as a member: it was declared dead or left in
@@ -215,7 +238,7 @@ impl<A: Address> Node<A> {
         &mut self,
         now: Instant,
         (from, slot): (A, Option<Slot>),
-        incarnation: u32,
+        (incarnation, metadata): (u32, Option<Metadata<'_>>),
         is_proven: bool,
     ) -> bool {
         let claim = Claim { incarnation, state: MemberState::Alive };
@@ -224,7 +247,9 @@ impl<A: Address> Node<A> {
         let known = self.members.row(slot).claim();
         let cannot_refute = is_proven && incarnation == INCARNATION_MAX && known.state != MemberState::Alive;
         if claim.supersedes(known) || cannot_refute {
-            self.apply(now, slot, claim, None, source);
+            self.apply(now, slot, claim, metadata, source);
+        } else if known.state == MemberState::Suspect {
+            self.on_suspect_heard(slot);
         }
         self.members.row(slot).state.is_live()
     }
@@ -298,7 +323,10 @@ impl<A: Address> Node<A> {
         if claim == known && claim.state == MemberState::Suspect {
             self.confirm_suspicion(slot, source.accuser, Some(from));
         }
-        match metadata.filter(|metadata| *metadata > self.members.metadata(slot)) {
+        let is_of_former_life = self.is_current
+            && known.incarnation < INCARNATION_MAX
+            && life_of(claim.incarnation) < life_of(known.incarnation);
+        match metadata.filter(|metadata| !is_of_former_life && *metadata > self.members.metadata(slot)) {
             Some(newer) => self.renew_metadata(slot, newer),
             None => self.counters.updates_stale += 1,
         }
@@ -324,7 +352,9 @@ impl<A: Address> Node<A> {
     fn restate_metadata(&mut self, now: Instant, theirs: Metadata<'_>) {
         let me = self.members.me();
         let own = self.members.metadata(me);
-        let version = if theirs.bytes == own.bytes { theirs.version } else { theirs.version.saturating_add(1) };
+        let name = |metadata: Metadata<'_>| split_name(metadata.bytes).map(|(name, _)| Vec::from(name));
+        let step = if self.is_current && name(theirs) != name(own) { TAKEOVER_STEP } else { 1 };
+        let version = if theirs.bytes == own.bytes { theirs.version } else { theirs.version.saturating_add(step) };
         if matches!(self.phase, Phase::Leaving(_) | Phase::Left) || theirs <= own || version == own.version {
             return;
         }
@@ -356,7 +386,11 @@ impl<A: Address> Node<A> {
             self.on_feedback(from, digest, differs, message);
         }
         match *message {
+            Message::Ping { seq } if self.is_current && is_repetition(seq) => {
+                self.enqueue(from, Content::Confirmation { seq });
+            }
             Message::Ping { seq } => self.send(from, Message::Ack { seq }),
+            Message::Ack { seq } if is_repetition(seq) => self.on_successor_ack(now, from, seq),
             Message::Ack { seq } => self.on_ack(now, from, seq),
             Message::PingReq { seq, target } => self.on_ping_req(now, from, seq, target),
             Message::Nack { seq } => self.on_nack(from, seq),
@@ -416,6 +450,7 @@ impl<A: Address> Node<A> {
 
 fn via<A>(message: &Message<'_, A>) -> Via {
     match message {
+        Message::Ping { seq } if is_repetition(*seq) => Via::Push,
         Message::Ping { .. }
         | Message::Ack { .. }
         | Message::PingReq { .. }

@@ -7,7 +7,7 @@ use crate::api::{CommandError, Event};
 use crate::base::time::Instant;
 use crate::members::Slot;
 use crate::model::address::Address;
-use crate::model::member::{Claim, MemberState};
+use crate::model::member::{Claim, MemberState, Metadata};
 use crate::wire::Update;
 
 impl<A: Address> Node<A> {
@@ -18,6 +18,13 @@ impl<A: Address> Node<A> {
             return Err(CommandError::NotDead);
         }
         self.apply_removal(slot, incarnation, None);
+        Ok(())
+    }
+
+    /// Forgets a member that is dead or has left, before its tombstone ends.
+    pub(super) fn forget_early(&mut self, member: &A) -> Result<(), CommandError> {
+        let slot = self.members.find(&member.canonical());
+        self.forget(slot.filter(|&slot| !self.members.row(slot).state.is_live()).ok_or(CommandError::NotDead)?);
         Ok(())
     }
 
@@ -35,7 +42,8 @@ impl<A: Address> Node<A> {
 
     fn apply_removal(&mut self, slot: Slot, incarnation: u32, reported_by: Option<A>) {
         let state = MemberState::Left;
-        self.members.set(slot, Claim { incarnation, state }, None);
+        let metadata = self.is_new_life(slot, incarnation).then(Metadata::default);
+        self.members.set(slot, Claim { incarnation, state }, metadata);
         self.members.set_removed(slot);
         self.updates.insert(slot);
         self.counters.updates_applied += 1;

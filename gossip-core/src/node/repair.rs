@@ -216,7 +216,7 @@ impl<A: Address> Node<A> {
         if carries_events && peer.attempts.is_multiple_of(ATTEMPTS) {
             self.enqueue_short(to, Content::Poll);
         } else {
-            self.enqueue(to, Content::Poll);
+            self.enqueue_request(now, to, repeated.is_some(), || Content::Poll);
         }
     }
 
@@ -232,7 +232,10 @@ impl<A: Address> Node<A> {
     }
 
     pub(super) fn on_receipt(&mut self, now: Instant, from: A, receipt: Receipt) {
-        let Receipt { token, uptime_ms, wants_owed, holes } = receipt;
+        let Receipt { token, uptime_ms, wants_owed, wants_polls, holes } = receipt;
+        if wants_polls && self.is_current {
+            self.polls.target = self.log.end();
+        }
         let uptime = Duration::from_millis(uptime_ms);
         // After a stall the uptime may be outdated. The member asks again.
         if wants_owed && self.detector.stall.input_delayed_since().is_none() {

@@ -81,6 +81,12 @@ impl<A: Address> Sealing<A> {
         self.seals() && self.state.as_ref().is_some_and(|state| state.next_counter > COUNTER_MAX)
     }
 
+    /// Returns true if this node has a keyring, but also sends or accepts plain datagrams. As a relay, it would reveal
+    /// what was secret, or vouch for what anybody could have sent.
+    pub(super) fn is_mixed(&self) -> bool {
+        self.keyring().is_some_and(|keyring| keyring.plain() != Plain::Refused)
+    }
+
     /// Returns true if this node opens sealed datagrams.
     pub(super) fn opens(&self) -> bool {
         self.keyring().is_some()

@@ -1,10 +1,11 @@
 //! Start of a node.
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::successor::Unconfirmed;
 use super::timers::{Timer, Timers};
 use super::{AntiEntropy, Former, GossipRound, Node, Outbox, Phase, Proofs};
 #[cfg(feature = "keyring")]
@@ -142,14 +143,19 @@ impl<A: Address> Node<A> {
             updates: Backlog::default(),
             rumors: Rumors::new(hash_seed),
             version: VERSION,
+            is_current: true,
             header: Header::new(VERSION, config.cluster),
             log: Log::default(),
             polls: Polls::default(),
             ledgers: Ledgers::new(now),
             stamp: 0,
+            addressees: None,
             old_members: BTreeSet::new(),
             queries: Queries::default(),
+            asking: BTreeMap::new(),
+            routes: BTreeMap::new(),
             round: GossipRound::new(),
+            unconfirmed: Unconfirmed::new(),
             anti_entropy: AntiEntropy::new(),
             seeds: Vec::new(),
             proofs: Proofs::new(!(setup.seed ^ setup.life)),

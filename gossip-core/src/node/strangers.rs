@@ -22,7 +22,7 @@ use crate::api::Event;
 use crate::base::rng::Rng;
 use crate::base::time::Instant;
 use crate::model::address::Address;
-use crate::model::member::{Claim, MemberState, life_of, next_life};
+use crate::model::member::{life_of, next_life};
 use crate::wire::Message;
 
 /// Time for which a number is given out. It counts for as long again. That is longer than any round trip, and a recorded answer is soon
@@ -147,9 +147,7 @@ impl<A: Address> Node<A> {
         let own = self.members.row(me).incarnation;
         let is_this_life = self.has_greeted && former <= own;
         if !is_this_life && life_of(former) >= life_of(own) {
-            let claim = Claim { incarnation: next_life(former), state: MemberState::Alive };
-            self.members.set(me, claim, None);
-            self.updates.insert(me);
+            self.raise_incarnation(next_life(former));
         }
     }
 

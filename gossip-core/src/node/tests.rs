@@ -26,7 +26,7 @@ const NOW: Instant = Instant::from_millis(1_000);
 /// Gives a datagram to a node. A sender that it does not know has shown before that it is there.
 pub(super) fn receive(node: &mut Node<u16>, now: Instant, from: u16, bytes: &[u8]) -> Result<Outcome<u16>, InputError> {
     if node.members.find(&from).is_none() {
-        node.on_sender(now, (from, node.members.find(&from)), 0, true);
+        node.on_sender(now, (from, node.members.find(&from)), (0, None), true);
     }
     node.handle(now, Input::Datagram { from, bytes })
 }

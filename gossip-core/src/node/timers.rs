@@ -23,6 +23,10 @@ pub(crate) enum Timer {
     IndirectProbe(u32),
     /// A member that is dead or left is forgotten.
     Tombstone(Slot),
+    /// Events are repeated to the successor on the ring.
+    Successor,
+    /// The direct query with this number is repeated.
+    Ask(u64),
 }
 
 /// The timers of probes and rounds, in the order in which they are served.

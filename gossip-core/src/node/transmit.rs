@@ -5,16 +5,17 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+use super::direct::Ask;
 use super::repair::Repair;
 use super::{Node, SHORT_LEN};
 use crate::api::Transmit;
-use crate::base::backlog::{Offer, SKIPS_MAX};
+use crate::base::backlog::{Offer, SKIPS_MAX, TRANSMISSIONS_MAX};
 use crate::base::time::Instant;
 use crate::detection::Detector;
 use crate::detection::suspicion::Suspicion;
 use crate::members::{Members, Row, Slot};
 use crate::model::address::{Address, hash_of};
-use crate::model::member::{Claim, MemberState, Metadata};
+use crate::model::member::{Claim, MemberState, Metadata, life_of};
 use crate::reconcile::digest::{identity, is_in};
 use crate::wire::extension::Extension;
 use crate::wire::{BUCKET_BITS_MAX, Encoder, Item, Message, Part, Response, SYMBOL_LEN, Update};
@@ -57,6 +58,14 @@ pub(super) enum Content<A: 'static> {
     Extension { kind: u8, body: Vec<u8> },
     /// A message between drivers. It travels on a `Ping`, whose `Ack` shows the receiver's wire version.
     Service(Bytes),
+    /// A query for few members.
+    Ask(Box<Ask>),
+    /// A `Ping` to the successor, with the events that were received since a time.
+    Repetition { seq: u32, since: Instant },
+    /// The `Ack` of such a `Ping`. It has no items, because the predecessor knows the news.
+    Confirmation { seq: u32 },
+    /// The copy of a message that goes through a third member.
+    Detour { helper: A, content: Box<Content<A>> },
 }
 
 #[derive(Debug)]
@@ -128,7 +137,7 @@ impl<A: Address> Node<A> {
         let len = buffer.len();
         let rate = self.config.datagrams_per_second_max;
         while let Some(outgoing) = self.outbox.pop(now, rate) {
-            let (to, is_short) = (outgoing.to, outgoing.is_short);
+            let Outgoing { mut to, mut content, is_short } = outgoing;
             self.is_short = is_short;
             let buffer = &mut buffer[..if is_short { len.min(SHORT_LEN) } else { len }];
             #[cfg(feature = "keyring")]
@@ -136,7 +145,14 @@ impl<A: Address> Node<A> {
                 self.counters.transmits_unsealed += 1;
                 continue;
             }
-            let encoded = match outgoing.content {
+            if !self.routes.is_empty() || matches!(content, Content::Detour { .. }) {
+                let Some(routed) = self.route(now, buffer.len(), to, content) else {
+                    self.counters.transmits_unencodable += 1;
+                    continue;
+                };
+                (to, content) = routed;
+            }
+            let encoded = match content {
                 #[cfg(feature = "keyring")]
                 content if self.sealing.seals() => self.encode_sealed(now, buffer, to, content),
                 Content::Plain(ref message) => self.encode_message(now, buffer, to, message),
@@ -192,11 +208,15 @@ impl<A: Address> Node<A> {
                 let mut encoder = self.encoder(buffer, &Message::Ping { seq })?;
                 encoder.push_extension(&Extension::Service(&payload)).then(|| encoder.finish())
             }
+            Content::Ask(ask) => self.encode_ask(now, buffer, &ask),
+            Content::Repetition { seq, since } => self.encode_repetition(now, buffer, to, (seq, since)),
+            Content::Confirmation { seq } => self.encoder(buffer, &Message::Ack { seq }).map(Encoder::finish),
+            Content::Detour { .. } => unreachable!("a detour is wrapped before it is encoded"),
         }
     }
 
     /// Returns the bytes that a seal takes of each datagram.
-    fn seal_len(&self) -> usize {
+    pub(super) fn seal_len(&self) -> usize {
         #[cfg(feature = "keyring")]
         if self.sealing.seals() {
             return SEALED_HEADER_LEN + TAG_LEN;
@@ -241,15 +261,20 @@ impl<A: Address> Node<A> {
         }
         if matches!(message, Message::Answer) {
             // The caller lacks something, likely one of the newest events. Anti-entropy finds the others.
-            let mut skips = 0;
-            for rumor in self.rumors.recent(now, now - self.config.recent_span()) {
-                if encoder.room() < ITEM_MIN || skips > SKIPS_MAX {
-                    break;
-                }
-                skips += usize::from(!encoder.push_rumor(rumor));
-            }
+            self.push_recent(now, &mut encoder, now - self.config.recent_span());
         }
         Some(encoder.finish())
+    }
+
+    /// Adds the events that were received since a time and were not among the news, as many as fit.
+    pub(super) fn push_recent(&self, now: Instant, encoder: &mut Encoder<'_>, since: Instant) {
+        let mut skips = 0;
+        for rumor in self.rumors.recent(now, since) {
+            if encoder.room() < ITEM_MIN || skips > SKIPS_MAX {
+                break;
+            }
+            skips += usize::from(!encoder.push_rumor(rumor));
+        }
     }
 
     /// Adds an update about the receiver, if others consider it suspect, dead or left. So it can refute first (Lifeguard's Buddy System).
@@ -267,10 +292,13 @@ impl<A: Address> Node<A> {
     /// does not stop failure detection. If more updates wait than a datagram holds, those about new members are sent only λ times, because
     /// most others know them by then, and the digests show who does not.
     #[inline(never)]
-    fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, to: A, with_events: bool) {
+    pub(super) fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, to: A, with_events: bool) {
         let limit = self.retransmit_limit();
         let crowded = self.overflows_datagram();
         let has_extensions = self.has_extensions();
+        // A member that learns of a restart from a header alone lacks the sender's metadata.
+        let restarted =
+            Some(self.members.me()).filter(|&me| self.is_current && life_of(self.members.row(me).incarnation) > 0);
         let Self { config, updates, rumors, members, detector, .. } = self;
         if with_events {
             let reserved = if updates.is_empty() { 0 } else { encoder.room() / 2 };
@@ -306,6 +334,8 @@ impl<A: Address> Node<A> {
             let unchanged = Claim { incarnation: 0, state: MemberState::Alive };
             let is_new = members.row(slot).claim() == unchanged && members.metadata(slot).version <= 1;
             let limit = if crowded && is_new { limit.min(config.retransmit_multiplier) } else { limit };
+            let has_more = restarted == Some(slot) && members.metadata(slot).version > 0;
+            let limit = if has_more { limit.saturating_mul(4).min(TRANSMISSIONS_MAX) } else { limit };
             Offer::Sent { last: transmissions >= limit }
         });
     }

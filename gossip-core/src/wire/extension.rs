@@ -8,16 +8,21 @@
 //!      4 service    bytes
 //!  kinds: length v, then
 //!    128 Repair     nothing: the items are events of the sender
-//!    129 Receipt    token v, uptime v (ms), flags u8 (1 = asks for Owed), holes as (distance v, length v)
+//!    129 Receipt    token v, uptime v (ms), flags u8 (1 = asks for Owed, 2 = asks to poll all members),
+//!                   holes as (distance v, length v)
 //!    130 Owed       life v, first v, the uptime v of the receipt
 //!    131 Service    bytes
+//!    132 Relay      flags u8 (1 = respond on this way), the receiver's address, a datagram from its kind on
+//!    133 Relayed    the same with the sender's address
+//!    134 Ask        nothing: the item is a query of the sender, which the receiver does not pass on
 //! ```
-//! An extension that cannot be read is skipped, like an unknown one.
+//! An extension that cannot be read is skipped, like an unknown one. Release a4a1164 knows the kinds up to 131.
 
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use super::{Reader, Writer};
+use super::{Reader, VARINT32_MAX, Writer};
+use crate::model::address::Address;
 
 /// First version that has extensions.
 pub(crate) const VERSION_MIN: u8 = 2;
@@ -26,6 +31,9 @@ pub(crate) const KIND_REPAIR: u8 = 128;
 pub(crate) const KIND_RECEIPT: u8 = 129;
 pub(crate) const KIND_OWED: u8 = 130;
 pub(crate) const KIND_SERVICE: u8 = 131;
+pub(crate) const KIND_RELAY: u8 = 132;
+pub(crate) const KIND_RELAYED: u8 = 133;
+pub(crate) const KIND_ASK: u8 = 134;
 
 /// Most holes in a receipt. They fit into the shortest datagram.
 pub(crate) const HOLES_MAX: usize = 32;
@@ -85,6 +93,8 @@ pub(crate) struct Receipt {
     pub(crate) token: u32,
     pub(crate) uptime_ms: u64,
     pub(crate) wants_owed: bool,
+    /// True if the sender cannot pass one of the events on, because it is too long.
+    pub(crate) wants_polls: bool,
     /// The first holes in the polled range, ascending.
     pub(crate) holes: Vec<Range<u64>>,
 }
@@ -92,17 +102,18 @@ pub(crate) struct Receipt {
 impl Receipt {
     pub(crate) fn read(body: &[u8]) -> Option<Self> {
         let reader = &mut Reader::new(body);
-        let (token, uptime_ms, wants_owed) = (reader.varint32()?, reader.varint()?, reader.u8()? & 1 == 1);
+        let (token, uptime_ms, flags) = (reader.varint32()?, reader.varint()?, reader.u8()?);
         let mut holes: Vec<Range<u64>> = Vec::new();
         while !reader.rest().is_empty() && holes.len() < HOLES_MAX {
             let start = holes.last().map_or(0, |hole| hole.end) + read_number(reader)?;
             holes.push(start..start + read_number(reader)?);
         }
-        Some(Self { token, uptime_ms, wants_owed, holes })
+        Some(Self { token, uptime_ms, wants_owed: flags & 1 != 0, wants_polls: flags & 2 != 0, holes })
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        let mut values = alloc::vec![self.token.into(), self.uptime_ms, self.wants_owed.into()];
+        let flags = u64::from(self.wants_owed) | u64::from(self.wants_polls) << 1;
+        let mut values = alloc::vec![self.token.into(), self.uptime_ms, flags];
         let mut previous = 0;
         for hole in &self.holes {
             values.extend([hole.start - previous, hole.end - hole.start]);
@@ -128,6 +139,37 @@ impl Owed {
 
     pub(crate) fn to_bytes(self) -> Vec<u8> {
         varints(&[self.life.into(), self.first, self.uptime_ms])
+    }
+}
+
+/// A message that passes a third member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Relay<'a, A> {
+    /// True if the receiver is to respond through the same helper.
+    pub(crate) opens_route: bool,
+    /// The receiver on the way to the helper, and the sender from there on.
+    pub(crate) peer: A,
+    /// The datagram without its header.
+    pub(crate) body: &'a [u8],
+}
+
+impl<'a, A: Address> Relay<'a, A> {
+    /// Most bytes that wrapping adds on either leg: kind, incarnation, digest, length, flags and address.
+    pub(crate) const OVERHEAD_MAX: usize = 1 + VARINT32_MAX + 4 + 3 + 1 + A::ENCODED_MAX;
+
+    pub(crate) fn read(body: &'a [u8]) -> Option<Self> {
+        let mut reader = Reader::new(body);
+        Some(Self { opens_route: reader.u8()? & 1 != 0, peer: reader.address()?, body: reader.rest() })
+    }
+
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
+        let mut bytes = alloc::vec![0; 1 + A::ENCODED_MAX];
+        let mut writer = Writer::new(&mut bytes);
+        writer.u8(self.opens_route.into()).and(writer.address(&self.peer)).expect("there is room for any address");
+        let len = writer.len();
+        bytes.truncate(len);
+        bytes.extend_from_slice(self.body);
+        bytes
     }
 }
 
@@ -166,11 +208,15 @@ mod tests {
 
     #[test]
     fn messages_have_their_documented_bytes() {
-        let receipt = Receipt { token: 5, uptime_ms: 6, wants_owed: true, holes: alloc::vec![3..4, 10..12] };
+        let holes = alloc::vec![3..4, 10..12];
+        let receipt = Receipt { token: 5, uptime_ms: 6, wants_owed: true, wants_polls: false, holes };
+        assert_eq!(Receipt { wants_polls: true, ..receipt.clone() }.to_bytes()[2], 3);
         assert_eq!(receipt.to_bytes(), [5, 6, 1, 3, 1, 6, 2]);
         assert_eq!(Receipt::read(&receipt.to_bytes()), Some(receipt));
         assert_eq!(Receipt::read(&varints(&[5, 6, 1, u64::MAX, 1])), None);
         let owed = Owed { life: 1, first: 2, uptime_ms: 3 };
         assert_eq!((owed.to_bytes(), Owed::read(&[1, 2, 3])), (alloc::vec![1, 2, 3], Some(owed)));
+        let relay = Relay { opens_route: true, peer: 7_u16, body: b"hi" };
+        assert_eq!((relay.to_bytes(), Relay::read(b"\x01\x00\x07hi")), (b"\x01\x00\x07hi".into(), Some(relay)));
     }
 }

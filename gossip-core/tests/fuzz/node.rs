@@ -184,17 +184,27 @@ impl<A: World> Subject<A> {
         }
         let (to, bytes) = self.sent[at % self.sent.len()].clone();
         let asked = wire::decode::<A>(&bytes, self.config.cluster).expect("the node's own");
-        let receipt;
+        let contents;
         let answer: Message<'_, A> = match asked.message {
             Message::Ping { seq } if at >= 128 => {
-                receipt = forge::receipt(seq, script);
-                Message::Extension { kind: wire::KIND_EXTENSION + 1, body: &receipt }
+                contents = forge::receipt(seq, script);
+                Message::Extension { kind: wire::KIND_EXTENSION + 1, body: &contents }
             }
             Message::Ping { seq } => Message::Ack { seq },
             Message::Prove { seq, .. } => Message::Ack { seq },
             Message::Join { seq } => Message::Prove { seq: 0, echo: seq, to: self.node.local() },
             Message::PingReq { seq, .. } if script.bool() => Message::Nack { seq },
             Message::PingReq { seq, .. } => Message::Ack { seq },
+            // It passes something on, or asks this node to: one of the node's own datagrams.
+            _ if at >= 128 => {
+                let mut body = vec![0; 1 + A::ENCODED_MAX];
+                body[0] = script.u8();
+                let len = A::numbered(script.u8()).encode(&mut body[1..]).expect("room for an address");
+                body.truncate(1 + len);
+                body.extend(&self.sent[usize::from(script.u8()) % self.sent.len()].1[wire::HEADER_LEN..]);
+                contents = body;
+                Message::Extension { kind: wire::KIND_EXTENSION + 4 + script.u8() % 2, body: &contents }
+            }
             _ => Message::Answer,
         };
         let incarnation = self.node.member(&to).map_or(0, |member| member.incarnation);

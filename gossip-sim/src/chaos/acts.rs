@@ -204,7 +204,10 @@ impl Run<'_> {
             }
             ActKind::Twin { node } => self.start_twin(number, *node),
             ActKind::Metadata { node, len } => {
-                let metadata = metadata(&self.config, *node, usize::from(*len));
+                let mut metadata = metadata(&self.config, *node, usize::from(*len));
+                if let Some(name) = self.names.get(node) {
+                    metadata = with_name(name, &metadata).expect("a short name");
+                }
                 let _ = self.command(*node, &Command::SetMetadata { metadata: metadata.into() });
             }
             ActKind::Query { node, deadline, receipts } => {
@@ -334,6 +337,9 @@ impl Run<'_> {
                 Restart::From { bytes, taken_ago: self.now() - act.at.get() }
             }
         };
+        if matches!(how, Restart::Fresh) {
+            self.maybe_reuse_address(number, node);
+        }
         let restarted = if self.plan.any_clock {
             let mut draw = Draw::new(self.plan.seed, &format!("clock/{number}"));
             let [uptime, taken_ago] = [(); 2].map(|()| Duration::from_secs(draw.pick(&ANY_SECONDS)));
@@ -353,6 +359,25 @@ impl Run<'_> {
             let seeds = self.some_seeds(node, "restart");
             self.join(node, &seeds);
         }
+    }
+
+    /// Lets the next process of a host have another name, as when a new pod gets the address of an old one.
+    fn maybe_reuse_address(&mut self, number: usize, node: NodeId) {
+        let mut draw = Draw::new(self.plan.seed, &format!("reuse/{number}"));
+        if !draw.chance(50) {
+            return;
+        }
+        // Of equal versions the greater bytes win, so both orders matter.
+        let name = format!("{}-{number}", draw.pick(&["db", "web", "worker"]));
+        let (now, ended) = (self.now(), self.cluster.node(node));
+        let own = ended.member(&ended.local()).expect("a node is in its own table");
+        let (former, life) = (own.name().map(str::to_owned), own.life());
+        if let Some(former) = former {
+            self.suite().world_mut(now).retire_name(node, &former, life);
+        }
+        self.cluster.set_birth_metadata(node, &with_name(&name, &[]).expect("a short name"));
+        self.names.insert(node, name);
+        *self.tally.acts.entry("reuse an address").or_default() += 1;
     }
 
     /// Returns the number of the process that uses another node's address in an act.

@@ -1,7 +1,7 @@
 //! Runs a plan: first the time of faults, then a calm in which everything must recover.
 //!
-//! In the calm all nodes must agree again. Then events and a query must reach all members, a crash must be detected,
-//! and a new node must be able to join. Finally, without news, the cluster must be quiet.
+//! In the calm all nodes must agree again. Then events and a query must reach all members, a burst must get around a
+//! broken link, a crash must be detected, and a new node must be able to join. Finally, without news, the cluster must be quiet.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -63,6 +63,8 @@ pub(super) struct Run<'a> {
     pub(super) keys: Vec<u32>,
     /// Snapshots that were taken long before a crash, by act.
     pub(super) old_snapshots: BTreeMap<usize, (NodeId, Arc<[u8]>)>,
+    /// Names of the processes that took over the address of another.
+    pub(super) names: BTreeMap<NodeId, String>,
     next_tick: Duration,
     tick: Duration,
 }
@@ -82,6 +84,7 @@ impl<'a> Run<'a> {
             going_on: vec![false; plan.acts.len()],
             keys: if plan.key > 0 { vec![plan.key] } else { Vec::new() },
             old_snapshots: BTreeMap::new(),
+            names: BTreeMap::new(),
             next_tick: tick,
             tick,
         };
@@ -190,12 +193,58 @@ impl<'a> Run<'a> {
         self.tally.settled_after = took;
         let mut draw = Draw::new(self.plan.seed, "calm");
         self.events_and_a_query(&mut draw);
-        while self.suite().is_waiting() {
-            self.run_for(self.tick);
-        }
+        self.wait_for_checkers();
+        self.a_broken_link();
         self.a_crash(&mut draw);
         self.an_arrival();
         self.rest();
+    }
+
+    fn wait_for_checkers(&mut self) {
+        while self.suite().is_waiting() {
+            self.run_for(self.tick);
+        }
+    }
+
+    /// Cuts one link, and lets one end offer three times as many events as the store holds.
+    fn a_broken_link(&mut self) {
+        let members: Vec<NodeId> = self.cluster.observer().suite.world().members().collect();
+        let mut draw = Draw::new(self.plan.seed, "broken link");
+        let Some(config) = members.first().map(|&node| self.cluster.node(node).config().clone()) else { return };
+        let is_uniform = members.iter().all(|&node| *self.cluster.node(node).config() == config);
+        // A small store makes the burst cheap. Without helpers the two ends declare each other dead.
+        let is_chosen = draw.chance(if config.events_max < 1_000 { 100 } else { 10 }) && config.indirect_probes > 0;
+        if self.has_failed() || !is_chosen || !is_uniform || !(3..=16).contains(&members.len()) {
+            return;
+        }
+        let [origin, receiver] = draw.some(2, &members)[..] else { return };
+        self.note(|| format!("the link between nodes {origin} and {receiver} breaks in the calm"));
+        *self.tally.acts.entry("burst across a broken link").or_default() += 1;
+        match draw.below(3) {
+            0 => self.cluster.block_one_way(&[origin], &[receiver]),
+            1 => self.cluster.block_one_way(&[receiver], &[origin]),
+            _ => self.cluster.block(&[origin], &[receiver]),
+        }
+        let now = self.now();
+        let world = self.suite().world_mut(now);
+        world.set_calm(false);
+        world.set_broken_link(Some((origin, receiver)));
+        [origin, receiver].into_iter().for_each(|node| world.disturb(node));
+        let mut left = 3 * config.events_max;
+        while left > 0 && !self.has_failed() {
+            if self.command(origin, &Command::event(b"burst")).is_ok() {
+                left -= 1;
+            } else {
+                self.run_for(config.gossip_interval / 4);
+            }
+        }
+        self.wait_for_checkers();
+        self.cluster.unblock_all();
+        let now = self.now();
+        let world = self.suite().world_mut(now);
+        world.set_broken_link(None);
+        [origin, receiver].into_iter().for_each(|node| world.relieve(node));
+        self.settle();
     }
 
     /// Lets nodes join again that never met another one, or all nodes if the plan says so.

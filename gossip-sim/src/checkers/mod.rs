@@ -17,6 +17,8 @@ pub mod idle;
 mod incarnations;
 mod invariants;
 mod limits;
+mod names;
+mod progress;
 mod queries;
 mod refusals;
 mod spread;
@@ -171,6 +173,8 @@ impl<A: Addresses + 'static> Suite<A> {
             Box::new(Delivery::default()),
             Box::new(Spread::default()),
             Box::new(accounting::Accounting::default()),
+            Box::new(progress::Progress::default()),
+            Box::new(names::Names),
             Box::new(Queries::new(loss > 0.0)),
             Box::new(Incarnations::default()),
             Box::new(Limits::default()),

@@ -69,6 +69,9 @@ pub struct World {
     idle_since: Option<Duration>,
     everywhere: u32,
     paused: Duration,
+    /// Hosts that changed their names with a restart: each with a former name and its last life.
+    former_names: Vec<(NodeId, String, u32)>,
+    broken_link: Option<(NodeId, NodeId)>,
 }
 
 impl World {
@@ -179,6 +182,24 @@ impl World {
     /// Returns the sum of the pauses of all processes.
     pub(super) fn paused(&self) -> Duration {
         self.paused
+    }
+
+    /// Reports that a process has ended in a life, and that the next one at its address has another name.
+    pub(crate) fn retire_name(&mut self, id: NodeId, name: &str, life: u32) {
+        self.former_names.push((id, name.to_owned(), life));
+    }
+
+    pub(super) fn former_names(&self) -> &[(NodeId, String, u32)] {
+        &self.former_names
+    }
+
+    /// Reports that the link between an origin and a receiver is the only fault, or that this is over.
+    pub(crate) fn set_broken_link(&mut self, link: Option<(NodeId, NodeId)>) {
+        self.broken_link = link;
+    }
+
+    pub(super) fn broken_link(&self) -> Option<(NodeId, NodeId)> {
+        self.broken_link
     }
 
     /// Reports a new fault of a host.

@@ -176,6 +176,11 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.start_again(id, options)
     }
 
+    /// Sets the metadata with which the next processes of a host start.
+    pub(crate) fn set_birth_metadata(&mut self, id: NodeId, metadata: &[u8]) {
+        self.host_mut(id).birth.metadata = metadata.into();
+    }
+
     fn start_again(&mut self, id: NodeId, options: &StartOptions<'_, A>) -> Result<(), RestoreError> {
         self.give_birth(id, options)?;
         self.report(id, Lifecycle::Restarted);
@@ -310,6 +315,14 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     pub fn emulate_version_1(&mut self, id: NodeId) {
         if let Some(node) = &mut self.host_mut(id).node {
             node.emulate_version_1();
+        }
+    }
+
+    /// Lets a node that was just started behave like one of release a4a1164.
+    #[doc(hidden)]
+    pub fn emulate_a4a1164(&mut self, id: NodeId) {
+        if let Some(node) = &mut self.host_mut(id).node {
+            node.emulate_a4a1164();
         }
     }
 

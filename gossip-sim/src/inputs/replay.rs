@@ -127,9 +127,7 @@ fn replay(
     reads_on: bool,
 ) -> Result<(Played, Option<Difference>), ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
-    if recording.is_older() {
-        node.emulate_version_1();
-    }
+    recording.prepare(&mut node);
     let mut first = None;
     let mut buffer = vec![0; birth.config.datagram_max];
     let mut outputs = Outputs::default();

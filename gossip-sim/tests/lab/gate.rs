@@ -62,7 +62,7 @@ fn a_table_with_the_first_six_columns_is_judged_by_them_alone() {
 fn lost_events_fail() {
     let plan =
         |protocol: &str| plan(40, "count = 20, limit = '5s', every = '200ms'", protocol, "[network]\nloss = 0.2");
-    let text = complaints(&baseline(plan), &plan("sync_interval = '0s'\nretransmit_multiplier = 3"));
+    let text = complaints(&baseline(plan), &plan("strategy = 'push'\nsync_interval = '0s'\nretransmit_multiplier = 2"));
     assert_contains(&text, "unfinished events");
     assert_contains(&text, "incomplete events");
 }

@@ -463,5 +463,5 @@ fn times_until_all_know(has_ring: bool) -> Vec<u128> {
 #[test]
 fn without_loss_no_event_waits_for_a_round() {
     let [random, ring] = [false, true].map(times_until_all_know).map(|times| (times[100], times[199]));
-    assert_eq!((random, ring), ((4, 164), (4, 6)), "median and slowest");
+    assert_eq!((random, ring), ((4, 164), (4, 5)), "median and slowest");
 }

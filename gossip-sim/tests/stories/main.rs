@@ -12,14 +12,17 @@ mod keyring;
 mod lab;
 mod limit;
 mod membership;
+mod names;
 mod narrow;
 mod outages;
 mod overload;
 mod queries;
 mod reconfigure;
+mod relays;
 mod restart;
 mod returning;
 mod rtt;
+mod tail;
 mod trouble;
 
 use std::time::Duration;

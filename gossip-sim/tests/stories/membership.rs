@@ -209,7 +209,7 @@ fn clusters_with_different_names_do_not_merge() {
 
 #[test]
 fn the_metadata_of_a_new_life_replace_the_old_ones() {
-    for metadata in [&b""[..], b"second life"] {
+    for (metadata, version) in [(&b""[..], 0), (b"second life", 256 * 64)] {
         let mut cluster = converged(10, &Config::lan(), 7);
         named(&mut cluster, 8, b"first life");
         for change in 0..5 {
@@ -223,7 +223,7 @@ fn the_metadata_of_a_new_life_replace_the_old_ones() {
         cluster.run_for(S(5));
         for (addr, host) in cluster.up() {
             let member = host.node.member(&8).expect("a member");
-            assert_eq!((member.metadata, member.metadata_version), (metadata, 7), "at {addr}");
+            assert_eq!((member.metadata, member.metadata_version), (metadata, version), "at {addr}");
         }
         let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
         assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "{digests:?}");

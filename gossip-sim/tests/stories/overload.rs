@@ -13,7 +13,7 @@ const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
 /// Lets each origin start `count` events as fast as it accepts them. Returns the time that this took.
-fn flood(cluster: &mut Cluster, origins: RangeInclusive<NodeId>, count: usize, len: usize) -> Duration {
+pub(crate) fn flood(cluster: &mut Cluster, origins: RangeInclusive<NodeId>, count: usize, len: usize) -> Duration {
     let (began, mut left) = (cluster.now(), origins.map(|origin| (origin, count)).collect::<Vec<_>>());
     while !left.is_empty() {
         for (origin, left) in &mut left {
@@ -29,7 +29,7 @@ fn flood(cluster: &mut Cluster, origins: RangeInclusive<NodeId>, count: usize, l
 }
 
 /// Returns how many events of an origin a node delivered, each once, and how many it reported missing.
-fn account(cluster: &Cluster, node: NodeId, from: NodeId) -> (usize, u64) {
+pub(crate) fn account(cluster: &Cluster, node: NodeId, from: NodeId) -> (usize, u64) {
     let journal = cluster.journal(node);
     let ids: Vec<_> =
         journal.delivered.iter().map(|delivery| delivery.id).filter(|id| id.origin == from as u16).collect();
@@ -41,7 +41,7 @@ fn account(cluster: &Cluster, node: NodeId, from: NodeId) -> (usize, u64) {
     (ids.len(), missed.sum())
 }
 
-fn assert_all_delivered(cluster: &Cluster, origins: RangeInclusive<NodeId>, count: usize) {
+pub(crate) fn assert_all_delivered(cluster: &Cluster, origins: RangeInclusive<NodeId>, count: usize) {
     for origin in origins {
         for node in cluster.ids_up().filter(|&node| node != origin) {
             assert_eq!(account(cluster, node, origin), (count, 0), "from {origin} at {node}");
@@ -177,6 +177,7 @@ fn new_and_restarted_members_report_nothing_from_before_their_start() {
 #[test]
 fn a_member_that_only_others_reach_delays_the_origin_once_and_reports_its_holes() {
     let mut cluster = converged(9, &Config::lan(), 5);
+    (2..=4).for_each(|cannot_relay| cluster.emulate_a4a1164(cannot_relay));
     cluster.block(&[1], &[5]);
     assert_eq!(flood(&mut cluster, 1..=1, 8_000, 400).as_secs(), 11);
     cluster.run_for(S(100));

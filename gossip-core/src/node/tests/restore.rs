@@ -33,12 +33,12 @@ fn start_event(node: &mut Node<u16>, now: Instant) -> u64 {
 fn a_restored_node_has_a_higher_incarnation_and_the_event_numbers_of_its_life() {
     let mut node = node_with(3);
     receive(&mut node, NOW, 2, &claims(1, [dead(4)].into_iter())).unwrap();
-    assert_eq!(node.member(&1).unwrap().incarnation, 5);
+    assert_eq!(node.member(&1).unwrap().incarnation, 256, "so young a node was not declared dead");
     assert_eq!(start_event(&mut node, NOW), 0);
     let bytes = taken(&node);
 
     let again = restore(&bytes, &Setup::new(1));
-    assert_eq!(again.member(&1).unwrap().incarnation, 256, "another life");
+    assert_eq!(again.member(&1).unwrap().incarnation, 512, "another life");
     let setup = Setup { incarnation: 900, life: 7, ..Setup::new(1) };
     let mut again = restore(&bytes, &setup);
     assert_eq!(again.member(&1).unwrap().incarnation, 900, "the caller knows better");

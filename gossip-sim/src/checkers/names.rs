@@ -1,0 +1,37 @@
+//! A name belongs to the lives of the process that stated it.
+//!
+//! *Promised*: after a process with another name has taken an address, no node holds the former name for a life that
+//! the former process did not have. Checked at each tick. *Not promised*: anything in the highest incarnation, which
+//! only forged claims reach, and for an address that two processes used at once.
+
+use gossip_core::INCARNATION_MAX;
+
+use super::world::World;
+use super::{Checker, Nodes, Verdict};
+use crate::addresses::Addresses;
+
+/// The checker.
+#[derive(Debug)]
+pub(super) struct Names;
+
+impl<A: Addresses> Checker<A> for Names {
+    fn name(&self) -> &'static str {
+        "names"
+    }
+
+    fn on_tick(&mut self, world: &World, nodes: &Nodes<'_, A>) -> Verdict {
+        for (host, name, last_life) in world.former_names() {
+            if world.ids().any(|id| id != *host && world.node(id).is_some_and(|twin| twin.address == *host)) {
+                continue;
+            }
+            for observer in world.ids() {
+                let Some(member) = nodes(observer).and_then(|node| node.member(&A::of(*host))) else { continue };
+                if member.name() == Some(name) && member.life() > *last_life && member.incarnation < INCARNATION_MAX {
+                    let life = member.life();
+                    return Err(format!("node {observer} calls life {life} of node {host} {name}, a former name"));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,199 @@
+//! Repairs, queries, responses and calls get around a broken link, and long events past smaller datagrams.
+
+use std::time::Duration;
+
+use gossip_core::wire::Message;
+use gossip_core::{
+    Bytes, Command, CommandError, Config, Event, EventId, Key, Keyring, Outcome, Plain, QueryOptions, Request,
+    event_payload_max,
+};
+use gossip_sim::NodeId;
+
+use crate::hostile::forge;
+use crate::overload::{account, assert_all_delivered, flood};
+use crate::{Cluster, converged, with_members};
+
+const S: fn(u64) -> Duration = Duration::from_secs;
+const MS: fn(u64) -> Duration = Duration::from_millis;
+
+fn encrypt(cluster: &mut Cluster, plain: impl Fn(NodeId) -> Plain) {
+    for id in cluster.ids().collect::<Vec<_>>() {
+        let keyring = Keyring::new(&[Key::new(1, [1; 32])]).unwrap().with_plain(plain(id));
+        cluster.command(id, Command::SetKeyring { keyring: Some(keyring) }).unwrap();
+    }
+}
+
+fn ask(cluster: &mut Cluster, from: NodeId, members: Option<&[u16]>) -> EventId<u16> {
+    cluster.ids().collect::<Vec<_>>().into_iter().for_each(|id| cluster.set_answer(id, Some(b"here")));
+    if let Some(members) = members {
+        cluster.request(from, Request::Address { members: members.to_vec() }).unwrap();
+    }
+    let query = Command::StartQuery { payload: "who?".into(), deadline: S(5), options: QueryOptions::default() };
+    let Ok(Outcome::Started(id)) = cluster.command(from, query) else { panic!("a query starts") };
+    id
+}
+
+fn relayed(cluster: &Cluster) -> u64 {
+    cluster.up().map(|(_, host)| host.node.counters().datagrams_relayed).sum()
+}
+
+#[test]
+fn a_burst_crosses_a_broken_link() {
+    let longest = event_payload_max::<u16>(&Config::lan());
+    for (size, cut, len) in [(5, 0, 100), (5, 1, 100), (5, 2, 100), (3, 0, longest), (12, 0, 100)] {
+        for is_encrypted in [false, true].into_iter().take(if size == 3 { 2 } else { 1 }) {
+            let mut cluster = converged(1, &Config::lan(), size);
+            if is_encrypted {
+                encrypt(&mut cluster, |_| Plain::Refused);
+            }
+            match cut {
+                0 => cluster.block(&[2], &[3]),
+                1 => cluster.block_one_way(&[2], &[3]),
+                _ => cluster.block_one_way(&[3], &[2]),
+            }
+            let took = flood(&mut cluster, 2..=2, 4_000, len);
+            assert!(took < MS(1_200), "{took:?} with {size} nodes, cut {cut}");
+            cluster.run_for(S(3));
+            assert_all_delivered(&cluster, 2..=2, 4_000);
+            assert!(cluster.stats().largest <= Config::lan().datagram_max);
+        }
+    }
+}
+
+#[test]
+fn the_one_helper_that_can_relay_is_found_among_old_members() {
+    let mut cluster = with_members(1, &Config::lan(), 6);
+    cluster.emulate_version_1(1);
+    (4..=5).for_each(|id| cluster.emulate_a4a1164(id));
+    cluster.block(&[2], &[3]);
+    flood(&mut cluster, 2..=2, 4_000, 100);
+    cluster.run_for(S(10));
+    assert_eq!(account(&cluster, 3, 2), (4_000, 0));
+    assert_eq!(cluster.node(6).counters().datagrams_relayed, relayed(&cluster));
+}
+
+#[test]
+fn the_direct_way_is_taken_again_while_the_load_lasts() {
+    let mut cluster = converged(1, &Config::lan(), 5);
+    cluster.block(&[2], &[3]);
+    flood(&mut cluster, 2..=2, 4_000, 10);
+    cluster.unblock_all();
+    flood(&mut cluster, 2..=2, 50_000, 10);
+    let before = relayed(&cluster);
+    flood(&mut cluster, 2..=2, 4_000, 10);
+    assert!(before > 0 && relayed(&cluster) == before);
+}
+
+#[test]
+fn queries_and_responses_cross_a_broken_link() {
+    for (members, count) in [(None, 99), (Some(&[3, 4][..]), 2)] {
+        let mut cluster = with_members(1, &Config::lan(), 100);
+        cluster.block(&[2], &[3]);
+        ask(&mut cluster, 2, members);
+        cluster.run_for(MS(1_100));
+        assert_eq!(cluster.journal(2).answers.len(), count);
+        cluster.run_for(S(5));
+        assert_eq!((cluster.journal(3).asked.len(), cluster.node(3).counters().responses_given_up), (1, 0));
+    }
+}
+
+#[test]
+fn a_query_to_one_member_takes_three_datagrams_and_one_round_trip() {
+    let mut cluster = with_members(1, &Config::lan(), 100);
+    let sent = cluster.capture(|cluster| {
+        ask(cluster, 2, Some(&[3, 3, 2, 999]));
+        cluster.run_for(S(6));
+    });
+    let is_probe = |bytes: &[u8]| {
+        let message = gossip_core::wire::decode::<u16>(bytes, Config::lan().cluster).unwrap().message;
+        matches!(message, Message::Ping { .. } | Message::Ack { .. })
+    };
+    assert_eq!(sent.iter().filter(|it| !is_probe(&it.bytes)).count(), 3);
+    assert_eq!(cluster.journal(2).answers[0].0, MS(2));
+    assert_eq!(cluster.up().map(|(_, host)| host.journal.asked.len()).sum::<usize>(), 1);
+    let closed = |event: &Event<u16>| matches!(event, Event::QueryClosed { received: 1, answered: 1, members: 1, .. });
+    assert!(cluster.journal(2).events.iter().any(closed));
+    let all = Request::Address { members: (1..=17).collect() };
+    assert_eq!(cluster.request(2, all), Err(CommandError::TooManyAddressees { max: 16 }));
+}
+
+#[test]
+fn a_direct_query_is_delivered_once_under_loss_and_at_old_members() {
+    let mut cluster = with_members(1, &Config::lan(), 20);
+    cluster.emulate_version_1(4);
+    cluster.emulate_a4a1164(5);
+    cluster.set_loss(0.2);
+    for round in 1..=50 {
+        ask(&mut cluster, 2, Some(&[3, 4, 5]));
+        cluster.run_for(S(6));
+        assert_eq!([3, 4, 5].map(|id| cluster.journal(id).asked.len()), [round; 3]);
+    }
+    // Old members spread it, so all 19 others get it. The payload of an agent's query names its addressees.
+    assert_eq!((cluster.journal(2).answers.len(), cluster.node(2).counters().queries_dropped), (19 * 50, 0));
+}
+
+fn calls(cluster: &Cluster, id: NodeId) -> usize {
+    cluster.journal(id).events.iter().filter(|event| matches!(event, Event::ServiceMessage { .. })).count()
+}
+
+#[test]
+fn a_repeated_call_and_its_response_pass_a_helper_unless_that_mixes_encrypted_and_plain_datagrams() {
+    for (plain, expected) in [(Plain::Refused, 1), (Plain::Accepted, 0)] {
+        let mut cluster = with_members(1, &Config::lan(), 3);
+        encrypt(&mut cluster, |id| if id == 1 { plain } else { Plain::Refused });
+        cluster.block(&[2], &[3]);
+        cluster.request(2, Request::RepeatService { to: 3, payload: Bytes::from("call") }).unwrap();
+        cluster.run_for(MS(5));
+        cluster.request(3, Request::SendService { to: 2, payload: Bytes::from("response") }).unwrap();
+        cluster.run_for(MS(5));
+        assert_eq!([1, 2, 3].map(|id| calls(&cluster, id)), [0, expected, expected]);
+    }
+}
+
+#[test]
+fn only_live_members_send_relay_and_receive() {
+    const RELAY: u8 = 132;
+    const RELAYED: u8 = 133;
+    // A `Ping` with a call, and a `Join`.
+    let (call, join) = (&[1, 0, 0, 0, 0, 0, 9, 4, 1, b'x'][..], &[7, 0, 0, 0, 0, 0, 9][..]);
+    for (from, kind, peer, inner, expected) in [
+        (2, RELAY, 3, call, (1, 1)),
+        (2, RELAYED, 3, call, (0, 1)),
+        (9, RELAY, 3, call, (0, 0)),
+        (2, RELAY, 9, call, (0, 0)),
+        (2, RELAY, 2, call, (0, 0)),
+        (2, RELAY, 4, call, (0, 0)),
+        (9, RELAYED, 3, call, (0, 0)),
+        (2, RELAYED, 9, call, (0, 0)),
+        (2, RELAYED, 4, call, (0, 0)),
+        (2, RELAYED, 3, join, (0, 0)),
+    ] {
+        let mut cluster = with_members(1, &Config::lan(), 4);
+        cluster.leave(4);
+        cluster.run_for(S(2));
+        let body = [&[0, 0, peer], inner].concat();
+        cluster.inject(1, from, &forge(&Message::Extension { kind, body: &body }, &[])).unwrap();
+        cluster.run_for(MS(5));
+        let delivered: usize = (1..=4).map(|id| calls(&cluster, id)).sum();
+        assert_eq!((relayed(&cluster), delivered), expected, "{from} sends {kind} about {peer}");
+    }
+}
+
+#[test]
+fn an_event_that_only_its_origin_can_send_reaches_all_members() {
+    for (size, old) in [(2, 0), (5, 0), (100, 0), (10, 5)] {
+        let mut cluster = with_members(1, &Config::lan(), size);
+        (size - old + 1..=size).for_each(|id| cluster.emulate_a4a1164(id));
+        let config = Box::new(Config { datagram_max: 1400, ..Config::lan() });
+        cluster.command(1, Command::Reconfigure { config }).unwrap();
+        cluster.start_event(1, &[7; 1200]);
+        for time in [MS(500), S(100)] {
+            cluster.run_for(time);
+            assert!((2..=size - old).all(|id| account(&cluster, id, 1) == (1, 0)), "{size} nodes after {time:?}");
+        }
+        assert_eq!(cluster.node(2).counters().events_too_long, 1);
+        for id in size - old + 1..=size {
+            assert_eq!(account(&cluster, id, 1), (0, 1), "old member {id} reports it");
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The slowest events under loss, and the slowest detections in small clusters, beside release a4a1164.
+
+use std::time::Duration;
+
+use gossip_core::{Config, MemberState};
+use gossip_sim::NodeId;
+
+use crate::{Cluster, with_members};
+
+const S: fn(u64) -> Duration = Duration::from_secs;
+const MS: fn(u64) -> Duration = Duration::from_millis;
+
+fn cluster(seed: u64, size: NodeId, is_old: bool) -> Cluster {
+    let mut cluster = with_members(seed, &Config::lan(), size);
+    (1..=size).filter(|_| is_old).for_each(|id| cluster.emulate_a4a1164(id));
+    cluster
+}
+
+/// Spreads 40 events of 64 bytes in each of some clusters, one every 2 s, under 20 % loss. Returns the milliseconds
+/// until all nodes have 99 % of the events and all of them, and the bytes per node and event.
+fn spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
+    let (mut times, mut bytes) = (Vec::new(), 0);
+    for seed in 0..clusters {
+        let mut cluster = cluster(seed, size, is_old);
+        cluster.set_loss(0.2);
+        let mut started = std::collections::BTreeMap::new();
+        for turn in 0..40 {
+            started.insert(cluster.start_event(1 + turn * 7 % size, &[7; 64]), (cluster.now(), Duration::ZERO));
+            cluster.run_for(S(2));
+        }
+        bytes += cluster.stats().bytes;
+        cluster.run_for(S(10));
+        for delivery in cluster.up().flat_map(|(_, host)| &host.journal.delivered) {
+            let (start, took) = started.get_mut(&delivery.id).unwrap();
+            *took = (*took).max(delivery.at - *start);
+        }
+        started.keys().for_each(|&id| cluster.assert_delivered_once(id));
+        times.extend(started.values().map(|(_, took)| took.as_millis()));
+    }
+    times.sort_unstable();
+    (times[times.len() * 99 / 100 - 1], times[times.len() - 1], bytes / u64::from(size) / times.len() as u64)
+}
+
+fn is_short(old: (u128, u128, u64), new: (u128, u128, u64)) -> bool {
+    new.0 <= 150 && new.1 <= 500 && new.2 * 100 <= old.2 * 110
+}
+
+#[test]
+fn under_loss_no_event_waits_for_a_probe() {
+    let [old, new] = [true, false].map(|is_old| spread(99, 5, is_old));
+    assert_eq!([old, new], [(219, 1670, 929), (56, 56, 981)]);
+    assert!(is_short(old, new));
+}
+
+#[test]
+#[ignore = "takes minutes: .ci/long library/tail"]
+fn the_tail_of_1200_events_is_short_at_each_size() {
+    for size in [99, 100, 1_000] {
+        let [old, new] = [true, false].map(|is_old| spread(size, 30, is_old));
+        println!("{size} nodes: 99 %, slowest, bytes: {new:?}; release a4a1164: {old:?}");
+        assert!(is_short(old, new), "{size} nodes");
+    }
+}
+
+#[test]
+fn a_slow_path_costs_one_repetition_once_it_is_measured() {
+    let mut cluster = cluster(1, 50, false);
+    cluster.set_latency(gossip_sim::Latency::Uniform { min: MS(60), max: MS(60) });
+    let mut repeated = |events| {
+        let before: u64 = cluster.up().map(|(_, host)| host.node.counters().events_repeated).sum();
+        for _ in 0..events {
+            cluster.start_event(1, b"event");
+            cluster.run_for(S(2));
+        }
+        cluster.up().map(|(_, host)| host.node.counters().events_repeated).sum::<u64>() - before
+    };
+    assert!(repeated(3) > 3 * 50);
+    assert!(repeated(10) <= 10 * 50);
+}
+
+/// Returns the median and the longest time until all survivors have declared all crashed nodes dead, in milliseconds.
+fn detection(size: NodeId, crashes: NodeId, is_old: bool) -> (u128, u128) {
+    let took = |seed| {
+        let mut cluster = cluster(seed, size, is_old);
+        cluster.run_for(S(10) + MS(37 * seed));
+        (1..=crashes).for_each(|id| cluster.crash(id));
+        cluster.run_until(S(60), Cluster::is_complete).unwrap().as_millis()
+    };
+    let mut times: Vec<_> = (0..100).map(took).collect();
+    times.sort_unstable();
+    (times[50], times[99])
+}
+
+#[test]
+fn suspects_are_not_expected_to_confirm_each_other() {
+    let times = [(3, 1), (3, 2), (5, 2), (6, 3)]
+        .map(|(size, crashes)| [true, false].map(|is_old| detection(size, crashes, is_old)));
+    assert_eq!(
+        times,
+        [
+            [(4471, 6746); 2],
+            [(21_631, 24_961), (6631, 9961)],
+            [(8947, 12_945), (6389, 12_091)],
+            [(13_651, 23_093), (13_505, 23_093)]
+        ]
+    );
+}
+
+/// Returns the false deaths in half an hour of some clusters, with release a4a1164 and with this one.
+fn false_deaths(size: NodeId, loss: f64, clusters: u64) -> [usize; 2] {
+    let count = |seed, is_old| {
+        let mut cluster = cluster(seed, size, is_old);
+        cluster.set_loss(loss);
+        cluster.run_for(S(1_800));
+        let changes = cluster.up().flat_map(|(_, host)| &host.journal.changes);
+        changes.filter(|(.., state)| *state == MemberState::Dead).count()
+    };
+    [true, false].map(|is_old| (0..clusters).map(|seed| count(seed, is_old)).sum())
+}
+
+#[test]
+fn three_members_declare_no_more_live_ones_dead_under_loss() {
+    assert_eq!(false_deaths(3, 0.7, 4), [25, 25]);
+}
+
+#[test]
+#[ignore = "takes minutes: .ci/long library/tail"]
+fn false_deaths_in_twenty_hours_are_as_rare_as_before() {
+    for (size, loss) in [(3, 0.7), (3, 0.5), (3, 0.6), (5, 0.5), (5, 0.6), (5, 0.7)] {
+        let [old, new] = false_deaths(size, loss, 40);
+        println!("{size} nodes, loss {loss}: {new} false deaths; release a4a1164: {old}");
+        // One standard deviation of a count.
+        assert!(new <= old + old.isqrt(), "{size} nodes, loss {loss}");
+    }
+}
