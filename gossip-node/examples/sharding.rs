@@ -6,7 +6,7 @@ use std::error::Error;
 use std::hash::Hasher as _;
 use std::net::SocketAddr;
 
-use gossip_node::{Agent, EventKind, Events, MemoryNetwork, State};
+use gossip_node::{Agent, MemoryNetwork, State};
 use siphasher::sip::SipHasher13;
 
 const SHARDS: u8 = 12;
@@ -23,19 +23,17 @@ fn weight(worker: &str, shard: u8) -> u64 {
 ///
 /// Members learn of a change at different times, so two may briefly work on one shard, and both sides of a partition
 /// work on all. Work that must not run twice needs a lock as well.
-async fn work(name: &str, agent: Agent, mut events: Events) -> Result<(), gossip_node::Error> {
-    loop {
-        let members = agent.members().await?;
+async fn work(name: &str, agent: Agent) -> Result<(), gossip_node::Error> {
+    let mut changes = agent.watch_members();
+    while changes.next().await.is_some() {
+        let members = agent.members_now();
         let workers = || members.iter().filter(|member| member.state == State::Alive).map(|member| &*member.name);
         let is_mine = |shard| workers().max_by_key(|worker| weight(worker, shard)) == Some(name);
         agent
             .update_state((0..SHARDS).map(|shard| (format!("shard/{shard:02}"), is_mine(shard).then_some(""))))
             .await?;
-        while !matches!(
-            events.next().await.ok_or(gossip_node::Error::Ended)?.what,
-            EventKind::Member { .. } | EventKind::Gap { .. }
-        ) {}
     }
+    Ok(())
 }
 
 /// Waits until each shard has one worker and so many workers have shards. Prints the worker of each.
@@ -58,8 +56,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (network, mut agents) = (MemoryNetwork::new(), Vec::new());
     for (host, name) in (1..).zip(["a", "b", "c"]) {
         let transport = network.bind(SocketAddr::from(([10, 0, 0, host], 7400)))?;
-        let (agent, events) = Agent::builder().name(name).transport(transport).join("10.0.0.1").start().await?;
-        tokio::spawn(work(name, agent.clone(), events));
+        let (agent, _) = Agent::builder().name(name).transport(transport).join("10.0.0.1").start().await?;
+        tokio::spawn(work(name, agent.clone()));
         agents.push(agent);
     }
     show(&agents[0], 3).await?;

@@ -30,9 +30,9 @@ pub struct Agent {
     /// For each priority, held by the caller whose event is next. It guards no data, so a panic cannot leave any
     /// inconsistent.
     pub(crate) publishing: Arc<AssertUnwindSafe<[Mutex<()>; 4]>>,
-    reader: Reader,
+    pub(crate) reader: Reader,
     address: SocketAddr,
-    ended: watch::Receiver<()>,
+    pub(crate) ended: watch::Receiver<()>,
 }
 
 impl Agent {
@@ -40,8 +40,7 @@ impl Agent {
         Self { handle, publishing: Arc::default(), reader, address, ended }
     }
 
-    /// Starts an agent as a task of this runtime. Returns at once, whether or not a seed answers: the log says if none
-    /// does.
+    /// Starts an agent with a configuration, like `Builder::from(config).start()`. See [`Agent::builder`].
     ///
     /// # Errors
     /// If the configuration or the address cannot be used.
@@ -82,6 +81,20 @@ impl Agent {
     /// # Errors
     /// [`Error::Ended`].
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
+        Ok(self.members_with_generations().await?.into_iter().map(|(member, _)| member).collect())
+    }
+
+    /// Returns the generation of a member, by name or address. It rises with each restart that the cluster notices, and
+    /// after 256 refuted suspicions. It can begin at 0 again once all have forgotten the address.
+    ///
+    /// # Errors
+    /// If the member is unknown.
+    pub async fn generation(&self, member: &str) -> Result<u32, Error> {
+        let member = member.to_owned();
+        self.with(move |driver| Ok(driver.origin(driver.find(&member, true)?).generation)).await?
+    }
+
+    pub(crate) async fn members_with_generations(&self) -> Result<Vec<(Member, u32)>, Error> {
         let deadline = Instant::now() + INTRODUCTION_MAX;
         loop {
             let is_due = Instant::now() >= deadline;
@@ -102,15 +115,6 @@ impl Agent {
         let (mut counters, bound) = self.with(|driver| (driver.counters(), driver.network.socket.bound())).await?;
         counters.extend(bound.map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))));
         Ok(counters)
-    }
-
-    /// Answers a query by the number of its line.
-    ///
-    /// # Errors
-    /// If it is unknown, over or answered, or the payload too long.
-    pub async fn answer(&self, query: u64, payload: impl AsRef<[u8]>) -> Result<(), Error> {
-        let payload = Bytes::copy_from_slice(payload.as_ref());
-        self.with(move |driver| driver.answer(query, payload)).await?
     }
 
     /// Sends a message to a member, by name or address. It may be lost, as every datagram.

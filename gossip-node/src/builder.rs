@@ -4,8 +4,11 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use gossip_core::Keyring;
+
 use crate::compat::Overrides;
-use crate::{Agent, Config, Error, Events, Hook, Protocol, Transport, start};
+use crate::start::Extras;
+use crate::{Agent, Bytes, Config, Error, Events, Hook, Protocol, Transport, start};
 
 /// Starts an agent. The methods set the keys of a [`Config`], which explains them. `Builder::from(config)` begins with
 /// one that was read from a file.
@@ -21,8 +24,8 @@ use crate::{Agent, Config, Error, Events, Hook, Protocol, Transport, start};
 #[must_use]
 pub struct Builder {
     config: Config,
-    hook: Box<dyn Hook>,
-    transport: Option<Box<dyn Transport>>,
+    extras: Extras,
+    own_thread: bool,
 }
 
 impl Agent {
@@ -34,7 +37,7 @@ impl Agent {
 
 impl From<Config> for Builder {
     fn from(config: Config) -> Self {
-        Self { config, hook: Box::new(()), transport: None }
+        Self { config, extras: Extras::new(Box::new(()), Overrides::default()), own_thread: false }
     }
 }
 
@@ -81,6 +84,21 @@ impl Builder {
         self
     }
 
+    /// Encrypts all traffic with keys that the program has, in place of a file. [`Agent::set_keys`] rotates them.
+    ///
+    /// ```
+    /// use gossip_node::gossip_core::{Key, Keyring};
+    ///
+    /// # fn example(secret: [u8; 32]) -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = gossip_node::Agent::builder().keys(Keyring::new(&[Key::new(1, secret)])?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn keys(mut self, keys: Keyring) -> Self {
+        self.extras.keys = Some(keys);
+        self
+    }
+
     /// Sets the folder with which a restarted agent finds the others without seeds.
     pub fn data(mut self, folder: impl Into<PathBuf>) -> Self {
         self.config.data = Some(folder.into());
@@ -90,6 +108,26 @@ impl Builder {
     /// Sets the timing and the bounds of the protocol.
     pub fn protocol(mut self, protocol: Protocol) -> Self {
         self.config.protocol = protocol;
+        self
+    }
+
+    /// Adds a key of the state that the agent has before it meets any member.
+    pub fn state(mut self, key: impl Into<String>, value: impl AsRef<[u8]>) -> Self {
+        self.extras.state.insert(key.into(), Some(Bytes::copy_from_slice(value.as_ref())));
+        self
+    }
+
+    /// Keeps the state of members that are dead or have left readable, until they are forgotten.
+    pub const fn keep_departed_state(mut self, keeps: bool) -> Self {
+        self.config.keep_departed_state = keeps;
+        self
+    }
+
+    /// Runs the agent on a thread of its own, so that a blocked runtime does not get it declared dead. A
+    /// [`transport`](Self::transport) must then not depend on that runtime, as a socket that was made in it does. The
+    /// thread has the real clock, also in a test that pauses tokio's.
+    pub const fn own_thread(mut self, has_own: bool) -> Self {
+        self.own_thread = has_own;
         self
     }
 
@@ -114,22 +152,27 @@ impl Builder {
 
     /// Replaces the UDP socket. The agent has the transport's address, so `bind` and `advertise` must not be set.
     pub fn transport(mut self, transport: impl Transport) -> Self {
-        self.transport = Some(Box::new(transport));
+        self.extras.transport = Some(Box::new(transport));
         self
     }
 
     /// Passes the agent's inputs and outputs through a hook.
     pub fn hook(mut self, hook: impl Hook + 'static) -> Self {
-        self.hook = Box::new(hook);
+        self.extras.hook = Box::new(hook);
         self
     }
 
-    /// Starts the agent like [`Agent::start`].
+    /// Starts the agent. Returns at once, whether or not a seed responds: the log says if none does, and
+    /// [`Agent::wait_until_synced`] waits for the cluster.
     ///
     /// # Errors
     /// If the configuration or the address cannot be used.
     pub async fn start(self) -> Result<(Agent, Events), Error> {
-        start::start(self.config, self.hook, self.transport, Overrides::default()).await
+        if self.own_thread {
+            start::start_on_thread(self.config, self.extras).await
+        } else {
+            start::start(self.config, self.extras).await
+        }
     }
 }
 

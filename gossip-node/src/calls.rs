@@ -9,12 +9,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
-use gossip_core::Request;
+use gossip_core::{Request, event_payload_max};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::handle::WeakHandle;
-use crate::history::now_ms;
 use crate::{Agent, Driver, Error, keys, tags};
 
 /// Milliseconds to wait after each transmission: 3 s in all.
@@ -25,8 +24,10 @@ const REQUESTS_MAX: usize = 256;
 
 const RESPONSE: u8 = 0;
 
-/// Bit in the response to [`Service::Hello`]: the agent takes queries to its address although it has a name.
+/// Bits in the response to [`Service::Hello`]: the agent takes queries to its address although it has a name, and it
+/// has the services from [`Service::Inventory`] to [`Service::Forget`].
 pub(crate) const QUERIES_BY_ADDRESS: u8 = 1;
+pub(crate) const INVENTORY: u8 = 2;
 
 /// What an agent offers to others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +38,20 @@ pub(crate) enum Service {
     Tags = 2,
     /// Changes and lists of the keys.
     Keys = 3,
+    /// The members and states that the agent knows, in pages. 4 belongs to state.
+    Inventory = 5,
+    /// A part of a long response to a request, or of an error.
+    Response = 6,
+    /// Forgets a member that is dead or has left.
+    Forget = 7,
 }
+
+impl Service {
+    const ALL: [Self; 6] = [Self::Hello, Self::Tags, Self::Keys, Self::Inventory, Self::Response, Self::Forget];
+}
+
+/// Bytes of a call before its payload.
+const HEAD_LEN: usize = 9;
 
 #[derive(Debug)]
 struct Incoming {
@@ -58,10 +72,10 @@ pub(crate) struct Calls {
 }
 
 impl Calls {
-    fn begin(&mut self, to: SocketAddr) -> (u64, oneshot::Receiver<Bytes>) {
+    fn begin(&mut self, to: SocketAddr, unix_ms: u64) -> (u64, oneshot::Receiver<Bytes>) {
         self.waiting.retain(|_, caller| !caller.is_closed());
         // A restarted agent must not get a response that was remembered for its former life.
-        self.last_id = (self.last_id + 1).max(now_ms() << 16);
+        self.last_id = (self.last_id + 1).max(unix_ms << 16);
         let (caller, response) = oneshot::channel();
         self.waiting.insert((to, self.last_id), caller);
         (self.last_id, response)
@@ -79,19 +93,29 @@ impl Calls {
             }
             return Some(());
         }
-        let service = [Service::Hello, Service::Tags, Service::Keys].into_iter().find(|&known| known as u8 == kind)?;
+        let service = Service::ALL.into_iter().find(|&known| known as u8 == kind)?;
         self.requests.as_ref()?.try_send(Incoming { from, id, service, payload }).ok()
     }
 }
 
 impl Driver {
-    fn send_call(&mut self, to: SocketAddr, kind: u8, id: u64, payload: &[u8]) -> Result<(), Error> {
+    /// Returns the most bytes in the payload of a call.
+    pub(crate) fn call_room(&self) -> usize {
+        event_payload_max::<SocketAddr>(self.node.config()) - HEAD_LEN
+    }
+
+    /// A repetition also goes through a third member.
+    fn send_call(&mut self, to: SocketAddr, (kind, id): (u8, u64), payload: &[u8], again: bool) -> Result<(), Error> {
         let payload = Bytes::from([&[kind], &id.to_be_bytes()[..], payload].concat());
         if to == self.node.local() {
             self.calls.receive(to, payload);
             return Ok(());
         }
-        Ok(self.request(Request::SendService { to, payload })?)
+        Ok(self.request(if again {
+            Request::RepeatService { to, payload }
+        } else {
+            Request::SendService { to, payload }
+        })?)
     }
 }
 
@@ -104,12 +128,21 @@ impl Agent {
 }
 
 impl WeakHandle {
+    /// Returns true if a member has a capability.
+    pub(crate) async fn has(&self, member: SocketAddr, capability: u8) -> Result<bool, Error> {
+        match self.call(member, Service::Hello, Bytes::new()).await {
+            Err(Error::OldMember(_)) => Ok(false),
+            response => Ok(response?.first().is_some_and(|bits| bits & capability != 0)),
+        }
+    }
+
     /// See [`Agent::call`].
     pub(crate) async fn call(&self, to: SocketAddr, service: Service, payload: Bytes) -> Result<Bytes, Error> {
-        let ((id, mut response), name) = self.with(move |driver| (driver.calls.begin(to), driver.who(to))).await?;
+        let begin = move |driver: &mut Driver| (driver.calls.begin(to, driver.wall.now_ms()), driver.who(to));
+        let ((id, mut response), name) = self.with(begin).await?;
         for (attempt, pause) in PAUSES_MS.into_iter().enumerate() {
             let payload = payload.clone();
-            self.with(move |driver| driver.send_call(to, service as u8, id, &payload)).await??;
+            self.with(move |driver| driver.send_call(to, (service as u8, id), &payload, attempt > 0)).await??;
             if let Ok(response) = timeout(Duration::from_millis(pause), &mut response).await {
                 return response.map_err(|_| Error::Ended);
             }
@@ -133,9 +166,14 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
     agent.with(|driver| driver.calls.requests = Some(sender)).await?;
     let mut served: VecDeque<((SocketAddr, u64), Bytes)> = VecDeque::new();
     while let Some(Incoming { from, id, service, payload }) = requests.recv().await {
-        let response = match (served.iter().find(|(call, _)| *call == (from, id)), service) {
-            (Some((_, response)), _) => response.clone(),
-            (None, Service::Hello) => Bytes::from_static(&[QUERIES_BY_ADDRESS]),
+        let known = served.iter().find(|(call, _)| *call == (from, id)).map(|(_, response)| response.clone());
+        let again = known.is_some();
+        let response = match (known, service) {
+            (Some(response), _) => response,
+            (None, Service::Hello) => Bytes::from_static(&[QUERIES_BY_ADDRESS | INVENTORY]),
+            (None, Service::Inventory) => agent.with(move |driver| driver.serve_inventory(&payload)).await?,
+            (None, Service::Response) => agent.with(move |driver| driver.on_response_part(from, payload)).await?,
+            (None, Service::Forget) => agent.with(move |driver| driver.serve_forget(&payload)).await?,
             (None, Service::Keys) => keys::serve(agent.clone(), from, payload).await,
             (None, Service::Tags) => agent.with(move |driver| driver.serve_tags(&payload)).await?,
         };
@@ -145,7 +183,7 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
             served.push_front(((from, id), response.clone()));
         }
         // The caller may be gone.
-        let _ = agent.with(move |driver| driver.send_call(from, RESPONSE, id, &response)).await?;
+        let _ = agent.with(move |driver| driver.send_call(from, (RESPONSE, id), &response, again)).await?;
     }
     Ok(())
 }

@@ -26,5 +26,5 @@ pub struct Overrides {
 /// # Errors
 /// As [`Agent::start`].
 pub async fn start(config: Config, hook: impl Hook + 'static, overrides: Overrides) -> Result<(Agent, Events), Error> {
-    crate::start::start(config, Box::new(hook), None, overrides).await
+    crate::start::start(config, crate::start::Extras::new(Box::new(hook), overrides)).await
 }

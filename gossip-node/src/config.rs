@@ -1,5 +1,8 @@
 //! The configuration of an agent.
 
+mod size;
+
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -27,13 +30,13 @@ pub struct Key {
 
 /// Makes the struct, the list of its keys with the same comments, and a comparison by key.
 macro_rules! keys {
-    ($($(#[doc = $about:literal])+ $name:ident: $type:ty,)+) => {
+    ($($(#[doc = $about:literal])+ $name:ident: $type:ty $(=> $read:literal)?,)+) => {
         /// The configuration of an agent. Every value is optional. In a file the keys are the names of the fields.
         #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
         #[serde(default, deny_unknown_fields)]
         #[non_exhaustive]
         pub struct Config {
-            $($(#[doc = $about])+ pub $name: $type,)+
+            $($(#[doc = $about])+ $(#[serde(deserialize_with = $read)])? pub $name: $type,)+
             #[doc(hidden)]
             #[serde(skip)]
             pub serf: crate::SerfSettings,
@@ -79,10 +82,14 @@ keys! {
     data: Option<PathBuf>,
     /// Seed of the protocol's random numbers, for experiments. Default: drawn at the start.
     seed: Option<u64>,
-    /// Most bytes of this agent's own state, keys and values. Default: 65536, at most 1048576.
-    state_max: Option<usize>,
-    /// Most memory for the state of all other members, in bytes. Default: 67108864 (64 MiB).
-    state_memory: Option<usize>,
+    /// Keys and values that this agent has before it meets any member, as in service/web=10.0.0.1:80.
+    initial_state: BTreeMap<String, String>,
+    /// If true, the state of members that are dead or have left stays readable until they are forgotten. Default: false.
+    keep_departed_state: bool,
+    /// Most bytes of this agent's own state, keys and values. Default: 64KiB, at most 1MiB.
+    state_max: Option<usize> => "size::deserialize",
+    /// Most memory for the state of all other members, in bytes. Default: 64MiB.
+    state_memory: Option<usize> => "size::deserialize",
     /// If true, the agent accepts long messages at the TCP port with the number of its UDP port. Default: false.
     long_messages: bool,
 }
@@ -108,20 +115,19 @@ impl Config {
     /// [`Error::Config`] if the text cannot be read.
     pub fn set(&mut self, key: &'static str, text: &str) -> Result<(), Error> {
         let wrong = |reason: String| Error::config(key, reason);
-        let bytes = || text.parse().map_err(|_| wrong(format!("{text:?} is not a number of bytes, such as 65536")));
+        let bytes = || size::parse(text).map_err(wrong);
+        let switch = || text.parse().map_err(|_| wrong(format!("{text:?} is neither true nor false")));
+        let pair = |part: &str| {
+            let (key, value) = part.split_once('=').ok_or_else(|| wrong(format!("{part:?} is not KEY=VALUE")))?;
+            Ok((key.to_owned(), value.to_owned()))
+        };
+        let pairs = || parts(text).map(pair).collect::<Result<_, Error>>();
         match key {
             "name" => self.name = Some(text.to_owned()),
             "bind" => self.bind = Some(text.to_owned()),
             "advertise" => self.advertise = Some(text.to_owned()),
             "join" => self.join = parts(text).map(str::to_owned).collect(),
-            "tags" => {
-                let tag = |part: &str| {
-                    let (key, value) =
-                        part.split_once('=').ok_or_else(|| wrong(format!("{part:?} is not KEY=VALUE")))?;
-                    Ok((key.to_owned(), value.to_owned()))
-                };
-                self.tags = parts(text).map(tag).collect::<Result<_, Error>>()?;
-            }
+            "tags" => self.tags = pairs()?,
             "keyring" => self.keyring = Some(text.into()),
             "network" => self.network = Some(text.to_owned()),
             "protocol" => {
@@ -133,9 +139,9 @@ impl Config {
             "seed" => self.seed = Some(text.parse().map_err(|_| wrong(format!("{text:?} is not a whole number")))?),
             "state_max" => self.state_max = Some(bytes()?),
             "state_memory" => self.state_memory = Some(bytes()?),
-            "long_messages" => {
-                self.long_messages = text.parse().map_err(|_| wrong(format!("{text:?} is neither true nor false")))?;
-            }
+            "initial_state" => self.initial_state = pairs()?,
+            "keep_departed_state" => self.keep_departed_state = switch()?,
+            "long_messages" => self.long_messages = switch()?,
             _ => return Err(wrong("there is no such key".to_owned())),
         }
         Ok(())
@@ -177,10 +183,10 @@ mod tests {
     fn every_key_can_be_set_from_a_text_and_changes_only_itself() {
         for key in Config::KEYS {
             let text = match key.name {
-                "tags" => "rack=7, zone=b",
+                "tags" | "initial_state" => "rack=7, zone=b",
                 "protocol" => "wan",
                 "seed" | "state_max" | "state_memory" => "7",
-                "long_messages" => "true",
+                "long_messages" | "keep_departed_state" => "true",
                 _ => "a,b",
             };
             let mut config = Config::default();

@@ -21,8 +21,10 @@ use crate::queries::Queries;
 use crate::socket::{DATAGRAM_MAX, receive_buffer_overflows};
 use crate::stamp::Clock;
 use crate::state::Replication;
+use crate::sync::Progress;
 use crate::tags::LongTags;
 use crate::timer::{Time, Timer};
+use crate::wall::Wall;
 use crate::warnings::{Trouble, Warnings};
 
 /// Most datagrams that are read before everything else gets its turn.
@@ -49,6 +51,8 @@ pub struct Driver {
     /// The configuration and the keys as they were given last.
     pub(crate) config: Config,
     pub(crate) keyring: Option<Keyring>,
+    /// True if the keys come from the program, and not from a file.
+    pub(crate) has_own_keys: bool,
     pub(crate) key_locks: std::sync::Arc<crate::keys::Locks>,
     pub(crate) history: History,
     pub(crate) shown: Shown,
@@ -58,7 +62,9 @@ pub struct Driver {
     pub(crate) state: Replication,
     #[cfg(feature = "long-messages")]
     pub(crate) long: crate::long::LongMessages,
+    pub(crate) sync: Progress,
     time: Time,
+    pub(crate) wall: Wall,
     pub(crate) clock: Clock,
     pub(crate) handover: Option<Handover>,
     pub(crate) warnings: Warnings,
@@ -72,6 +78,7 @@ pub struct Driver {
 pub(crate) struct Parts {
     pub(crate) hook: Box<dyn Hook>,
     pub(crate) time: Time,
+    pub(crate) wall: Wall,
     pub(crate) config: Config,
     pub(crate) keyring: Option<Keyring>,
     pub(crate) state: Replication,
@@ -92,12 +99,12 @@ pub(crate) enum Phase {
 
 impl Driver {
     pub(crate) fn new(node: Node<SocketAddr>, network: Network, parts: Parts) -> Self {
-        let Parts { hook, time, config, keyring, state, tasks, .. } = parts;
+        let Parts { hook, time, wall, config, keyring, state, tasks, .. } = parts;
         let mut long_tags = LongTags::default();
         if let Some(me) = node.member(&node.local()) {
             long_tags.set(me.addr, me.metadata, config.tags.clone());
         }
-        Self {
+        let driver = Self {
             node,
             warnings: network.warnings.clone(),
             network,
@@ -107,8 +114,9 @@ impl Driver {
             seeds: config.join.clone(),
             config,
             keyring,
+            has_own_keys: false,
             key_locks: std::sync::Arc::default(),
-            history: History::new(),
+            history: History::new(wall),
             shown: Shown::default(),
             queries: Queries::default(),
             calls: Calls::default(),
@@ -116,11 +124,16 @@ impl Driver {
             state,
             #[cfg(feature = "long-messages")]
             long: parts.long,
+            sync: Progress::default(),
             time,
+            wall,
             clock: Clock::default(),
             handover: None,
             _tasks: tasks,
-        }
+        };
+        let me = driver.record_of(driver.node.local()).map(|record| (driver.node.local(), record));
+        driver.history.with_members(|members| members.extend(me));
+        driver
     }
 
     /// Runs the agent until it has left or is stopped. Returns its last snapshot.
@@ -173,8 +186,9 @@ impl Driver {
     }
 
     pub(crate) fn on_datagram(&mut self, at: Instant, from: SocketAddr, bytes: &[u8]) {
-        if let Err(InputError::Datagram(error)) = self.handle(at, Input::Datagram { from, bytes }) {
-            self.on_refused(at, from, bytes, error);
+        match self.handle(at, Input::Datagram { from, bytes }) {
+            Err(InputError::Datagram(error)) => self.on_refused(at, from, bytes, error),
+            _ => self.network.book.on_heard(at, from, &self.node),
         }
         self.close_queries();
     }
@@ -201,6 +215,7 @@ impl Driver {
         self.continue_handover(now);
         self.warn_of_missed(now);
         self.introduce_late(now);
+        self.note_solitude(now);
         let state_due = self.serve_state(now);
         let due = [state_due, self.node.poll_timeout(), self.hook.poll_timeout(), self.introduction_due()];
         let due = due.into_iter().flatten().min();

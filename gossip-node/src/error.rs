@@ -58,6 +58,23 @@ pub enum Error {
     /// The agent has left, and no member has confirmed so many of its events.
     #[error("the agent has left, but no member confirmed {0} of its events: they may or may not arrive")]
     NotHandedOver(u64),
+    /// The agent has left, and no member has confirmed its last state.
+    #[error("the agent has left, but no member confirmed its last state: it may or may not arrive")]
+    StateNotHandedOver,
+    /// The agent did not catch up with the cluster in time, for the cause in the text.
+    #[error("not synced yet: {0}")]
+    NotSynced(String),
+    /// The member has answered a request with an error, or has ended meanwhile.
+    #[error("the request failed at {member}: {reason}")]
+    RequestFailed {
+        /// Name of the member.
+        member: String,
+        /// Its application's text, or the cause.
+        reason: String,
+    },
+    /// The member with this name has received a request, but its response has not arrived in time.
+    #[error("{0} received the request, but did not respond in time: check that a handler runs there, or wait longer")]
+    Unanswered(String),
     /// The member with this name does not know the feature.
     #[error("{0} runs an older release that does not support this: upgrade it first")]
     OldMember(String),

@@ -3,13 +3,12 @@
 //! Each reader has its own place in the list. So the driver appends a line and never waits, and a slow reader costs no
 //! memory. It finds a gap in the place of the lines that it missed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write as _};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures_core::Stream;
@@ -18,7 +17,9 @@ use tokio::sync::watch;
 
 use crate::handle::Handle;
 use crate::pending::Pending;
-use crate::{Stamp, Tags};
+use crate::roster::Record;
+use crate::wall::Wall;
+use crate::{Origin, Stamp, Tags};
 
 /// Most lines that are kept, and most bytes that they take.
 const LINES_MAX: usize = 4096;
@@ -167,6 +168,13 @@ fn escape(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     text.chars().try_for_each(|c| if c.is_control() { write!(f, "{}", c.escape_default()) } else { f.write_char(c) })
 }
 
+/// What a line has beside its [`Event`].
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Details {
+    pub(crate) stamp: Stamp,
+    pub(crate) origin: Option<Origin>,
+}
+
 /// Writing end of the history. It belongs to the driver; readers end with it.
 #[derive(Debug)]
 pub(crate) struct History {
@@ -176,7 +184,10 @@ pub(crate) struct History {
 
 #[derive(Debug)]
 struct Lines {
-    kept: VecDeque<(Arc<Event>, Stamp)>,
+    kept: VecDeque<(Arc<Event>, Details)>,
+    /// The members as the lines so far have shown them.
+    members: BTreeMap<SocketAddr, Record>,
+    wall: Wall,
     bytes: usize,
     /// Number of the first line of this life.
     first: u64,
@@ -185,20 +196,40 @@ struct Lines {
 }
 
 impl History {
-    pub(crate) fn new() -> Self {
-        let first = now_ms() * NUMBERS_PER_MILLISECOND;
-        let lines = Lines { kept: VecDeque::new(), bytes: 0, first, next: first };
+    pub(crate) fn new(wall: Wall) -> Self {
+        let first = wall.now_ms() * NUMBERS_PER_MILLISECOND;
+        let lines = Lines { kept: VecDeque::new(), members: BTreeMap::new(), wall, bytes: 0, first, next: first };
         Self { lines: Arc::new(Mutex::new(lines)), news: watch::Sender::new(()) }
     }
 
     /// Appends a line and returns its number. The oldest lines go if there is no room.
-    pub(crate) fn push(&self, who: String, what: EventKind, stamp: Stamp) -> u64 {
+    pub(crate) fn push(&self, who: String, what: EventKind, details: Details) -> u64 {
+        self.append(lock(&self.lines), who, what, details)
+    }
+
+    /// Appends a line about a member. Readers see it and the member's new record at the same time.
+    pub(crate) fn push_member(&self, address: SocketAddr, change: Change, record: Record) {
+        let (member, origin) = (record.member(address), Origin { address, generation: record.life });
         let mut lines = lock(&self.lines);
+        let _ = match change {
+            Change::Forgotten => lines.members.remove(&address),
+            _ => lines.members.insert(address, record),
+        };
+        let details = Details { origin: Some(origin), ..Details::default() };
+        self.append(lines, member.name, EventKind::Member { change, address, tags: member.tags }, details);
+    }
+
+    /// Gives access to the members' records, without a line.
+    pub(crate) fn with_members<R>(&self, function: impl FnOnce(&mut BTreeMap<SocketAddr, Record>) -> R) -> R {
+        function(&mut lock(&self.lines).members)
+    }
+
+    fn append(&self, mut lines: MutexGuard<'_, Lines>, who: String, what: EventKind, details: Details) -> u64 {
         let id = lines.next;
-        let event = Event { id, at: now_ms(), who, what };
+        let event = Event { id, at: lines.wall.now_ms(), who, what };
         lines.next += 1;
         lines.bytes += size(&event);
-        lines.kept.push_back((Arc::new(event), stamp));
+        lines.kept.push_back((Arc::new(event), details));
         while lines.kept.len() > LINES_MAX || lines.bytes > BYTES_MAX {
             let Some((oldest, _)) = lines.kept.pop_front() else { break };
             lines.bytes -= size(&oldest);
@@ -232,22 +263,28 @@ impl Reader {
         }
     }
 
+    /// Returns the members, and the number of the first line that they do not reflect.
+    pub(crate) fn members(&self) -> (BTreeMap<SocketAddr, Record>, u64) {
+        let lines = lock(&self.lines);
+        (lines.members.clone(), lines.next)
+    }
+
     /// Returns the line `next`, or the gap that stands in its place, and moves on. Returns `None` if there is no such
     /// line yet.
-    fn read(&self, next: &mut u64) -> Option<(Event, Stamp)> {
+    fn read(&self, next: &mut u64) -> Option<(Event, Details)> {
         let lines = lock(&self.lines);
         let oldest = lines.oldest();
         // A number of the future is one of an earlier life, whose clock was ahead.
         if (oldest..=lines.next).contains(next) {
-            let (event, stamp) = lines.kept.get(usize::try_from(*next - oldest).ok()?)?.clone();
+            let (event, details) = lines.kept.get(usize::try_from(*next - oldest).ok()?)?.clone();
             drop(lines);
             *next += 1;
-            return Some((Arc::unwrap_or_clone(event), stamp));
+            return Some((Arc::unwrap_or_clone(event), details));
         }
         let missed = (lines.first..oldest).contains(next).then(|| oldest - *next);
         *next = oldest;
-        let gap = Event { id: oldest - 1, at: now_ms(), who: String::new(), what: EventKind::Gap { missed } };
-        Some((gap, Stamp::default()))
+        let (at, what) = (lines.wall.now_ms(), EventKind::Gap { missed });
+        Some((Event { id: oldest - 1, at, who: String::new(), what }, Details::default()))
     }
 }
 
@@ -263,7 +300,7 @@ impl Lines {
 pub struct Events {
     reader: Reader,
     next: u64,
-    stamp: Stamp,
+    details: Details,
     /// Ends with false when the agent has ended.
     waiting: Pending<bool>,
     _handle: Handle,
@@ -274,7 +311,7 @@ impl Events {
         Self {
             next: reader.start(after),
             reader,
-            stamp: Stamp::default(),
+            details: Details::default(),
             waiting: Pending::default(),
             _handle: handle,
         }
@@ -282,15 +319,33 @@ impl Events {
 
     /// Returns the next line if there is one already.
     pub(crate) fn try_next(&mut self) -> Option<Event> {
-        let (event, stamp) = self.reader.read(&mut self.next)?;
-        self.stamp = stamp;
+        let (event, details) = self.reader.read(&mut self.next)?;
+        self.details = details;
         Some(event)
+    }
+
+    /// Skips all lines so far, and returns the members as they have shown them.
+    pub(crate) fn skip_to_members(&mut self) -> BTreeMap<SocketAddr, Record> {
+        let members;
+        (members, self.next) = self.reader.members();
+        members
+    }
+
+    #[cfg(feature = "http")]
+    pub(crate) fn details(&self) -> Details {
+        self.details
+    }
+
+    /// Returns the member that the last line came from or was about. A gap of this reader has none.
+    #[must_use]
+    pub fn origin(&self) -> Option<Origin> {
+        self.details.origin
     }
 
     /// Returns the stamp of the event or query that was returned last. Other lines have the default.
     #[must_use]
     pub fn stamp(&self) -> Stamp {
-        self.stamp
+        self.details.stamp
     }
 
     /// Waits for the next line. Returns `None` after the last line of an agent that has ended. Nothing is lost if the
@@ -336,17 +391,12 @@ fn lock(lines: &Mutex<Lines>) -> MutexGuard<'_, Lines> {
     lines.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns the time in milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn push(history: &History, payload: impl Into<Bytes>) -> u64 {
-        history.push("n1".to_owned(), EventKind::Message { payload: payload.into() }, Stamp::default())
+        history.push("n1".to_owned(), EventKind::Message { payload: payload.into() }, Details::default())
     }
 
     /// Reads all that there is, as numbers from the first line of this life on.
@@ -363,7 +413,7 @@ mod tests {
 
     #[test]
     fn a_reader_begins_where_it_wants() {
-        let history = History::new();
+        let history = History::new(Wall::System);
         let reader = history.reader();
         assert_eq!(read(&reader, Some(0)), []);
         let first = push(&history, "a");
@@ -378,7 +428,7 @@ mod tests {
 
     #[test]
     fn of_too_many_lines_the_oldest_go_and_a_gap_tells_how_many() {
-        let history = History::new();
+        let history = History::new(Wall::System);
         let reader = history.reader();
         let first = push(&history, "");
         for _ in 0..=LINES_MAX {
@@ -391,7 +441,7 @@ mod tests {
 
     #[test]
     fn long_lines_are_bounded_by_their_bytes() {
-        let history = History::new();
+        let history = History::new(Wall::System);
         for _ in 0..100 {
             push(&history, vec![0; 100_000]);
         }

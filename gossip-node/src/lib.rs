@@ -36,9 +36,11 @@ mod news;
 mod os;
 mod paths;
 mod pending;
+mod prune;
 mod publish;
 mod queries;
 mod reload;
+mod roster;
 mod seeds;
 #[cfg(feature = "serf")]
 pub mod serf;
@@ -48,11 +50,13 @@ mod socket;
 mod stamp;
 mod start;
 mod state;
+mod sync;
 mod tags;
 #[cfg(feature = "serf")]
 mod tags_file;
 mod timer;
 mod transport;
+mod wall;
 mod warnings;
 
 pub use agent::Agent;
@@ -74,16 +78,17 @@ pub use history::{Change, Event, EventKind, Events};
 pub use hook::{Hook, Step, Way};
 #[cfg(feature = "long-messages")]
 pub use long::{LONG_MESSAGE_MAX, LongMessage};
-pub use members::{Member, State};
+pub use members::{Member, Origin, State};
 pub use memory::{MemoryNetwork, MemoryTransport};
-pub use queries::{Answer, Answers, Query};
+pub use queries::{Answer, Answers, Query, RESPONSE_MAX};
 pub use reload::Reloaded;
+pub use roster::{MemberChange, MemberWatch};
 #[doc(hidden)]
 pub use serf_settings::SerfSettings;
 #[doc(hidden)]
 pub use socket::receive_buffer_overflows;
 pub use stamp::Stamp;
-pub use state::{StateChange, StateEntry, StateList, StateWatch};
+pub use state::{StateChange, StateEntry, StateLag, StateList, StateWatch};
 #[doc(hidden)]
 pub use timer::{Time, Timer};
 pub use transport::Transport;

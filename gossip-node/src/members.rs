@@ -37,11 +37,32 @@ pub enum State {
     Left,
 }
 
+/// The member behind a line or an answer, as this agent knew it when that arrived.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Origin {
+    /// Its address. Unlike a name, it is unique.
+    pub address: SocketAddr,
+    /// Its [generation](crate::Agent::generation).
+    pub generation: u32,
+}
+
+impl State {
+    pub(crate) const fn of(state: MemberState) -> Self {
+        match state {
+            MemberState::Alive | MemberState::Suspect => Self::Alive,
+            MemberState::Dead => Self::Dead,
+            MemberState::Left => Self::Left,
+        }
+    }
+}
+
 /// A member as it is copied from the driver, which has better things to do than to read its metadata.
 #[derive(Debug)]
 pub(crate) struct Row {
     address: SocketAddr,
     state: State,
+    generation: u32,
     metadata: Box<[u8]>,
     long_tags: Tags,
     rtt: Option<Duration>,
@@ -51,16 +72,17 @@ impl Driver {
     pub(crate) fn rows(&self) -> Vec<Row> {
         let row = |member: gossip_core::Member<'_, SocketAddr>| Row {
             address: member.addr,
-            state: match member.state {
-                MemberState::Alive | MemberState::Suspect => State::Alive,
-                MemberState::Dead => State::Dead,
-                MemberState::Left => State::Left,
-            },
+            state: State::of(member.state),
+            generation: member.life(),
             metadata: member.metadata.into(),
             long_tags: self.long_tags.of(member.addr),
             rtt: self.node().round_trip(&member.addr),
         };
         self.node().members().map(row).collect()
+    }
+
+    pub(crate) fn origin(&self, address: SocketAddr) -> Origin {
+        Origin { address, generation: self.node.member(&address).map_or(0, |member| member.life()) }
     }
 
     /// Returns the address of the member with this name or address. Of several with the name, those that are live or
@@ -87,14 +109,14 @@ impl Driver {
     }
 }
 
-/// Returns the members by name, then address.
-pub(crate) fn list(rows: Vec<Row>) -> Vec<Member> {
-    let read = |Row { address, state, metadata, long_tags, rtt }: Row| {
+/// Returns the members by name, then address, each with its generation.
+pub(crate) fn list(rows: Vec<Row>) -> Vec<(Member, u32)> {
+    let read = |Row { address, state, generation, metadata, long_tags, rtt }: Row| {
         let Metadata { name, tags } = Metadata::read(&metadata).with(long_tags);
-        Member { name: name.unwrap_or_else(|| address.to_string()), address, state, tags, rtt }
+        (Member { name: name.unwrap_or_else(|| address.to_string()), address, state, tags, rtt }, generation)
     };
-    let mut members: Vec<Member> = rows.into_iter().map(read).collect();
-    members.sort_by(|a, b| (&a.name, a.address).cmp(&(&b.name, b.address)));
+    let mut members: Vec<_> = rows.into_iter().map(read).collect();
+    members.sort_by(|(a, _), (b, _)| (&a.name, a.address).cmp(&(&b.name, b.address)));
     members
 }
 

@@ -9,22 +9,23 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use rand::rngs::Xoshiro256PlusPlus;
-use rand::{RngExt as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::Transport;
+use crate::wall::Wall;
 
 /// Most datagrams on their way to one address. Further ones are lost.
 const QUEUE_MAX: usize = 4096;
 
 /// A network without sockets. Clones are handles of the same network.
 ///
-/// Its agents follow tokio's clock, so under `tokio::time::pause` minutes pass in milliseconds. Only the times in
-/// [`Event`](crate::Event)s are those of the real clock. Agents draw random numbers, so runs differ in their details.
+/// Its agents follow tokio's clock, so under `tokio::time::pause` minutes pass in milliseconds. On a
+/// [`seeded`](Self::seeded) network such a test runs the same way each time.
 ///
-/// Latency and loss apply only to datagrams. A partition also fails the long messages that begin during it. For an
-/// unconfirmed one, stop its receiver before it takes the message.
+/// Latency and loss apply only to datagrams. A partition or cut also fails the long messages that begin during it. For
+/// an unconfirmed one, stop its receiver before it takes the message.
 ///
 /// ```
 /// use gossip_node::{Agent, Change, EventKind, MemoryNetwork};
@@ -32,7 +33,7 @@ const QUEUE_MAX: usize = 4096;
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// // In a test: #[tokio::test(start_paused = true)], with tokio's feature `test-util`.
-/// let network = MemoryNetwork::new();
+/// let network = MemoryNetwork::seeded(1);
 /// let (one, mut events) = Agent::builder().transport(network.bind("10.0.0.1:7400".parse()?)?).start().await?;
 /// let transport = network.bind("10.0.0.2:7400".parse()?)?;
 /// let (two, _) = Agent::builder().name("two").transport(transport).join(one.address()).start().await?;
@@ -52,6 +53,9 @@ struct Links {
     #[cfg(feature = "long-messages")]
     listeners: BTreeMap<SocketAddr, mpsc::Sender<tokio::io::DuplexStream>>,
     partitions: Vec<BTreeSet<SocketAddr>>,
+    cuts: BTreeSet<(SocketAddr, SocketAddr)>,
+    /// It is virtual on a seeded network.
+    wall: Wall,
     latency: Duration,
     loss: f64,
     rng: Xoshiro256PlusPlus,
@@ -74,17 +78,31 @@ pub struct MemoryTransport {
 }
 
 impl MemoryNetwork {
-    /// Returns a network with a latency of 1 ms and without loss.
+    /// Returns a network with a latency of 1 ms and without loss. Its agents have the machine's time of day, and random
+    /// numbers too unless they have a [`seed`](crate::Config::seed).
     #[must_use]
     pub fn new() -> Self {
+        Self::with(Wall::System, 0)
+    }
+
+    /// Like [`new`](Self::new), but the seed decides all losses and all random numbers of the agents. Their time of day
+    /// begins on 1 January 2026 and follows tokio's clock. With one thread and a paused clock, a run repeats exactly.
+    #[must_use]
+    pub fn seeded(seed: u64) -> Self {
+        Self::with(Wall::Virtual(Instant::now()), seed)
+    }
+
+    fn with(wall: Wall, seed: u64) -> Self {
         Self(Arc::new(Mutex::new(Links {
             ports: BTreeMap::new(),
             #[cfg(feature = "long-messages")]
             listeners: BTreeMap::new(),
             partitions: Vec::new(),
+            cuts: BTreeSet::new(),
+            wall,
             latency: Duration::from_millis(1),
             loss: 0.0,
-            rng: Xoshiro256PlusPlus::seed_from_u64(0),
+            rng: Xoshiro256PlusPlus::seed_from_u64(seed),
         })))
     }
 
@@ -123,9 +141,27 @@ impl MemoryNetwork {
         self.lock().partitions.push(side);
     }
 
-    /// Ends all partitions.
+    /// Cuts the link between two addresses in both directions, until [`heal`](Self::heal). Both still reach all others.
+    pub fn cut(&self, one: SocketAddr, other: SocketAddr) {
+        self.lock().cuts.extend([(one, other), (other, one)]);
+    }
+
+    /// Ends all partitions and cuts.
     pub fn heal(&self) {
-        self.lock().partitions.clear();
+        let mut links = self.lock();
+        links.partitions.clear();
+        links.cuts.clear();
+    }
+
+    pub(crate) fn wall(&self) -> Wall {
+        self.lock().wall
+    }
+
+    /// Returns the source of an agent's random numbers, if they are to repeat. Each start gets another one.
+    pub(crate) fn random_numbers(&self, seed: Option<u64>) -> Option<Xoshiro256PlusPlus> {
+        let mut links = self.lock();
+        let seed = seed.or(matches!(links.wall, Wall::Virtual(_)).then_some(0))?;
+        Some(Xoshiro256PlusPlus::seed_from_u64(seed ^ links.rng.next_u64()))
     }
 
     fn lock(&self) -> MutexGuard<'_, Links> {
@@ -160,7 +196,7 @@ impl Default for MemoryNetwork {
 
 impl Links {
     fn is_cut(&self, from: SocketAddr, to: SocketAddr) -> bool {
-        self.partitions.iter().any(|side| side.contains(&from) != side.contains(&to))
+        self.cuts.contains(&(from, to)) || self.partitions.iter().any(|side| side.contains(&from) != side.contains(&to))
     }
 }
 

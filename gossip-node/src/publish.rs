@@ -1,4 +1,4 @@
-//! Events of this agent: waiting for room, and handing them over before it leaves.
+//! Events of this agent: waiting for room, and handing them and its state over before it leaves.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tracing::warn;
 
 use crate::agent::check_name;
 use crate::handle::WeakHandle;
-use crate::history::{EventKind, now_ms};
+use crate::history::EventKind;
 use crate::queries::without_frame;
 use crate::warnings::Trouble;
 use crate::{Agent, Driver, Error, Stamp, frame};
@@ -37,8 +37,24 @@ const CONTACT_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct Handover {
     began: Instant,
-    /// At the end, the number of events that no member took.
-    lost: watch::Sender<Option<u64>>,
+    /// At the end, what no member took.
+    lost: watch::Sender<Option<Lost>>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Lost {
+    events: u64,
+    state: bool,
+}
+
+impl Lost {
+    const fn error(self) -> Option<Error> {
+        match self {
+            Self { events: 0, state: false } => None,
+            Self { events: 0, state: true } => Some(Error::StateNotHandedOver),
+            Self { events, .. } => Some(Error::NotHandedOver(events)),
+        }
+    }
 }
 
 impl Agent {
@@ -110,16 +126,16 @@ impl Agent {
         Err(Error::Overloaded)
     }
 
-    /// Hands the accepted events over to the members, says goodbye and ends the agent, with all its handles.
+    /// Hands the accepted events and the last state over to the members, says goodbye and ends the agent, with all its handles.
     ///
     /// # Errors
-    /// [`Error::NotHandedOver`] if no member has confirmed the events within 5 s; the agent has left all the same.
-    /// [`Error::Ended`] if it has ended before.
+    /// [`Error::NotHandedOver`] or [`Error::StateNotHandedOver`] if no member has confirmed them within 5 s; the agent
+    /// has left all the same. [`Error::Ended`] if it has ended before.
     pub async fn leave(self) -> Result<(), Error> {
         let mut lost = self.with(Driver::begin_handover).await?;
         let lost = *lost.wait_for(Option::is_some).await.map_err(|_| Error::Ended)?;
         self.end().await;
-        lost.filter(|&events| events > 0).map_or(Ok(()), |events| Err(Error::NotHandedOver(events)))
+        lost.and_then(Lost::error).map_or(Ok(()), Err)
     }
 }
 
@@ -153,7 +169,7 @@ impl Driver {
         {
             return Err(CommandError::NoRoom.into());
         }
-        let stamp = self.clock.tick(now_ms(), coalesce);
+        let stamp = self.clock.tick(self.wall.now_ms(), coalesce);
         let command = Command::StartEvent { payload: framed, options };
         self.stamped(command, stamp).map_err(|error| without_frame(error, overhead))?;
         Ok(self.tell_stamped(self.node.local(), EventKind::Event { name, payload }, stamp))
@@ -169,37 +185,45 @@ impl Driver {
         self.command(command)
     }
 
-    /// Begins to leave. The channel tells how many events were not handed over.
-    pub(crate) fn begin_handover(&mut self) -> watch::Receiver<Option<u64>> {
+    /// Begins to leave. The channel tells what was not handed over.
+    pub(crate) fn begin_handover(&mut self) -> watch::Receiver<Option<Lost>> {
         if self.node.events_unconfirmed() + self.node.events_not_handed_over() > 0 {
             // A refusal means that it is leaving already.
             let _ = self.request(Request::Flush);
         }
         let began = self.now();
+        self.begin_state_handover(began);
         self.handover.get_or_insert_with(|| Handover { began, lost: watch::Sender::new(None) }).lost.subscribe()
     }
 
     /// Says goodbye when the handover is over. Gossip rounds wake the driver often enough for its timeouts.
     pub(crate) fn continue_handover(&mut self, now: Instant) {
         let Some(handover) = self.handover.as_ref().filter(|handover| handover.lost.borrow().is_none()) else { return };
-        let lost = if self.expects_members(now) { self.node.events_not_handed_over() } else { 0 };
-        let timeout = match (lost, self.node.events_unconfirmed()) {
-            (0, 0) => Duration::ZERO,
-            (0, _) => CONFIRM_TIMEOUT,
-            _ => HANDOVER_TIMEOUT,
+        let lost = Lost { events: self.node.events_not_handed_over(), state: self.is_state_at_risk() };
+        let lost = if self.expects_members(now) { lost } else { Lost::default() };
+        let timeout = match lost.error() {
+            Some(_) => HANDOVER_TIMEOUT,
+            None if self.node.events_unconfirmed() > 0 || self.state_unconfirmed(now).next().is_some() => {
+                CONFIRM_TIMEOUT
+            }
+            None => Duration::ZERO,
         };
         if now.since(handover.began) >= timeout {
-            if lost > 0 {
-                warn!("{}", Error::NotHandedOver(lost));
+            if let Some(error) = lost.error() {
+                warn!("{error}");
             } else {
-                let behind = self.node.members_unconfirmed().take(NAMES_MAX);
-                let names: Vec<_> = behind.map(|member| self.who(member).escape_debug().to_string()).collect();
-                if !names.is_empty() {
-                    warn!("leaving, although {} did not confirm all events, and may miss some", names.join(", "));
-                }
+                self.warn_of_unconfirmed(self.node.members_unconfirmed(), "all events, and may miss some");
+                self.warn_of_unconfirmed(self.state_unconfirmed(now), "the last state, and may miss it");
             }
             handover.lost.send_replace(Some(lost));
             let _ = self.command(Command::Leave);
+        }
+    }
+
+    fn warn_of_unconfirmed(&self, members: impl Iterator<Item = SocketAddr>, what: &str) {
+        let names: Vec<_> = members.take(NAMES_MAX).map(|member| self.who(member).escape_debug().to_string()).collect();
+        if !names.is_empty() {
+            warn!("leaving, although {} did not confirm {what}", names.join(", "));
         }
     }
 
@@ -213,13 +237,15 @@ impl Driver {
     }
 }
 
-/// Warns of members that are alive for others, but do not get the events of this agent.
+/// Warns of members that are alive for others, but do not get the events of this agent, and of state that lags.
 pub(crate) async fn watch_contact(agent: WeakHandle) {
     let check = |driver: &mut Driver| {
         let now = driver.now();
         for member in driver.node.members_out_of_contact(now).take(NAMES_MAX) {
             driver.warnings.note(Trouble::OutOfContact(driver.who(member)));
         }
+        driver.warn_of_lag();
+        driver.follow_versions();
     };
     while agent.with(check).await.is_ok() {
         sleep(CONTACT_INTERVAL).await;

@@ -1,9 +1,10 @@
 //! Queries of this agent that are open, and those of others that it may answer.
 
 mod addressees;
+mod request;
 mod start;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -15,9 +16,13 @@ use gossip_core::{Command, CommandError, EventId, Instant, Request};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use crate::history::{EventKind, now_ms};
+use crate::history::EventKind;
 use crate::warnings::Trouble;
-use crate::{Driver, Error, frame};
+use crate::{Driver, Error, Origin, Stamp, frame};
+use request::Assembly;
+pub use request::RESPONSE_MAX;
+#[cfg(feature = "serf")]
+pub(crate) use start::Wanted;
 
 /// Most answers that wait for a reader. Further ones are lost and counted.
 const ANSWERS_MAX: usize = 1024;
@@ -58,12 +63,17 @@ pub struct Answer {
     pub payload: Bytes,
 }
 
+/// The payload of an answer, or the error with which a request has failed.
+type Outcome = Result<Bytes, String>;
+
 /// What a member sends for a query.
 #[derive(Debug)]
 pub(crate) enum Reply {
     /// The member with this name has received it. If receipts were asked for, one precedes each answer.
     Receipt(#[cfg_attr(not(feature = "serf"), allow(dead_code))] String),
-    Answer(Answer),
+    Answer(Answer, Origin),
+    /// The member has answered a request with an error.
+    Failure(String),
 }
 
 /// The answers to a query as they arrive, also as a [`Stream`]. Each member answers at most once.
@@ -71,16 +81,19 @@ pub(crate) enum Reply {
 pub struct Answers {
     answers: mpsc::Receiver<Reply>,
     members: usize,
+    origin: Option<Origin>,
 }
 
 impl Answers {
     /// Waits for the next answer. Returns `None` when all members have answered or the time is over.
     pub async fn next(&mut self) -> Option<Answer> {
-        loop {
-            if let Reply::Answer(answer) = self.next_reply().await? {
-                return Some(answer);
-            }
-        }
+        std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
+    }
+
+    /// Returns the member whose answer was returned last.
+    #[must_use]
+    pub fn origin(&self) -> Option<Origin> {
+        self.origin
     }
 
     /// Waits for the next answer or receipt.
@@ -100,7 +113,8 @@ impl Stream for Answers {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Answer>> {
         while let Some(reply) = ready!(self.answers.poll_recv(context)) {
-            if let Reply::Answer(answer) = reply {
+            if let Reply::Answer(answer, origin) = reply {
+                self.origin = Some(origin);
                 return Poll::Ready(Some(answer));
             }
         }
@@ -111,7 +125,7 @@ impl Stream for Answers {
 #[derive(Debug, Default)]
 pub(crate) struct Queries {
     /// Queries of this agent, by their sequence numbers in the core.
-    open: HashMap<u64, Open>,
+    open: BTreeMap<u64, Open>,
     /// Queries of others, by their lines in the history.
     asked: BTreeMap<u64, Asked>,
     /// Queries named [`PING`] that wait for this agent's answer.
@@ -132,6 +146,8 @@ struct Open {
     /// Members whose receipts are awaited.
     receipts: BTreeSet<SocketAddr>,
     answers: mpsc::Sender<Reply>,
+    /// For a request, the parts of its response so far.
+    response: Option<Assembly>,
 }
 
 /// A query of another member.
@@ -140,6 +156,7 @@ pub(crate) struct Asked {
     pub(crate) id: EventId<SocketAddr>,
     pub(crate) ends_at: Instant,
     pub(crate) is_answered: bool,
+    is_request: bool,
 }
 
 impl Queries {
@@ -165,11 +182,12 @@ impl Queries {
     }
 
     /// Passes an answer on, if it is the first of a member that was asked.
-    pub(crate) fn on_answer(&mut self, sequence: u64, from: SocketAddr, who: String, payload: Bytes) {
-        self.on_receipt(sequence, from, who.clone());
+    fn on_answer(&mut self, sequence: u64, origin: Origin, who: String, result: Outcome) {
+        self.on_receipt(sequence, origin.address, who.clone());
         let Some(open) = self.open.get_mut(&sequence) else { return };
-        if open.expected.remove(&from) {
-            self.lost += u64::from(open.answers.try_send(Reply::Answer(Answer { who, payload })).is_err());
+        if open.expected.remove(&origin.address) {
+            let reply = result.map_or_else(Reply::Failure, |payload| Reply::Answer(Answer { who, payload }, origin));
+            self.lost += u64::from(open.answers.try_send(reply).is_err());
         }
         if open.expected.is_empty() || open.answers.is_closed() {
             self.finished.push(open.id);
@@ -185,16 +203,22 @@ impl Queries {
 impl Driver {
     /// Receives a query of another member.
     pub(crate) fn on_query(&mut self, now: Instant, id: EventId<SocketAddr>, payload: Bytes, respond_within: Duration) {
-        let stamp = self.clock.receive(now_ms());
+        let stamp = self.clock.receive(self.wall.now_ms());
         let query = frame::read_query(payload);
         self.shown.refused += u64::from(query.is_none());
         let me = self.node.local();
         match query.filter(|(_, to, _)| addressees::include(to, &self.who(me), me)) {
             Some((name, ..)) if name == PING => self.queries.pings.push(id),
-            Some((name, _, payload)) => {
-                let ends_at = now_ms() + respond_within.as_millis() as u64;
+            Some((name, to, payload)) => {
+                let is_request = to.first().is_some_and(|label| label == addressees::REQUEST);
+                let stamp = Stamp { request: is_request, ..stamp };
+                let ends_at = self.wall.now_ms() + respond_within.as_millis() as u64;
                 let line = self.tell_stamped(id.origin, EventKind::Query { name, payload, ends_at }, stamp);
-                if self.queries.asked(now, line, Asked { id, ends_at: now + respond_within, is_answered: false }) {
+                if self.queries.asked(
+                    now,
+                    line,
+                    Asked { id, ends_at: now + respond_within, is_answered: false, is_request },
+                ) {
                     self.warnings.note(Trouble::QueriesDropped);
                 }
             }
@@ -218,29 +242,37 @@ impl Driver {
         }
     }
 
-    /// Answers a query by the number of its line.
-    pub(crate) fn answer(&mut self, line: u64, payload: Bytes) -> Result<(), Error> {
+    pub(crate) fn on_answer(&mut self, sequence: u64, from: SocketAddr, result: Outcome) {
+        self.queries.on_answer(sequence, self.origin(from), self.who(from), result);
+    }
+
+    /// Answers a query by the number of its line. Returns its identity if the answer is still to be sent in parts.
+    fn answer(&mut self, line: u64, result: Outcome) -> Result<Option<EventId<SocketAddr>>, Error> {
         let me = self.node.local();
         let own = self.queries.open.iter().find(|(_, open)| open.line == Some(line));
         if let Some((&sequence, open)) = own {
             if !open.expected.contains(&me) {
                 return Err(Error::Answered);
             }
-            let who = self.who(me);
-            self.queries.on_answer(sequence, me, who, payload);
-            return Ok(());
+            request::check(&result, open.response.is_some())?;
+            self.on_answer(sequence, me, result);
+            return Ok(None);
         }
         let now = self.now();
         let query = self.queries.asked.get(&line).filter(|query| query.ends_at > now);
-        let &Asked { id, is_answered, .. } = query.ok_or(CommandError::NoSuchQuery)?;
+        let &Asked { id, is_answered, is_request, .. } = query.ok_or(CommandError::NoSuchQuery)?;
         if is_answered {
             return Err(Error::Answered);
         }
-        self.command(Command::Respond { id, payload })?;
+        request::check(&result, is_request)?;
+        let is_sent = match result.ok().map(|payload| self.command(Command::Respond { id, payload })) {
+            Some(Err(CommandError::PayloadTooLong { .. })) if is_request => false,
+            sent => sent.transpose()?.is_some(),
+        };
         if let Some(query) = self.queries.asked.get_mut(&line) {
             query.is_answered = true;
         }
-        Ok(())
+        Ok((!is_sent).then_some(id))
     }
 }
 

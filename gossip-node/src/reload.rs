@@ -5,10 +5,22 @@ use std::sync::Arc;
 use gossip_core::{Command, Keyring};
 
 use crate::keys::read_keyring;
+use crate::state::{Changes, Replication};
 use crate::{Agent, Config, Driver, Error};
 
 /// Keys that a running agent cannot change.
-const FIXED: [&str; 8] = ["bind", "advertise", "network", "data", "seed", "state_max", "state_memory", "long_messages"];
+const FIXED: [&str; 10] = [
+    "bind",
+    "advertise",
+    "network",
+    "data",
+    "seed",
+    "initial_state",
+    "keep_departed_state",
+    "state_max",
+    "state_memory",
+    "long_messages",
+];
 
 /// Result of a reload: names of keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,6 +52,8 @@ impl Agent {
         let _no_key_change = (locks.coordinator.lock().await, locks.member.lock().await);
         let keyring = read_keyring(&Config { data: old.data, ..config.clone() }).await?;
         let core = config.core()?;
+        // They apply at the next start, which must not fail.
+        Replication::new(&config, 0, 0)?.check_initial(&config, Changes::new())?;
         let reloaded = self.with(|driver| driver.reload(config, core, keyring)).await??;
         if reloaded.changed.contains(&"join") {
             self.with(Driver::serve_seeds).await?;
@@ -74,15 +88,15 @@ impl Driver {
         if differs("join") {
             self.seeds.clone_from(&config.join);
         }
-        if keyring != self.keyring {
+        self.has_own_keys &= keyring.is_none();
+        if keyring != self.keyring && !self.has_own_keys {
             self.set_keyring(keyring)?;
             if !differs("keyring") {
                 changed.push("keyring");
             }
         }
-        let Config { bind, advertise, network, data, seed, state_max, state_memory, long_messages, .. } =
-            std::mem::take(&mut self.config);
-        self.config = Config { bind, advertise, network, data, seed, state_max, state_memory, long_messages, ..config };
+        let Config { name, join, tags, keyring, protocol, .. } = config;
+        self.config = Config { name, join, tags, keyring, protocol, ..std::mem::take(&mut self.config) };
         Ok(Reloaded { changed, restart })
     }
 }

@@ -8,6 +8,7 @@ mod srv;
 #[cfg(test)]
 mod tests;
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use gossip_core::{Command, CommandError, SEEDS_MAX};
@@ -33,12 +34,25 @@ const LOOK: Duration = Duration::from_millis(20);
 /// Most causes in an error.
 const CAUSES_MAX: usize = 8;
 
+/// Time between two calls to a seed that is a member already, but has not responded.
+const CALL_INTERVAL: Duration = Duration::from_millis(500);
+
 impl Agent {
-    /// Joins through other members as well: HOST, HOST:PORT or dnssrv+NAME. The agent goes on trying after an error.
+    /// Joins through other members as well: [`SocketAddr`](std::net::SocketAddr)s, or texts such as `HOST`, `HOST:PORT`
+    /// and `dnssrv+NAME`. Returns when one has responded; [`wait_until_synced`](Self::wait_until_synced) waits for the
+    /// rest of the cluster. The agent goes on trying after an error.
     ///
     /// # Errors
-    /// [`Error::NoAnswer`] if none of them is a member after 5 s. [`join_with_causes`](Self::join_with_causes) says
-    /// why.
+    /// If none has responded as a member after 5 s: [`Error::NotJoined`], or [`Error::NoAnswer`] if all were silent.
+    pub async fn join_through(&self, seeds: impl IntoIterator<Item = impl Display>) -> Result<(), Error> {
+        let seeds: Vec<String> = seeds.into_iter().map(|seed| seed.to_string()).collect();
+        self.join_with_causes(&seeds).await
+    }
+
+    /// The first form of [`join_through`](Self::join_through).
+    ///
+    /// # Errors
+    /// [`Error::NoAnswer`], whatever the cause.
     pub async fn join(&self, seeds: &[String]) -> Result<(), Error> {
         match self.join_with_causes(seeds).await {
             Err(Error::NotJoined(_)) => Err(Error::NoAnswer),
@@ -46,17 +60,23 @@ impl Agent {
         }
     }
 
-    /// Like [`join`](Self::join), but an error names its causes.
+    /// The same as [`join_through`](Self::join_through).
     ///
     /// # Errors
-    /// If none of the seeds is a member after 5 s: [`Error::NotJoined`], or [`Error::NoAnswer`] if all were silent.
+    /// As that.
     pub async fn join_with_causes(&self, seeds: &[String]) -> Result<(), Error> {
+        self.join_within(seeds, PATIENCE).await.map(drop)
+    }
+
+    /// Returns the time since which a seed has to have responded.
+    pub(crate) async fn join_within(&self, seeds: &[String], limit: Duration) -> Result<gossip_core::Instant, Error> {
         let added = seeds.to_vec();
-        self.with(|driver| driver.add_seeds(added)).await??;
-        let until = Instant::now() + PATIENCE;
+        let since = self.with(|driver| driver.add_seeds(added)).await??;
+        let until = Instant::now() + limit;
         loop {
             let asked = seeds.to_vec();
-            let Err(causes) = self.with(move |driver| driver.progress(&asked)).await? else { return Ok(()) };
+            let progress = self.with(move |driver| driver.progress(&asked, Some(since))).await?;
+            let Err(causes) = progress else { return Ok(since) };
             let is_hopeless = seeds.is_empty() || (!causes.is_empty() && causes.iter().all(has_no_address));
             if is_hopeless || Instant::now() >= until {
                 return Err(match &causes[..] {
@@ -69,15 +89,15 @@ impl Agent {
         }
     }
 
-    /// Like [`join_with_causes`](Self::join_with_causes), but waits for all seeds. Returns a cause for each host that
-    /// is no member at the end.
+    /// Like [`join_through`](Self::join_through), but waits for all seeds. Returns a cause for each host that has not
+    /// responded as a member at the end.
     #[cfg(feature = "http")]
     pub(crate) async fn join_all(&self, seeds: &[String]) -> Result<Vec<String>, Error> {
         let until = Instant::now() + PATIENCE;
-        self.join_with_causes(seeds).await?;
+        let since = self.join_within(seeds, PATIENCE).await?;
         loop {
             let asked = seeds.to_vec();
-            let causes = self.with(move |driver| driver.causes(&asked)).await?;
+            let causes = self.with(move |driver| driver.causes(&asked, Some(since))).await?;
             if causes.iter().all(has_no_address) || Instant::now() >= until {
                 return Ok(causes.iter().map(Trouble::to_string).collect());
             }
@@ -106,16 +126,18 @@ fn not_joined(mut causes: Vec<Trouble>) -> Error {
 }
 
 impl Driver {
-    /// Adds seeds. If there are too many, the oldest that are not configured go.
-    fn add_seeds(&mut self, seeds: Vec<String>) -> Result<(), CommandError> {
+    /// Adds seeds. If there are too many, the oldest that are not configured go. Returns the time.
+    fn add_seeds(&mut self, seeds: Vec<String>) -> Result<gossip_core::Instant, CommandError> {
         self.check_staying()?;
-        self.network.book.reset(&seeds);
+        let now = self.now();
+        self.sync.restart(now);
+        self.network.book.reset(now, &seeds);
         self.seeds.retain(|seed| !seeds.contains(seed));
         self.seeds.extend(seeds);
         self.seeds.sort_by_key(|seed| self.config.join.contains(seed));
         let surplus = self.seeds.len().saturating_sub(SEEDS_MAX + self.config.join.len());
         self.network.book.dropped += self.seeds.drain(..surplus).count() as u64;
-        Ok(())
+        Ok(now)
     }
 
     fn check_staying(&self) -> Result<(), CommandError> {
@@ -129,30 +151,37 @@ impl Driver {
         self.network.book.named(&self.seeds).any(|seed| !seed.causes(view, &self.network.paths).is_empty())
     }
 
-    fn check_joined(&mut self) -> Result<(), Error> {
+    pub(crate) fn check_joined(&mut self) -> Result<(), Error> {
         self.check_staying()?;
         if self.node.live_members() > 1 {
             return Ok(());
         }
-        match self.progress(&self.seeds.clone()) {
+        match self.progress(&self.seeds.clone(), None) {
             Err(causes) if !causes.is_empty() => Err(not_joined(causes)),
             _ => Ok(()),
         }
     }
 
-    /// Succeeds if one of some seeds is a member, and otherwise returns the causes.
-    fn progress(&mut self, texts: &[String]) -> Result<(), Vec<Trouble>> {
-        let (causes, now) = (self.causes(texts), self.now());
+    /// Succeeds if one of some seeds is a member that has responded `since`, and otherwise returns the causes.
+    fn progress(&mut self, texts: &[String], since: Option<gossip_core::Instant>) -> Result<(), Vec<Trouble>> {
+        let (causes, now) = (self.causes(texts, since), self.now());
         let (network, view) = self.network_at(now);
-        if network.book.named(texts).any(|seed| seed.is_joined(view, &network.paths)) { Ok(()) } else { Err(causes) }
+        let mut members = network.book.named(texts).flat_map(|seed| seed.members(view, &network.paths));
+        if members.any(|member| network.book.has_responded(member, since)) { Ok(()) } else { Err(causes) }
     }
 
-    /// Returns a cause for each host of some seeds that is neither a live member nor this agent.
-    fn causes(&mut self, texts: &[String]) -> Vec<Trouble> {
+    /// Returns a cause for each host of some seeds that is neither this agent nor a member that has responded `since`.
+    fn causes(&mut self, texts: &[String], since: Option<gossip_core::Instant>) -> Vec<Trouble> {
         self.serve_seeds();
         let now = self.now();
         let (network, view) = self.network_at(now);
-        network.book.named(texts).flat_map(|seed| seed.causes(view, &network.paths)).collect()
+        let members = network.book.named(texts).flat_map(|seed| seed.members(view, &network.paths));
+        let silent: Vec<_> = members.filter(|&member| !network.book.has_responded(member, since)).collect();
+        if !silent.is_empty() {
+            network.book.call_again_after(now, CALL_INTERVAL);
+        }
+        let causes = network.book.named(texts).flat_map(|seed| seed.causes(view, &network.paths));
+        causes.chain(silent.into_iter().map(Trouble::NoAnswer)).collect()
     }
 
     /// Starts the lookups, calls and handshakes that are due.

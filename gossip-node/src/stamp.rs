@@ -12,6 +12,9 @@ pub struct Stamp {
     pub time: u64,
     /// True if the origin allows Serf's handlers to skip this event for a later one of the same name.
     pub coalesce: bool,
+    /// True for the query of a [request](crate::Agent::request). Its answer may be long, or an error.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub request: bool,
 }
 
 impl Stamp {
@@ -32,7 +35,7 @@ pub(crate) struct Clock {
 impl Clock {
     pub(crate) fn tick(&mut self, unix_ms: u64, coalesce: bool) -> Stamp {
         self.time = (self.time + 1).max(unix_ms * 1000);
-        Stamp { time: self.time, coalesce }
+        Stamp { time: self.time, coalesce, request: false }
     }
 
     /// Returns the stamp of a received event or query.
@@ -40,7 +43,7 @@ impl Clock {
         let Some(wire) = self.announced.take() else { return self.tick(unix_ms, false) };
         let time = wire >> 1;
         self.time = self.time.max(time.min(TIME_MAX));
-        Stamp { time, coalesce: wire & 1 == 1 }
+        Stamp { time, coalesce: wire & 1 == 1, request: false }
     }
 }
 
@@ -55,6 +58,6 @@ mod tests {
         behind.announced = Some(cause.to_wire());
         assert_eq!(behind.receive(1_000), cause);
         assert_eq!(behind.tick(1_000, false).time, cause.time + 1);
-        assert_eq!(behind.receive(1_000), Stamp { time: cause.time + 2, coalesce: false });
+        assert_eq!(behind.receive(1_000), Stamp { time: cause.time + 2, ..Stamp::default() });
     }
 }

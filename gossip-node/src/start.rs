@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use gossip_core::{Instant, Node, Request, RestoreError, Setup, Snapshot};
-use rand::TryRng as _;
+use gossip_core::{Instant, Keyring, Node, Request, RestoreError, Setup, Snapshot};
 use rand::rngs::SysRng;
-use tokio::sync::{mpsc, watch};
+use rand::{Rng as _, TryRng as _};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 use tracing::info;
@@ -18,31 +18,65 @@ use crate::frame::Metadata;
 use crate::handle::{Call, Handle};
 use crate::history::Events;
 use crate::hook::{Hook, Step};
-use crate::keys::read_keyring;
+use crate::keys::first_keyring;
 use crate::network::Network;
 use crate::paths::Paths;
 use crate::queries::ASKED_MAX;
 use crate::snapshot_file::SnapshotFile;
-use crate::state::Replication;
+use crate::state::{Changes, Replication};
 use crate::timer::{Time, Timer};
+use crate::wall::Wall;
 use crate::warnings::{Trouble, Warnings, watch_losses};
-use crate::{Agent, Config, Error, Transport, address, seeds};
+use crate::{Agent, Config, Error, MemoryNetwork, Transport, address, seeds};
 
 /// Longest time to wait for a slow disk at the end.
 const SAVE_MAX: Duration = Duration::from_secs(5);
 
-pub(crate) async fn start(
-    config: Config,
-    mut hook: Box<dyn Hook>,
-    transport: Option<Box<dyn Transport>>,
-    overrides: Overrides,
-) -> Result<(Agent, Events), Error> {
+/// What a program can give an agent beside its configuration.
+pub(crate) struct Extras {
+    pub(crate) hook: Box<dyn Hook>,
+    pub(crate) transport: Option<Box<dyn Transport>>,
+    pub(crate) keys: Option<Keyring>,
+    pub(crate) state: Changes,
+    pub(crate) overrides: Overrides,
+}
+
+impl Extras {
+    pub(crate) fn new(hook: Box<dyn Hook>, overrides: Overrides) -> Self {
+        Self { hook, transport: None, keys: None, state: Changes::new(), overrides }
+    }
+}
+
+/// Starts an agent on a new thread with a runtime of its own. The thread ends with the agent.
+pub(crate) async fn start_on_thread(config: Config, extras: Extras) -> Result<(Agent, Events), Error> {
+    let failed = |error: std::io::Error| Error::config("own_thread", format!("cannot start a thread: {error}"));
+    let (result, started) = oneshot::channel();
+    let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Err(error) => drop(result.send(Err(failed(error)))),
+        Ok(runtime) => runtime.block_on(async {
+            let started = start(config, extras).await;
+            let ended = started.as_ref().ok().map(|(agent, _)| agent.ended.clone());
+            drop(result.send(started));
+            if let Some(mut ended) = ended {
+                let _ = ended.changed().await;
+            }
+        }),
+    };
+    std::thread::Builder::new().name("gossip".to_owned()).spawn(run).map_err(failed)?;
+    started.await.map_err(|_| Error::Ended)?
+}
+
+pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Events), Error> {
+    let Extras { mut hook, transport, keys, state: initial, overrides } = extras;
     let core = config.core()?;
     let metadata = Metadata { name: config.name.clone(), tags: config.tags.clone() }.write(core.metadata_max)?;
-    let keyring = read_keyring(&config).await?;
-    let random = || SysRng.try_next_u64().map_err(|error| Error::config("seed", error.to_string()));
-    let state = Replication::new(&config, random()?)?;
+    let has_own_keys = keys.is_some();
+    let keyring = first_keyring(&config, keys).await?;
     let memory = transport.as_ref().and_then(|transport| transport.memory_network());
+    let wall = memory.as_ref().map_or(Wall::System, MemoryNetwork::wall);
+    let mut random = random_numbers(memory.as_ref(), config.seed);
+    let state = Replication::new(&config, wall.now_ms(), random()?)?;
+    let initial = state.check_initial(&config, initial)?;
     let ((socket, own), time) = match transport {
         Some(transport) => (address::adopt(&config, transport)?, Time::runtime()),
         None => (address::bind(&config).await?, Time::system()),
@@ -54,7 +88,7 @@ pub(crate) async fn start(
     let long = crate::long::LongMessages::new(&config, (own.bound, memory.clone()), handle.downgrade(), &mut tasks)?;
 
     let setup = Setup {
-        seed: config.seed.map_or_else(random, Ok)?,
+        seed: config.seed.map_or_else(&mut random, Ok)?,
         life: random()?,
         metadata: overrides.metadata.as_ref().unwrap_or(&metadata),
         keyring: keyring.as_ref(),
@@ -82,6 +116,7 @@ pub(crate) async fn start(
     let parts = Parts {
         hook,
         time,
+        wall,
         config,
         keyring,
         state,
@@ -90,11 +125,22 @@ pub(crate) async fn start(
         tasks,
     };
     let mut driver = Driver::new(node, network, parts);
+    driver.has_own_keys = has_own_keys;
+    driver.change_state(initial)?;
     driver.request(Request::KeepQueries { max: ASKED_MAX })?;
     driver.serve_seeds();
     let reader = driver.history.reader();
     let events = Events::new(reader.clone(), None, handle.clone());
     Ok((Agent::new(handle, reader, local, run(driver, timer, calls, file)), events))
+}
+
+/// On a real network they are never repeatable: a restart with the same `seed` must be another life.
+fn random_numbers(memory: Option<&MemoryNetwork>, seed: Option<u64>) -> impl FnMut() -> Result<u64, Error> + use<> {
+    let mut repeatable = memory.and_then(|network| network.random_numbers(seed));
+    move || match &mut repeatable {
+        Some(rng) => Ok(rng.next_u64()),
+        None => SysRng.try_next_u64().map_err(|error| Error::config("seed", error.to_string())),
+    }
 }
 
 /// Starts the tasks beside the driver. Returns the way to the one that writes warnings.

@@ -153,6 +153,7 @@ impl Driver {
         self.command(Command::SetMetadata { metadata: metadata.clone() })?;
         self.long_tags.set(self.node.local(), &metadata, new.tags);
         self.tell_member(self.node.local(), Change::Tags);
+        self.tell_watchers(self.node.local());
         Ok(())
     }
 
@@ -212,11 +213,12 @@ pub(crate) async fn keep_fetching(agent: &WeakHandle) -> Result<(), Error> {
     let (mut fetches, mut running) = (JoinSet::new(), BTreeSet::new());
     loop {
         tokio::select! {
-            () = wake.notified() => {}
+            biased;
             Some(Ok(member)) = fetches.join_next() => {
                 running.remove(&member);
                 agent.with(move |driver| driver.refresh_tags(member)).await?;
             }
+            () = wake.notified() => {}
         }
         let room = CALLS_MAX - fetches.len();
         let wanted = agent.with(move |driver| driver.take_wanted(room)).await?;

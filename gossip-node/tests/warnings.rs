@@ -55,6 +55,28 @@ async fn wait_for_member(agent: &Agent, name: &str) {
     until_async(name, async || agent.members().await.unwrap().iter().any(|member| member.name == name)).await;
 }
 
+#[tokio::test]
+async fn an_event_of_a_member_with_longer_datagrams_is_delivered_and_names_the_setting() {
+    let (log, _guard) = Log::start();
+    let mut config = named("n1", &unused(), &[]);
+    config.protocol.datagram_max = Some(1400);
+    let (n1, _) = Agent::start(config).await.unwrap();
+    let (n2, mut events) = Agent::start(named("n2", &unused(), &[&n1])).await.unwrap();
+    wait_for_member(&n2, "n1").await;
+    n1.event("long", [7; 1200]).await.unwrap();
+    log.wait_for("n1 has a greater datagram_max than this agent").await;
+    while events.next().await.unwrap().what.kind() != "event" {}
+}
+
+/// Drops the datagrams of the kind `Relay`.
+struct NoRelay;
+
+impl Hook for NoRelay {
+    fn intercept(&mut self, _: gossip_node::gossip_core::Instant, _: Way, _: SocketAddr, bytes: &[u8]) -> bool {
+        bytes.get(8).is_some_and(|kind| kind & !64 == 132)
+    }
+}
+
 /// Drops all datagrams from and to one address.
 struct Blocked(SocketAddr);
 
@@ -68,7 +90,7 @@ impl Hook for Blocked {
 async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
     let (log, _guard) = Log::start();
     let (n1, _) = Agent::start(named("n1", &unused(), &[])).await.unwrap();
-    let (n2, _) = Agent::start(named("n2", &unused(), &[&n1])).await.unwrap();
+    let (n2, _) = Agent::start_with(named("n2", &unused(), &[&n1]), NoRelay).await.unwrap();
     let (_n3, _) = Agent::start_with(named("n3", &unused(), &[&n2]), Blocked(n1.address())).await.unwrap();
     wait_for_member(&n1, "n3").await;
     for _ in 0..500 {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::output::escape;
 
 /// A line of the history.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 pub(crate) struct Event {
     pub(crate) id: u64,
     /// Milliseconds since 1970.
@@ -34,10 +34,18 @@ pub(crate) struct Event {
     /// Whether a newer event of this name may replace it for handlers.
     #[serde(default)]
     pub(crate) coalesce: bool,
+    /// Whether the query is a request, whose response may be long or an error.
+    #[serde(default)]
+    pub(crate) request: bool,
+    /// Time until which a query can be answered.
+    pub(crate) ends_at: Option<u64>,
+    /// Address of the sender, and the generation of the sender or the member.
+    pub(crate) from: Option<String>,
+    pub(crate) generation: Option<u32>,
 }
 
 /// Bytes of an application: text, or Base64 if they are none.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Payload {
     #[serde(skip_serializing_if = "Option::is_none")]

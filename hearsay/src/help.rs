@@ -18,7 +18,7 @@ const TOPICS: [(&str, &[&str]); 8] = [
     ("Set up a server and its hosts", &["demo", "server", "login", "host", "account", "token"]),
     ("Run an agent", &["agent", "keygen", "join", "leave", "reload", "tags", "state"]),
     ("Inspect the cluster", &["members", "info", "counters", "watch", "page", "remove"]),
-    ("Send and handle messages", &["event", "query", "send", "receive", "on"]),
+    ("Send and handle messages", &["event", "query", "request", "send", "receive", "on"]),
     ("Other commands", &["completions", "help"]),
 ];
 

@@ -1,6 +1,7 @@
 //! The JSON of requests and answers.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -12,7 +13,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Problem;
-use crate::{Event, EventKind, Member, Stamp, State, Tags};
+use crate::history::Details;
+use crate::{Event, EventKind, Member, State, Tags};
 
 /// A body that is read as JSON whatever its content type is, so that `curl -d` works. If it is not valid, the answer is
 /// a [`Problem`].
@@ -105,8 +107,20 @@ pub(super) fn payload(text: Option<String>, base64: Option<String>) -> Result<By
     }
 }
 
+/// Reads the field `timeout`.
+pub(super) fn timeout(text: &str) -> Result<Duration, Problem> {
+    humantime::parse_duration(text).map_err(|error| Problem::wrong("timeout", format!("{text:?}: {error}, as in 5s")))
+}
+
+/// The same for a response in one piece. No byte moves meanwhile, and an idle connection ends.
+pub(super) fn short_timeout(text: &str) -> Result<Duration, Problem> {
+    const MAX: Duration = Duration::from_secs(55);
+    let time = Some(timeout(text)?).filter(|time| *time <= MAX);
+    time.ok_or_else(|| Problem::wrong("timeout", format!("it must be at most {MAX:?}")))
+}
+
 /// Returns a line of the history as JSON.
-pub(super) fn line(event: &Event, stamp: Stamp) -> impl Serialize {
+pub(super) fn line(event: &Event, Details { stamp, origin }: Details) -> impl Serialize {
     #[derive(Serialize)]
     struct Line<'a> {
         id: u64,
@@ -119,6 +133,13 @@ pub(super) fn line(event: &Event, stamp: Stamp) -> impl Serialize {
         ltime: Option<u64>,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         coalesce: bool,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        request: bool,
+        /// Not `address`, by which released programs recognise a line about a member.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        from: Option<SocketAddr>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        generation: Option<u32>,
     }
     #[derive(Serialize)]
     #[serde(untagged)]
@@ -148,7 +169,20 @@ pub(super) fn line(event: &Event, stamp: Stamp) -> impl Serialize {
         EventKind::Gap { missed } => Contents::Gap { missed: *missed },
     };
     let (ltime, coalesce) = (Some(stamp.time).filter(|&time| time > 0), stamp.coalesce);
-    Line { id: event.id, at: event.at, who: &event.who, what: event.what.kind(), contents, ltime, coalesce }
+    let from = origin.filter(|_| !matches!(contents, Contents::Member { .. })).map(|origin| origin.address);
+    let (Event { id, at, who, what }, generation) = (event, origin.map(|origin| origin.generation));
+    Line {
+        id: *id,
+        at: *at,
+        who,
+        what: what.kind(),
+        contents,
+        ltime,
+        coalesce,
+        request: stamp.request,
+        from,
+        generation,
+    }
 }
 
 /// A member as JSON.
@@ -158,14 +192,15 @@ pub(super) struct MemberRow {
     address: SocketAddr,
     state: &'static str,
     tags: Tags,
+    generation: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     rtt_ms: Option<f64>,
 }
 
-impl From<Member> for MemberRow {
-    fn from(Member { name, address, state, tags, rtt }: Member) -> Self {
+impl From<(Member, u32)> for MemberRow {
+    fn from((Member { name, address, state, tags, rtt }, generation): (Member, u32)) -> Self {
         let rtt_ms = rtt.map(|rtt| rtt.as_micros() as f64 / 1000.0);
-        Self { name, address, state: word(state), tags, rtt_ms }
+        Self { name, address, state: word(state), tags, generation, rtt_ms }
     }
 }
 

@@ -27,6 +27,11 @@ pub(super) async fn metrics(State(app): State<App>) -> Result<impl IntoResponse,
     gauge(&mut text, "health_score", "Local health score of Lifeguard: 0 is healthy.", [("", health.into())]);
     let streams = STREAMS_MAX - app.streams.available_permits();
     gauge(&mut text, "streams", "Open streams of the API.", [("", streams)]);
+    let lags = app.agent.state_lag().await?;
+    gauge(&mut text, "state_owners_behind", "Members whose newest known state has not arrived.", [("", lags.len())]);
+    let lag = lags.first().map_or(0.0, |owner| owner.lag.as_secs_f64());
+    let (name, about) = ("hearsay_state_lag_seconds", "Age of the oldest known change of state that has not arrived.");
+    let _ = writeln!(text, "# HELP {name} {about}\n# TYPE {name} gauge\n{name} {lag:.3}");
     for (name, count) in app.agent.counters().await? {
         let _ = writeln!(
             text,

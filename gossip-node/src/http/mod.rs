@@ -2,10 +2,10 @@
 //!
 //! ```no_run
 //! use gossip_node::http::{self, Listen};
-//! use gossip_node::{Agent, Config};
+//! use gossip_node::Agent;
 //!
 //! # async fn example() -> Result<(), gossip_node::Error> {
-//! let (agent, mut events) = Agent::start(Config::new("10.0.0.1")).await?;
+//! let (agent, mut events) = Agent::builder().start().await?;
 //! // The last argument has the routes of this program, if it adds any.
 //! let server = http::serve(&agent, Listen::new("/run/hearsay/agent.sock"), axum::Router::new()).await?;
 //! while let Some(event) = events.next().await {

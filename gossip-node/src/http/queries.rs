@@ -1,5 +1,6 @@
 //! Queries and their answers.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::Json;
@@ -10,10 +11,13 @@ use futures_util::StreamExt as _;
 use futures_util::stream::{iter, unfold};
 use serde::{Deserialize, Serialize};
 
-use super::json::{Body, Payload, Segment, payload};
+use super::json::{Body, Payload, Segment, payload, short_timeout, timeout};
 use super::stream::{message, number, wants_stream};
 use super::{App, Problem};
-use crate::{Answer, Member, Query, Tags};
+use crate::{Answer, Member, Origin, Query, RESPONSE_MAX, Tags};
+
+/// Longest body of an answer: the longest response, as control characters.
+pub(super) const BODY_MAX: usize = 6 * RESPONSE_MAX + 1024;
 
 /// Longest time for an answer in one piece. Until then no byte moves, and an idle connection ends.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -40,13 +44,16 @@ struct Answered<'a> {
 #[derive(Serialize)]
 struct Row<'a> {
     who: &'a str,
+    from: Option<SocketAddr>,
+    generation: Option<u32>,
     #[serde(flatten)]
     payload: Payload<'a>,
 }
 
-impl<'a> From<&'a Answer> for Row<'a> {
-    fn from(answer: &'a Answer) -> Self {
-        Self { who: &answer.who, payload: Payload::new(&answer.payload) }
+impl<'a> From<&'a (Answer, Option<Origin>)> for Row<'a> {
+    fn from((answer, origin): &'a (Answer, Option<Origin>)) -> Self {
+        let (from, generation) = origin.map(|origin| (origin.address, origin.generation)).unzip();
+        Self { who: &answer.who, from, generation, payload: Payload::new(&answer.payload) }
     }
 }
 
@@ -60,8 +67,7 @@ pub(super) async fn ask(
     query.payload = payload(new.payload, new.payload_base64)?;
     query.to = new.to;
     if let Some(text) = new.timeout {
-        let timeout = humantime::parse_duration(&text);
-        query.timeout = timeout.map_err(|error| Problem::wrong("timeout", format!("{text:?}: {error}, as in 5s")))?;
+        query.timeout = timeout(&text)?;
     }
     let permit = if wants_stream(&headers) { Some(app.permit()?) } else { None };
     if permit.is_none() && query.timeout > SILENCE_MAX {
@@ -79,16 +85,33 @@ pub(super) async fn ask(
     if let Some(permit) = permit {
         let first = message(&serde_json::json!({ "members": members }));
         let rest = unfold(answers, async |mut answers| {
-            let answer = answers.next().await?;
+            let answer = (answers.next().await?, answers.origin());
             Some((message(&Row::from(&answer)), answers))
         });
         return Ok(app.stream(permit, iter([first]).chain(rest)));
     }
     let mut list = Vec::new();
     while let Some(answer) = answers.next().await {
-        list.push(answer);
+        list.push((answer, answers.origin()));
     }
     Ok(Json(Answered { members, answers: list.iter().map(Row::from).collect() }).into_response())
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewRequest {
+    to: String,
+    name: String,
+    payload: Option<String>,
+    payload_base64: Option<String>,
+    timeout: Option<String>,
+}
+
+/// `POST /api/requests`
+pub(super) async fn request(State(app): State<App>, Body(new): Body<NewRequest>) -> Result<Response, Problem> {
+    let (payload, timeout) = (payload(new.payload, new.payload_base64)?, new.timeout.as_deref().unwrap_or("5s"));
+    let response = app.agent.request(&new.to, &new.name, payload, short_timeout(timeout)?).await;
+    Ok(Json(Payload::new(&response.map_err(|error| Problem::from(error).at_member("to"))?)).into_response())
 }
 
 #[derive(Deserialize)]
@@ -96,6 +119,7 @@ pub(super) async fn ask(
 pub(super) struct Reply {
     payload: Option<String>,
     payload_base64: Option<String>,
+    error: Option<String>,
 }
 
 /// `POST /api/queries/{id}/answer`
@@ -104,7 +128,13 @@ pub(super) async fn answer(
     Segment(id): Segment,
     Body(reply): Body<Reply>,
 ) -> Result<StatusCode, Problem> {
-    let payload = payload(reply.payload, reply.payload_base64)?;
-    app.agent.answer(number("id", &id)?, payload).await?;
+    let id = number("id", &id)?;
+    match reply {
+        Reply { error: Some(reason), payload: None, payload_base64: None } => app.agent.fail(id, reason).await?,
+        Reply { error: Some(_), .. } => {
+            return Err(Problem::wrong("error", "there is a payload as well: send one of them"));
+        }
+        Reply { payload: text, payload_base64, .. } => app.agent.answer(id, payload(text, payload_base64)?).await?,
+    }
     Ok(StatusCode::NO_CONTENT)
 }

@@ -1,9 +1,33 @@
-//! `GET /readyz`: whether the agent has joined.
+//! Whether the agent has joined, and knows the cluster.
 
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
+use axum::http::StatusCode;
+use serde::Deserialize;
 
+use super::json::{Parameters, short_timeout};
 use super::{App, Problem};
 
-pub(super) async fn ready(State(app): State<App>) -> Result<&'static str, Problem> {
-    app.agent.check_joined().await.map(|()| "ok\n").map_err(|error| Problem::new(503, "not ready", error))
+/// `GET /readyz`. It ignores unknown parameters, so it takes the command line's `sync` for `synced`.
+pub(super) async fn ready(State(app): State<App>, RawQuery(query): RawQuery) -> Result<&'static str, Problem> {
+    let parameters = query.iter().flat_map(|query| query.split('&'));
+    let mut pairs = parameters.map(|parameter| parameter.split_once('=').unwrap_or((parameter, "true")));
+    let synced = pairs.find_map(|(name, value)| ["synced", "sync"].contains(&name).then_some(value));
+    let checked = match synced {
+        None | Some("false") => app.agent.check_joined().await,
+        Some("true") => app.agent.check_synced().await,
+        Some(other) => return Err(Problem::wrong("synced", format!("{other:?} is neither true nor false"))),
+    };
+    checked.map(|()| "ok\n").map_err(|error| Problem::new(503, "not ready", error))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Wait {
+    timeout: Option<String>,
+}
+
+/// `POST /api/sync`
+pub(super) async fn sync(State(app): State<App>, Parameters(wait): Parameters<Wait>) -> Result<StatusCode, Problem> {
+    app.agent.wait_until_synced(short_timeout(wait.timeout.as_deref().unwrap_or("30s"))?).await?;
+    Ok(StatusCode::NO_CONTENT)
 }

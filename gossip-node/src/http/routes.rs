@@ -29,7 +29,8 @@ fn table() -> Vec<(&'static str, MethodRouter<App>)> {
         ("/api/members/{member}", delete(remove)),
         ("/api/events", get(stream::events).post(event)),
         ("/api/queries", post(queries::ask)),
-        ("/api/queries/{id}/answer", post(queries::answer)),
+        ("/api/queries/{id}/answer", post(queries::answer).layer(limit(queries::BODY_MAX))),
+        ("/api/requests", post(queries::request)),
         ("/api/messages", post(send)),
         #[cfg(feature = "long-messages")]
         ("/api/long-messages", post(super::long::send).layer(limit(crate::LONG_MESSAGE_MAX))),
@@ -38,6 +39,7 @@ fn table() -> Vec<(&'static str, MethodRouter<App>)> {
         ("/api/state", get(state::list)),
         ("/api/state/{*key}", get(state::get).put(state::set).delete(state::remove).layer(limit(state::BODY_MAX))),
         ("/api/join", post(join)),
+        ("/api/sync", post(ready::sync)),
         ("/api/leave", post(leave)),
         ("/api/counters", get(counters)),
         ("/api/openapi.json", get(document)),
@@ -117,8 +119,8 @@ async fn members(
     }
     // Before the list: so a stream that begins here misses nothing.
     let last = app.agent.last_event();
-    let mut members = app.agent.members().await?;
-    members.retain(|member| wanted.is_empty() || wanted.contains(&word(member.state)));
+    let mut members = app.agent.members_with_generations().await?;
+    members.retain(|(member, _)| wanted.is_empty() || wanted.contains(&word(member.state)));
     let rows: Vec<MemberRow> = members.into_iter().map(MemberRow::from).collect();
     Ok(([("last-event-id", last.to_string())], Json(rows)))
 }

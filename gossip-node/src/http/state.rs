@@ -27,6 +27,8 @@ struct Row<'a> {
     key: &'a str,
     #[serde(flatten)]
     value: Value,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    departed: bool,
 }
 
 /// Text if the bytes are text.
@@ -87,7 +89,7 @@ pub(super) async fn list(
     }
     let changes = app.agent.watch_state(prefix).map(|change| {
         let value = change.value.as_ref().map(Value::new).unwrap_or_default();
-        message(&Row { who: &change.who, address: change.address, key: &change.key, value })
+        message(&Row { who: &change.who, address: change.address, key: &change.key, value, departed: false })
     });
     Ok(app.stream(app.permit()?, changes))
 }
@@ -147,6 +149,7 @@ fn respond(list: &StateList) -> Response {
         address: it.address,
         key: &it.key,
         value: Value::new(&it.value),
+        departed: it.departed,
     });
     Json(List { entries: rows.collect(), missing: &list.missing }).into_response()
 }

@@ -64,9 +64,9 @@ pub(super) async fn events(
             }
             lines.pop_front();
         }
-        lines.push_back((event, events.stamp()));
+        lines.push_back((event, events.details()));
     }
-    Ok(Json(lines.iter().map(|(event, stamp)| line(event, *stamp)).collect::<Vec<_>>()).into_response())
+    Ok(Json(lines.iter().map(|(event, details)| line(event, *details)).collect::<Vec<_>>()).into_response())
 }
 
 /// Returns a stream of the lines after one, or from now on.
@@ -77,7 +77,7 @@ fn follow(app: &App, after: Option<u64>, filter: Filter) -> Result<Response, Pro
         loop {
             let event = events.next().await?;
             if filter.takes(&event) {
-                return Some((message(&line(&event, events.stamp())).id(event.id.to_string()), (events, filter)));
+                return Some((message(&line(&event, events.details())).id(event.id.to_string()), (events, filter)));
             }
         }
     });

@@ -37,8 +37,9 @@ async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result
     let request = Request::read(request).ok_or("it does not know this request: upgrade it")?;
     let locks = agent.with(|driver| Arc::clone(&driver.key_locks)).await?;
     let mut reservation = locks.member.lock().await;
-    let keys = agent.with(|driver| driver.keyring.clone().zip(Store::of(&driver.config))).await?;
-    let (keyring, store) = keys.ok_or(NO_KEYRING)?;
+    let (keyring, store) = agent.with(|driver| (driver.keyring.clone(), Store::of(&driver.config))).await?;
+    let keyring = keyring.ok_or(NO_KEYRING)?;
+    let store = store.ok_or("its program gives it its keys: change them there");
     if request != Request::List {
         check_encrypted(&keyring)?;
     }
@@ -46,6 +47,7 @@ async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result
         Request::List => Response::Inventory(Inventory::new(&keyring, false)),
         Request::ListSecrets => Response::Secrets(keyring.keys().to_vec()),
         Request::Reserve(ticket) => {
+            let store = store?;
             let check = move || store.check(&keyring).map(|stores_ids| Inventory::new(&keyring, stores_ids));
             let inventory = spawn_blocking(check).await??;
             if reservation.reserve(Instant::now(), ticket) { Response::Inventory(inventory) } else { Response::Busy }
@@ -56,7 +58,7 @@ async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result
         }
         Request::Apply(ticket, edit) if reservation.admits(ticket) => {
             reservation.release(ticket);
-            apply(agent, from, &edit, keyring, store).await?;
+            apply(agent, from, &edit, keyring, store?).await?;
             Response::Done
         }
         Request::Apply(..) => Response::Busy,

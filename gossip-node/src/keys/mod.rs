@@ -14,6 +14,8 @@ mod reservation;
 pub(crate) mod secret;
 mod store;
 
+use std::sync::Arc;
+
 use gossip_core::Keyring;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
@@ -21,7 +23,7 @@ use tokio::task::spawn_blocking;
 pub(crate) use self::member::serve;
 use self::reservation::Reservation;
 use self::store::Store;
-use crate::{Config, Error};
+use crate::{Agent, Config, Error};
 
 /// Serialises everything that changes the keys of one agent. Whoever needs both locks takes them in this order.
 #[derive(Debug, Default)]
@@ -30,6 +32,35 @@ pub(crate) struct Locks {
     pub(crate) coordinator: Mutex<()>,
     /// Held from reading the key file until its keys are in use.
     pub(crate) member: Mutex<Reservation>,
+}
+
+impl Agent {
+    /// Replaces the keys of this agent alone, if they come from the program. To rotate, let all members add the new
+    /// key, then put it first, then drop the old one.
+    ///
+    /// # Errors
+    /// If the agent has its keys from a file or a setting.
+    pub async fn set_keys(&self, keys: Keyring) -> Result<(), Error> {
+        let locks = self.with(|driver| Arc::clone(&driver.key_locks)).await?;
+        let _no_key_change = (locks.coordinator.lock().await, locks.member.lock().await);
+        let set = |driver: &mut crate::Driver| {
+            check_no_store(&driver.config)?;
+            driver.set_keyring(Some(keys))?;
+            driver.has_own_keys = true;
+            Ok(())
+        };
+        self.with(set).await?
+    }
+}
+
+fn check_no_store(config: &Config) -> Result<(), Error> {
+    let reason = "the agent has a key file, and the program gives it keys too: use only one of the two";
+    Store::of(config).map_or(Ok(()), |_| Err(Error::config("keyring", reason)))
+}
+
+/// Returns the keys with which an agent starts: those of the program, or the configured ones.
+pub(crate) async fn first_keyring(config: &Config, of_program: Option<Keyring>) -> Result<Option<Keyring>, Error> {
+    if of_program.is_some() { check_no_store(config).map(|()| of_program) } else { read_keyring(config).await }
 }
 
 /// Reads the configured keys, without blocking the runtime.

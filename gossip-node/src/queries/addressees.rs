@@ -1,11 +1,14 @@
 //! The list of addressees in a query: `LABEL…`, or `LABEL… "" ADDRESS…`.
 //!
-//! A label is a member's name, or its address if the name is missing or ambiguous. Where the addresses follow, they
-//! alone decide, which also excludes a namesake that the origin does not know to be alive. Agents up to release
-//! a4a1164 only look for their name, or for their address if they have none.
+//! A label is a member's name, or its address if the name is missing or ambiguous. Where the addresses follow, both
+//! must match. That excludes a namesake, and a successor at the address, of which the origin does not know yet. Agents
+//! up to release a4a1164 only look for their name, or for their address if they have none.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+
+/// First label of a request. No member has such a name.
+pub(super) const REQUEST: &str = "\x01";
 
 /// Appends the addresses to the labels, if all fits into `room` bytes.
 pub(super) fn with_addresses(labels: Vec<String>, addresses: &BTreeSet<SocketAddr>, room: usize) -> Vec<String> {
@@ -20,10 +23,9 @@ pub(super) fn include(to: &[String], name: &str, address: SocketAddr) -> bool {
     // The scope of an IPv6 address differs between machines.
     let is_own =
         |text: &String| text.parse().is_ok_and(|it: SocketAddr| (it.ip(), it.port()) == (address.ip(), address.port()));
-    match to.iter().position(String::is_empty) {
-        Some(start) => to[start..].iter().any(is_own),
-        None => to.is_empty() || to.iter().any(|label| label == name || is_own(label)),
-    }
+    let (labels, addresses) = to.split_at(to.iter().position(String::is_empty).unwrap_or(to.len()));
+    let is_labelled = to.is_empty() || labels.iter().any(|label| label == name || is_own(label));
+    is_labelled && (addresses.is_empty() || addresses.iter().any(is_own))
 }
 
 #[cfg(test)]
@@ -39,6 +41,7 @@ mod tests {
             &b"\x01q\x03\x02db\x00\x0a10.0.0.1:7?"[..]
         );
         assert_eq!(list(14), ["db"]);
+        assert!(!include(&list(15), "web", one), "another name has taken the address");
         for (to, expected) in
             [(list(15), [true, false]), (list(14), [true; 2]), (vec![other.to_string()], [false, true])]
         {

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use gossip_core::names::split_name;
-use gossip_core::{Command, CommandError, Outcome, Priority, QueryOptions, event_payload_max};
+use gossip_core::{ADDRESSEES_MAX, Command, CommandError, Outcome, Priority, QueryOptions, Request, event_payload_max};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use super::{ANSWERS_MAX, Answers, Open, PING, Query, addressees, without_frame};
+use super::{ANSWERS_MAX, Answers, Assembly, Open, PING, Query, addressees, without_frame};
 use crate::agent::check_name;
-use crate::calls::{QUERIES_BY_ADDRESS, Service};
-use crate::history::{EventKind, now_ms};
-use crate::{Agent, Driver, Error, Member, State, frame};
+use crate::calls::QUERIES_BY_ADDRESS;
+use crate::history::EventKind;
+use crate::{Agent, Driver, Error, Member, Stamp, State, frame};
 
 /// Backlog of events from which on a query goes ahead of them.
 const BACKLOG_MAX: usize = 32;
@@ -29,6 +29,16 @@ type Filter = Arc<dyn Fn(&Member) -> bool + Send + Sync>;
 /// One query of the core: its frame, and the members that it asks.
 type Part = (Bytes, BTreeSet<SocketAddr>);
 
+/// What the origin wants back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    Answers,
+    #[cfg_attr(not(feature = "serf"), allow(dead_code))]
+    ReceiptsToo,
+    /// A receipt, and a response that may be long or an error.
+    Response,
+}
+
 enum Attempt {
     Started(Answers),
     /// Nothing was sent, since this member's name would address another one too.
@@ -36,13 +46,13 @@ enum Attempt {
 }
 
 impl Agent {
-    /// Asks members, and returns their answers as they arrive.
+    /// Asks members, and returns their answers as they arrive. A query for up to 16 chosen members goes only to them.
     ///
     /// # Errors
     /// If a member is unknown or not alive, the payload too long, or too many queries are open. Also if a member shares
     /// its name with one that is not asked, and does not confirm that it can be addressed apart from it.
     pub async fn query(&self, query: Query) -> Result<Answers, Error> {
-        self.ask(query, None, false).await
+        self.ask(query, None, Wanted::Answers).await
     }
 
     /// Asks those of the query's members that `filter` accepts, for example by their tags. If there are none, nothing
@@ -55,10 +65,10 @@ impl Agent {
         query: Query,
         filter: impl Fn(&Member) -> bool + Send + Sync + 'static,
     ) -> Result<Answers, Error> {
-        self.ask(query, Some(Arc::new(filter)), false).await
+        self.ask(query, Some(Arc::new(filter)), Wanted::Answers).await
     }
 
-    pub(crate) async fn ask(&self, query: Query, filter: Option<Filter>, receipts: bool) -> Result<Answers, Error> {
+    pub(crate) async fn ask(&self, query: Query, filter: Option<Filter>, wanted: Wanted) -> Result<Answers, Error> {
         check_name(&query.name)?;
         let matching = match filter {
             Some(filter) => Some(self.matching(&filter).await?),
@@ -69,14 +79,16 @@ impl Agent {
             let (query, matching, by_address) = (query.clone(), matching.clone(), confirmed.clone());
             let attempt = move |driver: &mut Driver| {
                 let asked = driver.asked(&query, matching.as_ref())?;
-                let parts = if query.to.is_empty() && matching.is_none() {
+                let is_for_all = query.to.is_empty() && matching.is_none();
+                let is_direct = !is_for_all && asked.len() <= ADDRESSEES_MAX;
+                let parts = if is_for_all {
                     vec![(frame::write_query(&query.name, &[], &query.payload)?, asked)]
                 } else if let Some(&member) = driver.ambiguous(&asked).difference(&by_address).next() {
                     return Ok(Attempt::Ambiguous(driver.who(member), member));
                 } else {
-                    driver.parts(&query, asked, &by_address)?
+                    driver.parts(&query, asked, &by_address, wanted)?
                 };
-                driver.query(&query, parts, receipts).map(Attempt::Started)
+                driver.query(&query, parts, wanted, is_direct).map(Attempt::Started)
             };
             match self.with(attempt).await?? {
                 Attempt::Started(answers) => return Ok(answers),
@@ -90,13 +102,10 @@ impl Agent {
 
     /// Checks that a member takes a query to its address.
     async fn check_addressable(&self, name: &str, member: SocketAddr) -> Result<(), Error> {
-        match self.call(member, Service::Hello, Bytes::new()).await {
-            Ok(response) if response.first().is_some_and(|bits| bits & QUERIES_BY_ADDRESS != 0) => Ok(()),
-            Ok(_) | Err(Error::OldMember(_)) => Err(Error::OldMember(format!(
-                "{member}, which shares the name {name} with a member that is not asked,"
-            ))),
-            Err(error) => Err(error),
+        if self.handle.downgrade().has(member, QUERIES_BY_ADDRESS).await? {
+            return Ok(());
         }
+        Err(Error::OldMember(format!("{member}, which shares the name {name} with a member that is not asked,")))
     }
 
     /// Returns the live members that a filter accepts, once all tags are known.
@@ -118,7 +127,8 @@ impl Agent {
 }
 
 impl Driver {
-    fn query(&mut self, query: &Query, parts: Vec<Part>, receipts: bool) -> Result<Answers, Error> {
+    fn query(&mut self, query: &Query, parts: Vec<Part>, wanted: Wanted, is_direct: bool) -> Result<Answers, Error> {
+        let (receipts, request) = (wanted != Wanted::Answers, wanted == Wanted::Response);
         let abandoned = self.queries.open.values().filter(|open| open.answers.is_closed());
         self.queries.finished.extend(abandoned.map(|open| open.id));
         self.close_queries();
@@ -127,28 +137,33 @@ impl Driver {
             return Err(CommandError::TooManyQueries { max }.into());
         }
         let priority = if self.node.event_backlog() > BACKLOG_MAX { Priority::High } else { Priority::Normal };
-        let (options, stamp) = (QueryOptions { priority, receipts }, self.clock.tick(now_ms(), false));
+        let (options, stamp) =
+            (QueryOptions { priority, receipts }, Stamp { request, ..self.clock.tick(self.wall.now_ms(), false) });
         let (answers, receiver) = mpsc::channel(if receipts { 2 * ANSWERS_MAX } else { ANSWERS_MAX });
         let (me, members) = (self.node.local(), parts.iter().map(|(_, asked)| asked.len()).sum());
         for (payload, expected) in parts {
             let overhead = payload.len() - query.payload.len();
+            if is_direct {
+                self.request(Request::Address { members: expected.iter().copied().collect() })?;
+            }
             let started = self.stamped(Command::StartQuery { payload, deadline: query.timeout, options }, stamp);
             let Outcome::Started(id) = started.map_err(|error| without_frame(error, overhead))? else {
                 unreachable!("a query that was accepted has an identity");
             };
             let line = (expected.contains(&me) && query.name != PING).then(|| {
                 let (name, payload) = (query.name.clone(), query.payload.clone());
-                let ends_at = now_ms() + query.timeout.as_millis() as u64;
+                let ends_at = self.wall.now_ms() + query.timeout.as_millis() as u64;
                 self.tell_stamped(me, EventKind::Query { name, payload, ends_at }, stamp)
             });
             let receipts = if receipts { expected.clone() } else { BTreeSet::new() };
-            self.queries.open.insert(id.sequence, Open { id, line, expected, receipts, answers: answers.clone() });
+            let (answers, response) = (answers.clone(), request.then(Assembly::default));
+            self.queries.open.insert(id.sequence, Open { id, line, expected, receipts, answers, response });
             self.queries.on_receipt(id.sequence, me, self.who(me));
             if query.name == PING {
-                self.queries.on_answer(id.sequence, me, self.who(me), Bytes::new());
+                self.on_answer(id.sequence, me, Ok(Bytes::new()));
             }
         }
-        Ok(Answers { answers: receiver, members })
+        Ok(Answers { answers: receiver, members, origin: None })
     }
 
     /// Finds the addressees.
@@ -176,8 +191,10 @@ impl Driver {
         query: &Query,
         asked: BTreeSet<SocketAddr>,
         by_address: &BTreeSet<SocketAddr>,
+        wanted: Wanted,
     ) -> Result<Vec<Part>, Error> {
-        let write = |to: &[String]| frame::write_query(&query.name, to, &query.payload);
+        let mark = Vec::from_iter((wanted == Wanted::Response).then(|| addressees::REQUEST.to_owned()));
+        let write = |to: &[String]| frame::write_query(&query.name, &[&mark, to].concat(), &query.payload);
         let room = event_payload_max::<SocketAddr>(self.node.config()).saturating_sub(write(&[])?.len());
         let label =
             |member: SocketAddr| if by_address.contains(&member) { member.to_string() } else { self.who(member) };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use gossip_core::{Instant, MemberState, SEEDS_MAX};
+use gossip_core::{Instant, MemberState, Node, SEEDS_MAX};
 
 use super::PATIENCE;
 use super::resolve::{Found, literal};
@@ -32,6 +32,10 @@ pub(crate) struct Book {
     called: Vec<SocketAddr>,
     /// True if the core is to call them again, although they have not changed.
     is_call_due: bool,
+    called_at: Instant,
+    /// The senders of datagrams with their last times, and the time until which a join waits for them.
+    heard: BTreeMap<SocketAddr, Instant>,
+    listens_until: Instant,
     /// Time of the last handshake with an address, and their number.
     greeted: BTreeMap<SocketAddr, (Instant, u32)>,
     /// Last time at which the agent had another member.
@@ -49,6 +53,9 @@ impl Book {
             restored,
             called,
             is_call_due: false,
+            called_at: Instant::ZERO,
+            heard: BTreeMap::new(),
+            listens_until: Instant::ZERO,
             greeted: BTreeMap::new(),
             joined_at: Instant::ZERO,
             dropped: 0,
@@ -74,10 +81,29 @@ impl Book {
     }
 
     /// Treats seeds as new, so that they are resolved and called at once.
-    pub(super) fn reset(&mut self, texts: &[String]) {
+    pub(super) fn reset(&mut self, now: Instant, texts: &[String]) {
+        self.listens_until = now + 2 * PATIENCE;
         self.seeds.retain(|seed| !texts.contains(&seed.text));
         self.is_call_due = true;
         self.greeted.clear();
+    }
+
+    /// Takes the sender of a datagram that the core has accepted.
+    pub(crate) fn on_heard(&mut self, now: Instant, from: SocketAddr, node: &Node<SocketAddr>) {
+        if now < self.listens_until && node.member(&from).is_some() {
+            self.heard.insert(from, now);
+        } else if now >= self.listens_until && !self.heard.is_empty() {
+            self.heard.clear();
+        }
+    }
+
+    pub(super) fn has_responded(&self, member: SocketAddr, since: Option<Instant>) -> bool {
+        self.heard.get(&member).copied() >= since
+    }
+
+    /// The core does not repeat its call to a seed that is a member.
+    pub(super) fn call_again_after(&mut self, now: Instant, pause: Duration) {
+        self.is_call_due |= now.since(self.called_at) >= pause;
     }
 
     pub(crate) fn call_again(&mut self, address: SocketAddr) {
@@ -123,6 +149,7 @@ impl Book {
         }
         self.dropped += all.len().saturating_sub(SEEDS_MAX) as u64;
         self.called.clone_from(&calls);
+        self.called_at = view.now;
         Some(calls)
     }
 

@@ -64,14 +64,16 @@ impl Seed {
         all.copied().filter(|&address| address != local).collect()
     }
 
-    pub(super) fn is_joined(&self, view: View<'_>, paths: &Paths) -> bool {
-        self.hosts.iter().flatten().flatten().any(|&address| is_other_member(view, paths.target(view, address)))
+    /// Returns the other live members to which it leads.
+    pub(super) fn members(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
+        let targets = self.hosts.iter().flatten().flatten().map(|&address| paths.target(view, address));
+        targets.filter(|&target| is_other_member(view, target)).collect()
     }
 
     pub(super) fn has_left(&self, view: View<'_>, paths: &Paths) -> bool {
         let addresses = self.hosts.iter().flatten().flatten();
         let mut members = addresses.filter_map(|&address| view.node.member(&paths.target(view, address)));
-        members.any(|member| member.state == MemberState::Left) && !self.is_joined(view, paths)
+        members.any(|member| member.state == MemberState::Left) && self.members(view, paths).is_empty()
     }
 
     /// Returns a cause for each host that is neither a live member nor this agent.

@@ -2,14 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::error::Error as StdError;
+use std::time::Duration;
 
-use gossip_core::SEEDS_MAX;
+use gossip_core::{CommandError, SEEDS_MAX};
 use regex::{Regex, RegexBuilder};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::messages::{
     ChangeTags, Coordinate, CoordinateOf, Join, Joined, Member, Members, MembersFilter, Node, Stats,
 };
+use crate::config::parse_address;
+use crate::sync::Scope;
 use crate::{Agent, Driver, Error, State, Tags};
 
 /// Reason why a request is refused.
@@ -17,6 +21,10 @@ pub(super) type Refusal = Box<dyn StdError + Send + Sync>;
 
 /// Most memory of a regular expression, in bytes, and with it the time to prepare it.
 const EXPRESSION_MAX: usize = 256 << 10;
+
+/// Longest time for a seed to respond, and for all members to arrive. PyPI's serfclient gives up after 3 s.
+const JOIN_TIMEOUT: Duration = Duration::from_millis(2_500);
+const MEMBERS_TIMEOUT: Duration = Duration::from_millis(2_800);
 
 /// Most filters by tag.
 const TAG_FILTERS_MAX: usize = 16;
@@ -48,15 +56,29 @@ fn without_former(mut members: Vec<crate::Member>) -> Vec<crate::Member> {
 }
 
 /// Removes all dead members of a name. As under Serf, one that has left already is no error.
-pub(super) async fn force_leave(agent: &Agent, Node { node }: Node) -> Result<(), Error> {
-    let mut named = agent.members().await?;
-    named.retain(|member| member.name == node);
-    let dead: Vec<_> = named.iter().filter(|member| member.state == State::Dead).collect();
-    if dead.is_empty() && (named.is_empty() || named.iter().any(|member| member.state == State::Alive)) {
-        return agent.remove(&node).await;
+pub(super) async fn force_leave(agent: &Agent, request: Node, ignores_unknown: bool) -> Result<(), Refusal> {
+    let Node { node, prune } = request;
+    let members = agent.members().await?;
+    let is_name = members.iter().any(|member| member.name == node);
+    let is_meant =
+        |it: &&crate::Member| if is_name { it.name == node } else { parse_address(&node) == Some(it.address) };
+    let (live, gone): (Vec<_>, Vec<_>) = members.iter().filter(is_meant).partition(|it| it.state == State::Alive);
+    if gone.iter().all(|member| member.state == State::Left) && !live.is_empty() {
+        return Err(CommandError::NotDead.into());
     }
-    for member in dead {
-        agent.remove(&member.address.to_string()).await?;
+    if gone.is_empty() && !ignores_unknown {
+        return Err(Error::NoMember(node).into());
+    }
+    for member in gone {
+        if member.state == State::Dead {
+            agent.remove(&member.address.to_string()).await?;
+        }
+        if prune && let failed @ [first, ..] = &agent.prune(member.address).await?[..] {
+            let count = failed.len();
+            return Err(
+                format!("{count} members, such as {first}, still list it: they are older or unreachable").into()
+            );
+        }
     }
     Ok(())
 }
@@ -109,12 +131,18 @@ pub(super) async fn join(agent: &Agent, Join { existing }: Join) -> Result<Joine
     }
     let join = |seed: String| {
         let agent = agent.clone();
-        async move { agent.join_with_causes(&[seed]).await }
+        async move { agent.join_within(&[seed], JOIN_TIMEOUT).await }
     };
+    let began = Instant::now();
     let results = seeds.into_iter().map(join).collect::<JoinSet<_>>().join_all().await;
     match results.iter().filter(|result| result.is_ok()).count() {
         0 => Err(results.into_iter().find_map(Result::err).unwrap_or(Error::NoAnswer).into()),
-        num => Ok(Joined { num }),
+        num => {
+            // The join has succeeded even if the members are too old for this, or too slow.
+            let _ =
+                agent.handle.downgrade().sync(MEMBERS_TIMEOUT.saturating_sub(began.elapsed()), Scope::Members).await;
+            Ok(Joined { num })
+        }
     }
 }
 
@@ -147,7 +175,7 @@ pub(super) async fn stats(agent: &Agent) -> Result<Stats, Refusal> {
     ]))
 }
 
-pub(super) async fn coordinate(agent: &Agent, Node { node }: Node) -> Result<CoordinateOf, Refusal> {
+pub(super) async fn coordinate(agent: &Agent, Node { node, .. }: Node) -> Result<CoordinateOf, Refusal> {
     let find = move |driver: &mut Driver| {
         let address = driver.find(&node, true).ok()?;
         driver.node().coordinate_of(&address)

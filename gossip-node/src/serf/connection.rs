@@ -143,10 +143,12 @@ impl Connection {
         while self.queries.try_join_next().is_some() {}
         let response = match request {
             Request::Stream(stream) => confirm(seq, self.subscriptions.start_stream(&self.agent, seq, &stream.r#type)),
-            Request::Monitor => {
-                self.subscriptions.start_monitor(&self.agent, seq);
-                let log = "logs: journalctl -u hearsay-agent".to_owned();
-                [head(seq, ""), message(seq, "", &Record::Log { log })].concat()
+            Request::Monitor(monitor) => {
+                let log = self.access.log.as_ref().map(|log| log.monitor(&monitor.log_level));
+                self.subscriptions.start_monitor(&self.agent, seq, log);
+                let log = "this program does not share its log".to_owned();
+                let notice = self.access.log.is_none().then(|| message(seq, "", &Record::Log { log }));
+                [head(seq, ""), notice.unwrap_or_default()].concat()
             }
             Request::Stop(stop) => {
                 self.subscriptions.stop(stop.stop);
@@ -156,8 +158,7 @@ impl Connection {
                 head(seq, &format!("{QUERIES_MAX} queries are open: wait for the end of one"))
             }
             request => {
-                let may_manage_keys = self.access.token.is_some() || self.access.keys_without_token;
-                self.pending = Some(Box::pin(execute(self.agent.clone(), seq, request, may_manage_keys)));
+                self.pending = Some(Box::pin(execute(self.agent.clone(), seq, request, Arc::clone(&self.access))));
                 return Ok(());
             }
         };
@@ -189,7 +190,8 @@ impl Connection {
 }
 
 /// Serves a request that needs the agent.
-async fn execute(agent: Agent, seq: u64, request: Request, may_manage_keys: bool) -> Outcome {
+async fn execute(agent: Agent, seq: u64, request: Request, access: Arc<Access>) -> Outcome {
+    let may_manage_keys = access.token.is_some() || access.keys_without_token;
     let change_keys = |action, key| keys::change(&agent, seq, may_manage_keys, action, key);
     let response = match request {
         Request::Query(query) => match queries::start(&agent, seq, query).await {
@@ -206,12 +208,12 @@ async fn execute(agent: Agent, seq: u64, request: Request, may_manage_keys: bool
         Request::Leave => confirm(seq, agent.leave().await),
         Request::Stats => answer(seq, commands::stats(&agent).await),
         Request::Coordinate(node) => answer(seq, commands::coordinate(&agent, node).await),
-        Request::ForceLeave(node) => confirm(seq, commands::force_leave(&agent, node).await),
+        Request::ForceLeave(node) => confirm(seq, commands::force_leave(&agent, node, access.ignore_unknown).await),
         Request::ListKeys => keys::list(&agent, seq, may_manage_keys).await,
         Request::InstallKey(key) => change_keys(Action::Install, key).await,
         Request::UseKey(key) => change_keys(Action::Use, key).await,
         Request::RemoveKey(key) => change_keys(Action::Remove, key).await,
-        Request::Handshake(_) | Request::Auth(_) | Request::Stream(_) | Request::Monitor | Request::Stop(_) => {
+        Request::Handshake(_) | Request::Auth(_) | Request::Stream(_) | Request::Monitor(_) | Request::Stop(_) => {
             unreachable!("the connection serves these itself")
         }
     };

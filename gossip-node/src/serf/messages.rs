@@ -108,6 +108,14 @@ pub(super) struct Join {
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Node {
     pub(super) node: String,
+    /// Only in `force-leave`.
+    pub(super) prune: bool,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Monitor {
+    pub(super) log_level: String,
 }
 
 /// Start of each answer, and of each event that follows it.

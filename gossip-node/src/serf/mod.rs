@@ -11,6 +11,7 @@ mod coalesce;
 mod commands;
 mod connection;
 mod keys;
+mod log;
 mod messages;
 mod queries;
 mod request;
@@ -31,6 +32,7 @@ use crate::{Agent, Error};
 #[doc(hidden)]
 pub use coalesce::Coalescer;
 use connection::Connection;
+pub use log::Log;
 
 /// Most connections. A further one gets an error.
 const CONNECTIONS_MAX: usize = 64;
@@ -54,16 +56,20 @@ pub struct Access {
     pub token: Option<String>,
     /// Lets clients manage keys although there is no token.
     pub keys_without_token: bool,
+    /// Lets `force-leave` succeed for an unknown name, as under Serf.
+    pub ignore_unknown: bool,
+    /// The log that `monitor` shows. The program appends its lines.
+    pub log: Option<Log>,
 }
 
 /// Serves Serf's RPC at `address`. Serf's programs look for it at 127.0.0.1:7373. A client has to know the token, if
 /// there is one (`serf members -rpc-auth=TOKEN`).
 ///
 /// ```no_run
-/// use gossip_node::{Agent, Config, serf};
+/// use gossip_node::{Agent, serf};
 ///
 /// # async fn example() -> Result<(), gossip_node::Error> {
-/// let (agent, mut events) = Agent::start(Config::new("10.0.0.1")).await?;
+/// let (agent, mut events) = Agent::builder().start().await?;
 /// let server = serf::serve(&agent, ([127, 0, 0, 1], 7373).into(), None).await?;
 /// while events.next().await.is_some() {}
 /// server.end().await;

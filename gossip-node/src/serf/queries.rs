@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::commands::{Refusal, TagFilter};
 use super::messages::{QueryRequest, Record, message};
 use crate::config::parse_address;
-use crate::queries::{PING, Reply};
+use crate::queries::{PING, Reply, Wanted};
 use crate::{Agent, Answers, Member, Query};
 
 /// Time between the last response to a query and its end. Serf's program drops what it reads together with the end.
@@ -40,7 +40,8 @@ pub(super) async fn start(agent: &Agent, seq: u64, request: QueryRequest) -> Res
             && tags.matches(&member.tags)
     };
     let is_ping = query.name == PING;
-    let answers = agent.ask(query, is_filtered.then(|| Arc::new(filter) as _), request.request_ack).await?;
+    let wanted = if request.request_ack { Wanted::ReceiptsToo } else { Wanted::Answers };
+    let answers = agent.ask(query, is_filtered.then(|| Arc::new(filter) as _), wanted).await?;
     Ok(Started { seq, answers, is_ping })
 }
 
@@ -52,8 +53,8 @@ impl Started {
         while let Some(reply) = self.answers.next_reply().await {
             let _ = match reply {
                 Reply::Receipt(from) => send("ack", from, Bytes::new()).await,
-                Reply::Answer(_) if self.is_ping => continue,
-                Reply::Answer(answer) => send("response", answer.who, answer.payload).await,
+                Reply::Answer(answer, _) if !self.is_ping => send("response", answer.who, answer.payload).await,
+                Reply::Answer(..) | Reply::Failure(_) => continue,
             };
         }
         sleep(BEFORE_END).await;

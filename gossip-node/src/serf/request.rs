@@ -29,7 +29,7 @@ pub(super) enum Request {
     Query(QueryRequest),
     Respond(Respond),
     Stream(Stream),
-    Monitor,
+    Monitor(super::messages::Monitor),
     Stop(Stop),
     Tags(ChangeTags),
     Join(Join),
@@ -83,11 +83,7 @@ fn read_parts(rest: &mut &[u8], seq: &mut u64) -> Result<Request, DecodeError> {
         "query" => Request::Query(value(rest)?),
         "respond" => Request::Respond(value(rest)?),
         "stream" => Request::Stream(value(rest)?),
-        "monitor" => {
-            // It has a level, but there is only one line.
-            value::<serde::de::IgnoredAny>(rest)?;
-            Request::Monitor
-        }
+        "monitor" => Request::Monitor(value::<Option<_>>(rest)?.unwrap_or_default()),
         "stop" => Request::Stop(value(rest)?),
         "tags" => Request::Tags(value(rest)?),
         "join" => Request::Join(value(rest)?),
@@ -179,7 +175,7 @@ mod tests {
 
     #[test]
     fn what_is_no_request_is_refused_with_its_number() {
-        let level = request("monitor", &());
+        let level = request("monitor", &map("Unknown", ()));
         let nested = (0..20).fold(vec![0xc0], |inner, _| [&[0x91][..], &inner].concat());
         for (bytes, seq, part) in [
             (request("dance", &()), 7, "there is no command \"dance\""),

@@ -43,7 +43,7 @@ impl Filter {
 }
 
 /// Returns the event of a line, or the line of the log about missing ones. Serf has no messages.
-pub(super) fn record(event: Event, Stamp { time, coalesce }: Stamp) -> Option<Record> {
+pub(super) fn record(event: Event, Stamp { time, coalesce, .. }: Stamp) -> Option<Record> {
     let Event { id, who, what, .. } = event;
     Some(match what {
         EventKind::Member { change, address, tags } => {

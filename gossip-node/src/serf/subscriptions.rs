@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::coalesce::Coalescer;
 use super::commands::Refusal;
+use super::log::Monitor;
 use super::messages::{Record, append};
 use super::stream::{Filter, record};
-use crate::history::now_ms;
+use crate::wall::Wall;
 use crate::{Agent, Event, Events, Stamp};
 
 /// Most streams of a client.
@@ -24,6 +25,7 @@ pub(super) struct Subscriptions {
     streams: BTreeMap<u64, Filter>,
     /// Number of the request for the log.
     monitor: Option<u64>,
+    log: Option<Monitor>,
     events: Option<Events>,
     coalescer: Coalescer<Record>,
 }
@@ -34,19 +36,33 @@ impl Subscriptions {
         if self.streams.len() >= STREAMS_MAX {
             return Err(format!("{STREAMS_MAX} streams are open: stop one of them").into());
         }
+        self.follow(agent);
         self.streams.insert(seq, filter);
-        self.events.get_or_insert_with(|| agent.events(None));
         Ok(())
     }
 
-    pub(super) fn start_monitor(&mut self, agent: &Agent, seq: u64) {
-        self.monitor = Some(seq);
-        self.events.get_or_insert_with(|| agent.events(None));
+    pub(super) fn start_monitor(&mut self, agent: &Agent, seq: u64, log: Option<Monitor>) {
+        self.follow(agent);
+        (self.monitor, self.log) = (Some(seq), log);
+    }
+
+    /// Begins to read the history. Serf's agent coalesces for all clients, so a new one gets the events that it holds.
+    fn follow(&mut self, agent: &Agent) {
+        if self.events.is_none() {
+            let mut events = agent.events(Some(0));
+            while let Some(event) = events.try_next() {
+                self.on_entry(&mut Vec::new(), event, events.stamp());
+            }
+            self.coalescer.advance(Wall::System.now_ms());
+            self.events = Some(events);
+        }
     }
 
     pub(super) fn stop(&mut self, seq: u64) {
         self.streams.remove(&seq);
-        self.monitor.take_if(|monitor| *monitor == seq);
+        if self.monitor == Some(seq) {
+            (self.monitor, self.log) = (None, None);
+        }
         if self.streams.is_empty() && self.monitor.is_none() {
             *self = Self::default();
         }
@@ -56,13 +72,18 @@ impl Subscriptions {
     /// has ended. Nothing is lost if the wait is cancelled.
     pub(super) async fn next(&mut self) -> Option<Vec<u8>> {
         let Some(events) = &mut self.events else { return std::future::pending().await };
-        let first = match self.coalescer.flush_after(now_ms()) {
-            None => events.next().await?,
-            Some(time) => match timeout(time, events.next()).await {
-                Ok(Some(event)) => event,
-                Ok(None) | Err(_) => return Some(self.flush()),
-            },
+        let flush_after = self.coalescer.flush_after(Wall::System.now_ms());
+        let first = tokio::select! {
+            biased;
+            event = events.next() => event,
+            () = sleep(flush_after.unwrap_or_default()), if flush_after.is_some() => None,
+            Some(lines) = async { Some(self.log.as_mut()?.next().await) } => {
+                let mut bytes = Vec::new();
+                lines.into_iter().for_each(|log| self.write(&mut bytes, &Record::Log { log }));
+                return Some(bytes);
+            }
         };
+        let Some(first) = first else { return flush_after.map(|_| self.flush()) };
         let (mut bytes, stamp) = (Vec::new(), events.stamp());
         self.on_entry(&mut bytes, first, stamp);
         self.add_waiting(&mut bytes);

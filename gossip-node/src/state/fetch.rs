@@ -1,7 +1,8 @@
 //! The transfer of one owner's state, or of its changes, in segments from any members.
 //!
 //! A segment omits records that its sender's state has replaced. So the result is complete only when it reaches the
-//! newest head of all segments that went into it. Then it is exactly a state that the owner has had.
+//! newest head of all segments that went into it. Then it is exactly a state that the owner has had. A source keeps to
+//! the head that it began with, so a transfer that keeps to its source ends, whatever the owner writes meanwhile.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -35,7 +36,9 @@ pub(super) struct Fetch {
     base: u64,
     /// All records up to this version have arrived.
     position: u64,
-    newest: Option<Head>,
+    /// The position at which a gap was asked for last.
+    gap: Option<u64>,
+    pub(super) newest: Option<Head>,
     log: Log,
     open: Option<Open>,
     /// Segments that overtook others, by their beginning.
@@ -62,7 +65,8 @@ pub(super) struct Patch {
 impl Fetch {
     pub(super) fn new(offer: Offer, base: u64, due: Instant) -> Self {
         let (log, early) = Default::default();
-        Self { offer, next: None, due, failures: 0, base, position: base, newest: None, log, open: None, early }
+        let (next, gap, newest, open) = Default::default();
+        Self { offer, next, due, failures: 0, base, position: base, gap, newest, log, open, early }
     }
 
     pub(super) const fn want(&self) -> Message {
@@ -73,6 +77,16 @@ impl Fetch {
     pub(super) fn weight(&self) -> usize {
         let Head { version, size, .. } = self.offer.head;
         (version.saturating_sub(self.position) / 4).min(u64::from(size) / 1024).min(BURST as u64 - 1) as usize + 1
+    }
+
+    /// Returns true if a segment would end this transfer.
+    pub(super) fn ends_with(&self, segment: &Segment) -> bool {
+        segment.from <= self.position && segment.to == segment.head.version
+    }
+
+    /// Returns true once for each position, if a response has ended beyond it.
+    pub(super) fn has_new_gap(&mut self) -> bool {
+        self.early.values().any(|segment| segment.is_last) && self.gap.replace(self.position) != Some(self.position)
     }
 
     /// Returns the memory of what has arrived.

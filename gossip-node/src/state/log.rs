@@ -21,11 +21,11 @@ pub(super) struct Entry {
 
 pub(super) type Entries = BTreeMap<Arc<str>, Entry>;
 
-#[derive(Debug, Default)]
+/// Clones and readers share the maps, which are copied if the log changes while they hold them.
+#[derive(Debug, Clone, Default)]
 pub(super) struct Log {
-    /// Shared with readers, and copied if it changes while they hold it.
     entries: Arc<Entries>,
-    order: BTreeMap<u64, Arc<str>>,
+    order: Arc<BTreeMap<u64, Arc<str>>>,
     live: Usage,
     deleted: Usage,
 }
@@ -68,14 +68,14 @@ impl Log {
     /// Replaces the entry of a key by a later one. Returns the version of its last record.
     pub(super) fn put(&mut self, key: Arc<str>, entry: Entry) -> u64 {
         if let Some(old) = Arc::make_mut(&mut self.entries).remove(&key) {
-            self.order.remove(&old.version);
+            Arc::make_mut(&mut self.order).remove(&old.version);
             let usage = self.usage_of(&old);
             *usage = Usage { keys: usage.keys - 1, bytes: usage.bytes - len(&key, &old) };
         }
         let usage = self.usage_of(&entry);
         *usage = Usage { keys: usage.keys + 1, bytes: usage.bytes + len(&key, &entry) };
         let last = last_version(&key, &entry);
-        self.order.insert(entry.version, Arc::clone(&key));
+        Arc::make_mut(&mut self.order).insert(entry.version, Arc::clone(&key));
         Arc::make_mut(&mut self.entries).insert(key, entry);
         last
     }
@@ -87,7 +87,7 @@ impl Log {
     /// Returns the entries by version.
     pub(super) fn into_entries(self) -> impl Iterator<Item = (Arc<str>, Entry)> {
         let mut entries = Arc::unwrap_or_clone(self.entries);
-        self.order.into_values().filter_map(move |key| entries.remove_entry(&key))
+        Arc::unwrap_or_clone(self.order).into_values().filter_map(move |key| entries.remove_entry(&key))
     }
 
     /// Returns the segment that begins after `from`, with as many records as fit into `room` bytes.

@@ -3,8 +3,10 @@
 //! This file and `watch` connect applications and the driver to the `replicator`, which decides everything.
 
 mod fetch;
+mod lag;
 mod log;
 mod own;
+mod pins;
 mod queue;
 mod replicator;
 mod store;
@@ -16,17 +18,21 @@ mod wire;
 use std::net::SocketAddr;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use gossip_core::{CommandError, Event, Instant, Request};
 use serde::{Deserialize, Serialize};
 
-use crate::history::now_ms;
 use crate::warnings::Trouble;
 use crate::{Agent, Config, Driver, Error};
+use fetch::Offer;
 use log::Entries;
+pub(crate) use own::Changes;
 use replicator::{Limits, Replicator, View};
+use watch::Watchers;
 pub use watch::{StateChange, StateWatch};
+pub(crate) use wire::{Head, put_head, read_head};
 
 /// First byte of the service messages about state. Lower ones belong to calls.
 pub(crate) const SERVICE: u8 = 4;
@@ -35,6 +41,9 @@ pub(crate) const SERVICE: u8 = 4;
 const OWN_DEFAULT: usize = 64 << 10;
 pub(crate) const OWN_MAX: usize = 1 << 20;
 const OTHERS_DEFAULT: usize = 64 << 20;
+
+/// Lag from which on a warning is logged.
+const LAG_WARNING: Duration = Duration::from_secs(30);
 
 /// A key of a member, with its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +57,21 @@ pub struct StateEntry {
     pub key: String,
     /// Its value.
     pub value: Bytes,
+    /// True if the owner is dead or has left, with [`keep_departed_state`](Config::keep_departed_state).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub departed: bool,
+}
+
+/// A member of which this agent knows a newer state than it holds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StateLag {
+    /// Name of the owner, or its address if it has no name.
+    pub who: String,
+    /// Address of the owner.
+    pub address: SocketAddr,
+    /// Time since this agent heard of the first change that it lacks.
+    pub lag: Duration,
 }
 
 /// The result of [`Agent::state`].
@@ -65,6 +89,7 @@ pub struct StateList {
 struct Snapshot {
     who: String,
     address: SocketAddr,
+    departed: bool,
     /// `None` if there was no room.
     entries: Option<Arc<Entries>>,
 }
@@ -86,22 +111,31 @@ impl Snapshot {
 #[derive(Debug)]
 pub(crate) struct Replication {
     replicator: Replicator,
-    changed: tokio::sync::watch::Sender<()>,
+    watchers: Watchers,
     /// Number of refused states at the last warning.
     refused: u64,
 }
 
 impl Replication {
-    pub(crate) fn new(config: &Config, seed: u64) -> Result<Self, Error> {
+    pub(crate) fn new(config: &Config, unix_ms: u64, seed: u64) -> Result<Self, Error> {
         let limits = Limits {
             own: config.state_max.unwrap_or(OWN_DEFAULT),
             others: config.state_memory.unwrap_or(OTHERS_DEFAULT),
+            keeps_departed: config.keep_departed_state,
         };
         if limits.own > OWN_MAX {
             return Err(Error::config("state_max", format!("all members store this state: at most {OWN_MAX} bytes")));
         }
-        let replicator = Replicator::new(limits, now_ms().saturating_mul(1_000_000), seed);
-        Ok(Self { replicator, changed: tokio::sync::watch::Sender::new(()), refused: 0 })
+        let replicator = Replicator::new(limits, unix_ms.saturating_mul(1_000_000), seed);
+        Ok(Self { replicator, watchers: Watchers::default(), refused: 0 })
+    }
+
+    /// Returns the initial state of the configuration with that of the program, if it is within the limits.
+    pub(crate) fn check_initial(&self, config: &Config, of_program: Changes) -> Result<Changes, Error> {
+        let configured = config.initial_state.iter().map(|(key, value)| (key.clone(), Some(value.clone().into())));
+        let changes: Changes = configured.chain(of_program).collect();
+        let checked = self.replicator.check_first(changes.clone());
+        checked.map(|()| changes).map_err(|error| Error::config("initial_state", error.to_string()))
     }
 
     pub(crate) const fn counters(&self) -> [(&'static str, u64); 4] {
@@ -138,20 +172,14 @@ impl Agent {
         let copy = |value: &[u8]| Bytes::copy_from_slice(value);
         let changes = changes.into_iter().map(|(key, value)| (key.into(), value.map(|value| copy(value.as_ref()))));
         let changes = changes.collect();
-        let update = move |driver: &mut Driver| {
-            if driver.handover.is_some() {
-                return Err(CommandError::Left.into());
-            }
-            let now = driver.now();
-            driver.state.replicator.update(View { now, node: &driver.node }, changes)
-        };
-        self.with(update).await?
+        self.with(move |driver| driver.change_state(changes)).await?
     }
 
     /// Returns the value of a key of a live member, by name or address, as far as this agent has received it.
     ///
     /// # Errors
-    /// If the member is unknown or not alive, or [`Error::StateMissing`].
+    /// If the member is unknown, or not alive without [`keep_departed_state`](Config::keep_departed_state). Also
+    /// [`Error::StateMissing`].
     pub async fn get_state(&self, member: &str, key: &str) -> Result<Option<Bytes>, Error> {
         match self.snapshots(Some(member)).await?.pop() {
             Some(Snapshot { who, entries: None, .. }) => Err(Error::StateMissing(who)),
@@ -167,15 +195,23 @@ impl Agent {
         self.state_of(None, prefix).await
     }
 
+    /// Returns the live members whose newest known state has not arrived yet, the longest lag first.
+    ///
+    /// # Errors
+    /// [`Error::Ended`].
+    pub async fn state_lag(&self) -> Result<Vec<StateLag>, Error> {
+        self.with(Driver::state_lag).await
+    }
+
     pub(crate) async fn state_of(&self, member: Option<&str>, prefix: &str) -> Result<StateList, Error> {
         let mut list = StateList::default();
         let mut snapshots = self.snapshots(member).await?;
         snapshots.sort_by(|a, b| (&a.who, a.address).cmp(&(&b.who, b.address)));
-        for snapshot @ Snapshot { who, address, entries } in &snapshots {
+        for snapshot @ Snapshot { who, address, departed, entries } in &snapshots {
             list.missing.extend(entries.is_none().then(|| who.clone()));
             for (key, value) in snapshot.with_prefix(prefix) {
-                let entry = StateEntry { who: who.clone(), address: *address, key: key.into(), value: value.clone() };
-                list.entries.push(entry);
+                let (who, key, value) = (who.clone(), key.into(), value.clone());
+                list.entries.push(StateEntry { who, address: *address, key, value, departed: *departed });
             }
         }
         Ok(list)
@@ -184,20 +220,87 @@ impl Agent {
     async fn snapshots(&self, member: Option<&str>) -> Result<Vec<Snapshot>, Error> {
         let member = member.map(str::to_owned);
         let read = move |driver: &mut Driver| {
-            let owner = member.map(|member| driver.find_live(&member)).transpose()?;
-            Ok(driver.snapshots(owner))
+            let Some(member) = member else { return Ok(driver.snapshots().collect()) };
+            let owner = if driver.config.keep_departed_state {
+                driver.find(&member, true)?
+            } else {
+                driver.find_live(&member)?
+            };
+            Ok(driver.snapshot_of(owner).into_iter().collect())
         };
         self.with(read).await?
     }
 }
 
 impl Driver {
-    fn snapshots(&self, owner: Option<SocketAddr>) -> Vec<Snapshot> {
-        let states = self.state.replicator.states(&self.node).map(|(head, entries)| (head.owner, entries));
-        let chosen = states.filter(|&(address, _)| owner.is_none_or(|owner| owner == address));
-        chosen
-            .map(|(address, entries)| Snapshot { who: self.who(address), address, entries: entries.cloned() })
-            .collect()
+    fn snapshots(&self) -> impl Iterator<Item = Snapshot> {
+        self.state.replicator.owners().filter_map(|owner| self.snapshot_of(owner))
+    }
+
+    fn snapshot_of(&self, address: SocketAddr) -> Option<Snapshot> {
+        let (_, entries) = self.state.replicator.state(&self.node, address)?;
+        let departed = self.node.member(&address).is_some_and(|owner| !owner.state.is_live());
+        Some(Snapshot { who: self.who(address), address, departed, entries: entries.cloned() })
+    }
+
+    pub(crate) fn change_state(&mut self, changes: Changes) -> Result<usize, Error> {
+        if self.handover.is_some() {
+            return Err(CommandError::Left.into());
+        }
+        let now = self.now();
+        self.state.replicator.update(View { now, node: &self.node }, changes)
+    }
+
+    fn state_lag(&mut self) -> Vec<StateLag> {
+        let now = self.now();
+        let lags = self.state.replicator.lags(&self.node);
+        let mut lags: Vec<_> =
+            lags.map(|(address, since)| StateLag { who: self.who(address), address, lag: now.since(since) }).collect();
+        lags.sort_by_key(|owner| std::cmp::Reverse(owner.lag));
+        lags
+    }
+
+    pub(crate) fn warn_of_lag(&mut self) {
+        if let Some(owner) = self.state_lag().into_iter().next().filter(|owner| owner.lag >= LAG_WARNING) {
+            self.warnings.note(Trouble::StateLags(owner.who));
+        }
+    }
+
+    /// Returns the head of a member's state, if this agent can send it.
+    pub(crate) fn state_head(&self, owner: SocketAddr) -> Option<Head> {
+        self.state.replicator.state(&self.node, owner).filter(|(_, entries)| entries.is_some()).map(|(head, _)| head)
+    }
+
+    /// Fetches a state that `source` holds. Returns true if readers see it, or never will.
+    pub(crate) fn obtain_state(&mut self, head: Head, source: SocketAddr) -> Result<bool, Error> {
+        if self.state.replicator.lacks(&self.node, &head) {
+            let now = self.now();
+            self.state.replicator.on_offer(View { now, node: &self.node }, Offer { head, source, is_news: false });
+        }
+        match self.state.replicator.state(&self.node, head.owner) {
+            Some((_, None)) => Err(Error::StateMissing(self.who(head.owner))),
+            _ => Ok(!self.state.replicator.lacks(&self.node, &head)),
+        }
+    }
+
+    pub(crate) fn begin_state_handover(&mut self, now: Instant) {
+        self.state.replicator.begin_handover(View { now, node: &self.node });
+    }
+
+    /// Returns true if no member is known to hold this agent's last state, although one could.
+    pub(crate) fn is_state_at_risk(&self) -> bool {
+        let could_hold = |member: gossip_core::Member<'_, SocketAddr>| {
+            member.addr != self.node.local()
+                && member.state != gossip_core::MemberState::Left
+                && !self.node.lacks_extensions(&member.addr)
+        };
+        let is_alone = self.node.members().nth(1).is_none();
+        !self.state.replicator.is_handed_over() && (is_alone || self.node.members().any(could_hold))
+    }
+
+    /// Returns the live members that the handover waits for.
+    pub(crate) fn state_unconfirmed(&self, now: Instant) -> impl Iterator<Item = SocketAddr> {
+        self.state.replicator.unconfirmed(View { now, node: &self.node })
     }
 
     pub(crate) fn update_state(&mut self, now: Instant, event: &Event<SocketAddr>) {
@@ -211,8 +314,8 @@ impl Driver {
             // A refused datagram is like a lost one.
             let _ = self.request(Request::PostService { to, payload: payload.into() });
         }
-        if self.state.replicator.take_change() {
-            self.state.changed.send_replace(());
+        for owner in self.state.replicator.take_changed() {
+            self.tell_watchers(owner);
         }
         let refused = self.state.replicator.refused();
         if std::mem::replace(&mut self.state.refused, refused) < refused {

@@ -17,7 +17,7 @@ const KEYS_MAX: usize = 10_000;
 const DELETED_MIN: usize = 16 << 10;
 
 /// New values by key. `None` deletes a key.
-pub(super) type Changes = BTreeMap<String, Option<Bytes>>;
+pub(crate) type Changes = BTreeMap<String, Option<Bytes>>;
 
 #[derive(Debug)]
 pub(super) struct Own {

@@ -1,4 +1,4 @@
-//! A queue with at most one item for each owner.
+//! A queue with at most one item for each key.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -7,12 +7,12 @@ use std::net::SocketAddr;
 const LEN_MAX: usize = 16_384;
 
 #[derive(Debug)]
-pub(super) struct Queue<T> {
-    order: VecDeque<SocketAddr>,
-    items: BTreeMap<SocketAddr, T>,
+pub(super) struct Queue<T, K = SocketAddr> {
+    order: VecDeque<K>,
+    items: BTreeMap<K, T>,
 }
 
-impl<T> Queue<T> {
+impl<T, K: Copy + Ord> Queue<T, K> {
     pub(super) const fn new() -> Self {
         Self { order: VecDeque::new(), items: BTreeMap::new() }
     }
@@ -21,17 +21,17 @@ impl<T> Queue<T> {
         self.order.is_empty()
     }
 
-    /// Appends an item, or merges it into the one that waits for the same owner.
-    pub(super) fn push(&mut self, owner: SocketAddr, item: T, merge: impl FnOnce(&mut T, T)) {
-        if let Some(waiting) = self.items.get_mut(&owner) {
+    /// Appends an item, or merges it into the one that waits with the same key.
+    pub(super) fn push(&mut self, key: K, item: T, merge: impl FnOnce(&mut T, T)) {
+        if let Some(waiting) = self.items.get_mut(&key) {
             merge(waiting, item);
         } else if self.order.len() < LEN_MAX {
-            self.order.push_back(owner);
-            self.items.insert(owner, item);
+            self.order.push_back(key);
+            self.items.insert(key, item);
         }
     }
 
-    pub(super) fn pop(&mut self) -> Option<(SocketAddr, T)> {
+    pub(super) fn pop(&mut self) -> Option<(K, T)> {
         self.items.remove_entry(&self.order.pop_front()?)
     }
 }

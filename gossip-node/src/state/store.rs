@@ -1,6 +1,6 @@
 //! The replicas of all owners, within a memory limit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,8 +10,9 @@ use gossip_core::{Address as _, Instant, Node};
 use siphasher::sip::SipHasher13;
 
 use super::fetch::Patch;
+use super::lag::Lags;
 use super::log::{Entries, Log};
-use super::wire::{BITS_MAX, Head};
+use super::wire::{BITS_MAX, Head, Rank};
 
 /// Memory that a replica takes beside its entries, bytes.
 const REPLICA_OVERHEAD: usize = 1024;
@@ -35,16 +36,20 @@ pub(super) struct Store {
     replicas: BTreeMap<SocketAddr, Replica>,
     used: usize,
     limit: usize,
-    /// True if readers may see something else than at the last reset.
-    pub(super) has_changed: bool,
+    /// The states of members that are dead or have left stay readable. They are in no digest.
+    keeps_departed: bool,
+    lags: Lags,
+    /// Owners of which readers may see something else than at the last reset.
+    pub(super) changed: BTreeSet<SocketAddr>,
     /// States that found no room, and those that did not have their stated size.
     pub(super) refused: u64,
     pub(super) damaged: u64,
 }
 
 impl Store {
-    pub(super) const fn new(limit: usize) -> Self {
-        Self { replicas: BTreeMap::new(), used: 0, limit, has_changed: false, refused: 0, damaged: 0 }
+    pub(super) fn new(limit: usize, keeps_departed: bool) -> Self {
+        let (replicas, lags, changed) = Default::default();
+        Self { replicas, used: 0, limit, keeps_departed, lags, changed, refused: 0, damaged: 0 }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -61,9 +66,41 @@ impl Store {
         Some((replica.head, replica.log.as_ref()?))
     }
 
+    /// Returns the owners of all states, visible or not.
+    pub(super) fn owners(&self) -> impl Iterator<Item = SocketAddr> {
+        self.replicas.keys().copied()
+    }
+
+    /// Returns a state that readers see. One that found no room has no entries.
+    pub(super) fn readable(&self, node: &Members, owner: SocketAddr) -> Option<(Head, Option<&Arc<Entries>>)> {
+        let replica = self.replicas.get(&owner).filter(|it| is_visible(node, &it.head, self.keeps_departed))?;
+        Some((replica.head, replica.log.as_ref().map(Log::entries)))
+    }
+
+    /// Returns true for the state that readers would see, if only an older one is known.
+    pub(super) fn lacks(&self, node: &Members, head: &Head) -> bool {
+        is_visible(node, head, self.keeps_departed)
+            && self.replicas.get(&head.owner).is_none_or(|it| it.head.rank() < head.rank())
+    }
+
+    /// Returns the members that are dead or have left, each with the rank of its state here, if that is kept.
+    pub(super) fn departed(&self, node: &Members) -> Vec<(SocketAddr, Rank)> {
+        let members = self.keeps_departed.then(|| node.members()).into_iter().flatten();
+        let rank = |owner| self.replicas.get(&owner).map(|replica| replica.head.rank()).unwrap_or_default();
+        members.filter(|member| !member.state.is_live()).map(|member| (member.addr, rank(member.addr))).collect()
+    }
+
+    /// Returns the owners of which a newer state is known, and the time since which it is.
+    pub(super) fn lags(&self, node: &Members) -> impl Iterator<Item = (SocketAddr, Instant)> {
+        self.lags
+            .oldest()
+            .filter(move |(head, _)| is_visible(node, head, false))
+            .map(|(head, since)| (head.owner, since))
+    }
+
     /// Returns the states of the live members. Those that found no room have no entries.
     pub(super) fn visible(&self, node: &Members) -> impl Iterator<Item = (Head, Option<&Arc<Entries>>)> {
-        let visible = self.replicas.values().filter(move |replica| is_visible(node, &replica.head));
+        let visible = self.replicas.values().filter(move |replica| is_visible(node, &replica.head, false));
         visible.map(|replica| (replica.head, replica.log.as_ref().map(Log::entries)))
     }
 
@@ -96,6 +133,9 @@ impl Store {
                 self.insert(Replica { head, log: None, stored: now });
             }
             return None;
+        }
+        if node.member(&head.owner).is_some() {
+            self.lags.on_lacking(now, head);
         }
         Some(self.get(head.owner).filter(|(known, _)| known.epoch == head.epoch).map_or(0, |(known, _)| known.version))
     }
@@ -132,6 +172,7 @@ impl Store {
         };
         let obsolete: Vec<_> = self.replicas.values().filter(is_obsolete).map(|replica| replica.head.owner).collect();
         obsolete.into_iter().for_each(|owner| self.forget(owner));
+        self.lags.retain(|head| is_visible(node, head, false));
         if self.visible(node).any(|(_, entries)| entries.is_none()) {
             self.evict_hidden(node);
         }
@@ -144,7 +185,7 @@ impl Store {
 
     fn evict_hidden(&mut self, node: &Members) {
         self.replicas.retain(|owner, replica| {
-            if !is_visible(node, &replica.head) && replica.log.take().is_some() {
+            if !is_visible(node, &replica.head, self.keeps_departed) && replica.log.take().is_some() {
                 self.used -= cost(&replica.head);
             }
             node.member(owner).is_some()
@@ -153,14 +194,15 @@ impl Store {
 
     fn insert(&mut self, replica: Replica) {
         self.used += replica.log.as_ref().map_or(0, |_| cost(&replica.head));
+        self.lags.on_held(replica.head);
+        self.changed.insert(replica.head.owner);
         self.replicas.insert(replica.head.owner, replica);
-        self.has_changed = true;
     }
 
     fn remove(&mut self, owner: SocketAddr) -> Option<Replica> {
         let replica = self.replicas.remove(&owner)?;
         self.used -= replica.log.as_ref().map_or(0, |_| cost(&replica.head));
-        self.has_changed = true;
+        self.changed.insert(owner);
         Some(replica)
     }
 }
@@ -174,8 +216,9 @@ pub(super) fn is_current(node: &Members, head: &Head) -> bool {
     node.member(&head.owner).is_none_or(|owner| head.epoch.life >= owner.life())
 }
 
-fn is_visible(node: &Members, head: &Head) -> bool {
-    node.member(&head.owner).is_some_and(|owner| owner.state.is_live() && head.epoch.life >= owner.life())
+fn is_visible(node: &Members, head: &Head, if_departed: bool) -> bool {
+    let owner = node.member(&head.owner);
+    owner.is_some_and(|owner| (if_departed || owner.state.is_live()) && head.epoch.life >= owner.life())
 }
 
 /// Returns the bucket of an owner among 2^`bits`, and the fingerprint of its head.

@@ -48,7 +48,7 @@ pub(super) type Rank = (Epoch, u64);
 
 /// Identifies one state that an owner has had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Head {
+pub(crate) struct Head {
     pub(super) owner: SocketAddr,
     pub(super) epoch: Epoch,
     pub(super) version: u64,
@@ -57,6 +57,11 @@ pub(super) struct Head {
 }
 
 impl Head {
+    /// Like [`rank`](Self::rank), for other modules.
+    pub(crate) fn order(self) -> impl Ord {
+        self.rank()
+    }
+
     pub(super) const fn rank(&self) -> Rank {
         (self.epoch, self.version)
     }
@@ -186,7 +191,7 @@ fn put_position(out: &mut Vec<u8>, owner: &SocketAddr, (epoch, version): Rank) {
     put_varint(out, version);
 }
 
-fn put_head(out: &mut Vec<u8>, head: &Head) {
+pub(crate) fn put_head(out: &mut Vec<u8>, head: &Head) {
     put_position(out, &head.owner, head.rank());
     put_varint(out, head.size.into());
 }
@@ -217,7 +222,7 @@ fn read_rank(reader: &mut Reader<'_>) -> Option<Rank> {
     Some((Epoch { life: reader.varint32()?, number: reader.u64()? }, read_version(reader)?))
 }
 
-fn read_head(reader: &mut Reader<'_>) -> Option<Head> {
+pub(crate) fn read_head(reader: &mut Reader<'_>) -> Option<Head> {
     let (owner, (epoch, version)) = (reader.address()?, read_rank(reader)?);
     Some(Head { owner, epoch, version, size: reader.varint32()? })
 }

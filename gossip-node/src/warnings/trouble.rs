@@ -66,6 +66,10 @@ pub(crate) enum Trouble {
     /// Members exchange their lists only with short datagrams.
     LongLost,
     StateMemory,
+    /// A newer state of this member has been known for long.
+    StateLags(String),
+    /// An event of this member exceeded this agent's `datagram_max`.
+    EventTooLong(String),
     ReceiveFailed(String),
 }
 
@@ -110,6 +114,8 @@ impl Trouble {
             Self::GuessedAddress(own) => format!("this machine has no route to a seed, so {own} is a guess"),
             Self::FullBuffer => "datagrams get lost since the receive buffer is full".to_owned(),
             Self::StateMemory => "there is no room for the state of some members, so readers miss it".to_owned(),
+            Self::StateLags(name) => format!("changes to the state of {} do not arrive", name.escape_debug()),
+            Self::EventTooLong(name) => format!("{} has a greater datagram_max than this agent", name.escape_debug()),
             Self::ReceiveFailed(reason) => format!("cannot receive datagrams: {reason}"),
             Self::LongLost => "long datagrams get lost on the way to members".to_owned(),
         }
@@ -146,6 +152,10 @@ impl Trouble {
             Self::GuessedAddress(_) => "set --bind if the others cannot reach that address",
             Self::FullBuffer => "sysctl -w net.core.rmem_max=8388608, and restart the agent",
             Self::StateMemory => "raise --state-memory, or store less",
+            Self::StateLags(_) => "check for loss on the way, also of datagrams of datagram_max bytes",
+            Self::EventTooLong(_) => {
+                "its long events are delivered, but cannot be passed on. Set the same value under [protocol] on all hosts"
+            }
             Self::ReceiveFailed(_) => "check this program's transport",
             Self::LongLost => &format!("set datagram_max = {} under [protocol] on all hosts", gossip_core::SHORT_LEN),
         };

@@ -75,12 +75,13 @@ async fn a_query_brings_its_answers_in_one_piece_or_as_a_stream() {
         assert_eq!(again.status, 409, "only the first answer counts: {again:?}");
     };
     let (answers, ()) = tokio::join!(nodes[0].call("POST", ask, body), answer(&mut asked));
-    assert_eq!(answers.json(), json!({"members": 1, "answers": [{"who": "n2", "payload": "0.3"}]}));
+    let expected = json!({"who": "n2", "from": nodes[1].agent.address(), "generation": 0, "payload": "0.3"});
+    assert_eq!(answers.json(), json!({"members": 1, "answers": [expected]}));
 
     let mut answers = nodes[0].open(Request::new("POST", ask).body(body)).await;
     assert_eq!(answers.next().await, Some(json!({"members": 1})));
     answer(&mut asked).await;
-    assert_eq!(answers.next().await, Some(json!({"who": "n2", "payload": "0.3"})));
+    assert_eq!(answers.next().await, Some(expected));
     assert_eq!(answers.next().await, None);
 }
 

@@ -1,10 +1,15 @@
 //! Tests that need neither Unix nor other loopback addresses than 127.0.0.1. Most run in memory, with a paused clock.
 
 mod api;
+mod embedding;
 #[cfg(feature = "long-messages")]
 mod long;
+mod names;
+mod progress;
+mod requests;
 mod sockets;
 mod state;
+mod sync;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,6 +18,7 @@ use gossip_node::{Agent, Builder, MemoryNetwork, State};
 use tokio::time::sleep;
 
 const S: fn(u64) -> Duration = Duration::from_secs;
+const MS: fn(u64) -> Duration = Duration::from_millis;
 
 fn address(number: u8) -> SocketAddr {
     ([10, 0, 0, number], 7400).into()
@@ -33,6 +39,15 @@ async fn cluster<const SIZE: usize>(network: &MemoryNetwork, adjust: impl Fn(Bui
         assert_eq!(alive(agent).await, SIZE);
     }
     agents.try_into().unwrap()
+}
+
+/// Returns the datagrams that some agents have sent so far.
+async fn sent(agents: &[Agent]) -> u64 {
+    let mut sum = 0;
+    for agent in agents {
+        sum += agent.counters().await.unwrap()["datagrams_sent"];
+    }
+    sum
 }
 
 async fn alive(agent: &Agent) -> usize {

@@ -260,7 +260,7 @@ fn a_stuck_client_misses_events_and_delays_nobody() {
     let mut stuck = cluster.client(1);
     assert_eq!(stuck.ask("monitor", Some(map([("LogLevel", "INFO".into())]))), "");
     let monitor = stuck.seq;
-    assert_eq!(stuck.next(monitor)["Log"], "logs: journalctl -u hearsay-agent".into());
+    assert_eq!(stuck.next(monitor)["Log"], "this program does not share its log".into());
     assert_eq!(stuck.ask("stream", Some(map([("Type", "user".into())]))), "");
     let agent = &cluster.agents[0].0;
     let count = 20_000;

@@ -67,3 +67,57 @@ fn addressed_members_acknowledge_a_query_without_responding() {
         assert_eq!(names, expected, "{role}");
     }
 }
+
+#[test]
+fn a_new_stream_gets_an_event_that_is_still_being_coalesced() {
+    let cluster = Cluster::start(1);
+    let mut writer = cluster.client(1);
+    let event = |name: &str, coalesce: bool| Some(map([("Name", name.into()), ("Coalesce", coalesce.into())]));
+    // On a slow machine the burst can end before the stream begins.
+    let attempt = |_| {
+        let began = std::time::Instant::now();
+        assert_eq!(writer.ask("event", event("before", false)) + &writer.ask("event", event("held", true)), "");
+        let mut reader = subscribe(&cluster, 1);
+        (began.elapsed().as_millis() < 500).then(|| reader.next(reader.seq)["Name"].clone())
+    };
+    assert_eq!((0..10).find_map(attempt), Some("held".into()));
+}
+
+#[test]
+fn a_join_returns_with_all_members_and_a_pruned_one_is_gone_everywhere() {
+    let mut cluster = Cluster::start(4);
+    cluster.kill_last();
+    let is_dead = |number: usize| {
+        let members = cluster.agents[number].0.members_now();
+        members.iter().any(|member| member.state == gossip_node::State::Dead)
+    };
+    test_support::until("all hold it dead", || (0..3).all(is_dead));
+    let other = Cluster::start_with(1, |_, config| config.name = Some("new".into()));
+    let mut client = other.client(1);
+    let seeds = Value::Array(vec![cluster.agents[1].0.address().to_string().into()]);
+    assert_eq!(client.ask("join", Some(map([("Existing", seeds)]))), "");
+    assert_eq!(client.read()["Num"], 1.into());
+    assert_eq!(client.ask("members", None), "");
+    assert_eq!(crate::names(&client.read()), ["n1", "n2", "n3", "new"]);
+
+    let prune = || cluster.client(1).ask("force-leave", Some(map([("Node", "n4".into()), ("Prune", true.into())])));
+    assert_eq!(prune(), "");
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert!(cluster.agents.iter().all(|(agent, _)| agent.members_now().iter().all(|member| member.name != "n4")));
+    assert!(prune().contains("there is no member n4"));
+}
+
+#[test]
+fn a_monitor_gets_the_log_from_its_level_on() {
+    let cluster = Cluster::start(1);
+    let (mut access, log) = (gossip_node::serf::Access::default(), gossip_node::serf::Log::default());
+    (access.log, access.ignore_unknown) = (Some(log.clone()), true);
+    let server = cluster.runtime.block_on(crate::serve_with(&cluster.agents[0].0, crate::HERE, access)).unwrap();
+    let mut client = Client::greet(server.address());
+    assert_eq!(client.ask("force-leave", Some(map([("Node", "unknown".into())]))), "");
+    log.push("10:42  WARN before\n");
+    assert_eq!(client.ask("monitor", Some(map([("LogLevel", "warn".into())]))), "");
+    ["10:43  INFO no ERROR", "10:44 ERROR after"].into_iter().for_each(|line| log.push(line));
+    let lines = [(); 2].map(|()| client.next(client.seq)["Log"].clone());
+    assert_eq!(lines, ["10:42  WARN before".into(), "10:44 ERROR after".into()]);
+}

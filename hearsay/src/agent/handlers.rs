@@ -22,6 +22,7 @@ pub(super) struct Handlers {
     socket: PathBuf,
     replay: Option<Replay>,
     marker: Marker,
+    parallel: usize,
     handlers: watch::Sender<Vec<Handler>>,
     /// Changes when the agent has ended, to whether it has left.
     has_left: watch::Sender<bool>,
@@ -44,6 +45,7 @@ impl Handlers {
             socket,
             replay,
             marker,
+            parallel: own.parallel_handlers.get().into(),
             handlers: watch::Sender::default(),
             has_left: watch::Sender::default(),
             task: Mutex::default(),
@@ -56,8 +58,8 @@ impl Handlers {
         self.handlers.send_replace(handlers.to_vec());
         if task.is_empty() && !handlers.is_empty() {
             let replay = self.replay.clone().filter(|_| is_agent_new);
-            let start =
-                Start { what: String::new(), with_members: true, is_agent_new, replay, marker: self.marker.clone() };
+            let (marker, parallel) = (self.marker.clone(), self.parallel);
+            let start = Start { what: String::new(), with_members: true, is_agent_new, replay, marker, parallel };
             let (client, has_left) = (Client::Agent(self.socket.clone()), self.has_left.subscribe());
             let runner = Runner::connect(client, start, self.handlers.subscribe(), |text| warn!("{text}")).await;
             let runner = runner.map_err(|error| Error::Failed(format!("event_handlers cannot start: {error}")))?;

@@ -6,11 +6,12 @@
 mod compat;
 
 use std::io::{self, Write};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use gossip_node::serf;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -36,6 +37,8 @@ pub(crate) struct Log {
 struct Lines {
     orders: SyncSender<Order>,
     lost: Arc<AtomicU64>,
+    /// A copy of the last lines for `serf monitor`, once that is served.
+    recent: Arc<OnceLock<serf::Log>>,
 }
 
 #[derive(Debug)]
@@ -49,7 +52,7 @@ impl Log {
     /// Starts the log.
     pub(crate) fn start(filter: Targets) -> Result<Self, Error> {
         let (orders, receiver) = sync_channel(LINES_MAX);
-        let lines = Lines { orders, lost: Arc::default() };
+        let lines = Lines { orders, lost: Arc::default(), recent: Arc::default() };
         let lost = Arc::clone(&lines.lost);
         std::thread::Builder::new()
             .name("log".to_owned())
@@ -64,6 +67,11 @@ impl Log {
             .with_writer(move || writer.clone());
         tracing_subscriber::registry().with(filter).with(format).init();
         Ok(Self { filter: handle, lines })
+    }
+
+    /// Returns the last lines, which are kept from the first call on.
+    pub(crate) fn recent(&self) -> serf::Log {
+        self.lines.recent.get_or_init(serf::Log::default).clone()
     }
 
     /// Takes another filter.
@@ -112,6 +120,9 @@ fn write(orders: &Receiver<Order>, lost: &AtomicU64) {
 /// Takes a whole line in each call, as the formatter writes it.
 impl Write for Lines {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if let Some(recent) = self.recent.get() {
+            recent.push(&String::from_utf8_lossy(line));
+        }
         if self.orders.try_send(Order::Write(line.to_vec())).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);
         }

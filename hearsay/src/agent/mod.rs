@@ -214,6 +214,7 @@ impl Program {
         let api = http::serve(&self.agent, listen, routes).await.map_err(explain)?;
         let mut access = rpc::Access::default();
         (access.token, access.keys_without_token) = (own.rpc_auth.or(own.token), own.serf_keys);
+        (access.ignore_unknown, access.log) = (own.serf_ignore_unknown, own.serf_rpc.map(|_| self.log.recent()));
         let serf = match own.serf_rpc {
             Some(address) => Some(rpc::serve_with(&self.agent, address, access).await.map_err(explain)?),
             None => None,
@@ -295,8 +296,10 @@ impl Program {
         reloaded.changed.extend(changed);
         reloaded.restart.extend(restart);
         // Those that need a restart differ until then.
-        let Own { api, http, serf_rpc, serf_keys, token, rpc_auth, .. } = settings.own;
-        let own = Own { api, http, serf_rpc, serf_keys, token, rpc_auth, ..new.own };
+        let Own { api, http, serf_rpc, serf_keys, serf_ignore_unknown, parallel_handlers, token, rpc_auth, .. } =
+            settings.own;
+        let own =
+            Own { api, http, serf_rpc, serf_keys, serf_ignore_unknown, parallel_handlers, token, rpc_auth, ..new.own };
         self.settings.send_replace(Settings { own, ..new });
         info!(changed = reloaded.changed.join(","), restart = reloaded.restart.join(","), "reloaded");
         Ok(reloaded)

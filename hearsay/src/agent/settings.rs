@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::net::SocketAddr;
+use std::num::NonZeroU8;
 use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
@@ -31,6 +32,15 @@ pub(super) const OWN: &[(&str, &str)] = &[
          Hearsay's own settings override it.",
     ),
     ("serf_keys", "If true, \"serf keys\" may change keys and list their secrets without a token. Default: false."),
+    (
+        "serf_ignore_unknown",
+        "If true, \"serf force-leave\" of an unknown name succeeds, as under Serf. Default: false.",
+    ),
+    (
+        "parallel_handlers",
+        "Most of Serf's event handlers that run at once for events and queries. Those for members keep their order. \
+         Default: 1.",
+    ),
     (
         "token",
         "Secret that callers on TCP need. Without one, \"hearsay page\" prints a new one after each start, and Serf's programs \
@@ -77,6 +87,8 @@ pub(crate) struct Own {
     pub(crate) serf_rpc: Option<SocketAddr>,
     pub(crate) serf_config: Vec<PathBuf>,
     pub(crate) serf_keys: bool,
+    pub(crate) serf_ignore_unknown: bool,
+    pub(crate) parallel_handlers: NonZeroU8,
     pub(crate) token: Option<String>,
     pub(crate) log: String,
     pub(crate) leave_on_terminate: bool,
@@ -140,12 +152,14 @@ impl clap::Args for Sources {
             let value = Arg::new(key).long(flag(key)).env(variable(key)).value_name("VALUE").hide_env_values(true);
             let value = value.help(about);
             match key {
-                "join" => value.action(ArgAction::Append),
+                "join" | "initial_state" => value.action(ArgAction::Append),
                 "tags" => value.action(ArgAction::Append).alias("tag"),
                 "serf_config" => value.action(ArgAction::Append).value_name("FILE_OR_DIR"),
-                "serf_keys" | "leave_on_terminate" | "long_messages" => {
-                    value.num_args(0..=1).default_missing_value("true")
-                }
+                "serf_keys"
+                | "serf_ignore_unknown"
+                | "leave_on_terminate"
+                | "long_messages"
+                | "keep_departed_state" => value.num_args(0..=1).default_missing_value("true"),
                 _ => value,
             }
         });
@@ -215,6 +229,8 @@ impl Default for Own {
             serf_rpc: None,
             serf_config: Vec::new(),
             serf_keys: false,
+            serf_ignore_unknown: false,
+            parallel_handlers: NonZeroU8::MIN,
             token: None,
             log: "info".to_owned(),
             leave_on_terminate: true,
@@ -249,6 +265,11 @@ impl Settings {
             "ssh_config" => self.own.ssh_config = Some(text.into()),
             "serf_config" => self.own.serf_config = vec![text.into()],
             "serf_keys" => self.own.serf_keys = switch(text)?,
+            "serf_ignore_unknown" => self.own.serf_ignore_unknown = switch(text)?,
+            "parallel_handlers" => {
+                self.own.parallel_handlers =
+                    text.parse().map_err(|_| format!("{text:?} is not a number from 1 to 255"))?;
+            }
             "leave_on_terminate" => self.own.leave_on_terminate = switch(text)?,
             "protocol" if text.starts_with('{') => {
                 self.config.protocol = serde_json::from_str(text).map_err(|error| error.to_string())?;
@@ -297,6 +318,8 @@ impl Own {
                 ("token", self.token != other.token),
                 ("rpc_auth", self.rpc_auth != other.rpc_auth),
                 ("serf_keys", self.serf_keys != other.serf_keys),
+                ("serf_ignore_unknown", self.serf_ignore_unknown != other.serf_ignore_unknown),
+                ("parallel_handlers", self.parallel_handlers != other.parallel_handlers),
                 #[cfg(feature = "tasks")]
                 ("server", self.server != other.server),
                 #[cfg(feature = "ssh")]

@@ -59,11 +59,12 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
         let name = setting(key.get_ref()).ok_or_else(|| (at, unknown(key.get_ref())))?;
         given.push(name);
         match (name, value.get_mut()) {
-            ("tags", DeValue::Table(tags)) => {
-                doubts.extend(misplaced(tags, "a tag"));
+            ("tags" | "initial_state", DeValue::Table(tags)) => {
+                let role = if name == "tags" { "a tag" } else { "a key of the state" };
+                doubts.extend(misplaced(tags, role));
                 if let Some((key, _)) = tags.iter().find(|(_, value)| value.get_ref().is_table()) {
-                    let reason = "a tag is text, not a table: put a name with dots in quotes, as in \"a.b\" = \"c\"";
-                    return Err((Some(key.span().start), reason.to_owned()));
+                    let reason = "is text, not a table: put a name with dots in quotes, as in \"a.b\" = \"c\"";
+                    return Err((Some(key.span().start), format!("{role} {reason}")));
                 }
                 tags.iter_mut().for_each(|(_, value)| quote(value, text));
             }
@@ -110,7 +111,7 @@ fn explain((at, reason): Mistake, text: &str) -> Mistake {
 fn as_flag(name: &str, value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
-        DeValue::Array(tags) if name == "tags" => {
+        DeValue::Array(tags) if name == "tags" || name == "initial_state" => {
             Some(tags.iter().map(|tag| tag.get_ref().as_str()).collect::<Option<Vec<_>>>()?.join(","))
         }
         _ => None,

@@ -39,7 +39,7 @@ pub(crate) use url::Url;
 /// Longest time that an agent may take until it begins to answer. To join or leave takes it 5 s at most.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// The same for a part of a file or a long message, which has to travel first.
+/// The same for a part of a file or a long message or response, which has to travel first, and for a sync.
 const PATIENCE_PUT: Duration = Duration::from_secs(60);
 
 /// The same for advice. The server gives its model two minutes.
@@ -47,6 +47,8 @@ const PATIENCE_ADVICE: Duration = Duration::from_secs(135);
 
 pub(crate) const ADVICE: &str = "/api/advice";
 pub(crate) const LONG_MESSAGES: &str = "/api/long-messages";
+pub(crate) const REQUESTS: &str = "/api/requests";
+pub(crate) const SYNC: &str = "/api/sync";
 pub(crate) const TAKE_MESSAGE: &str = "/api/long-messages/take";
 
 const JSON: Header<'_> = ("accept", "application/json");
@@ -211,7 +213,8 @@ impl Client {
         let patience = match request.uri().path() {
             // The agent acknowledges the message in its response, so that has to be read however late.
             TAKE_MESSAGE => Duration::MAX,
-            path if is_file || path == LONG_MESSAGES => PATIENCE_PUT,
+            path if is_file || [LONG_MESSAGES, REQUESTS, SYNC].contains(&path) => PATIENCE_PUT,
+            path if path.starts_with("/api/queries/") => PATIENCE_PUT,
             path if path.ends_with(ADVICE) => PATIENCE_ADVICE,
             _ => PATIENCE,
         };

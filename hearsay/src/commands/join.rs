@@ -11,6 +11,8 @@ pub(crate) struct Arguments {
     /// others get a warning after at most 5 s.
     #[arg(value_name = "HOST[:PORT]", required = true)]
     seeds: Vec<String>,
+    #[command(flatten)]
+    sync: super::sync::Flag,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -25,6 +27,6 @@ impl Arguments {
         for cause in not_joined {
             output::complain(format_args!("joined, but not through all seeds: {}", output::escape(&cause)));
         }
-        Ok(())
+        self.sync.wait(client).await
     }
 }

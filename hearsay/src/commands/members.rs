@@ -26,6 +26,8 @@ pub(crate) struct Arguments {
     /// Wait until the agent answers and this number of members are alive, at most 30 s.
     #[arg(long, value_name = "NUMBER")]
     wait: Option<usize>,
+    #[command(flatten)]
+    sync: super::sync::Flag,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -48,6 +50,7 @@ impl Arguments {
         if let Some(number) = self.wait {
             wait(client, number).await?;
         }
+        self.sync.wait(client).await?;
         let states: Vec<_> = self.state.iter().map(|state| format!("{state:?}").to_lowercase()).collect();
         let filter = if states.is_empty() { String::new() } else { format!("?state={}", states.join(",")) };
         let text = client.get(&format!("/api/members{filter}")).await?;

@@ -15,10 +15,12 @@ mod query;
 mod receive;
 mod reload;
 mod remove;
+mod request;
 mod send;
 #[cfg(feature = "server")]
 mod server;
 mod state;
+mod sync;
 mod tags;
 mod watch;
 
@@ -47,6 +49,8 @@ pub(crate) enum Command {
     Event(event::Arguments),
     /// Ask members, and print their answers.
     Query(query::Arguments),
+    /// Ask one member, and write its response of up to 1 MiB to standard output, or fail with its error.
+    Request(request::Arguments),
     /// Send a message to one member. Without --long it may be lost.
     Send(send::Arguments),
     /// Wait for one long message, and write its bytes to standard output.
@@ -102,6 +106,7 @@ impl Command {
             Self::Members(arguments) => arguments.run(&client, json).await,
             Self::Event(arguments) => arguments.run(&client, json).await,
             Self::Query(arguments) => arguments.run(&client, json).await,
+            Self::Request(arguments) => arguments.run(&client, json).await,
             Self::Send(arguments) => arguments.run(&client).await,
             Self::Watch(arguments) => arguments.run(&client, json).await,
             Self::On(arguments) => arguments.run(api.as_deref()).await,

@@ -1,4 +1,5 @@
 use std::ffi::OsString;
+use std::num::NonZeroU8;
 use std::path::Path;
 use std::time::Duration;
 
@@ -32,6 +33,9 @@ pub(crate) struct Arguments {
     /// Respond to a query with standard output alone, even if it is empty. Standard error is inherited.
     #[arg(long)]
     stdout_response: bool,
+    /// Most commands that run at once. Those for members always run in order.
+    #[arg(long, default_value = "1", value_name = "NUMBER")]
+    parallel: NonZeroU8,
     /// The command. It reads the payload from standard input. For a query, anything that it prints to standard output
     /// or standard error is the response.
     #[arg(last = true, required = true)]
@@ -48,18 +52,23 @@ impl Arguments {
                 Err(_) => std::future::pending().await,
             }
         });
+        let mut runner = None;
         // The command runs in the future that ends here, and ends with it.
-        tokio::select! {
-            result = self.follow(api) => result,
+        let result = tokio::select! {
+            result = self.follow(api, &mut runner) => result,
             () = interrupt => Ok(()),
             () = terminate => Ok(()),
             () = hangup => Ok(()),
+        };
+        if let Some(runner) = &mut runner {
+            runner.kill().await;
         }
+        result
     }
 
     /// Runs the command for each line, and waits for an agent that is being restarted.
-    async fn follow(&self, api: Option<&Path>) -> Result<(), Error> {
-        let mut runner = self.connect(api).await?;
+    async fn follow(&self, api: Option<&Path>, runner: &mut Option<Runner>) -> Result<(), Error> {
+        let runner = runner.insert(self.connect(api).await?);
         loop {
             runner.follow().await;
             runner.reconnect().await;
@@ -68,7 +77,8 @@ impl Arguments {
 
     async fn connect(&self, api: Option<&Path>) -> Result<Runner, Error> {
         let filter = Filter::parse(&self.what).map_err(Error::Failed)?;
-        let mut start = Start { what: filter.for_api(), with_members: self.current, ..Start::default() };
+        let parallel = self.parallel.get().into();
+        let mut start = Start { what: filter.for_api(), with_members: self.current, parallel, ..Start::default() };
         let action = Action::Program {
             arguments: self.command.clone(),
             timeout: self.timeout,

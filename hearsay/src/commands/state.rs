@@ -30,6 +30,8 @@ pub(crate) enum Command {
         /// Print only this member's value, byte for byte. A name or an address.
         #[arg(long)]
         member: Option<String>,
+        #[command(flatten)]
+        sync: super::sync::Flag,
     },
     /// Delete a key of this agent.
     Rm {
@@ -44,6 +46,8 @@ pub(crate) enum Command {
         /// List only this member's keys. A name or an address.
         #[arg(long)]
         member: Option<String>,
+        #[command(flatten)]
+        sync: super::sync::Flag,
     },
     /// Print the keys of all live members, and then their changes.
     Watch {
@@ -65,9 +69,15 @@ struct Entry {
     key: String,
     value: Option<String>,
     value_base64: Option<String>,
+    #[serde(default)]
+    departed: bool,
 }
 
 impl Entry {
+    fn owner(&self) -> String {
+        format!("{}{}", escape(&self.who), if self.departed { " (departed)" } else { "" })
+    }
+
     /// Returns `None` for a key that is gone.
     fn bytes(&self) -> Option<Vec<u8>> {
         self.value.clone().map(String::into_bytes).or_else(|| BASE64_STANDARD.decode(self.value_base64.as_ref()?).ok())
@@ -96,19 +106,21 @@ impl Command {
                 client.send("PUT", &path(&key)?, &body.to_string()).await.map(drop)
             }
             Self::Rm { key } => client.send("DELETE", &path(&key)?, "").await.map(drop),
-            Self::Get { key, member } => {
+            Self::Get { key, member, sync } => {
+                sync.wait(client).await?;
                 let list = client.read(&format!("{}?{}", path(&key)?, of(&member))).await?;
                 show(list, json, |entries| {
                     entries.iter().try_for_each(|entry| match member {
                         Some(_) => output::write(&entry.bytes().unwrap_or_default()),
-                        None => output::print(format!("{}  {}", escape(&entry.who), entry.text())),
+                        None => output::print(format!("{}  {}", entry.owner(), entry.text())),
                     })
                 })
             }
-            Self::Ls { prefix, member } => {
+            Self::Ls { prefix, member, sync } => {
+                sync.wait(client).await?;
                 let list = client.read(&format!("/api/state?prefix={}&{}", encode(&prefix), of(&member))).await?;
                 show(list, json, |entries| {
-                    let rows = entries.iter().map(|entry| [escape(&entry.who), escape(&entry.key), entry.summary()]);
+                    let rows = entries.iter().map(|entry| [entry.owner(), escape(&entry.key), entry.summary()]);
                     let head = ["MEMBER", "KEY", "VALUE"].map(str::to_owned);
                     output::print(output::table(&std::iter::once(head).chain(rows).collect::<Vec<_>>()))
                 })

@@ -10,7 +10,7 @@ use crate::event::Event;
 use crate::output;
 
 /// The agent at which a handler runs.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Clone, Deserialize)]
 pub(super) struct Own {
     pub(super) name: String,
     pub(super) address: String,

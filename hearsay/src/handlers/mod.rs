@@ -1,7 +1,7 @@
 //! Event handlers, for `hearsay on` and for `event_handlers` in Serf's configuration.
 //!
 //! A [`Runner`] reads the agent's history through the API. `schedule` decides what the handlers are told, and
-//! `process` runs them, one at a time.
+//! `process` runs them: one at a time, unless more are allowed.
 
 mod environment;
 mod filter;

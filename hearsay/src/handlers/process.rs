@@ -6,6 +6,7 @@ use std::io::{self, PipeWriter, Read as _};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use gossip_node::RESPONSE_MAX;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -19,7 +20,7 @@ use crate::output::escape;
 
 const SHELL: &str = "/bin/sh";
 
-/// Bytes kept of the end of the output. This is more than any response can hold.
+/// Bytes kept of the end of the output, except for a request. This is more than any answer can hold.
 const OUTPUT_MAX: usize = 64 << 10;
 
 /// Bytes of the end of the output that a message shows.
@@ -39,7 +40,17 @@ pub(super) struct Invocation<'a> {
     pub(super) action: &'a Action,
     pub(super) variables: Vec<(String, OsString)>,
     pub(super) input: Vec<u8>,
-    pub(super) is_query: bool,
+    pub(super) reply: Reply,
+}
+
+/// What the sender of an entry waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reply {
+    None,
+    /// An answer to a query, if the handler has one.
+    Answer,
+    /// The response to a request, even an empty one.
+    Response,
 }
 
 /// A process with its group, which ends when this is dropped.
@@ -53,7 +64,9 @@ impl Invocation<'_> {
     /// Runs the handler to its end. Returns the response, if this is a query and the handler has one.
     pub(super) async fn run(self) -> Result<Option<Vec<u8>>, String> {
         let running = self.start().map_err(|error| format!("cannot start: {}", self.explain(&error)))?;
-        let mut finish = std::pin::pin!(running.finish(&self.input));
+        // One more byte for a final newline, and one to notice an excess.
+        let kept = if self.reply == Reply::Response { RESPONSE_MAX + 2 } else { OUTPUT_MAX };
+        let mut finish = std::pin::pin!(running.finish(&self.input, kept));
         let finished = match *self.action {
             Action::Program { timeout: limit, .. } => {
                 let killed = |_| format!("killed after {}", humantime::format_duration(limit));
@@ -62,7 +75,7 @@ impl Invocation<'_> {
             Action::Script(_) => match timeout(SLOW_AFTER, &mut finish).await {
                 Ok(finished) => finished,
                 Err(_) => {
-                    warn!("{} has run for {SLOW_AFTER:?}, and all other handlers wait for it", self.action);
+                    warn!("{} has run for {SLOW_AFTER:?}, and other handlers may wait for it", self.action);
                     finish.await
                 }
             },
@@ -72,11 +85,17 @@ impl Invocation<'_> {
             return Err(format!("ended with {status}{}", excerpt(&output)));
         }
         debug!("{} succeeded{}", self.action, excerpt(&output));
-        if !self.is_query || (output.is_empty() && !self.responds_with_stdout()) {
+        if self.reply == Reply::None
+            || (self.reply == Reply::Answer && output.is_empty() && !self.responds_with_stdout())
+        {
             return Ok(None);
         }
+        let is_cut = output.len() == kept;
         if matches!(self.action, Action::Program { .. }) {
             output.truncate(output.iter().rposition(|&byte| byte != b'\n').map_or(0, |last| last + 1));
+        }
+        if self.reply == Reply::Response && (is_cut || output.len() > RESPONSE_MAX) {
+            return Err(format!("it printed more than the {RESPONSE_MAX} bytes that a response can have"));
         }
         Ok(Some(output))
     }
@@ -86,7 +105,7 @@ impl Invocation<'_> {
     }
 
     fn start(&self) -> io::Result<Running> {
-        let is_captured = self.is_query || matches!(self.action, Action::Script(_));
+        let is_captured = self.reply != Reply::None || matches!(self.action, Action::Script(_));
         let (reader, writer) = is_captured.then(io::pipe).transpose()?.unzip();
         let output = reader.map(|reader| pipe::Receiver::from_owned_fd(reader.into())).transpose()?;
         let command = |program: &OsStr| self.command(program, writer.as_ref());
@@ -133,11 +152,11 @@ impl Invocation<'_> {
 
 impl Running {
     /// Gives the process its input, and waits until it has closed its output and ended.
-    async fn finish(mut self, input: &[u8]) -> io::Result<(ExitStatus, Vec<u8>)> {
+    async fn finish(mut self, input: &[u8], kept: usize) -> io::Result<(ExitStatus, Vec<u8>)> {
         let stdin = self.child.stdin.take();
         // Not every handler reads its input.
         let write = async { stdin?.write_all(input).await.ok() };
-        let (_, output) = tokio::join!(write, read_tail(self.output.take()));
+        let (_, output) = tokio::join!(write, read_tail(self.output.take(), kept));
         Ok((self.child.wait().await?, output?))
     }
 }
@@ -150,13 +169,16 @@ impl Drop for Running {
     }
 }
 
-async fn read_tail(pipe: Option<pipe::Receiver>) -> io::Result<Vec<u8>> {
+async fn read_tail(pipe: Option<pipe::Receiver>, kept: usize) -> io::Result<Vec<u8>> {
     let mut output = Vec::new();
     if let Some(mut pipe) = pipe {
         while pipe.read_buf(&mut output).await? > 0 {
-            output.drain(..output.len().saturating_sub(OUTPUT_MAX));
+            if output.len() >= 2 * kept {
+                output.drain(..output.len() - kept);
+            }
         }
     }
+    output.drain(..output.len().saturating_sub(kept));
     Ok(output)
 }
 

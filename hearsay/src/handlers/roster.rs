@@ -14,6 +14,7 @@ pub(super) struct Member {
     pub(super) address: String,
     pub(super) state: State,
     pub(super) tags: Tags,
+    pub(super) generation: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -42,7 +43,10 @@ impl Roster {
             }
             _ => (self.0.get(&event.who).map_or(State::Alive, |known| known.state), true),
         };
-        let mut news = self.set(Member { name: event.who.clone(), address, state, tags: event.tags.clone() });
+        let (name, tags, generation) = (event.who.clone(), event.tags.clone(), event.generation);
+        let mut news = self.set(Member { name, address, state, tags, generation });
+        // Other tags after a restart have an entry of their own.
+        news.retain(|told| event.what != "member.restarted" || told.what != "member.tags");
         if is_update && news.iter().all(|told| told.what != event.what) {
             news.push(event);
         }
@@ -107,8 +111,8 @@ impl Member {
     }
 
     fn entry(&self, what: &str) -> Event {
-        let Self { name, address, tags, .. } = self.clone();
-        Event { who: name, what: what.to_owned(), address: Some(address), tags, ..Event::default() }
+        let Self { name, address, tags, generation, .. } = self.clone();
+        Event { who: name, what: what.to_owned(), address: Some(address), tags, generation, ..Event::default() }
     }
 }
 
@@ -118,7 +122,7 @@ mod tests {
     use super::*;
 
     fn member(name: &str, address: u8, state: State) -> Member {
-        Member { name: name.to_owned(), address: address.to_string(), state, tags: Tags::new() }
+        Member { name: name.to_owned(), address: address.to_string(), state, tags: Tags::new(), generation: Some(3) }
     }
 
     fn words(news: Vec<Event>) -> String {
@@ -139,6 +143,15 @@ mod tests {
         assert_eq!(news, "c3:dead c3:forgotten e5:forgotten a1:tags b2:left d4:dead d6:alive");
         assert_eq!(words(roster.reconcile(list)), "");
         assert_eq!(words(roster.on_change(member("d", 4, Dead).entry("member.forgotten"))), "", "the name lives");
+    }
+
+    #[test]
+    fn a_restart_with_other_tags_is_two_entries_and_all_have_the_generation() {
+        let mut roster = Roster::default();
+        assert_eq!(roster.on_change(member("a", 1, Alive).state_entry())[0].generation, Some(3));
+        let new = Member { tags: Tags::from([("k".to_owned(), "v".to_owned())]), ..member("a", 1, Alive) };
+        let news = ["member.restarted", "member.tags"].map(|what| words(roster.on_change(new.entry(what))));
+        assert_eq!(news, ["a1:restarted", "a1:tags"]);
     }
 
     #[test]

@@ -3,11 +3,13 @@
 use std::fmt::Arguments;
 use std::time::Duration;
 
+use serde_json::json;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::environment::{Own, input, variables};
-use super::process::Invocation;
+use super::process::{Invocation, Reply};
 use super::roster::{Member, State};
 use super::schedule::Schedule;
 use super::{Handler, Marker, Replay};
@@ -39,6 +41,8 @@ pub(crate) struct Start {
     /// Old events to skip.
     pub(crate) replay: Option<Replay>,
     pub(crate) marker: Marker,
+    /// Most handlers at once for entries that are not about members. Below 2, all run in order.
+    pub(crate) parallel: usize,
 }
 
 pub(crate) struct Runner {
@@ -49,6 +53,8 @@ pub(crate) struct Runner {
     warn: fn(Arguments<'_>),
     own: Own,
     schedule: Schedule,
+    /// Handlers that run beside others.
+    running: JoinSet<()>,
     stream: Answer,
     /// Number of the last entry that was read.
     position: u64,
@@ -75,7 +81,8 @@ impl Runner {
         }
         let reconcile_at = start.with_members.then(Instant::now);
         let handlers = updates.borrow_and_update().clone();
-        Ok(Self { client, start, handlers, updates, warn, own, schedule, stream, position, reconcile_at })
+        let running = JoinSet::new();
+        Ok(Self { client, start, handlers, updates, warn, own, schedule, running, stream, position, reconcile_at })
     }
 
     /// Runs handlers until the stream ends: the agent has ended, or has disconnected a slow reader.
@@ -92,12 +99,21 @@ impl Runner {
                     Some(event) => self.on_entry(event),
                     None => break,
                 },
+                Some(_) = self.running.join_next() => {}
                 () = wait(self.schedule.flush_after(now_ms())) => self.schedule.flush(),
                 () = wait(self.reconcile_at.map(|due| due - Instant::now())) => {}
             }
         }
         self.schedule.flush();
         self.run_ready().await;
+        while self.running.join_next().await.is_some() {
+            self.run_ready().await;
+        }
+    }
+
+    /// Kills the handlers that run beside others.
+    pub(crate) async fn kill(&mut self) {
+        self.running.shutdown().await;
     }
 
     /// Waits for the agent, and continues behind the last entry.
@@ -117,14 +133,16 @@ impl Runner {
 
     /// Tells the handlers that the agent itself has left.
     pub(crate) async fn announce_leave(&mut self) {
-        let Own { name, address, tags } = &self.own;
-        let own = Member { name: name.clone(), address: address.clone(), state: State::Left, tags: tags.clone() };
+        let Own { name, address, tags } = self.own.clone();
+        let generation = self.schedule.joins().into_iter().find(|it| it.who == name).and_then(|it| it.generation);
+        let own = Member { name, address, state: State::Left, tags, generation };
         self.schedule.on_member(&own);
         self.run_ready().await;
     }
 
     /// Reads the rest of the history of an agent that has ended. Returns the number of entries that had a handler.
     pub(crate) async fn skip_rest(&mut self) -> usize {
+        self.kill().await;
         // An agent closes its streams when it ends, so the limit is only a safeguard.
         let until = Instant::now() + SKIP_TIMEOUT;
         while let Ok(Some(line)) = timeout_at(until, self.stream.next()).await {
@@ -190,7 +208,7 @@ impl Runner {
             self.run_matching(&event, &[]).await;
         }
         let is_waiting = self.schedule.flush_after(now_ms()).is_some();
-        self.start.marker.set(is_waiting).await;
+        self.start.marker.set(is_waiting || !self.running.is_empty()).await;
     }
 
     async fn run_matching(&mut self, event: &Event, except: &[Handler]) {
@@ -199,31 +217,55 @@ impl Runner {
                 continue;
             }
             self.start.marker.set(true).await;
+            let is_parallel = self.start.parallel > 1 && event.address.is_none();
+            while is_parallel && self.running.len() >= self.start.parallel {
+                self.running.join_next().await;
+            }
             // The last entries of an agent that has ended are handled with its last known tags.
             if let Ok(own) = self.client.read("/api/self").await {
                 self.own = own;
             }
-            if let Err(reason) = run(&self.client, &self.own, handler, event).await {
-                (self.warn)(format_args!("{}: {reason}", handler.action));
-            }
+            let (client, own, warn) = (self.client.clone(), self.own.clone(), self.warn);
+            let (handler, event) = (handler.clone(), event.clone());
+            let task = async move {
+                if let Err(reason) = run(&client, &own, &handler, &event).await {
+                    warn(format_args!("{}: {reason}", handler.action));
+                }
+            };
+            if is_parallel { drop(self.running.spawn(task)) } else { task.await }
         }
     }
 }
 
 /// Runs a handler, and sends its response.
 async fn run(client: &Client, own: &Own, handler: &Handler, event: &Event) -> Result<(), String> {
+    if event.request && event.ends_at.is_some_and(|end| end <= now_ms()) {
+        return Err("not run: the request timed out while it waited for other handlers".to_owned());
+    }
     let mut variables: Vec<_> = variables(event, own).into_iter().map(|(key, value)| (key, value.into())).collect();
     if let Client::Agent(socket) = client {
         variables.push(("HEARSAY_API".to_owned(), socket.into()));
     }
-    let is_query = event.what == "query";
-    if let Some(response) =
-        (Invocation { action: &handler.action, variables, input: input(event), is_query }).run().await?
-    {
-        let sent = client.send("POST", &format!("/api/queries/{}/answer", event.id), &body(&response, [])).await;
-        sent.map_err(|error| format!("its response was not sent: {error}"))?;
+    variables.extend(event.from.clone().map(|from| ("HEARSAY_FROM".to_owned(), from.into())));
+    variables.extend(event.generation.map(|number| ("HEARSAY_GENERATION".to_owned(), number.to_string().into())));
+    let reply = match (event.what.as_str(), event.request) {
+        ("query", true) => Reply::Response,
+        ("query", false) => Reply::Answer,
+        _ => Reply::None,
+    };
+    let path = format!("/api/queries/{}/answer", event.id);
+    match (Invocation { action: &handler.action, variables, input: input(event), reply }).run().await {
+        Ok(Some(response)) => {
+            let sent = client.send("POST", &path, &body(&response, [])).await;
+            sent.map(drop).map_err(|error| format!("its response was not sent: {error}"))
+        }
+        Err(reason) if event.request => {
+            // The log has the reason in any case.
+            let _ = client.send("POST", &path, &json!({ "error": format!("handler: {reason}") }).to_string()).await;
+            Err(reason)
+        }
+        result => result.map(drop),
     }
-    Ok(())
 }
 
 async fn open(client: &Client, what: &str, after: u64) -> Result<Answer, Error> {

@@ -26,6 +26,7 @@ mod readme;
 mod released;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod released_fleet;
+mod requests;
 mod serf_config;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod services;

@@ -9,12 +9,16 @@ use std::net::SocketAddr;
 use gossip_core::Instant;
 use rand::Rng as _;
 
+use super::transfer::FAILURES_MAX;
 use super::{Replicator, View};
 use crate::state::store::fingerprint;
 use crate::state::wire::{BITS_MAX, Head, Message};
 
 /// Most heads in one list.
 const HEADS_MAX: usize = 1024;
+
+/// Most departed members whose state is asked for with one digest.
+const DEPARTED_MAX: usize = 4;
 
 /// Expected number of members that greet one of which they only heard.
 const GREETERS: u32 = 3;
@@ -27,8 +31,10 @@ impl Replicator {
         } else if *self.next_digest.get_or_insert(next) <= view.now {
             self.next_digest = Some(next);
             self.store.sweep(view.now, view.node);
+            self.pins.expire(view.now - view.node.config().gossip_interval * FAILURES_MAX.into());
             if let Some(peer) = self.peers(view).next() {
                 self.send_digest(view, peer);
+                self.ask_for_departed(view, peer);
             }
         }
         self.next_digest
@@ -38,6 +44,17 @@ impl Replicator {
     pub(super) fn greet(&mut self, view: View<'_>, member: SocketAddr, has_met: bool) {
         if has_met || self.rng.next_u32() % view.node.live_members().max(1) < GREETERS {
             self.send_digest(view, member);
+        }
+    }
+
+    /// Latecomers do not know departed members, so digests omit them. Whoever keeps their state asks for a newer one.
+    fn ask_for_departed(&mut self, view: View<'_>, peer: SocketAddr) {
+        let departed = self.store.departed(view.node);
+        if !departed.is_empty() {
+            let first = self.rng.next_u32() as usize % departed.len();
+            for &(owner, after) in departed.iter().cycle().skip(first).take(DEPARTED_MAX.min(departed.len())) {
+                self.send(view, peer, &Message::Want { owner, after });
+            }
         }
     }
 
@@ -53,13 +70,18 @@ impl Replicator {
             let bits = (self.heads(view).count() / 4).max(1).ilog2().min(BITS_MAX.into()) as u8;
             let digests = self.digests(view, bits).into_iter().map(|digest| digest as u32);
             self.send(view, from, &Message::Buckets(digests.collect()));
+        } else if let Some(own) = &self.own {
+            self.on_confirmation(from, own.head);
         }
     }
 
     pub(super) fn on_buckets(&mut self, view: View<'_>, from: SocketAddr, theirs: &[u32]) {
         let bits = theirs.len().trailing_zeros() as u8;
         let pairs = self.digests(view, bits).into_iter().zip(theirs).enumerate();
-        let buckets = pairs.map(|(bucket, (own, &theirs))| u64::from(own as u32 != theirs) << bucket).sum();
+        let buckets: u64 = pairs.map(|(bucket, (own, &theirs))| u64::from(own as u32 != theirs) << bucket).sum();
+        if let Some(own) = self.own.as_ref().filter(|own| buckets >> fingerprint(&own.head, bits).0 & 1 == 0) {
+            self.on_confirmation(from, own.head);
+        }
         if buckets != 0 {
             self.send(view, from, &Message::List { bits, buckets });
             self.list(view, from, bits, buckets);

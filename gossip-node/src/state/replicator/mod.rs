@@ -3,10 +3,12 @@
 //! `news` forwards changes at once, `compare` finds what that missed, and `transfer` fetches it.
 
 mod compare;
+mod handover;
 mod news;
+mod serve;
 mod transfer;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -19,14 +21,13 @@ use super::SERVICE;
 use super::fetch::{Fetch, Offer};
 use super::log::{Entries, Log};
 use super::own::{Changes, Own};
+use super::pins::Pins;
 use super::queue::Queue;
 use super::store::{Store, is_current};
-use super::wire::{Epoch, Head, Message};
+use super::wire::{Epoch, Head, Message, Rank};
 use crate::Error;
+use handover::Handover;
 use news::News;
-
-/// Most datagrams per gossip interval in responses to others.
-const RESPONSES_MAX: usize = 1024;
 
 /// The time of an input, and the members then.
 #[derive(Clone, Copy)]
@@ -41,6 +42,11 @@ impl View<'_> {
         event_payload_max::<SocketAddr>(self.node.config()) - 1
     }
 
+    /// Returns true for a live member that is not known to ignore state.
+    fn replicates(self, member: SocketAddr) -> bool {
+        self.node.member(&member).is_some_and(|it| it.state.is_live()) && !self.node.lacks_extensions(&member)
+    }
+
     fn own_life(self) -> u32 {
         self.node.member(&self.node.local()).map_or(0, |me| me.life())
     }
@@ -51,6 +57,8 @@ impl View<'_> {
 pub(super) struct Limits {
     pub(super) own: usize,
     pub(super) others: usize,
+    /// The states of members that are dead or have left stay readable, and count like the others.
+    pub(super) keeps_departed: bool,
 }
 
 #[derive(Debug)]
@@ -58,6 +66,10 @@ pub(super) struct Replicator {
     /// `None` until there is something to state.
     own: Option<Own>,
     own_max: usize,
+    /// Time of the last change, and the last head that another member was seen to hold.
+    written: Instant,
+    confirmed: Option<Head>,
+    handover: Option<Handover>,
     /// The highest epoch that this address is known to have had. Its number begins at the wall clock.
     epoch: Epoch,
     /// Earliest time at which this agent outbids the state of a former life again.
@@ -74,6 +86,9 @@ pub(super) struct Replicator {
     fetches: BTreeMap<SocketAddr, Fetch>,
     /// End of the running interval, and the datagrams in its responses.
     responses: (Instant, usize),
+    /// Requests that wait for the next interval, by reader and owner.
+    wants: Queue<Rank, (SocketAddr, SocketAddr)>,
+    pins: Pins,
     outbox: VecDeque<(SocketAddr, Vec<u8>)>,
     invalid: u64,
     deferred: u64,
@@ -85,9 +100,12 @@ impl Replicator {
         Self {
             own: None,
             own_max: limits.own,
+            written: Instant::ZERO,
+            confirmed: None,
+            handover: None,
             epoch: Epoch { life: 0, number: unix_ns },
             next_outbid: Instant::ZERO,
-            store: Store::new(limits.others),
+            store: Store::new(limits.others, limits.keeps_departed),
             rng: Xoshiro256PlusPlus::seed_from_u64(seed),
             news: Queue::new(),
             paid: Instant::ZERO,
@@ -96,6 +114,8 @@ impl Replicator {
             offers: Queue::new(),
             fetches: BTreeMap::new(),
             responses: (Instant::ZERO, 0),
+            wants: Queue::new(),
+            pins: Pins::default(),
             outbox: VecDeque::new(),
             invalid: 0,
             deferred: 0,
@@ -112,13 +132,19 @@ impl Replicator {
         let (has_changed, needs_compaction) = (own.head != before, own.needs_compaction());
         self.own = (was_stated || has_changed).then_some(own);
         if has_changed {
-            self.store.has_changed = true;
+            self.written = view.now;
+            self.store.changed.insert(before.owner);
             self.announce(before.owner, before.rank(), before.owner);
         }
         if needs_compaction {
             self.restate(view);
         }
         result
+    }
+
+    /// Checks that these could be the first changes.
+    pub(super) fn check_first(&self, changes: Changes) -> Result<(), Error> {
+        Own::new(([0; 4], 0).into(), self.epoch).update(changes, self.own_max).map(drop)
     }
 
     /// Takes the messages in a datagram of a live member.
@@ -130,10 +156,10 @@ impl Replicator {
                 return;
             };
             match message {
-                Message::Have { head, .. } if head.owner == view.node.local() => self.on_own_head(view, head),
+                Message::Have { head, .. } if head.owner == view.node.local() => self.on_own_head(view, from, head),
                 Message::Have { head, is_news } => self.on_offer(view, Offer { head, source: from, is_news }),
                 Message::Segment(segment) if segment.head.owner == view.node.local() => {
-                    self.on_own_head(view, segment.head);
+                    self.on_own_head(view, from, segment.head);
                 }
                 Message::Segment(segment) => self.on_segment(view, from, segment),
                 request => self.respond(view, from, request),
@@ -143,7 +169,7 @@ impl Replicator {
 
     /// Takes an event of the core.
     pub(super) fn on_event(&mut self, view: View<'_>, event: &Event<SocketAddr>) {
-        match *event {
+        let owner = match *event {
             Event::ServiceMessage { from, ref payload, .. } if let [SERVICE, messages @ ..] = &payload[..] => {
                 return self.receive(view, from, messages);
             }
@@ -153,17 +179,22 @@ impl Replicator {
                 if state == MemberState::Alive {
                     self.greet(view, addr, reported_by.is_none());
                 }
+                addr
             }
-            Event::MemberRestarted { addr } => self.greet(view, addr, false),
+            Event::MemberRestarted { addr } => {
+                self.greet(view, addr, false);
+                addr
+            }
             Event::MemberForgotten { addr } => {
                 self.store.forget(addr);
                 self.fetches.remove(&addr);
+                addr
             }
             // Readers see names.
-            Event::MetadataChanged { .. } => {}
+            Event::MetadataChanged { addr } => addr,
             _ => return,
-        }
-        self.store.has_changed = true;
+        };
+        self.store.changed.insert(owner);
     }
 
     /// Does what is due, and returns the time at which something else is. Call it after all other inputs, and then take
@@ -172,7 +203,8 @@ impl Replicator {
         if self.own.as_ref().is_some_and(|own| own.head.epoch.life < view.own_life()) {
             self.restate(view);
         }
-        [self.advance_fetches(view), self.advance_news(view), self.advance_digests(view)].into_iter().flatten().min()
+        let steps = [Self::advance_responses, Self::advance_fetches, Self::advance_news, Self::advance_handover];
+        steps.map(|step| step(self, view)).into_iter().chain([self.advance_digests(view)]).flatten().min()
     }
 
     /// Returns the payload of the next service message, and its receiver.
@@ -180,9 +212,30 @@ impl Replicator {
         self.outbox.pop_front()
     }
 
-    /// Returns true once after readers may see something else.
-    pub(super) fn take_change(&mut self) -> bool {
-        std::mem::take(&mut self.store.has_changed)
+    /// Returns the owners of which readers may see something else than at the last call.
+    pub(super) fn take_changed(&mut self) -> BTreeSet<SocketAddr> {
+        std::mem::take(&mut self.store.changed)
+    }
+
+    /// Returns the members whose [`state`](Self::state) readers may see.
+    pub(super) fn owners(&self) -> impl Iterator<Item = SocketAddr> {
+        self.own.iter().map(|own| own.head.owner).chain(self.store.owners())
+    }
+
+    /// Returns a state as readers see it. One that found no room has no entries.
+    pub(super) fn state(&self, node: &Node<SocketAddr>, owner: SocketAddr) -> Option<(Head, Option<&Arc<Entries>>)> {
+        let own = self.own.as_ref().filter(|own| own.head.owner == owner);
+        own.map(|own| (own.head, Some(own.log.entries()))).or_else(|| self.store.readable(node, owner))
+    }
+
+    /// Returns true for the state of another member that readers would see, if only an older one is known.
+    pub(super) fn lacks(&self, node: &Node<SocketAddr>, head: &Head) -> bool {
+        head.owner != node.local() && self.store.lacks(node, head)
+    }
+
+    /// Returns the live owners of which a newer state is known, and the time since which it is.
+    pub(super) fn lags(&self, node: &Node<SocketAddr>) -> impl Iterator<Item = (SocketAddr, Instant)> {
+        self.store.lags(node)
     }
 
     /// Returns the states of the live members. Those that found no room have no entries.
@@ -218,7 +271,8 @@ impl Replicator {
     }
 
     /// Another member holds a state of this address. If that of a former life wins, this agent's has to replace it.
-    fn on_own_head(&mut self, view: View<'_>, head: Head) {
+    fn on_own_head(&mut self, view: View<'_>, holder: SocketAddr, head: Head) {
+        self.on_confirmation(holder, head);
         let wins = self.own.as_ref().is_none_or(|own| head.rank() > own.head.rank());
         // Two agents at one address would outbid each other for ever.
         if wins && is_current(view.node, &head) && view.now >= self.next_outbid {
@@ -232,6 +286,7 @@ impl Replicator {
     fn restate(&mut self, view: View<'_>) {
         let (local, epoch) = (view.node.local(), self.new_epoch(view));
         self.own.get_or_insert_with(|| Own::new(local, epoch)).rewrite(epoch);
+        self.written = view.now;
         self.announce(local, Default::default(), local);
     }
 
@@ -240,25 +295,6 @@ impl Replicator {
         let number = self.epoch.number.saturating_add(1 + (self.rng.next_u64() >> 44));
         self.epoch = Epoch { life: self.epoch.life.max(view.own_life()), number };
         self.epoch
-    }
-
-    fn respond(&mut self, view: View<'_>, to: SocketAddr, request: Message) {
-        if view.now >= self.responses.0 {
-            self.responses = (view.now + view.node.config().gossip_interval, 0);
-        }
-        if self.responses.1 >= RESPONSES_MAX {
-            self.deferred += 1;
-            return;
-        }
-        let before = self.outbox.len();
-        match request {
-            Message::Digest(digest) => self.on_digest(view, to, digest),
-            Message::Buckets(digests) => self.on_buckets(view, to, &digests),
-            Message::List { bits, buckets } => self.list(view, to, bits, buckets),
-            Message::Want { owner, after } => self.on_want(view, to, owner, after),
-            Message::Have { .. } | Message::Segment(_) => {}
-        }
-        self.responses.1 += self.outbox.len() - before;
     }
 
     fn send(&mut self, view: View<'_>, to: SocketAddr, message: &Message) {

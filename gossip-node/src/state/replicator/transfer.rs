@@ -1,25 +1,33 @@
-//! Transfers of states. The receiver asks for each burst of segments, and the sender remembers nothing.
+//! Transfers of states. The receiver asks for each burst of segments; `serve` has the sender.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use gossip_core::Instant;
 
 use super::{Replicator, View};
 use crate::state::fetch::{BURST, Fetch, Offer};
-use crate::state::wire::{Message, Rank, Segment};
+use crate::state::wire::Segment;
 
 /// Most datagrams that are asked for at a time. They fit into Linux's default receive buffer.
 const WINDOW: usize = 64;
 
-/// Requests without progress after which other members are asked, and after which a transfer is abandoned.
+/// Requests without progress after which other members are asked: at first, and once something has arrived. Their state
+/// may be newer, and make that worthless.
 const FAILURES_PER_SOURCE: u8 = 2;
-const FAILURES_MAX: u8 = 16;
+const FAILURES_AFTER_PROGRESS: u8 = 8;
+
+/// Requests without progress after which a transfer is abandoned.
+pub(super) const FAILURES_MAX: u8 = 16;
+
+/// Time that a missing segment gets after the last one of its response.
+const REORDER_WINDOW: Duration = Duration::from_millis(5);
 
 /// Most memory for unfinished transfers, bytes.
 const UNFINISHED_MAX: usize = 16 << 20;
 
 impl Replicator {
-    pub(super) fn on_offer(&mut self, view: View<'_>, offer: Offer) {
+    pub(in crate::state) fn on_offer(&mut self, view: View<'_>, offer: Offer) {
         if self.store.admit(view.now, view.node, offer.head).is_none() {
             return;
         }
@@ -33,6 +41,9 @@ impl Replicator {
         let offer = Offer { head: segment.head, source, is_news: segment.is_news };
         let Some(base) = self.store.admit(view.now, view.node, offer.head) else { return };
         let (owner, epoch) = (offer.head.owner, offer.head.epoch);
+        if self.fetches.get(&owner).is_some_and(|fetch| sets_back(fetch, offer, &segment)) {
+            return self.on_offer(view, offer);
+        }
         let running = self.fetches.remove(&owner);
         let was_running = running.is_some();
         let mut fetch = running.filter(|it| it.offer.head.epoch >= epoch).unwrap_or(Fetch::new(offer, base, view.now));
@@ -49,13 +60,18 @@ impl Replicator {
             return;
         }
         if let Some(has_ended) = progress {
-            (fetch.offer.source, fetch.failures) = (source, 0);
-            fetch.due = view.now + view.node.config().gossip_interval;
+            if fetch.newest == Some(offer.head) {
+                fetch.offer.source = source;
+            }
+            (fetch.due, fetch.failures) = (view.now + view.node.config().gossip_interval, 0);
             if has_ended {
-                self.send(view, source, &fetch.want());
+                self.send(view, fetch.offer.source, &fetch.want());
             }
         } else if offer.is_news {
             merge(fetch.next.get_or_insert(offer), offer);
+        }
+        if fetch.has_new_gap() {
+            fetch.due = fetch.due.min(view.now + REORDER_WINDOW);
         }
         self.fetches.insert(owner, fetch);
     }
@@ -82,7 +98,7 @@ impl Replicator {
                 self.abandoned += 1;
                 continue;
             }
-            let to = match (fetch.failures / FAILURES_PER_SOURCE, fetch.failures % 2) {
+            let to = match (fetch.failures / patience(&fetch), fetch.failures % 2) {
                 (0, _) => fetch.offer.source,
                 (_, 0) => fetch.next.unwrap_or(fetch.offer).source,
                 _ => self.peers(view).next().unwrap_or(owner),
@@ -103,22 +119,20 @@ impl Replicator {
         }
         self.fetches.values().map(|fetch| fetch.due).min()
     }
+}
 
-    pub(super) fn on_want(&mut self, view: View<'_>, to: SocketAddr, owner: SocketAddr, (epoch, version): Rank) {
-        let Some((head, log)) = self.state_of(owner) else { return };
-        let mut from = if head.epoch == epoch { version } else { 0 };
-        // A state without any record is sent too.
-        if head.epoch < epoch || (from >= head.version && from > 0) {
-            return;
-        }
-        let mut segments = Vec::new();
-        while segments.last().is_none_or(|last: &Segment| !last.is_last) {
-            let segment = log.segment(head, from, view.room());
-            from = segment.to;
-            segments.push(Segment { is_last: from == head.version || segments.len() + 1 == BURST, ..segment });
-        }
-        segments.into_iter().for_each(|segment| self.send(view, to, &Message::Segment(segment)));
-    }
+fn patience(fetch: &Fetch) -> u8 {
+    if fetch.newest.is_some() { FAILURES_AFTER_PROGRESS } else { FAILURES_PER_SOURCE }
+}
+
+/// Returns true if a segment would move the goal of a transfer that is making progress.
+fn sets_back(fetch: &Fetch, offer: Offer, segment: &Segment) -> bool {
+    let goal = fetch.newest.unwrap_or(fetch.offer.head);
+    let is_other_epoch = offer.head.epoch > goal.epoch;
+    let is_end =
+        if is_other_epoch { segment.from == 0 && segment.to == offer.head.version } else { fetch.ends_with(segment) };
+    let is_asked = offer.source == fetch.offer.source || fetch.newest.is_none() || fetch.failures >= patience(fetch);
+    offer.head.rank() > goal.rank() && !is_end && (offer.is_news || !is_asked)
 }
 
 /// Keeps the offer of the newer state. It is news if either is.

@@ -14,7 +14,7 @@ use crate::state::own::Changes;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
 #[test]
-fn after_faults_all_hold_the_last_states_and_no_deleted_key_returns() {
+fn after_faults_all_hold_the_last_states_and_follow_a_busy_owner() {
     let range = std::env::var("HEARSAY_STATE_SEEDS").unwrap_or_else(|_| "0..40".to_owned());
     let (first, end) = range.split_once("..").expect("HEARSAY_STATE_SEEDS is FIRST..END");
     let seeds = first.parse::<u64>().unwrap()..end.parse().unwrap();
@@ -59,6 +59,41 @@ fn run(seed: u64) {
     world.run(MS(40_000));
     assert_eq!(world.behind(), None, "it lasts");
     check_rest(&mut world);
+    check_progress(&mut world);
+}
+
+/// One owner rewrites a large value faster than it travels, across a broken link. No reader lags by more than three
+/// transfers, each as long as that of the first value.
+fn check_progress(world: &mut World) {
+    let is_able = |host: &usize| !world.hosts[*host].is_old && world.hosts[*host].memory > 1 << 20;
+    let hosts: Vec<_> = (0..world.hosts.len()).filter(is_able).collect();
+    if hosts.len() < 2 || world.config.datagrams_per_second_max > 0 {
+        return;
+    }
+    let (owner, len) = (hosts[world.rng.random_range(0..hosts.len())], world.rng.random_range(2_000..15_000));
+    let interval = MS(world.rng.random_range(20..200));
+    world.latency = MS(world.rng.random_range(10..80));
+    let gone: Changes = world.checker.last(owner).keys().map(|key| (key.clone(), None)).collect();
+    world.update(owner, &gone).unwrap();
+    world.settle(MS(100));
+    if let [one, other, _, ..] = hosts[..] {
+        world.blocked.extend([(one, other), (other, one)]);
+    }
+    let write = |world: &mut World, number: u32| {
+        world.set(owner, "busy", Some(number.to_be_bytes().repeat(len).into()));
+        world.now
+    };
+    let mut written = vec![write(world, 0)];
+    let transfer = world.settle(MS(10)).max(world.config.probe_interval);
+    while world.now.since(written[0]) < 6 * transfer {
+        written.push(write(world, written.len() as u32));
+        world.run(interval);
+        for &reader in &hosts {
+            let seen = u32::from_be_bytes(world.seen(reader, owner).unwrap()["busy"][..4].try_into().unwrap());
+            let lag = written.get(seen as usize + 1).map_or(MS(0), |&at| world.now.since(at));
+            assert!(lag <= 3 * transfer, "{reader} lags {owner} by {lag:?}, and a transfer takes {transfer:?}");
+        }
+    }
 }
 
 /// Only a lack of memory excuses a missing state, and members that agree send only digests.

@@ -36,6 +36,7 @@ pub(super) struct World {
     pub(super) hosts: Vec<Host>,
     pub(super) loss: f64,
     pub(super) duplication: f64,
+    pub(super) latency: Duration,
     pub(super) jitter: Duration,
     /// Senders and receivers between which nothing arrives.
     pub(super) blocked: BTreeSet<(usize, usize)>,
@@ -63,6 +64,7 @@ impl World {
             hosts: (0..size).map(host).collect(),
             loss: 0.0,
             duplication: 0.0,
+            latency: Duration::from_millis(1),
             jitter: Duration::ZERO,
             blocked: BTreeSet::new(),
             traffic: (0, 0),
@@ -79,7 +81,7 @@ impl World {
         if is_old {
             node.emulate_version_1();
         }
-        let limits = Limits { own: 64 << 10, others: memory };
+        let limits = Limits { own: 64 << 10, others: memory, keeps_departed: false };
         let replicator = Replicator::new(limits, wall + self.now.as_nanos(), self.rng.next_u64());
         self.hosts[host].process = Some(Process { node, replicator, due: self.now });
         self.checker.on_start(host);
@@ -172,7 +174,7 @@ impl World {
             let result = node.request(now, Request::PostService { to, payload: payload.into() });
             assert!(!matches!(result, Err(gossip_core::CommandError::PayloadTooLong { .. })));
         }
-        if replicator.take_change() {
+        if !replicator.take_changed().is_empty() {
             assert!(replicator.memory() <= memory, "{host} exceeds its memory");
             self.checker.on_change(host, node, replicator);
         }
@@ -181,7 +183,7 @@ impl World {
             let to = host_of(transmit.to);
             for _ in 0..=usize::from(self.rng.random_bool(self.duplication)) {
                 if !self.blocked.contains(&(host, to)) && !self.rng.random_bool(self.loss) {
-                    let at = now + Duration::from_millis(1) + self.jitter.mul_f64(self.rng.random());
+                    let at = now + self.latency + self.jitter.mul_f64(self.rng.random());
                     self.flying.insert((at, self.rng.next_u64()), (host, to, buffer[..transmit.len].to_vec()));
                 }
             }

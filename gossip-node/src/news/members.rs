@@ -1,0 +1,266 @@
+//! Lines about members. The core says that a member changed; this tells what the change is for a reader.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use gossip_core::names::{is_same_process, split_name};
+use gossip_core::{Instant, MemberState};
+
+use crate::departed::Departed;
+use crate::history::Change;
+use crate::members::label;
+use crate::roster::Record;
+use crate::warnings::Trouble;
+use crate::{Driver, State};
+
+/// Time for which the line about a new member waits for its name and tags. They come with one of its first datagrams.
+pub(crate) const INTRODUCTION_MAX: Duration = Duration::from_secs(1);
+
+/// The same for a new life at the address of a name. Without a name it counts as another member.
+const SUCCESSION_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct Arrivals {
+    /// New lives without a line, each with the time at which it gets one without a name. The earliest comes first.
+    waiting: VecDeque<(Instant, SocketAddr)>,
+    /// The member that the last event brought back.
+    pub(super) returned: Option<SocketAddr>,
+    departed: Departed,
+}
+
+impl Driver {
+    /// A suspect counts as alive, so only some changes of the state have a line.
+    pub(super) fn on_state(&mut self, at: Instant, address: SocketAddr, state: MemberState) {
+        self.end_former(address, false);
+        let was_live = self.is_newcomer(address) || self.shown_of(address).is_some_and(|it| it.state == State::Alive);
+        match state {
+            // The core reports no change of the metadata that comes with a change of the state.
+            MemberState::Alive if was_live && !self.is_newcomer(address) => self.on_metadata(at, address),
+            MemberState::Alive | MemberState::Suspect if was_live => drop(self.refresh_tags(address)),
+            MemberState::Alive | MemberState::Suspect => {
+                self.shown.arrivals.returned = Some(address);
+                if self.refresh_tags(address) || self.lacks_metadata(address) {
+                    self.await_name(at, address);
+                } else {
+                    self.tell_member(address, Change::Alive);
+                }
+            }
+            MemberState::Dead => self.tell_member(address, Change::Dead),
+            MemberState::Left => self.tell_member(address, Change::Left),
+        }
+    }
+
+    pub(super) fn on_restart(&mut self, at: Instant, address: SocketAddr) {
+        if self.on_takeover(at, address) {
+            return;
+        }
+        let awaits_tags = self.refresh_tags(address);
+        if self.has_lost_metadata(address) {
+            self.await_name(at, address);
+        } else if !self.is_newcomer(address) {
+            self.tell_member(address, Change::Restarted);
+        } else if !awaits_tags {
+            self.introduce(address);
+        }
+    }
+
+    pub(super) fn on_metadata(&mut self, at: Instant, address: SocketAddr) {
+        if self.on_takeover(at, address) || self.refresh_tags(address) || self.has_lost_metadata(address) {
+            return;
+        }
+        self.introduce(address);
+        let now = self.node.member(&address).map(|member| member.metadata);
+        if now != self.shown_of(address).as_ref().map(|shown| &*shown.metadata) {
+            self.tell_member(address, Change::Tags);
+        }
+    }
+
+    pub(crate) fn on_tags_fetched(&mut self, address: SocketAddr) {
+        if self.is_newcomer(address) { self.introduce(address) } else { self.tell_member(address, Change::Tags) }
+    }
+
+    /// Returns true if another name has taken the address. Then it counts as a new member.
+    fn on_takeover(&mut self, at: Instant, address: SocketAddr) -> bool {
+        let is_taken = self.end_former(address, false);
+        if is_taken && let Some(state) = self.node.member(&address).map(|member| member.state) {
+            self.on_state(at, address, state);
+        }
+        is_taken
+    }
+
+    /// Appends the last lines about the member that was shown at an address, if another name has it now. Missing
+    /// metadata count as another name only if `is_final`.
+    fn end_former(&mut self, address: SocketAddr, is_final: bool) -> bool {
+        let (Some(old), Some(new)) = (self.shown_of(address), self.node.member(&address)) else { return false };
+        let is_same_life = old.life == new.life();
+        let is_renamed =
+            is_same_life && old.state == State::Alive && is_same_process(old.version, new.metadata_version);
+        if (new.metadata_version == 0 && !is_final)
+            || (old.version == 0 && is_same_life)
+            || is_renamed
+            || label(address, &old.metadata) == label(address, new.metadata)
+        {
+            return false;
+        }
+        self.shown.arrivals.waiting.retain(|&(_, newcomer)| newcomer != address);
+        self.long_tags.forget(address);
+        if old.state == State::Alive {
+            self.show(address, Change::Dead, Record { state: State::Dead, ..old.clone() });
+        }
+        self.show(address, Change::Forgotten, old);
+        true
+    }
+
+    fn shown_of(&self, address: SocketAddr) -> Option<Record> {
+        self.history.with_members(|members| members.get(&address).cloned())
+    }
+
+    fn lacks_metadata(&self, address: SocketAddr) -> bool {
+        self.node.member(&address).is_some_and(|member| member.metadata_version == 0)
+    }
+
+    /// Returns true if the metadata that were shown belong to a former life, and the new ones have not arrived.
+    fn has_lost_metadata(&self, address: SocketAddr) -> bool {
+        self.lacks_metadata(address) && self.shown_of(address).is_some_and(|shown| shown.version > 0)
+    }
+
+    fn await_name(&mut self, at: Instant, address: SocketAddr) {
+        let is_live = self.node.member(&address).is_some_and(|member| member.state.is_live());
+        if is_live && !self.is_newcomer(address) {
+            let due = at + if self.has_lost_metadata(address) { SUCCESSION_MAX } else { INTRODUCTION_MAX };
+            let waiting = &mut self.shown.arrivals.waiting;
+            waiting.insert(waiting.partition_point(|&(other, _)| other <= due), (due, address));
+        }
+    }
+
+    /// Returns the time at which to call [`introduce_late`](Self::introduce_late).
+    pub(crate) fn introduction_due(&self) -> Option<Instant> {
+        self.shown.arrivals.waiting.front().map(|&(due, _)| due)
+    }
+
+    /// Appends the lines about new members that turned out to have no name.
+    pub(crate) fn introduce_late(&mut self, now: Instant) {
+        while let Some(&(due, address)) = self.shown.arrivals.waiting.front()
+            && due <= now
+        {
+            self.introduce(address);
+        }
+    }
+
+    /// Lets the line about a new member precede one that comes from it, unless its name or tags are on their way.
+    pub(super) fn introduce_sender(&mut self, from: SocketAddr) {
+        if self.is_newcomer(from) && !self.is_incomplete(from) {
+            self.introduce(from);
+        }
+    }
+
+    /// Appends the line about a new life, if it is still to be written.
+    pub(crate) fn introduce(&mut self, address: SocketAddr) {
+        if self.take_newcomer(address) {
+            self.end_former(address, true);
+            let was_live = self.shown_of(address).is_some_and(|shown| shown.state == State::Alive);
+            self.tell_member(address, if was_live { Change::Restarted } else { Change::Alive });
+        }
+    }
+
+    fn take_newcomer(&mut self, address: SocketAddr) -> bool {
+        let waiting = &mut self.shown.arrivals.waiting;
+        waiting.iter().position(|&(_, newcomer)| newcomer == address).and_then(|place| waiting.remove(place)).is_some()
+    }
+
+    fn is_newcomer(&self, address: SocketAddr) -> bool {
+        self.shown.arrivals.waiting.iter().any(|&(_, newcomer)| newcomer == address)
+    }
+
+    fn is_incomplete(&self, address: SocketAddr) -> bool {
+        self.missing_tags(address).is_some() || self.has_lost_metadata(address)
+    }
+
+    /// Returns true if a member has just appeared or restarted, and its name or long tags are on their way.
+    pub(crate) fn awaits_tags(&self) -> bool {
+        self.shown.arrivals.waiting.iter().any(|&(_, newcomer)| self.is_incomplete(newcomer))
+    }
+
+    /// Follows the versions of unchanged metadata, for which the core has no event. So a later renaming is a small step.
+    pub(crate) fn follow_versions(&self) {
+        self.history.with_members(|members| {
+            for (address, shown) in members {
+                let same = self.node.member(address).filter(|member| *member.metadata == *shown.metadata);
+                shown.version = same.map_or(shown.version, |member| member.metadata_version);
+            }
+        });
+    }
+
+    pub(crate) fn record_of(&self, address: SocketAddr) -> Option<Record> {
+        self.node.member(&address).map(|member| Record {
+            state: State::of(member.state),
+            life: member.life(),
+            version: member.metadata_version,
+            metadata: member.metadata.into(),
+            long_tags: self.long_tags.of(address),
+        })
+    }
+
+    /// Appends a line about a member.
+    pub(crate) fn tell_member(&mut self, address: SocketAddr, change: Change) {
+        // A life that ends before its name is known leaves the last name as it is.
+        let is_nameless = self.has_lost_metadata(address);
+        if is_nameless {
+            self.take_newcomer(address);
+        }
+        self.introduce(address);
+        let old = self.shown_of(address);
+        let Some(new) = self.record_of(address).filter(|_| !is_nameless).or_else(|| old.clone()) else { return };
+        let state = match change {
+            Change::Alive => State::Alive,
+            Change::Dead => State::Dead,
+            Change::Left => State::Left,
+            _ => old.as_ref().map_or(new.state, |old| old.state),
+        };
+        let has_other_tags =
+            old.is_some_and(|old| old.metadata != new.metadata) && self.missing_tags(address).is_none();
+        let new = Record { state, ..new };
+        self.show(address, change, new.clone());
+        if change == Change::Restarted && has_other_tags {
+            self.show(address, Change::Tags, new);
+        }
+    }
+
+    fn show(&mut self, address: SocketAddr, change: Change, record: Record) {
+        let name = split_name(&record.metadata).map(|(name, _)| name.to_owned());
+        self.history.push_member(address, change, record);
+        let Some(name) = name else { return };
+        self.warn_of_reuse(address, change, &name);
+        // A name that has moved to another address: for readers that go by names, its last line must say alive.
+        if matches!(change, Change::Dead | Change::Left | Change::Forgotten) {
+            let is_heir = |member: &gossip_core::Member<'_, SocketAddr>| {
+                let is_shown =
+                    |shown: Record| shown.state == State::Alive && label(member.addr, &shown.metadata) == name;
+                member.addr != address
+                    && member.state.is_live()
+                    && !self.is_newcomer(member.addr)
+                    && self.shown_of(member.addr).is_some_and(is_shown)
+            };
+            let heir = self.node.members_named(&name).find(is_heir).map(|member| member.addr);
+            if let Some(heir) = heir {
+                self.tell_member(heir, Change::Alive);
+            }
+        }
+    }
+
+    /// Keys or a network name keep other clusters out, so only an agent without both warns.
+    fn warn_of_reuse(&mut self, address: SocketAddr, change: Change, name: &str) {
+        let departed = &mut self.shown.arrivals.departed;
+        match change {
+            _ if self.keyring.is_some() || self.config.network.is_some() => {}
+            Change::Dead | Change::Left => departed.on_departure(address, name),
+            Change::Alive => {
+                if let Some(old) = departed.take(address).filter(|old| old != name) {
+                    self.warnings.note(Trouble::AddressReused { address, names: [old, name.to_owned()] });
+                }
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The program's log, for `serf monitor`.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::watch;
+
+/// Most lines that are kept, and most bytes of one.
+const LINES_MAX: usize = 128;
+const LINE_MAX: usize = 2048;
+
+const LEVELS: [&str; 5] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"];
+
+/// The last lines of a log. Clones are handles of the same one.
+#[derive(Debug, Clone, Default)]
+pub struct Log(Arc<Mutex<Lines>>);
+
+#[derive(Debug, Default)]
+struct Lines {
+    kept: VecDeque<String>,
+    /// Number of all lines so far.
+    count: watch::Sender<u64>,
+}
+
+impl Log {
+    /// Appends a line. Its level is the first of the words TRACE, DEBUG, INFO, WARN and ERROR in it.
+    pub fn push(&self, line: &str) {
+        let mut lines = self.lock();
+        if lines.kept.len() == LINES_MAX {
+            lines.kept.pop_front();
+        }
+        lines.kept.push_back(line[..line.floor_char_boundary(LINE_MAX)].trim_end().to_owned());
+        lines.count.send_modify(|count| *count += 1);
+    }
+
+    /// Returns a reader that begins with the lines that are kept.
+    pub(super) fn monitor(&self, level: &str) -> Monitor {
+        let level = level.to_ascii_uppercase();
+        let lines = self.lock();
+        let next = *lines.count.borrow() - lines.kept.len() as u64;
+        // Serf's name for the last one is ERR.
+        let least = LEVELS.iter().position(|name| name.starts_with(&level)).unwrap_or(0);
+        Monitor { log: self.clone(), count: lines.count.subscribe(), next, least }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Lines> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) struct Monitor {
+    log: Log,
+    count: watch::Receiver<u64>,
+    next: u64,
+    least: usize,
+}
+
+impl Monitor {
+    /// Waits for lines, and returns those of the wanted levels. Nothing is lost if the wait is cancelled.
+    pub(super) async fn next(&mut self) -> Vec<String> {
+        let _ = self.count.wait_for(|count| *count > self.next).await.map(drop);
+        let lines = self.log.lock();
+        let count = *lines.count.borrow();
+        let new = (count - std::mem::replace(&mut self.next, count)) as usize;
+        let missed = new.saturating_sub(lines.kept.len());
+        let level = |line: &str| line.split(' ').find_map(|word| LEVELS.iter().position(|name| *name == word));
+        let wanted = lines.kept.iter().skip(lines.kept.len().saturating_sub(new));
+        let wanted = wanted.filter(|line| level(line).is_none_or(|level| level >= self.least)).cloned();
+        (missed > 0).then(|| format!("{missed} lines of the log are missing here")).into_iter().chain(wanted).collect()
+    }
+}

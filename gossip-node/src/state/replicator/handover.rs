@@ -1,0 +1,78 @@
+//! Before it leaves, an owner asks each member until it holds the last state. The request is that of a comparison, so
+//! members of release a4a1164 respond too.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use gossip_core::Instant;
+
+use super::{Replicator, View};
+use crate::state::store::fingerprint;
+use crate::state::wire::{BITS_MAX, Head, Message};
+
+/// Time between two rounds, and most members in one. Their responses fit into Linux's default receive buffer.
+const ROUND_INTERVAL: Duration = Duration::from_millis(25);
+const ROUND_MAX: usize = 64;
+
+/// Probe intervals after which comparisons have spread a state that one member holds.
+const SPREAD_PERIODS: u32 = 30;
+
+#[derive(Debug)]
+pub(super) struct Handover {
+    unconfirmed: BTreeSet<SocketAddr>,
+    /// Members in the order in which they are asked, each with the earliest time.
+    turns: VecDeque<(Instant, SocketAddr)>,
+    next_round: Instant,
+}
+
+impl Replicator {
+    pub(in crate::state) fn begin_handover(&mut self, view: View<'_>) {
+        let has_spread = view.now.since(self.written) > view.node.config().probe_interval * SPREAD_PERIODS;
+        if self.handover.is_none() && self.own.is_some() && !(has_spread && self.is_handed_over()) {
+            let turns: VecDeque<_> = self.peers(view).map(|member| (view.now, member)).collect();
+            let unconfirmed = turns.iter().map(|&(_, member)| member).collect();
+            self.handover = Some(Handover { unconfirmed, turns, next_round: view.now });
+        }
+    }
+
+    /// Returns true if another member is known to hold this agent's last state, or there is none.
+    pub(in crate::state) fn is_handed_over(&self) -> bool {
+        self.own.as_ref().is_none_or(|own| self.confirmed == Some(own.head))
+    }
+
+    /// Returns the live members that the handover waits for.
+    pub(in crate::state) fn unconfirmed<'a>(&'a self, view: View<'a>) -> impl Iterator<Item = SocketAddr> + 'a {
+        let members = self.handover.iter().flat_map(|handover| &handover.unconfirmed).copied();
+        members.filter(move |&member| view.replicates(member))
+    }
+
+    /// A member holds a state of this address.
+    pub(super) fn on_confirmation(&mut self, member: SocketAddr, head: Head) {
+        if self.own.as_ref().is_some_and(|own| own.head == head) {
+            self.confirmed = Some(head);
+            if let Some(handover) = &mut self.handover {
+                handover.unconfirmed.remove(&member);
+            }
+        }
+    }
+
+    pub(super) fn advance_handover(&mut self, view: View<'_>) -> Option<Instant> {
+        let (head, handover) = (self.own.as_ref()?.head, self.handover.as_mut()?);
+        let mut round = Vec::new();
+        if handover.next_round <= view.now {
+            handover.next_round = view.now + ROUND_INTERVAL;
+            handover.turns.retain(|(_, member)| handover.unconfirmed.contains(member));
+            let due = handover.turns.iter().take(ROUND_MAX).take_while(|&&(at, _)| at <= view.now).count();
+            round.extend(handover.turns.drain(..due).map(|(_, member)| member));
+            let again = view.now + view.node.config().gossip_interval / 4;
+            handover.turns.extend(round.iter().map(|&member| (again, member)));
+        }
+        let due = (!handover.turns.is_empty()).then_some(handover.next_round);
+        for member in round {
+            self.send(view, member, &Message::Have { head, is_news: false });
+            self.send(view, member, &Message::List { bits: BITS_MAX, buckets: 1 << fingerprint(&head, BITS_MAX).0 });
+        }
+        due
+    }
+}

@@ -1,0 +1,103 @@
+//! Responses to the requests of other members, at a bounded rate.
+
+use std::net::SocketAddr;
+
+use gossip_core::Instant;
+
+use super::{Replicator, View};
+use crate::state::fetch::BURST;
+use crate::state::log::Log;
+use crate::state::wire::{Head, Message, Rank, Segment};
+
+/// Most datagrams per gossip interval.
+const RESPONSES_MAX: usize = 1024;
+
+impl Replicator {
+    pub(super) fn respond(&mut self, view: View<'_>, to: SocketAddr, request: Message) {
+        self.advance_responses(view);
+        if self.responses.1 < RESPONSES_MAX {
+            return self.serve(view, to, request);
+        }
+        self.deferred += 1;
+        // A reader that repeats its request once per interval could otherwise always come too late.
+        if let Message::Want { owner, after } = request {
+            self.wants.push((to, owner), after, |waiting, later| *waiting = later);
+        }
+    }
+
+    /// Serves the requests that have waited for the next interval.
+    pub(super) fn advance_responses(&mut self, view: View<'_>) -> Option<Instant> {
+        if view.now >= self.responses.0 {
+            self.responses.1 = 0;
+        }
+        while self.responses.1 < RESPONSES_MAX {
+            let ((to, owner), after) = self.wants.pop()?;
+            self.serve(view, to, Message::Want { owner, after });
+        }
+        (!self.wants.is_empty()).then_some(self.responses.0)
+    }
+
+    fn serve(&mut self, view: View<'_>, to: SocketAddr, request: Message) {
+        if view.now >= self.responses.0 {
+            self.responses.0 = view.now + view.node.config().gossip_interval;
+        }
+        let before = self.outbox.len();
+        match request {
+            Message::Digest(digest) => self.on_digest(view, to, digest),
+            Message::Buckets(digests) => self.on_buckets(view, to, &digests),
+            Message::List { bits, buckets } => self.list(view, to, bits, buckets),
+            Message::Want { owner, after } => self.on_want(view, to, owner, after),
+            Message::Have { .. } | Message::Segment(_) => {}
+        }
+        self.responses.1 += self.outbox.len() - before;
+    }
+
+    fn on_want(&mut self, view: View<'_>, to: SocketAddr, owner: SocketAddr, after: Rank) {
+        let Some((head, log)) = self.state_of(owner).map(|(head, log)| (head, log.clone())) else { return };
+        let from = if head.epoch == after.0 { after.1 } else { 0 };
+        let segments = if let Some(pin) = self.pins.get(view.now, to, owner, after) {
+            let segments = burst(view, (pin.head, &pin.log), after.1);
+            pin.is_sent = is_whole(&segments);
+            segments
+        } else if head.epoch < after.0 || (from >= head.version && from > 0) {
+            // A state without any record is sent too.
+            return;
+        } else {
+            self.begin(view, to, (head, &log), from)
+        };
+        let is_outdated = is_whole(&segments) && segments[0].head != head;
+        segments.into_iter().for_each(|segment| self.send(view, to, &Message::Segment(segment)));
+        // A busy source leaves its readers to the news of others.
+        if is_outdated && self.responses.1 < RESPONSES_MAX / 2 {
+            self.send(view, to, &Message::Have { head, is_news: true });
+        }
+    }
+
+    /// Returns the first burst of a transfer, and keeps the state unless one datagram holds it.
+    fn begin(&mut self, view: View<'_>, to: SocketAddr, (head, log): (Head, &Log), from: u64) -> Vec<Segment> {
+        let mut segments = burst(view, (head, log), from);
+        if segments.len() > 1
+            && let Some(pin) = self.pins.begin(view.now, to, (head, log.clone()), from)
+        {
+            if pin.head != head {
+                segments = burst(view, (pin.head, &pin.log), from);
+            }
+            pin.is_sent = is_whole(&segments);
+        }
+        segments
+    }
+}
+
+fn burst(view: View<'_>, (head, log): (Head, &Log), mut from: u64) -> Vec<Segment> {
+    let mut segments = Vec::new();
+    while segments.last().is_none_or(|last: &Segment| !last.is_last) {
+        let segment = log.segment(head, from, view.room());
+        from = segment.to;
+        segments.push(Segment { is_last: from == head.version || segments.len() + 1 == BURST, ..segment });
+    }
+    segments
+}
+
+fn is_whole(burst: &[Segment]) -> bool {
+    burst.last().is_some_and(|last| last.to == last.head.version)
+}

@@ -1,0 +1,354 @@
+//! Waiting until this agent knows what the cluster knew: members, tags and state.
+//!
+//! The agent reads another member's inventory, and waits until the usual replication has brought all of it.
+//!
+//! ```text
+//!   request    nothing, or the address after which the page begins
+//!   response   flags u8 (1 = settled, 2 = more follow), items by address
+//!   item       address, incarnation v, version of the metadata v, flags u8 (1 = a head follows, 2 = departed), head
+//! ```
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use gossip_core::Member;
+use gossip_core::wire::{Reader, Writer};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::calls::{INVENTORY, Service};
+use crate::handle::WeakHandle;
+use crate::state::{Head, put_head, read_head};
+use crate::{Agent, Driver, Error};
+
+/// Time after its own join from which on an agent's inventory alone is enough.
+const SETTLED_AFTER: Duration = Duration::from_secs(10);
+
+/// Most members that are asked, and most inventories that are read, in one attempt.
+const CANDIDATES_MAX: usize = 16;
+const SOURCES_MAX: usize = 4;
+
+/// Time between two checks, and between two inventories. A later one drops the members that are gone.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+const INVENTORY_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Time for which a cluster without a settled member must keep its size.
+const GROWTH_INTERVAL: Duration = Duration::from_secs(1);
+
+const SETTLED: u8 = 1;
+const MORE: u8 = 2;
+const HAS_HEAD: u8 = 1;
+const DEPARTED: u8 = 2;
+
+/// What is to be known.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    #[cfg_attr(not(feature = "serf"), allow(dead_code))]
+    Members,
+    All,
+}
+
+/// A member as a source knows it: a live one, or one whose state it keeps.
+#[derive(Debug, Clone, Copy)]
+struct Item {
+    source: SocketAddr,
+    incarnation: u32,
+    metadata_version: u32,
+    is_departed: bool,
+    head: Option<Head>,
+}
+
+impl Item {
+    /// It is greater for newer knowledge.
+    fn rank(&self) -> impl Ord + use<> {
+        (self.head.map(Head::order), self.incarnation, self.metadata_version)
+    }
+}
+
+type Items = BTreeMap<SocketAddr, Item>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// Last time at which the agent was alone, or was told to join.
+    began: Option<gossip_core::Instant>,
+    /// True if a wait has succeeded since.
+    is_synced: bool,
+    /// The wait on behalf of readiness checks, and what it lacked last.
+    task: JoinSet<()>,
+    #[cfg_attr(not(feature = "http"), allow(dead_code))]
+    cause: String,
+}
+
+impl Progress {
+    pub(crate) fn restart(&mut self, now: gossip_core::Instant) {
+        (self.began, self.is_synced) = (Some(now), false);
+        self.task.abort_all();
+    }
+}
+
+impl Agent {
+    /// Waits until this agent has joined, and knows all members, tags and state that another member knows now. Call it
+    /// after the start or a join, before the first read. An agent without seeds and members is synced at once.
+    ///
+    /// # Errors
+    /// [`Error::NotSynced`] with what is lacking after `timeout`. [`Error::StateMissing`] if a state finds no room, and
+    /// [`Error::OldMember`] if the members run release a4a1164 or an earlier one.
+    pub async fn wait_until_synced(&self, timeout: Duration) -> Result<(), Error> {
+        self.handle.downgrade().sync(timeout, Scope::All).await
+    }
+
+    /// Checks that the agent has been synced since it joined. Otherwise that begins, and goes on after the call.
+    #[cfg(feature = "http")]
+    pub(crate) async fn check_synced(&self) -> Result<(), Error> {
+        const PATIENCE: Duration = Duration::from_millis(500);
+        let until = Instant::now() + PATIENCE;
+        loop {
+            self.check_joined().await?;
+            match self.with(Driver::check_synced).await? {
+                Err(_) if Instant::now() < until => sleep(CHECK_INTERVAL).await,
+                result => return result,
+            }
+        }
+    }
+}
+
+impl WeakHandle {
+    pub(crate) async fn sync(&self, limit: Duration, scope: Scope) -> Result<(), Error> {
+        let mut cause = "no member has responded yet".to_owned();
+        let result = timeout(limit, self.keep_syncing(scope, &mut cause)).await;
+        result.unwrap_or(Err(Error::NotSynced(cause)))
+    }
+
+    /// Members that are not settled may be catching up themselves. Their word counts once the cluster stops growing.
+    async fn keep_syncing(&self, scope: Scope, cause: &mut String) -> Result<(), Error> {
+        let mut size = 0;
+        while !self.catch_up(scope, cause).await? {
+            let now = self.with(|driver| driver.node.live_members()).await?;
+            if std::mem::replace(&mut size, now) == now {
+                break;
+            }
+            "the other members have only just joined too".clone_into(cause);
+            sleep(GROWTH_INTERVAL).await;
+        }
+        self.with(move |driver| driver.sync.is_synced |= scope == Scope::All).await
+    }
+
+    /// Reads an inventory, and waits until this agent has all of it. Returns whether its source is settled.
+    async fn catch_up(&self, scope: Scope, cause: &mut String) -> Result<bool, Error> {
+        let mut lacking: Option<(Items, bool)> = None;
+        loop {
+            let listed = match self.inventory().await {
+                Err(error @ (Error::NotJoined(_) | Error::NoResponse(_))) => {
+                    *cause = error.to_string();
+                    sleep(CHECK_INTERVAL).await;
+                    continue;
+                }
+                listed => listed?,
+            };
+            // The goal does not move with a busy owner.
+            let (mut items, is_settled) = lacking.take().unwrap_or_else(|| listed.clone());
+            items.retain(|address, _| listed.0.contains_key(address));
+            let until = Instant::now() + INVENTORY_INTERVAL;
+            while Instant::now() < until {
+                let first;
+                (items, first) = self.with(move |driver| driver.lacking(items, scope)).await??;
+                let Some(first) = first else { return Ok(is_settled) };
+                *cause = format!("it lacks {first} (members that are not fully known: {})", items.len());
+                sleep(CHECK_INTERVAL).await;
+            }
+            lacking = Some((items, is_settled));
+        }
+    }
+
+    /// Returns the inventory of a settled member, or else those of several and false.
+    async fn inventory(&self) -> Result<(Items, bool), Error> {
+        let (mut items, mut sources, mut failure) = (Items::new(), 0, None);
+        for (member, name) in self.with(Driver::candidates).await?? {
+            match self.read_inventory(member, &mut items).await {
+                Ok(Some(is_settled)) if is_settled || sources + 1 == SOURCES_MAX => return Ok((items, is_settled)),
+                Ok(Some(_)) => sources += 1,
+                Ok(None) => failure = failure.or(Some(Error::OldMember(name))),
+                Err(Error::Ended) => return Err(Error::Ended),
+                Err(_) => failure = Some(Error::NoResponse(name)),
+            }
+        }
+        failure.filter(|_| sources == 0).map_or(Ok((items, sources == 0)), Err)
+    }
+
+    /// Adds a member's items. Returns whether it is settled, or `None` if it is too old.
+    async fn read_inventory(&self, source: SocketAddr, items: &mut Items) -> Result<Option<bool>, Error> {
+        if !self.has(source, INVENTORY).await? {
+            return Ok(None);
+        }
+        let (mut after, max) = (None, self.with(|driver| driver.node.config().members_max as usize).await?);
+        loop {
+            let request = after.map_or_else(Vec::new, |after| write(|writer| writer.address(&after)));
+            let response = self.call(source, Service::Inventory, request.into()).await?;
+            let page = read_page(source, after, &response).filter(|_| items.len() <= max);
+            let (flags, page) = page.ok_or_else(|| Error::NoResponse(source.to_string()))?;
+            after = page.last_key_value().map(|(&last, _)| last);
+            for (address, item) in page {
+                let known = items.entry(address).or_insert(item);
+                if item.rank() > known.rank() {
+                    *known = item;
+                }
+            }
+            if flags & MORE == 0 || after.is_none() {
+                return Ok(Some(flags & SETTLED != 0));
+            }
+        }
+    }
+}
+
+impl Driver {
+    /// Returns the members to ask, seeds first.
+    fn candidates(&mut self) -> Result<Vec<(SocketAddr, String)>, Error> {
+        self.check_joined()?;
+        let seed = self.now().as_nanos();
+        let is_live = |member: &SocketAddr| self.node.member(member).is_some_and(|member| member.state.is_live());
+        let seeds = self.node.seeds();
+        let others = self.node.random_members(seed).map(|member| member.addr).filter(|member| !seeds.contains(member));
+        let all = seeds.iter().copied().filter(is_live).take(SOURCES_MAX).chain(others).take(CANDIDATES_MAX);
+        Ok(all.map(|member| (member, self.who(member))).collect())
+    }
+
+    /// Returns the items that this agent does not know yet, and what it lacks of the first.
+    fn lacking(&mut self, items: Items, scope: Scope) -> Result<(Items, Option<String>), Error> {
+        let (mut rest, mut first) = (Items::new(), None);
+        for (address, item) in items {
+            if let Some(part) = self.lacking_part(address, item, scope)? {
+                first.get_or_insert_with(|| format!("{part} {}", self.who(address).escape_debug()));
+                rest.insert(address, item);
+            }
+        }
+        Ok((rest, first))
+    }
+
+    fn lacking_part(&mut self, address: SocketAddr, item: Item, scope: Scope) -> Result<Option<&'static str>, Error> {
+        let is_kept = self.config.keep_departed_state && self.node.member(&address).is_some();
+        if address == self.node.local() || (item.is_departed && !is_kept) {
+            return Ok(None);
+        }
+        let Some(member) =
+            self.node.member(&address).filter(|it| item.is_departed || it.incarnation >= item.incarnation)
+        else {
+            return Ok(Some("the member"));
+        };
+        let is_live = member.state.is_live() && !item.is_departed;
+        let is_same_life = member.life() == Member { incarnation: item.incarnation, ..member }.life();
+        if is_live
+            && ((is_same_life && member.metadata_version < item.metadata_version)
+                || self.missing_tags(address).is_some())
+        {
+            return Ok(Some("the name or tags of"));
+        }
+        self.introduce(address);
+        let head = item.head.filter(|_| scope == Scope::All);
+        Ok((!head.map_or(Ok(true), |head| self.obtain_state(head, item.source))?).then_some("the state of"))
+    }
+
+    #[cfg(feature = "http")]
+    fn check_synced(&mut self) -> Result<(), Error> {
+        /// Time after which the cause is renewed.
+        const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+        if self.sync.is_synced || self.node.live_members() < 2 {
+            return Ok(());
+        }
+        while self.sync.task.try_join_next().is_some() {}
+        if self.sync.task.is_empty() {
+            let agent = self.network.agent.clone();
+            self.sync.task.spawn(async move {
+                if let Err(error) = agent.sync(ATTEMPT_TIMEOUT, Scope::All).await {
+                    let cause = if let Error::NotSynced(cause) = error { cause } else { error.to_string() };
+                    let _ = agent.with(|driver| driver.sync.cause = cause).await;
+                    sleep(INVENTORY_INTERVAL).await;
+                }
+            });
+        }
+        let cause =
+            if self.sync.cause.is_empty() { "members, tags or state are on their way" } else { &self.sync.cause };
+        Err(Error::NotSynced(cause.to_owned()))
+    }
+
+    /// An agent that is alone has to catch up with the next members that it meets, unless they join through it.
+    pub(crate) fn note_solitude(&mut self, now: gossip_core::Instant) {
+        if self.node.live_members() < 2 && self.awaits_seeds(now) {
+            self.sync.restart(now);
+        }
+    }
+
+    pub(crate) fn serve_inventory(&mut self, request: &[u8]) -> Bytes {
+        let (now, after) = (self.now(), Reader::new(request).address::<SocketAddr>());
+        let is_settled = self.sync.is_synced || self.sync.began.is_none_or(|began| now.since(began) >= SETTLED_AFTER);
+        let mut members: Vec<_> = self.node.members().filter(|member| Some(member.addr) > after).collect();
+        members.sort_unstable_by_key(|member| member.addr);
+        let mut page = vec![u8::from(is_settled) * SETTLED];
+        for member in members {
+            let (is_departed, head) = (!member.state.is_live(), self.state_head(member.addr));
+            if is_departed && head.is_none() {
+                continue;
+            }
+            let mut item = write(|writer| {
+                writer.address(&member.addr)?;
+                writer.varint(member.incarnation.into())?;
+                writer.varint(member.metadata_version.into())
+            });
+            item.push((u8::from(head.is_some()) * HAS_HEAD) | (u8::from(is_departed) * DEPARTED));
+            head.inspect(|head| put_head(&mut item, head));
+            if page.len() + item.len() > self.call_room() {
+                page[0] |= MORE;
+                break;
+            }
+            page.extend(item);
+        }
+        page.into()
+    }
+}
+
+fn write(function: impl FnOnce(&mut Writer<'_>) -> Option<()>) -> Vec<u8> {
+    let mut buffer = [0; 48];
+    let mut writer = Writer::new(&mut buffer);
+    function(&mut writer).expect("an address and two numbers are shorter");
+    writer.written().to_vec()
+}
+
+/// Returns the flags and the items. These must lie behind `after`, so that reading ends.
+fn read_page(source: SocketAddr, after: Option<SocketAddr>, bytes: &[u8]) -> Option<(u8, Items)> {
+    let (mut reader, mut items) = (Reader::new(bytes), Items::new());
+    let flags = reader.u8()?;
+    while !reader.rest().is_empty() {
+        let address = reader.address().filter(|&address| Some(address) > after)?;
+        let (incarnation, metadata_version, flags) = (reader.varint32()?, reader.varint32()?, reader.u8()?);
+        let head = if flags & HAS_HEAD == 0 { None } else { Some(read_head(&mut reader)?) };
+        items.insert(address, Item { source, incarnation, metadata_version, is_departed: flags & DEPARTED != 0, head });
+    }
+    Some((flags, items))
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::Xoshiro256PlusPlus;
+    use rand::{RngExt as _, SeedableRng as _};
+
+    use super::*;
+
+    const PAGE: &[u8] = b"\x03\x04\x0a\0\0\x01\0\x07\x02\x03\x01\x04\x0a\0\0\x01\0\x07\x01\0\0\0\0\0\0\0\x02\x05\x09";
+
+    #[test]
+    fn a_page_has_its_documented_bytes_and_a_damaged_one_cannot_lead_back() {
+        let member = SocketAddr::from(([10, 0, 0, 1], 7));
+        let (flags, items) = read_page(member, None, PAGE).unwrap();
+        let Item { incarnation, metadata_version, head, .. } = items[&member];
+        assert_eq!((flags, incarnation, metadata_version, head.is_some()), (SETTLED | MORE, 2, 3, true));
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
+        for _ in 0..20_000 {
+            let mut bytes = PAGE[..rng.random_range(1..=PAGE.len())].to_vec();
+            let place = rng.random_range(0..bytes.len());
+            bytes[place] = rng.random();
+            let items = read_page(member, Some(member), &bytes).into_iter().flat_map(|(_, items)| items.into_keys());
+            assert!(items.into_iter().all(|address| address > member));
+        }
+    }
+}

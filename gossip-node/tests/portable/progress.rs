@@ -1,0 +1,179 @@
+//! State arrives while its owner keeps writing, and before it leaves.
+
+use std::time::Duration;
+
+use gossip_node::{Agent, Builder, Error, MemoryNetwork, Preset, Protocol};
+use tokio::time::{Instant, sleep};
+
+use crate::{MS, S, address, builder, cluster};
+
+/// A value whose bytes all tell the number of its write.
+fn value(number: u32, len: usize) -> Vec<u8> {
+    number.to_be_bytes().repeat(len / 4)
+}
+
+/// Returns the number of the write that a reader sees, and checks that the state is whole.
+async fn seen(reader: &Agent) -> Option<u32> {
+    let entries = reader.state("").await.unwrap().entries;
+    let number = u32::from_be_bytes(entries.first()?.value[..4].try_into().unwrap());
+    assert!(entries.len() == 2 && entries.iter().all(|it| it.value == value(number, it.value.len())));
+    Some(number)
+}
+
+/// The first agent rewrites a value for 20 s. Returns the longest time for which a reader lacked a write, the longest
+/// lag that one reported, and the longest time that the first value took alone.
+async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3] {
+    let write =
+        |number| agents[0].update_state([("large", Some(value(number, len))), ("small", Some(value(number, 4)))]);
+    let began = Instant::now();
+    write(0).await.unwrap();
+    for reader in agents {
+        while seen(reader).await.is_none() {
+            sleep(MS(10)).await;
+        }
+    }
+    let (alone, mut written) = (began.elapsed(), vec![began]);
+    let (mut longest, mut reported) = (Duration::ZERO, Duration::ZERO);
+    while began.elapsed() < alone + S(20) {
+        if written[written.len() - 1].elapsed() >= interval {
+            write(written.len() as u32).await.unwrap();
+            written.push(Instant::now());
+        }
+        sleep(MS(50)).await;
+        for reader in agents {
+            let lacking = written.get(seen(reader).await.unwrap() as usize + 1);
+            longest = longest.max(lacking.map(Instant::elapsed).unwrap_or_default());
+            reported = reported.max(reader.state_lag().await.unwrap().first().map(|it| it.lag).unwrap_or_default());
+        }
+    }
+    sleep(S(20)).await;
+    for reader in agents {
+        assert_eq!((seen(reader).await, reader.state_lag().await.unwrap()), (Some(written.len() as u32 - 1), vec![]));
+    }
+    [longest, reported, alone]
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_lags_by_at_most_three_transfers_and_reports_it() {
+    for (len, interval, latency, preset) in
+        [(60_000, 500, 40, Preset::Lan), (10_000, 50, 40, Preset::Lan), (60_000, 1_000, 80, Preset::Wan)]
+    {
+        let network = MemoryNetwork::seeded(1);
+        network.set_latency(MS(latency));
+        let mut protocol = Protocol::default();
+        protocol.preset = preset;
+        let agents: [_; 3] = cluster(&network, |builder| builder.protocol(protocol.clone())).await;
+        let [longest, reported, alone] = lags(&agents, len, MS(interval)).await;
+        assert!(longest <= 3 * alone, "{longest:?} against {alone:?} for {len} bytes every {interval} ms");
+        assert!(reported.abs_diff(longest) <= MS(2 * latency + 50), "{reported:?} against {longest:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn readers_keep_up_in_a_larger_cluster_and_under_loss() {
+    let network = MemoryNetwork::seeded(1);
+    network.set_latency(MS(40));
+    let [longest, _, alone] = lags(&cluster::<20>(&network, |builder| builder).await, 30_000, MS(100)).await;
+    assert!(longest <= 3 * alone, "{longest:?} against {alone:?}");
+
+    let network = MemoryNetwork::seeded(1);
+    let agents: [_; 3] = cluster(&network, |builder| builder).await;
+    network.set_loss(0.1);
+    let [longest, ..] = lags(&agents, 60_000, MS(200)).await;
+    assert!(longest <= S(3), "{longest:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_watcher_sees_the_last_write_before_a_leave() {
+    for (len, loss) in [(10, 0.0), (3_000, 0.0), (60_000, 0.0), (3_000, 0.1)] {
+        let network = MemoryNetwork::seeded(1);
+        let [owner, others @ ..] = cluster::<51>(&network, |builder| builder).await;
+        network.set_loss(loss);
+        let first = |agent: &Agent| {
+            let mut watch = agent.watch_state("pos");
+            tokio::spawn(async move { tokio::time::timeout(S(10), watch.next()).await.ok()??.value })
+        };
+        let watchers = others.each_ref().map(first);
+        owner.set_state("pos", vec![7; len]).await.unwrap();
+        owner.leave().await.unwrap();
+        for watcher in watchers {
+            assert_eq!(watcher.await.unwrap().map(|value| value.len()), Some(len));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leave_reports_state_that_nobody_took_and_does_not_wait_for_state_that_has_spread() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2, n3] = cluster(&network, |builder| builder.state("role", "web")).await;
+    sleep(S(40)).await;
+    network.partition([address(2)]);
+    network.partition([address(3)]);
+    n2.set_state("pos", "7").await.unwrap();
+    let began = Instant::now();
+    n3.leave().await.unwrap();
+    assert!(began.elapsed() < S(2), "{:?}", began.elapsed());
+    assert!(matches!(n2.leave().await, Err(Error::StateNotHandedOver)));
+    drop(n1);
+    let (alone, _) = builder(&MemoryNetwork::new(), 1).state("role", "web").start().await.unwrap();
+    alone.leave().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_state_of_a_departed_owner_stays_readable_until_its_next_life_if_wanted() {
+    let network = MemoryNetwork::seeded(1);
+    let keeping = |builder: Builder| builder.keep_departed_state(true).state("pos", "1");
+    let [n1, n2, n3] = cluster(&network, keeping).await;
+    let (plain, _) = builder(&network, 4).start().await.unwrap();
+    plain.wait_until_synced(S(5)).await.unwrap();
+    n2.set_state("pos", "2").await.unwrap();
+    n2.leave().await.unwrap();
+    n3.stop().await.unwrap();
+    sleep(S(60)).await;
+    let list = async || {
+        let entries = n1.state("").await.unwrap().entries.into_iter();
+        entries.map(|it| format!("{} {} {}", it.who, it.value.escape_ascii(), it.departed)).collect::<Vec<_>>()
+    };
+    assert_eq!(list().await, ["n1 1 false", "n2 2 true", "n3 1 true"]);
+    assert_eq!(n1.get_state("n2", "pos").await.unwrap().unwrap(), "2");
+    assert!(matches!(plain.get_state("n2", "pos").await, Err(Error::NotAlive(_))));
+
+    let (_n2, _) = builder(&network, 2).start().await.unwrap();
+    sleep(S(5)).await;
+    assert_eq!(list().await, ["n1 1 false", "n3 1 true"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_initial_state_beyond_the_limits_prevents_the_start() {
+    let network = MemoryNetwork::new();
+    for (key, len) in [("", 1), ("large", 70_000)] {
+        let error = builder(&network, 1).state(key, vec![0; len]).start().await.unwrap_err();
+        assert!(matches!(error, Error::Config { key: "initial_state", .. }), "{error}");
+    }
+    let [agent] = cluster(&network, |builder| builder).await;
+    let mut config = gossip_node::Config::default();
+    config.set("state_max", "2MiB").unwrap();
+    assert!(matches!(agent.reload(config).await, Err(Error::Config { key: "state_max", .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_missed_the_handover_gets_the_last_state_from_others() {
+    for waits in [false, true] {
+        let network = MemoryNetwork::seeded(1);
+        let [n1, n2, _n3, _n4] = cluster(&network, |builder| builder.keep_departed_state(true).state("pos", "1")).await;
+        network.partition([address(1)]);
+        n2.set_state("pos", "2").await.unwrap();
+        n2.leave().await.unwrap();
+        sleep(S(15)).await;
+        network.heal();
+        while crate::alive(&n1).await < 3 {
+            sleep(MS(1)).await;
+        }
+        if waits {
+            n1.wait_until_synced(S(10)).await.unwrap()
+        } else {
+            sleep(S(3)).await
+        }
+        assert_eq!(n1.get_state("n2", "pos").await.unwrap().unwrap(), "2");
+    }
+}

@@ -1,0 +1,132 @@
+//! Direct queries and requests, also around a broken link.
+
+use futures_util::StreamExt as _;
+use gossip_node::{Agent, CommandError, Error, EventKind, MemoryNetwork, Query, RESPONSE_MAX};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use crate::{MS, S, address, cluster, sent};
+
+fn bytes(len: usize) -> Vec<u8> {
+    (0..len).map(|place| (place % 251) as u8).collect()
+}
+
+/// Responds to `get` with as many bytes as its payload says, and lets `fail` fail. Ends with the first error.
+fn serve(agent: &Agent) -> JoinHandle<Error> {
+    let (agent, mut events) = (agent.clone(), agent.events(None));
+    tokio::spawn(async move {
+        loop {
+            let event = events.next().await.unwrap();
+            let EventKind::Query { name, payload, .. } = event.what else { continue };
+            let result = match name.as_str() {
+                "get" => agent.answer(event.id, bytes(str::from_utf8(&payload).unwrap().parse().unwrap())).await,
+                "fail" => agent.fail(event.id, "disk full").await,
+                _ => Ok(()),
+            };
+            if let Err(error) = result {
+                return error;
+            }
+        }
+    })
+}
+
+fn get(to: &[&str]) -> Query {
+    Query { payload: "1".into(), to: to.iter().map(|&name| name.to_owned()).collect(), ..Query::new("get") }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_query_to_one_of_a_hundred_members_takes_five_datagrams() {
+    let agents: [_; 100] = cluster(&MemoryNetwork::seeded(1), |builder| builder).await;
+    serve(&agents[6]);
+    sleep(S(30)).await;
+    let before = sent(&agents).await;
+    sleep(S(10)).await;
+    let idle = sent(&agents).await - before;
+    let began = Instant::now();
+    assert_eq!(agents[1].query(get(&["n7"])).await.unwrap().count().await, 1);
+    tokio::time::sleep_until(began + S(10)).await;
+    assert_eq!(sent(&agents).await - before - 2 * idle, 5, "query, receipt, answer, and two acknowledgements");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_gets_a_response_of_any_length_or_the_error() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2, _n3] = cluster(&network, |builder| builder).await;
+    let servers = [serve(&n1), serve(&n2)];
+    for (to, loss, is_cut) in [("n1", 0.0, false), ("n2", 0.0, false), ("n2", 0.1, false), ("n2", 0.0, true)] {
+        network.set_loss(loss);
+        if is_cut {
+            network.cut(address(1), address(2));
+        }
+        for len in [0, 1_042, 1_043, 100_000, RESPONSE_MAX] {
+            assert!(n1.request(to, "get", len.to_string(), S(30)).await.unwrap() == bytes(len), "{len} bytes");
+        }
+        let error = n1.request(to, "fail", "", S(5)).await.unwrap_err();
+        assert_eq!(error.to_string(), format!("the request failed at {to}: disk full"));
+    }
+    sleep(S(5)).await;
+    assert!(servers.iter().all(|server| !server.is_finished()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn both_sides_learn_what_went_wrong() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2] = cluster(&network, |builder| builder).await;
+    let server = serve(&n2);
+    assert!(matches!(n1.request("n2", "other", "", S(1)).await, Err(Error::Unanswered(_))));
+    assert!(matches!(n1.request("n9", "get", "1", S(1)).await, Err(Error::NoMember(_))));
+    assert!(matches!(n1.request("n2", "get", "1048577", S(1)).await, Err(Error::Unanswered(_))));
+    assert!(matches!(server.await.unwrap(), Error::Refused(CommandError::PayloadTooLong { max: RESPONSE_MAX, .. })));
+
+    let server = serve(&n2);
+    n1.query(Query::new("fail")).await.unwrap();
+    assert!(server.await.unwrap().to_string().contains("only a request can fail"));
+
+    let server = serve(&n2);
+    network.set_latency(MS(50));
+    assert!(matches!(n1.request("n2", "get", "1000000", MS(500)).await, Err(Error::Unanswered(_))));
+    assert!(matches!(server.await.unwrap(), Error::Refused(CommandError::NoSuchQuery)));
+
+    network.partition([address(2)]);
+    assert!(matches!(n1.request("n2", "get", "1", S(1)).await, Err(Error::NoResponse(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_answers_and_long_tags_cross_a_cut_link() {
+    let network = MemoryNetwork::seeded(1);
+    let agents: [_; 5] = cluster(&network, |builder| builder).await;
+    let [_, n2, n3, n4, _] = &agents;
+    network.cut(address(2), address(3));
+    let is_event = async |event: gossip_node::Event| matches!(event.what, EventKind::Event { .. }).then_some(());
+    let received = tokio::spawn(n3.events(None).filter_map(is_event).take_until(sleep(S(3))).count());
+    for _ in 0..4_000 {
+        n2.event("tick", [7; 100]).await.unwrap();
+    }
+    assert_eq!(received.await.unwrap(), 4_000);
+
+    let _servers = agents.each_ref().map(serve);
+    assert_eq!(n3.query(get(&[])).await.unwrap().count().await, 5);
+    n2.set_tags([("long".into(), "t".repeat(400))].into()).await.unwrap();
+    n4.set_tags([("role".into(), "web".into())].into()).await.unwrap();
+    sleep(MS(100)).await;
+    let answers = n3.query_matching(get(&[]), |member| member.tags.contains_key("role")).await.unwrap();
+    assert_eq!(answers.map(|answer| answer.who).collect::<Vec<_>>().await, ["n4"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_fails_when_its_member_ends_and_does_not_run_at_a_successor() {
+    for is_replaced in [false, true] {
+        let network = MemoryNetwork::seeded(1);
+        let [n1, n2, _n3] = cluster(&network, |builder| builder).await;
+        n2.stop().await.unwrap();
+        let began = Instant::now();
+        let request = tokio::spawn(async move { n1.request("n2", "get", "1", S(30)).await });
+        sleep(MS(300)).await;
+        if is_replaced {
+            let successor = Agent::builder().name("web").transport(network.bind(address(2)).unwrap()).join(address(1));
+            serve(&successor.start().await.unwrap().0);
+        }
+        assert!(request.await.unwrap().unwrap_err().to_string().contains("n2: it has ended without a response"));
+        assert!(began.elapsed() < S(10));
+    }
+}

@@ -1,0 +1,31 @@
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::client::{Client, REQUESTS, parse};
+use crate::error::Error;
+use crate::event::{Payload, body};
+use crate::output;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Name or address of the member.
+    to: String,
+    /// Name of the query that its handlers see.
+    name: String,
+    /// Text for the application. With - it is read from standard input.
+    #[arg(default_value = "", hide_default_value = true)]
+    payload: String,
+    /// Longest time to wait for the response, at most 55s.
+    #[arg(long, value_parser = humantime::parse_duration, default_value = "5s", value_name = "TIME")]
+    timeout: Duration,
+}
+
+impl Arguments {
+    pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let timeout = humantime::format_duration(self.timeout).to_string();
+        let fields = [("to", json!(self.to)), ("name", json!(self.name)), ("timeout", json!(timeout))];
+        let response = client.send("POST", REQUESTS, &body(&super::payload(self.payload)?, fields)).await?;
+        if json { output::print(response) } else { output::write(&parse::<Payload>(&response)?.bytes()) }
+    }
+}

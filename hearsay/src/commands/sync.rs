@@ -1,0 +1,33 @@
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::client::{Client, SYNC};
+use crate::error::Error;
+
+/// Longest time to wait for an agent that is starting, and the time between two attempts.
+const START_MAX: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The flag of the commands that read what the agent knows.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Flag {
+    /// Wait until the agent knows all members, tags and state that another member knows now, at most 30 s.
+    #[arg(long)]
+    sync: bool,
+}
+
+impl Flag {
+    pub(super) async fn wait(&self, client: &Client) -> Result<(), Error> {
+        let until = Instant::now() + START_MAX;
+        while self.sync
+            && let Err(error) = client.send("POST", SYNC, "").await
+        {
+            if !matches!(error, Error::NoAgent(_)) || Instant::now() >= until {
+                return Err(error);
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        Ok(())
+    }
+}

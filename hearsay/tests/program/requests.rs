@@ -1,0 +1,75 @@
+//! Requests, parallel handlers, senders, and waiting for the cluster.
+
+use std::fs;
+use std::process::Stdio;
+
+use test_support::until;
+
+use crate::support::{Agent, Place, Process};
+
+/// Runs a script for the query `job`, and waits until that works.
+fn handle(agent: &Agent, flags: &[&str], script: &str) -> Process {
+    let script = format!(r#"read -r word; [ "$word" != ready ] || exit 0; {script}"#);
+    let mut command = agent.command(&[&["on", "query:job"], flags, &["--", "sh", "-c", &script]].concat());
+    let process = Process(command.stderr(Stdio::null()).spawn().unwrap());
+    until("the handler runs", || agent.run(&["request", "n2", "job", "ready", "--timeout", "1s"]).code == Some(0));
+    process
+}
+
+#[test]
+fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
+    let place = Place::new(231);
+    let [n1, n2, _n3] = place.three();
+    let script = r#"case $word in
+        long) seq 100000 ;; huge) seq 1000000 ;; who) echo "$HEARSAY_FROM $HEARSAY_GENERATION" ;;
+        *) echo 'disk full' >&2; exit 3 ;; esac"#;
+    let _handler = handle(&n2, &[], script);
+    let request = |word| n1.run(&["request", "n2", "job", word, "--timeout", "50s"]);
+    assert!(request("long").out.split('\n').eq((1..=100_000).map(|number| number.to_string())));
+    assert_eq!(request("who").out, format!("{} 0", place.address(1)));
+    for (ended, text) in [
+        (request("other"), "the request failed at n2: handler: ended with exit status: 3; it printed: disk full"),
+        (request("huge"), "more than the 1048576 bytes"),
+        (n1.run(&["request", "n3", "job", "--timeout", "2s"]), "n3 received the request, but did not respond"),
+        (n1.run(&["request", "n9", "job"]), "there is no member n9"),
+    ] {
+        assert!(ended.code == Some(1) && ended.out.is_empty() && ended.error.contains(text), "{ended:?}");
+    }
+}
+
+#[test]
+fn parallel_handlers_run_at_once_and_end_with_their_runner() {
+    let place = Place::new(232);
+    let [n1, n2, _n3] = place.three();
+    let started = place.path("started");
+    let script = format!("echo $$ >>{0}; until [ $(wc -l <{0}) -ge $word ]; do sleep 0.05; done", started.display());
+    let mut handler = handle(&n2, &["--parallel", "5"], &script);
+    let request = |count| {
+        Process(n1.command(&["request", "n2", "job", count, "--timeout", "50s"]).stderr(Stdio::null()).spawn().unwrap())
+    };
+    assert_eq!(["5"; 5].map(request).each_mut().map(Process::end), [Some(0); 5]);
+
+    let _endless = ["99"; 2].map(request);
+    let pids = || fs::read_to_string(&started).unwrap();
+    until("two more run", || pids().lines().count() == 7);
+    handler.terminate();
+    let is_running = |pid: &str| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|it| !it.contains(") Z "));
+    until("all have ended", || !pids().lines().any(is_running));
+}
+
+#[test]
+fn a_synced_newcomer_has_the_initial_state_and_keeps_it_when_its_owner_leaves() {
+    let place = Place::new(233);
+    let value = "v".repeat(100_000);
+    let settings = format!("state_max = \"128KiB\"\n[initial_state]\nlarge = \"{value}\"\n\"a/b\" = 1.10\n");
+    let n1 = place.start(1, &["--config", &place.write("n1.toml", &settings)]);
+    n1.print(&["members", "--wait", "1"]);
+    let n2 = place.start(2, &["--keep-departed-state", "--initial-state", "pos=7"]);
+    n2.print(&["members", "--wait", "1"]);
+    assert_eq!(n2.print(&["state", "get", "large", "--member", "n1", "--sync"]), value);
+    n1.print(&["state", "set", "a/c", "last"]);
+    n1.print(&["leave"]);
+    let list = n2.print(&["state", "ls", "a/"]);
+    assert_eq!(list, "MEMBER         KEY  VALUE\nn1 (departed)  a/b  1.10\nn1 (departed)  a/c  last\n");
+    assert_eq!(n2.print(&["state", "get", "pos"]), "n2  7\n");
+}
