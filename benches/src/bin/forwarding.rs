@@ -1,0 +1,183 @@
+//! Measures the time until all of N local processes have an event: agents, beside a baseline that only receives a
+//! datagram and forwards it with the same fan-out. Both clusters run at once, and take turns.
+//!
+//! ```sh
+//! cargo run --release -p benches --bin forwarding -- 50 150
+//! ```
+
+use std::io::{BufRead as _, BufReader, Lines, Write as _, stdin};
+use std::net::{SocketAddr, UdpSocket};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::thread::{sleep, spawn};
+use std::time::Duration;
+
+use gossip_core::Fanout;
+use gossip_node::{Agent, EventKind};
+use rand_core::{Rng as _, SeedableRng as _};
+use rand_xoshiro::Xoshiro256PlusPlus;
+use rustix::time::{ClockId, clock_gettime};
+
+const EVENTS: usize = 100;
+const PAYLOAD_LEN: usize = 64;
+
+/// Time between two events. Within it an agent's later rounds for the first one end.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// For each event, the time in nanoseconds at which this process had it, or 0.
+type Times = Arc<Mutex<[u64; EVENTS]>>;
+
+fn main() {
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    match words.first().map(String::as_str) {
+        Some("--baseline") => baseline(),
+        Some("--agent") => agent(),
+        _ => {
+            println!("| nodes | baseline: median, 90 %, 99 % | agents | ratio of the medians |\n|---:|---:|---:|---:|");
+            let sizes = words.iter().map(|word| word.parse().expect("usage: forwarding [NODES]..."));
+            let sizes = Some(sizes.collect::<Vec<_>>()).filter(|sizes| !sizes.is_empty());
+            sizes.unwrap_or_else(|| vec![50, 150]).into_iter().for_each(compare);
+        }
+    }
+}
+
+fn compare(size: usize) {
+    let mut clusters = ["--baseline", "--agent"].map(|kind| start(kind, size));
+    sleep(5 * PAUSE);
+    for event in 0..EVENTS {
+        for (cluster, pause) in clusters.iter_mut().zip([PAUSE / 10, PAUSE * 9 / 10]) {
+            cluster[event * 7 % size].write(&event.to_string());
+            sleep(pause);
+        }
+    }
+    let [baseline, agents] = clusters.map(milliseconds);
+    let quantiles = |times: &[f64]| [50, 90, 99].map(|percent| format!("{:.2}", times[EVENTS * percent / 100 - 1]));
+    let ratio = agents[EVENTS / 2 - 1] / baseline[EVENTS / 2 - 1];
+    println!("| {size} | {} ms | {} ms | {ratio:.2} |", quantiles(&baseline).join(", "), quantiles(&agents).join(", "));
+}
+
+/// A node. It prints its address, reads all addresses, prints an empty line, and then starts each event whose number it
+/// reads. At the end of its input it prints its times.
+struct Process(Child, Lines<BufReader<ChildStdout>>);
+
+impl Process {
+    fn write(&mut self, line: &str) {
+        self.0.stdin.as_mut().expect("a pipe").write_all(format!("{line}\n").as_bytes()).expect("the node runs");
+    }
+
+    fn read(&mut self) -> String {
+        self.1.next().and_then(Result::ok).expect("the node runs")
+    }
+}
+
+fn start(kind: &str, size: usize) -> Vec<Process> {
+    let start = |_| {
+        let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
+        let mut child = command.arg(kind).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a node starts");
+        let lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
+        Process(child, lines)
+    };
+    let mut nodes: Vec<_> = (0..size).map(start).collect();
+    let addresses = nodes.iter_mut().map(Process::read).collect::<Vec<_>>().join(" ");
+    nodes.iter_mut().for_each(|node| node.write(&addresses));
+    nodes.iter_mut().for_each(|node| drop(node.read()));
+    nodes
+}
+
+/// Ends the nodes. Returns the sorted times from the start of each event until all had it.
+fn milliseconds(nodes: Vec<Process>) -> Vec<f64> {
+    let mut spans = [(u64::MAX, 0); EVENTS];
+    for mut node in nodes {
+        drop(node.0.stdin.take());
+        for ((first, last), time) in spans.iter_mut().zip(node.read().split(' ')) {
+            let time: u64 = time.parse().ok().filter(|&time| time > 0).expect("each node has each event");
+            (*first, *last) = (time.min(*first), time.max(*last));
+        }
+        node.0.wait().expect("the node ends");
+    }
+    let mut times: Vec<_> = spans.iter().map(|(first, last)| (last - first) as f64 / 1e6).collect();
+    times.sort_by(f64::total_cmp);
+    times
+}
+
+/// Returns true if the event is new.
+fn note(times: &Times, event: u8) -> bool {
+    let time = &mut times.lock().expect("no thread panics")[usize::from(event)];
+    let is_new = *time == 0;
+    if is_new {
+        let now = clock_gettime(ClockId::Monotonic);
+        *time = now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64;
+    }
+    is_new
+}
+
+fn exchange_addresses(own: SocketAddr) -> Vec<SocketAddr> {
+    println!("{own}");
+    let line = stdin().lines().next().and_then(Result::ok).expect("the addresses");
+    line.split(' ').map(|address| address.parse().expect("an address")).collect()
+}
+
+/// Starts the events that the input names, and prints the times at its end.
+fn obey(times: &Times, mut start: impl FnMut(u8)) {
+    println!();
+    stdin().lines().map_while(Result::ok).for_each(|line| start(line.parse().expect("the number of an event")));
+    println!("{}", times.lock().expect("no thread panics").map(|time| time.to_string()).join(" "));
+}
+
+/// Like an agent, it forwards to its successor on a ring first, and then to random others.
+fn baseline() {
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    let own = socket.local_addr().expect("it is bound");
+    let mut others = exchange_addresses(own);
+    let fanout = Fanout::Logarithmic.calls(&own, others.len() as u32) as usize;
+    others.retain(|&other| other != own);
+    others.sort_by_key(|&other| (other < own, other));
+    let (times, receiver) = (Arc::new(Mutex::new([0; EVENTS])), socket.try_clone().expect("a free descriptor"));
+    let shared = Arc::clone(&times);
+    spawn(move || {
+        let (mut rng, mut datagram) = (Xoshiro256PlusPlus::seed_from_u64(own.port().into()), [0; PAYLOAD_LEN]);
+        while receiver.recv(&mut datagram).is_ok() {
+            let count = if note(&shared, datagram[0]) { fanout.min(others.len()) } else { 0 };
+            for place in 0..count {
+                let chosen = place + rng.next_u32() as usize % if place == 0 { 1 } else { others.len() - place };
+                others.swap(place, chosen);
+                receiver.send_to(&datagram, others[place]).expect("loopback takes it");
+            }
+        }
+    });
+    obey(&times, |event| drop(socket.send_to(&[event; PAYLOAD_LEN], own)));
+}
+
+/// An event counts when the application has read it.
+#[tokio::main(flavor = "current_thread")]
+async fn agent() {
+    let builder = Agent::builder().bind(([127, 0, 0, 1], 0).into());
+    let (agent, mut events) = builder.start().await.expect("an agent starts");
+    let addresses = exchange_addresses(agent.address());
+    if addresses[0] != agent.address() {
+        while agent.join_through([addresses[0]]).await.is_err() {}
+    }
+    while agent.members().await.expect("the agent runs").len() < addresses.len() {
+        tokio::time::sleep(PAUSE / 10).await;
+    }
+    let (times, runtime) = (Arc::new(Mutex::new([0; EVENTS])), tokio::runtime::Handle::current());
+    let (shared, all) = (Arc::clone(&times), Arc::clone(&times));
+    tokio::spawn(async move {
+        while let Some(event) = events.next().await {
+            if let EventKind::Event { payload, .. } = event.what {
+                note(&shared, payload[0]);
+            }
+        }
+    });
+    let start = move |event| {
+        let (agent, times) = (agent.clone(), Arc::clone(&times));
+        runtime.spawn(async move {
+            let start = move |driver: &mut gossip_node::Driver| {
+                note(&times, event);
+                driver.event("e".to_owned(), vec![event; PAYLOAD_LEN].into())
+            };
+            agent.with(start).await.flatten().expect("the agent takes an event")
+        });
+    };
+    tokio::task::spawn_blocking(move || obey(&all, start)).await.expect("no thread panics");
+}
