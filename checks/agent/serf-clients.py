@@ -20,11 +20,11 @@ ERROR_TEXTS = ("test_joining_a_non_existent_node", "test_joining_an_existing_nod
 
 def with_both(scene: Scene, observe: Callable[[], dict[str, object]]) -> list[dict[str, object]]:
     """Returns what is observed of an agent of Serf, and of one of Hearsay."""
-    ours = ["--name=n1", "--bind=127.0.0.1:7946", "--tags=foo=bar", "--serf-rpc=127.0.0.1:7373", "--serf-ignore-unknown"]
+    ours = ["--name=n1", "--bind=127.0.0.1:7946", "--tags=foo=bar", "--serf-rpc=127.0.0.1:7373"]
     results = []
     for command in (
         ["serf", "agent", "-node=n1", "-bind=127.0.0.1", "-tag=foo=bar"],
-        [str(scene.program), "agent", f"--api={scene.folder}/api.sock", *ours],
+        [str(scene.program), "agent", f"--api={scene.folder}/api.sock", "--serf-ignore-unknown", *ours],
     ):
         with Process(scene.folder / "agent.log", *command) as agent:
             agent.wait_for(lambda: is_listening(7373), "its RPC")

@@ -71,7 +71,7 @@ struct Record<A> {
     started: Start,
     /// Time at which the identity is forgotten.
     forget: Instant,
-    /// True if the event was never kept here, but is when a copy comes: a former life received it, or it was only noted.
+    /// True if the event was never kept here, but is when a copy comes: a former life had it, or it was only noted.
     is_restored: bool,
     event: Option<Kept>,
 }

@@ -84,7 +84,7 @@ keys! {
     seed: Option<u64>,
     /// Keys and values that this agent has before it meets any member, as in service/web=10.0.0.1:80.
     initial_state: BTreeMap<String, String>,
-    /// If true, the state of members that are dead or have left stays readable until they are forgotten. Default: false.
+    /// If true, the state of a member that is dead or has left stays readable until it is forgotten. Default: false.
     keep_departed_state: bool,
     /// Most bytes of this agent's own state, keys and values. Default: 64KiB, at most 1MiB.
     state_max: Option<usize> => "size::deserialize",

@@ -126,7 +126,7 @@ impl Agent {
         Err(Error::Overloaded)
     }
 
-    /// Hands the accepted events and the last state over to the members, says goodbye and ends the agent, with all its handles.
+    /// Hands the accepted events and the last state over, says goodbye and ends the agent, with all its handles.
     ///
     /// # Errors
     /// [`Error::NotHandedOver`] or [`Error::StateNotHandedOver`] if no member has confirmed them within 5 s; the agent

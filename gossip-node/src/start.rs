@@ -70,8 +70,7 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
     let Extras { mut hook, transport, keys, state: initial, overrides } = extras;
     let core = config.core()?;
     let metadata = Metadata { name: config.name.clone(), tags: config.tags.clone() }.write(core.metadata_max)?;
-    let has_own_keys = keys.is_some();
-    let keyring = first_keyring(&config, keys).await?;
+    let (has_own_keys, keyring) = (keys.is_some(), first_keyring(&config, keys).await?);
     let memory = transport.as_ref().and_then(|transport| transport.memory_network());
     let wall = memory.as_ref().map_or(Wall::System, MemoryNetwork::wall);
     let mut random = random_numbers(memory.as_ref(), config.seed);
@@ -81,9 +80,8 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
         Some(transport) => (address::adopt(&config, transport)?, Time::runtime()),
         None => (address::bind(&config).await?, Time::system()),
     };
-    let local = own.advertised;
+    let ((handle, calls), mut tasks, local) = (Handle::new(), JoinSet::new(), own.advertised);
     let timer = Timer::new(time).map_err(|source| Error::Bind { address: local, source })?;
-    let ((handle, calls), mut tasks) = (Handle::new(), JoinSet::new());
     #[cfg(feature = "long-messages")]
     let long = crate::long::LongMessages::new(&config, (own.bound, memory.clone()), handle.downgrade(), &mut tasks)?;
 
@@ -127,6 +125,17 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
     let mut driver = Driver::new(node, network, parts);
     driver.has_own_keys = has_own_keys;
     driver.change_state(initial)?;
+    launch(driver, timer, (handle, calls), file)
+}
+
+/// Gives a new driver its first inputs, and runs it.
+fn launch(
+    mut driver: Driver,
+    timer: Timer,
+    (handle, calls): (Handle, mpsc::Receiver<Call>),
+    file: Option<SnapshotFile>,
+) -> Result<(Agent, Events), Error> {
+    let local = driver.node.local();
     driver.request(Request::KeepQueries { max: ASKED_MAX })?;
     driver.serve_seeds();
     let reader = driver.history.reader();

@@ -182,7 +182,7 @@ impl WeakHandle {
         if !self.has(source, INVENTORY).await? {
             return Ok(None);
         }
-        let (mut after, max) = (None, self.with(|driver| driver.node.config().members_max as usize).await?);
+        let (mut after, max) = (None, self.with(|driver| driver.node.config().members_max).await?);
         loop {
             let request = after.map_or_else(Vec::new, |after| write(|writer| writer.address(&after)));
             let response = self.call(source, Service::Inventory, request.into()).await?;

@@ -162,7 +162,7 @@ impl<A: Address> Node<A> {
         true
     }
 
-    /// Shortens the suspicions that nobody is left to confirm, because all other members are accusers or silent suspects.
+    /// Shortens the suspicions that nobody is left to confirm, because all others are accusers or silent suspects.
     /// They end when the last of those suspects has had its time to refute.
     pub(super) fn review_suspicions(&mut self) {
         let Self { detector, members, timers, .. } = self;

@@ -110,6 +110,16 @@ impl<A: Address> Node<A> {
         Ok(node)
     }
 
+    #[cfg(feature = "keyring")]
+    fn first_sealing(local: A, setup: &Setup<'_, A>) -> Result<super::sealing::Sealing<A>, ConfigError> {
+        let mut sealing = super::sealing::Sealing::new();
+        sealing.set_keyring(&local, setup.life, setup.keyring.cloned()).map_err(|error| match error {
+            CommandError::NoSecrets => ConfigError { name: "keyring", rule: "must have the secrets of its keys" },
+            _ => ConfigError { name: "life", rule: "must be given with a keyring" },
+        })?;
+        Ok(sealing)
+    }
+
     fn start(
         now: Instant,
         config: Arc<Config>,
@@ -124,15 +134,6 @@ impl<A: Address> Node<A> {
         let mut members = Members::new(local, setup.incarnation, setup.metadata, hash_seed, table);
         members.changes_mut().set_max(config.changes_max);
         members.keep_names(config.name_index);
-        #[cfg(feature = "keyring")]
-        let sealing = {
-            let mut sealing = super::sealing::Sealing::new();
-            sealing.set_keyring(&local, setup.life, setup.keyring.cloned()).map_err(|error| match error {
-                CommandError::NoSecrets => ConfigError { name: "keyring", rule: "must have the secrets of its keys" },
-                _ => ConfigError { name: "life", rule: "must be given with a keyring" },
-            })?;
-            sealing
-        };
         let mut node = Self {
             phase: Phase::Alone,
             is_newborn: true,
@@ -168,7 +169,7 @@ impl<A: Address> Node<A> {
             #[cfg(feature = "keyring")]
             life: setup.life,
             #[cfg(feature = "keyring")]
-            sealing,
+            sealing: Self::first_sealing(local, setup)?,
             outbox: Outbox::new(),
             is_short: false,
             events: VecDeque::new(),

@@ -119,47 +119,49 @@ pub(super) fn short_timeout(text: &str) -> Result<Duration, Problem> {
     time.ok_or_else(|| Problem::wrong("timeout", format!("it must be at most {MAX:?}")))
 }
 
+#[derive(Serialize)]
+struct Line<'a> {
+    id: u64,
+    at: u64,
+    who: &'a str,
+    what: &'static str,
+    #[serde(flatten)]
+    contents: Contents<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ltime: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    coalesce: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    request: bool,
+    /// Not `address`, by which released programs recognise a line about a member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from: Option<SocketAddr>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    generation: Option<u32>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Contents<'a> {
+    Member {
+        address: SocketAddr,
+        tags: &'a Tags,
+    },
+    News {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        name: Option<&'a str>,
+        #[serde(flatten)]
+        payload: Payload<'a>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        ends_at: Option<u64>,
+    },
+    Gap {
+        missed: Option<u64>,
+    },
+}
+
 /// Returns a line of the history as JSON.
 pub(super) fn line(event: &Event, Details { stamp, origin }: Details) -> impl Serialize {
-    #[derive(Serialize)]
-    struct Line<'a> {
-        id: u64,
-        at: u64,
-        who: &'a str,
-        what: &'static str,
-        #[serde(flatten)]
-        contents: Contents<'a>,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        ltime: Option<u64>,
-        #[serde(skip_serializing_if = "std::ops::Not::not")]
-        coalesce: bool,
-        #[serde(skip_serializing_if = "std::ops::Not::not")]
-        request: bool,
-        /// Not `address`, by which released programs recognise a line about a member.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        from: Option<SocketAddr>,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        generation: Option<u32>,
-    }
-    #[derive(Serialize)]
-    #[serde(untagged)]
-    enum Contents<'a> {
-        Member {
-            address: SocketAddr,
-            tags: &'a Tags,
-        },
-        News {
-            #[serde(skip_serializing_if = "Option::is_none")]
-            name: Option<&'a str>,
-            #[serde(flatten)]
-            payload: Payload<'a>,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            ends_at: Option<u64>,
-        },
-        Gap {
-            missed: Option<u64>,
-        },
-    }
     let news = |name, payload, ends_at| Contents::News { name, payload: Payload::new(payload), ends_at };
     let contents = match &event.what {
         EventKind::Member { address, tags, .. } => Contents::Member { address: *address, tags },

@@ -182,7 +182,7 @@ impl Driver {
         self.shown.arrivals.waiting.iter().any(|&(_, newcomer)| self.is_incomplete(newcomer))
     }
 
-    /// Follows the versions of unchanged metadata, for which the core has no event. So a later renaming is a small step.
+    /// Follows the versions of unchanged metadata, for which the core has no event. So a renaming is a small step.
     pub(crate) fn follow_versions(&self) {
         self.history.with_members(|members| {
             for (address, shown) in members {

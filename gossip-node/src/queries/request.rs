@@ -34,6 +34,8 @@ const PARTS_MAX: usize = RESPONSE_MAX / 128;
 /// Time that a response gets after the news that its member has ended.
 const LATE_MAX: Duration = Duration::from_millis(500);
 
+const ENDED: &str = "it has ended without a response, and may have acted";
+
 const TAKEN: &[u8] = &[1];
 const COMPLETE: &[u8] = &[2];
 
@@ -65,7 +67,7 @@ impl Agent {
             let reply = tokio::select! {
                 biased;
                 reply = replies.next_reply() => reply,
-                () = &mut ended => Some(Reply::Failure("it has ended without a response, and may have acted".to_owned())),
+                () = &mut ended => Some(Reply::Failure(ENDED.to_owned())),
             };
             match reply {
                 Some(Reply::Receipt(_)) => is_received = true,

@@ -7,7 +7,7 @@ use gossip_core::Instant;
 
 use super::wire::Head;
 
-/// For each owner, the first state that is lacking and the newest, each with the time since which something up to it is.
+/// For each owner, the first state that is lacking and the newest, each with the time at which that lack began.
 #[derive(Debug, Default)]
 pub(super) struct Lags(BTreeMap<SocketAddr, Vec<(Head, Instant)>>);
 

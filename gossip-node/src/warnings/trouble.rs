@@ -154,7 +154,7 @@ impl Trouble {
             Self::StateMemory => "raise --state-memory, or store less",
             Self::StateLags(_) => "check for loss on the way, also of datagrams of datagram_max bytes",
             Self::EventTooLong(_) => {
-                "its long events are delivered, but cannot be passed on. Set the same value under [protocol] on all hosts"
+                "its long events arrive, but cannot be passed on. Set the same value under [protocol] on all hosts"
             }
             Self::ReceiveFailed(_) => "check this program's transport",
             Self::LongLost => &format!("set datagram_max = {} under [protocol] on all hosts", gossip_core::SHORT_LEN),

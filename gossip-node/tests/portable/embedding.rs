@@ -37,8 +37,7 @@ async fn keys_from_memory_exclude_others_survive_a_reload_and_can_be_rotated() {
 
 #[tokio::test]
 async fn an_agent_on_its_own_thread_stays_alive_while_the_runtime_is_blocked() {
-    let mut protocol = Protocol::default();
-    protocol.preset = Preset::Local;
+    let protocol = Protocol { preset: Preset::Local, ..Protocol::default() };
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let start =
         |name, own_thread| Agent::builder().name(name).bind(any).protocol(protocol.clone()).own_thread(own_thread);

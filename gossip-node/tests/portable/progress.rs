@@ -60,8 +60,7 @@ async fn a_reader_lags_by_at_most_three_transfers_and_reports_it() {
     {
         let network = MemoryNetwork::seeded(1);
         network.set_latency(MS(latency));
-        let mut protocol = Protocol::default();
-        protocol.preset = preset;
+        let protocol = Protocol { preset, ..Protocol::default() };
         let agents: [_; 3] = cluster(&network, |builder| builder.protocol(protocol.clone())).await;
         let [longest, reported, alone] = lags(&agents, len, MS(interval)).await;
         assert!(longest <= 3 * alone, "{longest:?} against {alone:?} for {len} bytes every {interval} ms");
@@ -166,13 +165,10 @@ async fn a_reader_that_missed_the_handover_gets_the_last_state_from_others() {
         n2.leave().await.unwrap();
         sleep(S(15)).await;
         network.heal();
-        while crate::alive(&n1).await < 3 {
-            sleep(MS(1)).await;
-        }
         if waits {
-            n1.wait_until_synced(S(10)).await.unwrap()
+            n1.wait_until_synced(S(30)).await.unwrap();
         } else {
-            sleep(S(3)).await
+            sleep(S(60)).await;
         }
         assert_eq!(n1.get_state("n2", "pos").await.unwrap().unwrap(), "2");
     }

@@ -85,3 +85,20 @@ async fn limits_are_errors_and_never_a_silent_gap() {
     let error = builder(&network, 4).state_max(2 << 20).start().await.unwrap_err();
     assert!(matches!(error, Error::Config { key: "state_max", .. }), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_is_not_woken_by_changes_that_it_does_not_match() {
+    let [n1, n2] = cluster(&MemoryNetwork::new(), |builder| builder).await;
+    let (mut watch, mut polls) = (n1.watch_state("a/"), 0);
+    let counted = std::future::poll_fn(move |context| {
+        polls += 1;
+        watch.poll_next_unpin(context).map(|change| (change.unwrap().key, polls))
+    });
+    let counted = tokio::spawn(counted);
+    for number in 0..100 {
+        n2.set_state("b", number.to_string()).await.unwrap();
+        sleep(S(1)).await;
+    }
+    n2.set_state("a/1", "").await.unwrap();
+    assert_eq!(counted.await.unwrap(), ("a/1".to_owned(), 4), "two looks, each asked for and received");
+}

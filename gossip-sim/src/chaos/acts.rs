@@ -156,6 +156,14 @@ impl Run<'_> {
         self.start_of(number, act);
     }
 
+    fn set_metadata(&mut self, node: NodeId, len: usize) {
+        let mut metadata = metadata(&self.config, node, len);
+        if let Some(name) = self.names.get(&node) {
+            metadata = with_name(name, &metadata).expect("a short name");
+        }
+        let _ = self.command(node, &Command::SetMetadata { metadata: metadata.into() });
+    }
+
     fn start_of(&mut self, number: usize, act: &Act) {
         let left = self.plan.end_of(act) - act.at.get();
         match &act.what {
@@ -203,13 +211,7 @@ impl Run<'_> {
                 self.set_keys(keys);
             }
             ActKind::Twin { node } => self.start_twin(number, *node),
-            ActKind::Metadata { node, len } => {
-                let mut metadata = metadata(&self.config, *node, usize::from(*len));
-                if let Some(name) = self.names.get(node) {
-                    metadata = with_name(name, &metadata).expect("a short name");
-                }
-                let _ = self.command(*node, &Command::SetMetadata { metadata: metadata.into() });
-            }
+            ActKind::Metadata { node, len } => self.set_metadata(*node, usize::from(*len)),
             ActKind::Query { node, deadline, receipts } => {
                 let options = QueryOptions { receipts: *receipts, ..QueryOptions::default() };
                 let deadline = deadline.get();

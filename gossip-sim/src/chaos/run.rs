@@ -1,7 +1,8 @@
 //! Runs a plan: first the time of faults, then a calm in which everything must recover.
 //!
 //! In the calm all nodes must agree again. Then events and a query must reach all members, a burst must get around a
-//! broken link, a crash must be detected, and a new node must be able to join. Finally, without news, the cluster must be quiet.
+//! broken link, a crash must be detected, and a new node must be able to join. Finally, without news, the cluster must
+//! be quiet.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

@@ -186,14 +186,12 @@ fn an_event_that_only_its_origin_can_send_reaches_all_members() {
         (size - old + 1..=size).for_each(|id| cluster.emulate_a4a1164(id));
         let config = Box::new(Config { datagram_max: 1400, ..Config::lan() });
         cluster.command(1, Command::Reconfigure { config }).unwrap();
+        cluster.run_for(S(5));
         cluster.start_event(1, &[7; 1200]);
         for time in [MS(500), S(100)] {
             cluster.run_for(time);
-            assert!((2..=size - old).all(|id| account(&cluster, id, 1) == (1, 0)), "{size} nodes after {time:?}");
+            assert!((2..=size).all(|id| account(&cluster, id, 1) == (1, 0)), "{size} nodes after {time:?}");
         }
         assert_eq!(cluster.node(2).counters().events_too_long, 1);
-        for id in size - old + 1..=size {
-            assert_eq!(account(&cluster, id, 1), (0, 1), "old member {id} reports it");
-        }
     }
 }

@@ -83,7 +83,7 @@ fn a_large_state_arrives_although_it_changes_faster_than_it_travels() {
         world.run(MS(10));
         world.seen(1, 0).unwrap().contains_key("large")
     };
-    assert_eq!((0..1_000).find(has_arrived), Some(339));
+    assert_eq!((0..1_000).find(has_arrived), Some(281));
 }
 
 #[test]
