@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """The tests of PyPI's asyncserf and the calls of serfclient give the same results with Serf and with Hearsay."""
 # programs: hearsay
-# needs: namespaces deb:serf pip:asyncserf==0.21.1,serfclient==1.2.0,msgpack==0.6.2,pytest,trio,setuptools,wheel
+# needs: namespaces deb:serf pip:asyncserf,serfclient,msgpack==0.6.2,anyio==3.7.1,trio==0.21.0,pytest,mock
 # minutes: 3
 
 import os
@@ -71,8 +71,9 @@ def serfclient(scene: Scene) -> None:
             seen[str(choice)] = [[it[key] for key in (b"Name", b"Addr", b"Port", b"Status", b"Tags")] for it in members]
         seen["stats"] = {b"agent", b"runtime", b"serf", b"tags"} <= set(client.stats().body)
         client.event("late", "coalesced")
-        events = (it.body for it in client.stream("user:late") if it.body)
-        seen["stream"] = next(events)[b"Payload"]
+        events = client.stream("user:late").body
+        client.connection._socket.settimeout(10)
+        seen["stream"] = next(events).body[b"Payload"]
         return seen
 
     theirs, ours = with_both(scene, responses)
