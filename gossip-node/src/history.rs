@@ -168,7 +168,7 @@ fn escape(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     text.chars().try_for_each(|c| if c.is_control() { write!(f, "{}", c.escape_default()) } else { f.write_char(c) })
 }
 
-/// What a line has beside its [`Event`].
+/// The parts of a line beside its [`Event`].
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Details {
     pub(crate) stamp: Stamp,

@@ -20,7 +20,7 @@ pub(crate) use members::INTRODUCTION_MAX;
 /// Least time between two warnings about missed events.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What is still to be shown to readers, or was not.
+/// Pending lines and warnings.
 #[derive(Debug, Default)]
 pub(crate) struct Shown {
     arrivals: Arrivals,

@@ -32,7 +32,7 @@ use crate::{Agent, Config, Error, MemoryNetwork, Transport, address, seeds};
 /// Longest time to wait for a slow disk at the end.
 const SAVE_MAX: Duration = Duration::from_secs(5);
 
-/// What a program can give an agent beside its configuration.
+/// A program's inputs to an agent beside its configuration.
 pub(crate) struct Extras {
     pub(crate) hook: Box<dyn Hook>,
     pub(crate) transport: Option<Box<dyn Transport>>,

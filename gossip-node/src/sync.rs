@@ -42,7 +42,7 @@ const MORE: u8 = 2;
 const HAS_HEAD: u8 = 1;
 const DEPARTED: u8 = 2;
 
-/// What is to be known.
+/// The extent of a wait: members with their tags, or also state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
     #[cfg_attr(not(feature = "serf"), allow(dead_code))]

@@ -1,4 +1,4 @@
-//! Whether the agent has joined, and knows the cluster.
+//! Readiness, and the wait until the agent is synced.
 
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;

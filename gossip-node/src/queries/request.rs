@@ -161,7 +161,7 @@ impl Driver {
 /// The parts of a response.
 #[derive(Debug, Default)]
 pub(super) struct Assembly {
-    /// Whether it is an error, and its length.
+    /// True for an error, and the length of the whole.
     shape: Option<(bool, usize)>,
     parts: BTreeMap<usize, Bytes>,
     received: usize,

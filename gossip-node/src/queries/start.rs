@@ -29,7 +29,7 @@ type Filter = Arc<dyn Fn(&Member) -> bool + Send + Sync>;
 /// One query of the core: its frame, and the members that it asks.
 type Part = (Bytes, BTreeSet<SocketAddr>);
 
-/// What the origin wants back.
+/// The replies that the origin waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wanted {
     Answers,

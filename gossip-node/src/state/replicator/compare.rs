@@ -47,7 +47,7 @@ impl Replicator {
         }
     }
 
-    /// Latecomers do not know departed members, so digests omit them. Whoever keeps their state asks for a newer one.
+    /// Latecomers do not know departed members, so digests omit their state. Those who keep it ask for news.
     fn ask_for_departed(&mut self, view: View<'_>, peer: SocketAddr) {
         let departed = self.store.departed(view.node);
         if !departed.is_empty() {
