@@ -54,7 +54,7 @@ def asyncserf(scene: Scene) -> None:
 
 def serfclient(scene: Scene) -> None:
     """Each of its calls has the same response, except for error texts and statistics."""
-    from serfclient.client import SerfClient
+    from serfclient.client import SerfClient  # type: ignore[import-not-found]
 
     def responses() -> dict[str, object]:
         client = SerfClient()
