@@ -34,7 +34,7 @@ pub(crate) struct Event {
     /// Whether a newer event of this name may replace it for handlers.
     #[serde(default)]
     pub(crate) coalesce: bool,
-    /// Whether the query is a request, whose response may be long or an error.
+    /// True if the query is a request, whose response may be long or an error.
     #[serde(default)]
     pub(crate) request: bool,
     /// Time until which a query can be answered.

@@ -43,7 +43,7 @@ pub(super) struct Invocation<'a> {
     pub(super) reply: Reply,
 }
 
-/// What the sender of an entry waits for.
+/// The reply that the sender of an entry waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reply {
     None,
