@@ -68,11 +68,12 @@ impl Item {
 }
 
 type Items = BTreeMap<SocketAddr, Item>;
+type Began = Option<gossip_core::Instant>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     /// Last time at which the agent was alone, or was told to join.
-    began: Option<gossip_core::Instant>,
+    began: Began,
     /// True if a wait has succeeded since.
     is_synced: bool,
     /// The wait on behalf of readiness checks, and what it lacked last.
@@ -124,7 +125,8 @@ impl WeakHandle {
     /// Members that are not settled may be catching up themselves. Their word counts once the cluster stops growing.
     async fn keep_syncing(&self, scope: Scope, cause: &mut String) -> Result<(), Error> {
         let mut size = 0;
-        while !self.catch_up(scope, cause).await? {
+        let mut began = None;
+        while !self.catch_up(scope, cause, &mut began).await? {
             let now = self.with(|driver| driver.node.live_members()).await?;
             if std::mem::replace(&mut size, now) == now {
                 break;
@@ -132,13 +134,19 @@ impl WeakHandle {
             "the other members have only just joined too".clone_into(cause);
             sleep(GROWTH_INTERVAL).await;
         }
-        self.with(move |driver| driver.sync.is_synced |= scope == Scope::All).await
+        // An inventory from before a join says nothing about the cluster that was joined.
+        self.with(move |driver| driver.sync.is_synced |= scope == Scope::All && driver.sync.began == began).await
     }
 
-    /// Reads an inventory, and waits until this agent has all of it. Returns whether its source is settled.
-    async fn catch_up(&self, scope: Scope, cause: &mut String) -> Result<bool, Error> {
+    /// Reads an inventory, and waits until this agent has all of it. Returns whether its source is settled, and
+    /// sets `began` to [`Progress::began`] at the time of reading.
+    async fn catch_up(&self, scope: Scope, cause: &mut String, began: &mut Began) -> Result<bool, Error> {
         let mut lacking: Option<(Items, bool)> = None;
         loop {
+            let latest = self.with(|driver| driver.sync.began).await?;
+            if std::mem::replace(began, latest) != latest {
+                lacking = None;
+            }
             let listed = match self.inventory().await {
                 Err(error @ (Error::NotJoined(_) | Error::NoResponse(_))) => {
                     *cause = error.to_string();
@@ -335,6 +343,31 @@ mod tests {
     use super::*;
 
     const PAGE: &[u8] = b"\x03\x04\x0a\0\0\x01\0\x07\x02\x03\x01\x04\x0a\0\0\x01\0\x07\x01\0\0\0\0\0\0\0\x02\x05\x09";
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wait_from_before_a_join_does_not_make_the_agent_ready() {
+        let network = crate::MemoryNetwork::seeded(1);
+        let address = |number| SocketAddr::from(([10, 0, 0, number], 7400));
+        let builder = |number| Agent::builder().transport(network.bind(address(number)).unwrap());
+        let (_near, _) = builder(1).state("k", [1; 60_000]).start().await.unwrap();
+        let (_far, _) = builder(2).state("k", [2; 60_000]).start().await.unwrap();
+        let (agent, _) = builder(3).start().await.unwrap();
+        network.set_latency(Duration::from_millis(40));
+        agent.join_through([address(1)]).await.unwrap();
+        let join = async {
+            sleep(Duration::from_millis(300)).await;
+            agent.join_through([address(2)]).await
+        };
+        let limit = Duration::from_secs(10);
+        tokio::try_join!(agent.wait_until_synced(limit), join).unwrap();
+        let progress = async || {
+            let read = move |driver: &mut Driver| (driver.sync.is_synced, driver.state_head(address(2)).is_some());
+            agent.with(read).await.unwrap()
+        };
+        assert_eq!(progress().await, (false, false));
+        agent.wait_until_synced(limit).await.unwrap();
+        assert_eq!(progress().await, (true, true));
+    }
 
     #[test]
     fn a_page_has_its_documented_bytes_and_a_damaged_one_cannot_lead_back() {

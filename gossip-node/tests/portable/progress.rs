@@ -119,6 +119,16 @@ async fn leave_reports_state_that_nobody_took_and_does_not_wait_for_state_that_h
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_without_room_for_the_state_confirms_nothing() {
+    for age in [0, 5, 40] {
+        let [owner, _full] = cluster(&MemoryNetwork::seeded(1), |builder| builder.state_memory(100)).await;
+        owner.set_state("pos", "7").await.unwrap();
+        sleep(S(age)).await;
+        assert!(matches!(owner.leave().await, Err(Error::StateNotHandedOver)), "after {age} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_state_of_a_departed_owner_stays_readable_until_its_next_life_if_wanted() {
     let network = MemoryNetwork::seeded(1);
     let keeping = |builder: Builder| builder.keep_departed_state(true).state("pos", "1");

@@ -35,6 +35,7 @@ impl Replicator {
             if let Some(peer) = self.peers(view).next() {
                 self.send_digest(view, peer);
                 self.ask_for_departed(view, peer);
+                self.seek_confirmation(view, peer);
             }
         }
         self.next_digest
@@ -70,8 +71,6 @@ impl Replicator {
             let bits = (self.heads(view).count() / 4).max(1).ilog2().min(BITS_MAX.into()) as u8;
             let digests = self.digests(view, bits).into_iter().map(|digest| digest as u32);
             self.send(view, from, &Message::Buckets(digests.collect()));
-        } else if let Some(own) = &self.own {
-            self.on_confirmation(from, own.head);
         }
     }
 
@@ -79,9 +78,6 @@ impl Replicator {
         let bits = theirs.len().trailing_zeros() as u8;
         let pairs = self.digests(view, bits).into_iter().zip(theirs).enumerate();
         let buckets: u64 = pairs.map(|(bucket, (own, &theirs))| u64::from(own as u32 != theirs) << bucket).sum();
-        if let Some(own) = self.own.as_ref().filter(|own| buckets >> fingerprint(&own.head, bits).0 & 1 == 0) {
-            self.on_confirmation(from, own.head);
-        }
         if buckets != 0 {
             self.send(view, from, &Message::List { bits, buckets });
             self.list(view, from, bits, buckets);

@@ -1,5 +1,5 @@
-//! Before it leaves, an owner asks each member until it holds the last state. The request is that of a comparison, so
-//! members of release a4a1164 respond too.
+//! Before it leaves, an owner asks each member until it holds the last state. It asks for its own last record, which
+//! only a holder can send: digests and lists also cover states that found no room. Release a4a1164 responds too.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -8,8 +8,7 @@ use std::time::Duration;
 use gossip_core::Instant;
 
 use super::{Replicator, View};
-use crate::state::store::fingerprint;
-use crate::state::wire::{BITS_MAX, Head, Message};
+use crate::state::wire::{Head, Message};
 
 /// Time between two rounds, and most members in one. Their responses fit into Linux's default receive buffer.
 const ROUND_INTERVAL: Duration = Duration::from_millis(25);
@@ -47,7 +46,15 @@ impl Replicator {
         members.filter(move |&member| view.replicates(member))
     }
 
-    /// A member holds a state of this address.
+    /// Finds a holder of a state that has stopped changing, so that a later leave needs no response.
+    pub(super) fn seek_confirmation(&mut self, view: View<'_>, peer: SocketAddr) {
+        let is_quiet = view.now.since(self.written) >= view.node.config().probe_interval;
+        if let Some(own) = self.own.as_ref().filter(|_| is_quiet && !self.is_handed_over()) {
+            self.send(view, peer, &want_last_record(own.head));
+        }
+    }
+
+    /// A member has sent a part of a state of this address.
     pub(super) fn on_confirmation(&mut self, member: SocketAddr, head: Head) {
         if self.own.as_ref().is_some_and(|own| own.head == head) {
             self.confirmed = Some(head);
@@ -71,8 +78,12 @@ impl Replicator {
         let due = (!handover.turns.is_empty()).then_some(handover.next_round);
         for member in round {
             self.send(view, member, &Message::Have { head, is_news: false });
-            self.send(view, member, &Message::List { bits: BITS_MAX, buckets: 1 << fingerprint(&head, BITS_MAX).0 });
+            self.send(view, member, &want_last_record(head));
         }
         due
     }
+}
+
+fn want_last_record(head: Head) -> Message {
+    Message::Want { owner: head.owner, after: (head.epoch, head.version.saturating_sub(1)) }
 }

@@ -156,10 +156,11 @@ impl Replicator {
                 return;
             };
             match message {
-                Message::Have { head, .. } if head.owner == view.node.local() => self.on_own_head(view, from, head),
+                Message::Have { head, .. } if head.owner == view.node.local() => self.on_own_head(view, head),
                 Message::Have { head, is_news } => self.on_offer(view, Offer { head, source: from, is_news }),
                 Message::Segment(segment) if segment.head.owner == view.node.local() => {
-                    self.on_own_head(view, from, segment.head);
+                    self.on_confirmation(from, segment.head);
+                    self.on_own_head(view, segment.head);
                 }
                 Message::Segment(segment) => self.on_segment(view, from, segment),
                 request => self.respond(view, from, request),
@@ -271,8 +272,7 @@ impl Replicator {
     }
 
     /// Another member holds a state of this address. If that of a former life wins, this agent's has to replace it.
-    fn on_own_head(&mut self, view: View<'_>, holder: SocketAddr, head: Head) {
-        self.on_confirmation(holder, head);
+    fn on_own_head(&mut self, view: View<'_>, head: Head) {
         let wins = self.own.as_ref().is_none_or(|own| head.rank() > own.head.rank());
         // Two agents at one address would outbid each other for ever.
         if wins && is_current(view.node, &head) && view.now >= self.next_outbid {
