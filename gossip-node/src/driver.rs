@@ -219,7 +219,7 @@ impl Driver {
         let state_due = self.serve_state(now);
         let due = [state_due, self.node.poll_timeout(), self.hook.poll_timeout(), self.introduction_due()];
         let due = due.into_iter().flatten().min();
-        due.map_or(SLEEP_MAX, |due| due.since(now))
+        due.map_or(SLEEP_MAX, |due| due.since(self.now()))
     }
 
     /// Gives the node an input, and takes everything that follows from it.

@@ -49,8 +49,12 @@ impl Udp {
     }
 
     pub(super) async fn readable(&self) {
+        #[cfg(target_os = "linux")]
+        let ready = std::future::poll_fn(|context| self.socket.poll_read_ready(context));
+        #[cfg(not(target_os = "linux"))]
+        let ready = self.socket.readable();
         // After an error the runtime ends, and the driver with it.
-        if self.socket.readable().await.is_err() {
+        if ready.await.is_err() {
             std::future::pending::<()>().await;
         }
     }

@@ -1,5 +1,6 @@
 //! Linux's timer and clock, which go on while the machine sleeps.
 
+use std::future::poll_fn;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -11,6 +12,9 @@ use rustix::time::{
 };
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
+
+/// The same deadline, computed from two readings of the clock, differs by less than this.
+const SLACK: Duration = Duration::from_micros(10);
 
 /// A timer of the kernel. One of the runtime would wake the thread several times for each deadline.
 #[derive(Debug)]
@@ -33,7 +37,7 @@ impl Timer {
 
     /// Waits until the timer has fired. It must be set afterwards.
     pub(super) async fn fired(&mut self) {
-        match self.timer.readable().await {
+        match poll_fn(|context| self.timer.poll_read_ready(context)).await {
             Ok(mut guard) => guard.clear_ready(),
             // The runtime ends, and the driver with it.
             Err(_) => std::future::pending().await,
@@ -44,7 +48,7 @@ impl Timer {
     /// Lets the timer fire after `wait` or earlier. To move it costs more than to wake up too early now and then.
     pub(super) fn set(&mut self, wait: Duration) {
         let due = clock() + wait;
-        if self.due.is_some_and(|set| set <= due) {
+        if self.due.is_some_and(|set| set <= due + SLACK) {
             return;
         }
         self.due = Some(due);
