@@ -4,5 +4,5 @@
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
 
-cargo test --locked --quiet -p gossip-sim --test stories -- --ignored --nocapture tail:: | tee "$work/tests"
+cargo test --release --locked --quiet -p gossip-sim --test stories -- --ignored --nocapture tail:: | tee "$work/tests"
 grep -q '^test result: ok\. 2 passed' "$work/tests" || fail 'not both tests have run'

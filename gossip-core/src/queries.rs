@@ -200,6 +200,12 @@ impl<A: Address> Queries<A> {
         if is_new { Noted::New } else { Noted::Duplicate }
     }
 
+    /// Lets the next member in a slot respond to the open queries. The responses so far still count.
+    pub(crate) fn release(&mut self, member: Slot) {
+        let sets = self.own.values_mut().flat_map(|own| [&mut own.received, &mut own.answered]);
+        sets.filter_map(|set| set.words.get_mut(member as usize / 64)).for_each(|word| *word &= !(1 << (member % 64)));
+    }
+
     /// The origin acknowledged the answer, or the receipt. Returns true if that ends the transmissions.
     pub(crate) fn on_acknowledged(&mut self, id: EventId<A>, answer: bool) -> bool {
         // A receipt may be acknowledged after the answer was given.
@@ -320,6 +326,18 @@ mod tests {
         let mut queries = Queries::default();
         with(|draw| queries.receive(at(0), ID, at(10_000), receipt, draw));
         queries
+    }
+
+    #[test]
+    fn the_next_member_in_a_released_slot_can_answer() {
+        let mut queries = Queries::default();
+        queries.start(ID, at(100), 2);
+        assert_eq!(
+            [3, 4, 3].map(|slot| queries.note(at(1), 5, slot, true)),
+            [Noted::New, Noted::New, Noted::Duplicate]
+        );
+        queries.release(3);
+        assert_eq!([3, 4].map(|slot| queries.note(at(2), 5, slot, true)), [Noted::New, Noted::Duplicate]);
     }
 
     #[test]

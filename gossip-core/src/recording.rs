@@ -38,6 +38,10 @@ pub const RECORDING_VERSION: u16 = if cfg!(feature = "keyring") { 4 } else { 0x8
 /// First byte of a frame with a request. It follows the variants of [`Entry`].
 const REQUEST_TAG: u8 = 3;
 
+/// Label that the reader adds to the birth of a recording of version 3, so that its node behaves like that release.
+#[doc(hidden)]
+pub const A4A1164: (&str, &str) = ("protocol", "a4a1164");
+
 const HEAD_LEN: usize = MAGIC.len() + 2;
 const FRAME_HEAD_LEN: usize = 8;
 
@@ -140,9 +144,17 @@ impl<A: Address> Birth<A> {
             keyring: keyring.as_ref(),
         };
         let config = self.config.clone();
-        let Some((snapshot, taken_ago)) = &self.snapshot else { return Ok(Node::new(self.at, config, &setup)?) };
-        let snapshot = Snapshot::parse(snapshot).map_err(ReplayError::Snapshot)?;
-        Ok(Node::restore(self.at, config, &setup, &snapshot, *taken_ago)?)
+        let mut node = match &self.snapshot {
+            Some((snapshot, taken_ago)) => {
+                let snapshot = Snapshot::parse(snapshot).map_err(ReplayError::Snapshot)?;
+                Node::restore(self.at, config, &setup, &snapshot, *taken_ago)?
+            }
+            None => Node::new(self.at, config, &setup)?,
+        };
+        if self.labels.iter().any(|(name, value)| (&**name, &**value) == A4A1164) {
+            node.emulate_a4a1164();
+        }
+        Ok(node)
     }
 }
 
@@ -318,7 +330,8 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Reads the birth. The reader then returns the entries.
+    /// Reads the birth. The reader then returns the entries. The birth of a recording of version 3 gets a last label
+    /// `protocol`, by which its node behaves like the release that wrote it.
     ///
     /// # Errors
     /// [`ReplayError`].
@@ -332,7 +345,10 @@ impl<'a> Reader<'a> {
             return Err(ReplayError::Version(version));
         }
         let mut reader = Self { bytes: rest, at: HEAD_LEN as u64, version };
-        let birth = reader.next_value()?.ok_or(ReplayError::Damaged { at: HEAD_LEN as u64 })?;
+        let mut birth: Birth<A> = reader.next_value()?.ok_or(ReplayError::Damaged { at: HEAD_LEN as u64 })?;
+        if version == RECORDING_VERSION - 1 {
+            birth.labels.push((A4A1164.0.into(), A4A1164.1.into()));
+        }
         Ok((birth, reader))
     }
 
@@ -340,15 +356,6 @@ impl<'a> Reader<'a> {
     #[must_use]
     pub const fn is_older(&self) -> bool {
         self.version < RECORDING_VERSION - 1
-    }
-
-    /// Makes the new node of a replay behave like the release that wrote the recording.
-    pub fn prepare<A: Address>(&self, node: &mut Node<A>) {
-        if self.is_older() {
-            node.emulate_version_1();
-        } else if self.version < RECORDING_VERSION {
-            node.emulate_a4a1164();
-        }
     }
 
     /// Returns the next entry, and skips requests. To replay a driver that makes some, use

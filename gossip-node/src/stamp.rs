@@ -13,7 +13,8 @@ pub struct Stamp {
     /// True if the origin allows Serf's handlers to skip this event for a later one of the same name.
     pub coalesce: bool,
     /// True for the query of a [request](crate::Agent::request). Its answer may be long, or an error.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// It is not serialised, so stored stamps keep their layout.
+    #[serde(skip)]
     pub request: bool,
 }
 

@@ -1,5 +1,5 @@
 //! Measures the time until all of N local processes have an event: agents, beside a baseline that only receives a
-//! datagram and forwards it with the same fan-out. Both clusters run at once, and take turns.
+//! datagram and forwards it with the same fan-out, and beside the same on tokio. The clusters run at once, and take turns.
 //!
 //! ```sh
 //! cargo run --release -p benches --bin forwarding -- 50 150
@@ -17,6 +17,8 @@ use gossip_node::{Agent, EventKind};
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use rustix::time::{ClockId, clock_gettime};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 
 const EVENTS: usize = 100;
 const PAYLOAD_LEN: usize = 64;
@@ -31,9 +33,11 @@ fn main() {
     let words: Vec<String> = std::env::args().skip(1).collect();
     match words.first().map(String::as_str) {
         Some("--baseline") => baseline(),
+        Some("--tokio") => baseline_on_tokio(),
         Some("--agent") => agent(),
         _ => {
-            println!("| nodes | baseline: median, 90 %, 99 % | agents | ratio of the medians |\n|---:|---:|---:|---:|");
+            println!("| nodes | baseline: median, 90 %, 99 % | on tokio | agents | ratios of the medians |");
+            println!("|---:|---:|---:|---:|---:|");
             let sizes = words.iter().map(|word| word.parse().expect("usage: forwarding [NODES]..."));
             let sizes = Some(sizes.collect::<Vec<_>>()).filter(|sizes| !sizes.is_empty());
             sizes.unwrap_or_else(|| vec![50, 150]).into_iter().for_each(compare);
@@ -42,18 +46,19 @@ fn main() {
 }
 
 fn compare(size: usize) {
-    let mut clusters = ["--baseline", "--agent"].map(|kind| start(kind, size));
+    let mut clusters = ["--baseline", "--tokio", "--agent"].map(|kind| start(kind, size));
     sleep(5 * PAUSE);
     for event in 0..EVENTS {
-        for (cluster, pause) in clusters.iter_mut().zip([PAUSE / 10, PAUSE * 9 / 10]) {
+        for (cluster, pause) in clusters.iter_mut().zip([PAUSE / 10, PAUSE / 10, PAUSE * 8 / 10]) {
             cluster[event * 7 % size].write(&event.to_string());
             sleep(pause);
         }
     }
-    let [baseline, agents] = clusters.map(milliseconds);
-    let quantiles = |times: &[f64]| [50, 90, 99].map(|percent| format!("{:.2}", times[EVENTS * percent / 100 - 1]));
-    let ratio = agents[EVENTS / 2 - 1] / baseline[EVENTS / 2 - 1];
-    println!("| {size} | {} ms | {} ms | {ratio:.2} |", quantiles(&baseline).join(", "), quantiles(&agents).join(", "));
+    let times = clusters.map(milliseconds);
+    let quantile = |times: &[f64], percent: usize| times[EVENTS * percent / 100 - 1];
+    let cell = |times: &Vec<f64>| [50, 90, 99].map(|percent| format!("{:.2}", quantile(times, percent))).join(", ");
+    let [tokio, agents] = [1, 2].map(|kind| quantile(&times[kind], 50) / quantile(&times[0], 50));
+    println!("| {size} | {} ms | {tokio:.2}, {agents:.2} |", times.each_ref().map(cell).join(" ms | "));
 }
 
 /// A node. It prints its address, reads all addresses, prints an empty line, and then starts each event whose number it
@@ -124,28 +129,64 @@ fn obey(times: &Times, mut start: impl FnMut(u8)) {
     println!("{}", times.lock().expect("no thread panics").map(|time| time.to_string()).join(" "));
 }
 
-/// Like an agent, it forwards to its successor on a ring first, and then to random others.
-fn baseline() {
+/// Returns a socket, and a function that forwards a datagram like an agent: to the successor on a ring, and then to
+/// random others.
+fn forwarder() -> (UdpSocket, impl FnMut(&[u8])) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let own = socket.local_addr().expect("it is bound");
     let mut others = exchange_addresses(own);
     let fanout = Fanout::Logarithmic.calls(&own, others.len() as u32) as usize;
     others.retain(|&other| other != own);
     others.sort_by_key(|&other| (other < own, other));
-    let (times, receiver) = (Arc::new(Mutex::new([0; EVENTS])), socket.try_clone().expect("a free descriptor"));
-    let shared = Arc::clone(&times);
+    let (sender, mut rng) = (share(&socket), Xoshiro256PlusPlus::seed_from_u64(own.port().into()));
+    let forward = move |datagram: &[u8]| {
+        for place in 0..fanout.min(others.len()) {
+            let chosen = place + rng.next_u32() as usize % if place == 0 { 1 } else { others.len() - place };
+            others.swap(place, chosen);
+            sender.send_to(datagram, others[place]).expect("loopback takes it");
+        }
+    };
+    (socket, forward)
+}
+
+fn share(socket: &UdpSocket) -> UdpSocket {
+    socket.try_clone().expect("a free descriptor")
+}
+
+fn start_events(times: &Times, socket: &UdpSocket) {
+    let own = socket.local_addr().expect("it is bound");
+    obey(times, |event| drop(socket.send_to(&[event; PAYLOAD_LEN], own)));
+}
+
+fn baseline() {
+    let (times, (socket, mut forward)) = (Arc::new(Mutex::new([0; EVENTS])), forwarder());
+    let (shared, receiver, mut datagram) = (Arc::clone(&times), share(&socket), [0; PAYLOAD_LEN]);
     spawn(move || {
-        let (mut rng, mut datagram) = (Xoshiro256PlusPlus::seed_from_u64(own.port().into()), [0; PAYLOAD_LEN]);
         while receiver.recv(&mut datagram).is_ok() {
-            let count = if note(&shared, datagram[0]) { fanout.min(others.len()) } else { 0 };
-            for place in 0..count {
-                let chosen = place + rng.next_u32() as usize % if place == 0 { 1 } else { others.len() - place };
-                others.swap(place, chosen);
-                receiver.send_to(&datagram, others[place]).expect("loopback takes it");
+            if note(&shared, datagram[0]) {
+                forward(&datagram);
             }
         }
     });
-    obey(&times, |event| drop(socket.send_to(&[event; PAYLOAD_LEN], own)));
+    start_events(&times, &socket);
+}
+
+/// The least that any library on this runtime does. Like an agent's, its socket is watched only for reading.
+#[tokio::main(flavor = "current_thread")]
+async fn baseline_on_tokio() {
+    let (times, (socket, mut forward)) = (Arc::new(Mutex::new([0; EVENTS])), forwarder());
+    socket.set_nonblocking(true).expect("it is a socket");
+    #[allow(deprecated, reason = "its successor is unsafe")]
+    let receiver = AsyncFd::with_interest(share(&socket), Interest::READABLE).expect("the runtime takes it");
+    let (shared, mut datagram) = (Arc::clone(&times), [0; PAYLOAD_LEN]);
+    tokio::spawn(async move {
+        while receiver.async_io(Interest::READABLE, |socket| socket.recv(&mut datagram)).await.is_ok() {
+            if note(&shared, datagram[0]) {
+                forward(&datagram);
+            }
+        }
+    });
+    tokio::task::spawn_blocking(move || start_events(&times, &socket)).await.expect("no thread panics");
 }
 
 /// An event counts when the application has read it.

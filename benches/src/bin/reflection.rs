@@ -15,6 +15,8 @@ use gossip_core::{Claim, Command, Config, Input, Instant, MemberState, MemberTab
 /// Index of an address that is no member's, and of one that left.
 const STRANGER: u32 = 100_000;
 
+const RELAY: &[u8] = &[1, 4, 10, 0, 0, 1, 0x1c, 0xe8, 7, 0, 0, 0, 0, 0, 1];
+
 fn messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
     let (bits, buckets, first) = (0, 1, 0);
     vec![
@@ -35,6 +37,10 @@ fn messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
         ("SyncWant", Message::SyncWant { identities: &[] }),
         ("App", Message::App { payload: b"" }),
         ("Response", Message::Response(Response { sequence: 1, part: Part::Received })),
+        // A `Join` inside, for or from member 1.
+        ("Relay", Message::Extension { kind: 132, body: RELAY }),
+        ("Relayed", Message::Extension { kind: 133, body: RELAY }),
+        ("Ask", Message::Extension { kind: 134, body: &[] }),
     ]
 }
 

@@ -46,6 +46,8 @@ impl<A: Address> Node<A> {
             return;
         }
         let known = detour.flatten().filter(|&helper| self.can_relay(helper));
+        // A member that helps with probes may be too old or too busy to relay.
+        let known = known.filter(|_| !is_repeated || self.rng.below(2) == 0);
         let Some(helper) = known.or_else(|| self.draw_relay(slot)) else { return };
         self.routes.insert(slot, Route { helper: None, until: now + self.config.probe_interval * ROUTE_PERIODS });
         self.enqueue(to, Content::Detour { helper: self.members.row(helper).addr, content: Box::new(content()) });
@@ -76,6 +78,7 @@ impl<A: Address> Node<A> {
                 None => return Some((to, content)),
             },
         };
+        let len = if let Content::Repair(repair) = &content { self.relayed_len(now, repair, len) } else { len };
         // A plain header is written and dropped. A seal surrounds only the outer datagram.
         let start = if self.seal_len() == 0 { HEADER_LEN } else { 0 };
         let mut inner: Vec<u8> = alloc::vec![0; len.checked_sub(self.seal_len() + Relay::<A>::OVERHEAD_MAX)?];
@@ -96,6 +99,8 @@ impl<A: Address> Node<A> {
         let is_able = !self.is_rate_limited() && self.detector.stall.input_delayed_since().is_none();
         #[cfg(feature = "keyring")]
         let is_able = is_able && !self.sealing.is_mixed();
+        let is_able =
+            is_able && relay.body.len() + self.seal_len() + Relay::<A>::OVERHEAD_MAX <= self.config.datagram_max;
         if !is_able || relay.peer == from || self.live_peer(&relay.peer).is_none() {
             self.counters.detours_refused += 1;
             return;

@@ -24,7 +24,9 @@ impl<A: Address> Node<A> {
     /// Forgets a member that is dead or has left, before its tombstone ends.
     pub(super) fn forget_early(&mut self, member: &A) -> Result<(), CommandError> {
         let slot = self.members.find(&member.canonical());
-        self.forget(slot.filter(|&slot| !self.members.row(slot).state.is_live()).ok_or(CommandError::NotDead)?);
+        let slot = slot.filter(|&slot| !self.members.row(slot).state.is_live()).ok_or(CommandError::NotDead)?;
+        self.queries.release(slot);
+        self.forget(slot);
         Ok(())
     }
 

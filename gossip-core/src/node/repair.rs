@@ -17,6 +17,7 @@ use core::time::Duration;
 use super::transmit::{Content, Outgoing};
 use super::{Node, Phase};
 use crate::base::time::Instant;
+use crate::config::{Config, event_payload_max};
 use crate::delivery::log::Entry;
 use crate::delivery::polls::{Peer, Pending, Polls};
 use crate::members::Slot;
@@ -319,6 +320,16 @@ impl<A: Address> Node<A> {
             encoder.push_extension(&Extension::Poll { first, end });
         }
         Some(encoder.finish())
+    }
+
+    /// Returns the length for the next datagram of a repair through a helper, whose `datagram_max` may still be the
+    /// default. Only an event that needs more gets `len`.
+    pub(super) fn relayed_len(&self, now: Instant, repair: &Repair, len: usize) -> usize {
+        let default = Config::lan();
+        let next = repair.holes.iter().find(|hole| hole.end > self.log.floor());
+        let event = next.and_then(|hole| self.log.get(now, self.local(), hole.start.max(self.log.floor())));
+        let is_long = event.is_some_and(|(rumor, _)| rumor.payload.len() > event_payload_max::<A>(&default));
+        if is_long { len } else { len.min(default.datagram_max) }
     }
 
     /// Writes one datagram of a repair. The rest returns to the front of the outbox.

@@ -205,7 +205,7 @@ impl Driver {
     /// Appends a line about a member.
     pub(crate) fn tell_member(&mut self, address: SocketAddr, change: Change) {
         // A life that ends before its name is known leaves the last name as it is.
-        let is_nameless = self.has_lost_metadata(address);
+        let is_nameless = self.has_lost_metadata(address) && !matches!(change, Change::Alive | Change::Restarted);
         if is_nameless {
             self.take_newcomer(address);
         }

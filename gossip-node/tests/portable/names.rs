@@ -53,6 +53,24 @@ async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_process_without_a_name_does_not_inherit_tags() {
+    for (pause, leaves) in [(0, false), (22, false), (22, true)] {
+        let network = MemoryNetwork::seeded(1);
+        let agents: [_; 3] = cluster(&network, |builder| builder).await;
+        let (old, _) = at_nine(&network, "", "").tag("role", "web").start().await.unwrap();
+        sleep(S(5)).await;
+        if leaves { old.leave().await } else { old.stop().await }.unwrap();
+        sleep(S(pause)).await;
+        let (_new, _) = at_nine(&network, "", "").start().await.unwrap();
+        sleep(S(10)).await;
+        for agent in agents {
+            let member = agent.members_now().into_iter().find(|it| it.address == address(9)).unwrap();
+            assert_eq!((member.state, member.tags.len()), (State::Alive, 0), "after {pause} s");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restart_and_a_renaming_are_no_other_member() {
     for seed in 0..4 {
         let network = MemoryNetwork::seeded(seed);

@@ -2,10 +2,12 @@
 //!
 //! *Promised*: the own incarnation of a node never decreases in one life, and a life from a snapshot begins above the
 //! incarnation of the snapshot. The incarnation that a node knows of a member never decreases while it remembers the
-//! member. A member is reported as restarted only if another process was at its address before. *Not promised*: anything about a fresh process, which begins at 0 and learns from the others, and about
-//! forgotten members. Checked at each tick.
+//! member. A member is reported as restarted only if another process was at its address before, or if it was declared
+//! dead while its clock stood still just after its start. *Not promised*: anything about a fresh process, which begins
+//! at 0 and learns from the others, and about forgotten members. Checked at each tick.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use gossip_core::{Event, INCARNATION_MAX};
 
@@ -20,6 +22,9 @@ pub struct Incarnations {
     known: Vec<Vec<u32>>,
     /// Incarnations of nodes that were restored from a snapshot, which they must exceed.
     snapshots: BTreeMap<NodeId, u32>,
+    started: Vec<Duration>,
+    /// Nodes that were suspended, and heard of their death so soon by their clock that it seemed a former process's.
+    misled: BTreeSet<NodeId>,
 }
 
 /// Returns the place of a node in a list, which grows as needed.
@@ -51,7 +56,8 @@ impl<A: Addresses> Checker<A> for Incarnations {
         "incarnations"
     }
 
-    fn on_started(&mut self, _world: &World, node: NodeId, start: Start) -> Verdict {
+    fn on_started(&mut self, world: &World, node: NodeId, start: Start) -> Verdict {
+        *place(&mut self.started, node) = world.now();
         let own = *self.known(node, node);
         place(&mut self.known, node).clear();
         self.snapshots.remove(&node);
@@ -77,13 +83,22 @@ impl<A: Addresses> Checker<A> for Incarnations {
                 let processes =
                     world.ids().filter_map(|id| world.node(id)).filter(|host| Some(host.address) == addr.id());
                 match processes.map(|host| host.life).sum() {
-                    1_u32 => {
+                    1_u32 if !addr.id().is_some_and(|member| self.misled.contains(&member)) => {
                         Err(format!("node {node} reported a restart of {addr:?}, which runs since its first start"))
                     }
                     _ => Ok(()),
                 }
             }
-            Event::Refuted { incarnation, .. } => self.see(node, node, *incarnation),
+            Event::Refuted { incarnation, claim, .. } => {
+                let (age, suspended) = (world.now() - *place(&mut self.started, node), world.suspended(node));
+                let config = world.node(node).and_then(|host| host.config.as_ref());
+                // One more period covers the drift of its clock.
+                let youth = config.map(|it| it.probe_interval * (u32::from(it.suspicion_multiplier) + 1));
+                if !claim.state.is_live() && !suspended.is_zero() && Some(age.saturating_sub(suspended)) < youth {
+                    self.misled.insert(node);
+                }
+                self.see(node, node, *incarnation)
+            }
             _ => Ok(()),
         }
     }

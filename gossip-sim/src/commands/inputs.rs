@@ -73,7 +73,8 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
         return Ok(None);
     }
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| error.to_string())?;
-    let labels: Vec<String> = birth.labels.iter().map(|(name, value)| format!("{name} {value}")).collect();
+    let stored = birth.labels.iter().filter(|(name, value)| (&**name, &**value) != gossip_core::recording::A4A1164);
+    let labels: Vec<String> = stored.map(|(name, value)| format!("{name} {value}")).collect();
     let _ = writeln!(out, "{}: {}, seed {:#018x}", path.display(), labels.join(", "), birth.seed);
     if let Some(time) = members_at {
         members::show(&birth, recording.clone(), keys, time, out).map_err(|error| error.to_string())?;

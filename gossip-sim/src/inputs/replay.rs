@@ -127,7 +127,9 @@ fn replay(
     reads_on: bool,
 ) -> Result<(Played, Option<Difference>), ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
-    recording.prepare(&mut node);
+    if recording.is_older() {
+        node.emulate_version_1();
+    }
     let mut first = None;
     let mut buffer = vec![0; birth.config.datagram_max];
     let mut outputs = Outputs::default();

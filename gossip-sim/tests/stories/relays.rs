@@ -73,6 +73,32 @@ fn the_one_helper_that_can_relay_is_found_among_old_members() {
 }
 
 #[test]
+fn a_helper_that_only_forwards_probes_is_not_the_only_one_asked() {
+    for seed in 0..6 {
+        let mut cluster = with_members(seed, &Config::lan(), 30);
+        (4..=20).for_each(|id| cluster.emulate_a4a1164(id));
+        cluster.block(&[2], &[3]);
+        cluster.run_for(S(70));
+        for _ in 0..30 {
+            cluster.request(2, Request::RepeatService { to: 3, payload: Bytes::from("call") }).unwrap();
+            cluster.run_for(MS(10));
+        }
+        assert!(calls(&cluster, 3) > 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_burst_passes_helpers_with_a_smaller_datagram_max() {
+    let mut cluster = converged(1, &Config::lan(), 5);
+    let config = Box::new(Config { datagram_max: 1400, ..Config::lan() });
+    cluster.command(2, Command::Reconfigure { config }).unwrap();
+    cluster.block(&[2], &[3]);
+    flood(&mut cluster, 2..=2, 4_000, 600);
+    cluster.run_for(S(3));
+    assert_all_delivered(&cluster, 2..=2, 4_000);
+}
+
+#[test]
 fn the_direct_way_is_taken_again_while_the_load_lasts() {
     let mut cluster = converged(1, &Config::lan(), 5);
     cluster.block(&[2], &[3]);

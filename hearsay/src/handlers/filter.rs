@@ -49,6 +49,11 @@ impl Filter {
         self.0.is_empty() || self.0.iter().any(fits)
     }
 
+    /// Returns true if the filter selects an event or query by its name.
+    pub(super) fn names(&self, event: &Event) -> bool {
+        self.0.iter().any(|(kind, name)| *kind == event.what && name.is_some() && *name == event.name)
+    }
+
     /// Returns the API's filter for these entries and all membership changes, which a runner always follows.
     pub(crate) fn for_api(&self) -> String {
         let patterns = self.0.iter().map(|(kind, name)| match name {

@@ -49,8 +49,10 @@ pub(super) enum Reply {
     None,
     /// An answer to a query, if the handler has one.
     Answer,
-    /// The response to a request, even an empty one.
-    Response,
+    /// The response to a request. Silence is one only from a handler for that name, since others may be observers.
+    Response {
+        is_named: bool,
+    },
 }
 
 /// A process with its group, which ends when this is dropped.
@@ -65,7 +67,8 @@ impl Invocation<'_> {
     pub(super) async fn run(self) -> Result<Option<Vec<u8>>, String> {
         let running = self.start().map_err(|error| format!("cannot start: {}", self.explain(&error)))?;
         // One more byte for a final newline, and one to notice an excess.
-        let kept = if self.reply == Reply::Response { RESPONSE_MAX + 2 } else { OUTPUT_MAX };
+        let is_request = matches!(self.reply, Reply::Response { .. });
+        let kept = if is_request { RESPONSE_MAX + 2 } else { OUTPUT_MAX };
         let mut finish = std::pin::pin!(running.finish(&self.input, kept));
         let finished = match *self.action {
             Action::Program { timeout: limit, .. } => {
@@ -85,16 +88,15 @@ impl Invocation<'_> {
             return Err(format!("ended with {status}{}", excerpt(&output)));
         }
         debug!("{} succeeded{}", self.action, excerpt(&output));
-        if self.reply == Reply::None
-            || (self.reply == Reply::Answer && output.is_empty() && !self.responds_with_stdout())
-        {
+        let must_respond = self.reply == Reply::Response { is_named: true } || self.responds_with_stdout();
+        if self.reply == Reply::None || (output.is_empty() && !must_respond) {
             return Ok(None);
         }
         let is_cut = output.len() == kept;
         if matches!(self.action, Action::Program { .. }) {
             output.truncate(output.iter().rposition(|&byte| byte != b'\n').map_or(0, |last| last + 1));
         }
-        if self.reply == Reply::Response && (is_cut || output.len() > RESPONSE_MAX) {
+        if is_request && (is_cut || output.len() > RESPONSE_MAX) {
             return Err(format!("it printed more than the {RESPONSE_MAX} bytes that a response can have"));
         }
         Ok(Some(output))

@@ -212,6 +212,7 @@ impl Runner {
     }
 
     async fn run_matching(&mut self, event: &Event, except: &[Handler]) {
+        let is_named = self.handlers.iter().any(|handler| handler.filter.names(event));
         for handler in &self.handlers {
             if !handler.filter.matches(event) || except.contains(handler) {
                 continue;
@@ -226,9 +227,16 @@ impl Runner {
                 self.own = own;
             }
             let (client, own, warn) = (self.client.clone(), self.own.clone(), self.warn);
+            let reply = match (event.what.as_str(), event.request) {
+                // Only the handler for its name decides about a request, if there is one.
+                ("query", true) if is_named && !handler.filter.names(event) => Reply::None,
+                ("query", true) => Reply::Response { is_named },
+                ("query", false) => Reply::Answer,
+                _ => Reply::None,
+            };
             let (handler, event) = (handler.clone(), event.clone());
             let task = async move {
-                if let Err(reason) = run(&client, &own, &handler, &event).await {
+                if let Err(reason) = run(&client, &own, &handler, &event, reply).await {
                     warn(format_args!("{}: {reason}", handler.action));
                 }
             };
@@ -238,7 +246,7 @@ impl Runner {
 }
 
 /// Runs a handler, and sends its response.
-async fn run(client: &Client, own: &Own, handler: &Handler, event: &Event) -> Result<(), String> {
+async fn run(client: &Client, own: &Own, handler: &Handler, event: &Event, reply: Reply) -> Result<(), String> {
     if event.request && event.ends_at.is_some_and(|end| end <= now_ms()) {
         return Err("not run: the request timed out while it waited for other handlers".to_owned());
     }
@@ -248,18 +256,13 @@ async fn run(client: &Client, own: &Own, handler: &Handler, event: &Event) -> Re
     }
     variables.extend(event.from.clone().map(|from| ("HEARSAY_FROM".to_owned(), from.into())));
     variables.extend(event.generation.map(|number| ("HEARSAY_GENERATION".to_owned(), number.to_string().into())));
-    let reply = match (event.what.as_str(), event.request) {
-        ("query", true) => Reply::Response,
-        ("query", false) => Reply::Answer,
-        _ => Reply::None,
-    };
     let path = format!("/api/queries/{}/answer", event.id);
     match (Invocation { action: &handler.action, variables, input: input(event), reply }).run().await {
         Ok(Some(response)) => {
             let sent = client.send("POST", &path, &body(&response, [])).await;
             sent.map(drop).map_err(|error| format!("its response was not sent: {error}"))
         }
-        Err(reason) if event.request => {
+        Err(reason) if matches!(reply, Reply::Response { .. }) => {
             // The log has the reason in any case.
             let _ = client.send("POST", &path, &json!({ "error": format!("handler: {reason}") }).to_string()).await;
             Err(reason)

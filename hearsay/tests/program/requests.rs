@@ -38,6 +38,21 @@ fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
 }
 
 #[test]
+fn an_observer_does_not_respond_to_a_request() {
+    let place = Place::new(234);
+    let [n1, n2] = [(1, "true"), (2, "query=false")].map(|(number, observer)| {
+        let text = format!(r#"{{"event_handlers": ["{observer}", "query:load=echo 0.{number}"]}}"#);
+        place.start(number, &["--serf-config", &place.write(&format!("{number}.json"), &text)])
+    });
+    n1.print(&["members", "--wait", "2"]);
+    for (member, load) in [("n1", "0.1"), ("n2", "0.2")] {
+        until("it responds", || n2.run(&["request", member, "load", "--timeout", "5s"]).out.trim() == load);
+    }
+    let misspelt = n2.run(&["request", "n1", "laod", "--timeout", "1s"]);
+    assert!(misspelt.code == Some(1) && misspelt.error.contains("did not respond"), "{misspelt:?}");
+}
+
+#[test]
 fn parallel_handlers_run_at_once_and_end_with_their_runner() {
     let place = Place::new(232);
     let [n1, n2, _n3] = place.three();

@@ -262,6 +262,12 @@ impl Replicator {
         self.store.used()
     }
 
+    /// A planted bug: transfers chase the newest state.
+    #[cfg(test)]
+    pub(super) fn lose_pins(&mut self) {
+        self.pins = Pins::default();
+    }
+
     fn is_unused(&self) -> bool {
         self.own.is_none() && self.store.is_empty()
     }

@@ -23,6 +23,18 @@ fn after_faults_all_hold_the_last_states_and_follow_a_busy_owner() {
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
 }
 
+#[test]
+#[should_panic(expected = "and a transfer takes")]
+fn transfers_that_chase_the_newest_state_are_found() {
+    for seed in 0..10 {
+        let mut world = World::new(seed, 3);
+        (0..3).for_each(|host| world.start(host, &[0]));
+        world.run(MS(5_000));
+        world.has_planted_bug = true;
+        check_progress(&mut world);
+    }
+}
+
 fn run(seed: u64) {
     let size = 2 + seed as usize % 8;
     let mut world = World::new(seed, size);

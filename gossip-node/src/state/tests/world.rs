@@ -43,6 +43,7 @@ pub(super) struct World {
     /// Datagrams and payload bytes about state.
     pub(super) traffic: (usize, usize),
     pub(super) checker: Checker,
+    pub(super) has_planted_bug: bool,
     flying: BTreeMap<(Instant, u64), (usize, usize, Vec<u8>)>,
 }
 
@@ -69,6 +70,7 @@ impl World {
             blocked: BTreeSet::new(),
             traffic: (0, 0),
             checker: Checker::new(size),
+            has_planted_bug: false,
             flying: BTreeMap::new(),
         }
     }
@@ -168,6 +170,9 @@ impl World {
             }
         }
         self.checker.on_member(node);
+        if self.has_planted_bug {
+            replicator.lose_pins();
+        }
         let state_due = replicator.advance(View { now, node });
         while let Some((to, payload)) = replicator.poll_transmit() {
             self.traffic = (self.traffic.0 + 1, self.traffic.1 + payload.len());

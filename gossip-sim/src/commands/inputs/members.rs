@@ -16,7 +16,9 @@ pub(super) fn show(
     out: &mut impl Write,
 ) -> Result<(), ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
-    recording.prepare(&mut node);
+    if recording.is_older() {
+        node.emulate_version_1();
+    }
     let mut buffer = vec![0; birth.config.datagram_max];
     let mut reached = Duration::ZERO;
     while let Some(frame @ (Frame::Entry(Entry::Input(at, _) | Entry::Output(at, _)) | Frame::Request(at, _))) =
