@@ -211,14 +211,15 @@ impl WeakHandle {
 }
 
 impl Driver {
-    /// Returns the members to ask, seeds first.
+    /// Returns the members to ask. The seeds of the last join come first, since they may know another cluster.
     fn candidates(&mut self) -> Result<Vec<(SocketAddr, String)>, Error> {
         self.check_joined()?;
-        let seed = self.now().as_nanos();
-        let is_live = |member: &SocketAddr| self.node.member(member).is_some_and(|member| member.state.is_live());
-        let seeds = self.node.seeds();
-        let others = self.node.random_members(seed).map(|member| member.addr).filter(|member| !seeds.contains(member));
-        let all = seeds.iter().copied().filter(is_live).take(SOURCES_MAX).chain(others).take(CANDIDATES_MAX);
+        let now = self.now();
+        let (network, view) = self.network_at(now);
+        let seeds = network.book.members(view, &network.paths);
+        let others = self.node.random_members(now.as_nanos()).map(|member| member.addr);
+        let others = others.filter(|member| !seeds.contains(member));
+        let all = seeds.iter().copied().take(SOURCES_MAX).chain(others).take(CANDIDATES_MAX);
         Ok(all.map(|member| (member, self.who(member))).collect())
     }
 

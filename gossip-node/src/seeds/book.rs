@@ -130,6 +130,17 @@ impl Book {
         all.into_iter().map(|(_, address)| address).collect()
     }
 
+    /// Returns the live members among the seeds, the newest first.
+    pub(crate) fn members(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
+        let mut members = Vec::new();
+        for member in self.addresses(view, paths).into_iter().map(|address| paths.target(view, address)) {
+            if member != view.node.local() && view.is_live(member) && !members.contains(&member) {
+                members.push(member);
+            }
+        }
+        members
+    }
+
     /// Returns new seeds for the core. Each of them sends its member list, so a change among live members waits.
     pub(super) fn take_calls(&mut self, view: View<'_>, paths: &Paths) -> Option<Vec<SocketAddr>> {
         if view.node.live_members() > 1 {

@@ -41,7 +41,8 @@ fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
 fn an_observer_does_not_respond_to_a_request() {
     let place = Place::new(234);
     let [n1, n2] = [(1, "true"), (2, "query=false")].map(|(number, observer)| {
-        let text = format!(r#"{{"event_handlers": ["{observer}", "query:load=echo 0.{number}"]}}"#);
+        let (rpc, handler) = (place.address(number).replace(":7400", ""), format!("query:load=echo 0.{number}"));
+        let text = serde_json::json!({ "rpc_addr": rpc, "event_handlers": [observer, handler] }).to_string();
         place.start(number, &["--serf-config", &place.write(&format!("{number}.json"), &text)])
     });
     n1.print(&["members", "--wait", "2"]);

@@ -69,7 +69,7 @@ fn a_latecomer_pays_for_all_state_once_and_a_member_that_was_away_for_the_differ
     world.set(4, "service/008", Some("moved".into()));
     world.run(MS(1_000));
     world.blocked.clear();
-    assert_eq!(cost(&mut world), (MS(840), 374));
+    assert_eq!(cost(&mut world), (MS(20), 1_386));
 }
 
 #[test]
