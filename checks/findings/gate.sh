@@ -26,8 +26,9 @@ planted() {
 }
 
 planted 'half of the awake nodes know' 's/^fanout = .*/fanout = 3/'
-planted '99 % of the events' '/^fanout/a gossip_interval = "400ms"'
-planted 'unfinished events' '/^fanout/a sync_interval = "0s"\nretransmit_multiplier = 2'
+planted '99 % of the events' '/^fanout/a sync_interval = "0s"\nretransmit_multiplier = 2'
+# A fixed fan-out has no ring, which would complete the events.
+planted 'unfinished events' 's/^fanout = .*/fanout = 5\nsync_interval = "0s"\nretransmit_multiplier = 2/'
 planted 'crashes are detected' '/^fanout/a suspicion_min = "6s"'
 planted 'bytes per node and event' 's/^payload_bytes = .*/payload_bytes = 80/'
 
