@@ -1,5 +1,6 @@
 //! Measures the time until all of N local processes have an event: agents, beside a baseline that only receives a
-//! datagram and forwards it with the same fan-out, and beside the same on tokio. The clusters run at once, and take turns.
+//! datagram and forwards it with the same fan-out, and beside the same on tokio. The clusters run at once, and take
+//! turns.
 //!
 //! ```sh
 //! cargo run --release -p benches --bin forwarding -- 50 150
