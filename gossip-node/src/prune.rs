@@ -10,8 +10,8 @@ use crate::Driver;
 
 #[cfg(feature = "serf")]
 impl crate::Agent {
-    /// Tells all live members. Returns the names of those that may still list the member. Unless there are none, this
-    /// agent keeps it too, so that the command can be repeated.
+    /// Tells all live members. Returns the names of those that may still list the member. If there are any, this agent
+    /// keeps it too, so that the command can be repeated.
     pub(crate) async fn prune(&self, member: SocketAddr) -> Result<Vec<String>, crate::Error> {
         const CALLS_MAX: usize = 64;
         let mut buffer = [0; 32];
