@@ -7,12 +7,15 @@ use core::time::Duration;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Awareness {
     score: u8,
+    /// The score was above 0 after the last answered probe.
+    was_unhealthy: bool,
 }
 
 impl Awareness {
     /// A probe was answered in time: score − 1.
     pub(crate) fn on_probe_success(&mut self) {
         self.score = self.score.saturating_sub(1);
+        self.was_unhealthy = self.score > 0;
     }
 
     /// A probe failed. Helpers that sent neither an Ack nor a Nack point at this node: score + their number. Without helpers: score + 1.
@@ -33,6 +36,12 @@ impl Awareness {
 
     pub(crate) fn score(self) -> u8 {
         self.score
+    }
+
+    /// Returns true if the node was healthy after its last answered probe. Unlike the score, this does not change when
+    /// other members crash.
+    pub(crate) fn was_healthy(self) -> bool {
+        !self.was_unhealthy
     }
 
     /// Returns `span` × (score + 1).
@@ -62,5 +71,16 @@ mod tests {
         assert_eq!(awareness.score(), 8);
         awareness.on_probe_success();
         assert_eq!(awareness.score(), 7);
+    }
+
+    #[test]
+    fn only_an_answered_probe_changes_whether_the_node_was_healthy() {
+        let mut awareness = Awareness::default();
+        awareness.on_probe_failure(2, 2, 8);
+        assert!(awareness.was_healthy());
+        awareness.on_probe_success();
+        assert!(!awareness.was_healthy());
+        awareness.on_probe_success();
+        assert!(awareness.was_healthy());
     }
 }

@@ -10,7 +10,6 @@ use crate::api::Event;
 use crate::base::time::Instant;
 use crate::config::{ACCUSERS_MAX, HELPERS_MAX};
 use crate::detection::probe::ProbeTimeouts;
-use crate::detection::suspicion::Suspicion;
 use crate::members::Slot;
 use crate::model::address::Address;
 use crate::model::member::{Claim, INCARNATION_MAX, MemberState, next_incarnation, next_life};
@@ -163,16 +162,18 @@ impl<A: Address> Node<A> {
     }
 
     /// Shortens the suspicions that nobody is left to confirm, because all others are accusers or silent suspects.
-    /// They end when the last of those suspects has had its time to refute.
+    /// They end one probe interval after the last of those suspects has had its time to refute. A node that was
+    /// unhealthy before may only be losing their datagrams, and shortens none.
     pub(super) fn review_suspicions(&mut self) {
-        let Self { detector, members, timers, .. } = self;
+        let Self { config, detector, members, timers, .. } = self;
         let witnesses = members.live() as usize - detector.suspicions.len();
         // With one more than can accuse, all limits are lifted.
         if witnesses > ACCUSERS_MAX + 1 || !self.is_current {
             return;
         }
-        let end = detector.suspicions.values().map(Suspicion::earliest_end).max();
-        let end = end.filter(|_| detector.suspicions.values().all(|suspicion| !suspicion.is_heard));
+        let end = detector.suspicions.values().map(|it| it.earliest_end() + config.probe_interval).max();
+        let are_silent = detector.suspicions.values().all(|suspicion| !suspicion.is_heard);
+        let end = end.filter(|_| are_silent && detector.awareness.was_healthy());
         let is_witness =
             |addr: &&A| members.find(addr).is_some_and(|slot| members.row(slot).state == MemberState::Alive);
         for (&slot, suspicion) in &mut detector.suspicions {

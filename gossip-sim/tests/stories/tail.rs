@@ -99,9 +99,9 @@ fn suspects_are_not_expected_to_confirm_each_other() {
         times,
         [
             [(4471, 6746); 2],
-            [(21_631, 24_961), (6631, 9961)],
-            [(8947, 12_945), (6389, 12_091)],
-            [(13_651, 23_093), (13_505, 23_093)]
+            [(21_631, 24_961), (7631, 10_961)],
+            [(8947, 12_945), (7349, 12_091)],
+            [(13_651, 23_093), (13_565, 23_093)]
         ]
     );
 }
@@ -129,7 +129,6 @@ fn false_deaths_in_twenty_hours_are_as_rare_as_before() {
     for (size, loss) in [(3, 0.7), (3, 0.5), (3, 0.6), (5, 0.5), (5, 0.6), (5, 0.7)] {
         let [old, new] = false_deaths(size, loss, 40);
         println!("{size} nodes, loss {loss}: {new} false deaths; release a4a1164: {old}");
-        // One standard deviation of a count.
-        assert!(new <= old + old.isqrt(), "{size} nodes, loss {loss}");
+        assert!(new <= old, "{size} nodes, loss {loss}");
     }
 }
