@@ -51,7 +51,7 @@ isolate() {
 hearsay() { "${inside[@]}" timeout 400 "$program" "$@"; }
 
 # Starts the server at an address that the hosts reach, and logs in. It uses two ports from $port on.
-port=$((20000 + $$ % 3000 * 3))
+port=$((20000 + $$ % 3000 * 4))
 start_server() {
     strip -o "$program" "$original"
     "${inside[@]}" "$program" server --data server --listen "$1:$port" --http "127.0.0.1:$((port + 1))" \
@@ -92,15 +92,19 @@ everywhere() { each is_at "$@"; }
 is_at() { is "$2" "$3" "$1" "${@:4}"; }
 
 # Starts `hearsay update` with these arguments. `ends` waits for it.
-begin() {
-    echo "hearsay update $*" >update.log
-    hearsay update "$@" >update.out 2>>update.log &
+begin() { begin_as update "$@"; }
+
+# The same for `update` or `patch`, to which the assertions then refer: begin_as NOUN ARGUMENT...
+begin_as() {
+    noun=$1
+    echo "hearsay $*" >update.log
+    hearsay "$@" >update.out 2>>update.log &
     updating=$!
 }
 
 # The command exits with a code, and its last line names one of some states. Sets $id: ends CODE 'STATE|STATE'
 ends() {
-    local status=0 pattern="^update ([0-9]+) ($2)"
+    local status=0 pattern="^$noun ([0-9]+) ($2)"
     wait "$updating" || status=$?
     cat update.out >>update.log
     [[ $status = "$1" && $(tail -n 1 update.out) =~ $pattern ]] ||
@@ -109,7 +113,7 @@ ends() {
 }
 
 # Prints a part of the last update's JSON: shown FILTER
-shown() { hearsay update show "$id" --json | jq -r "$1"; }
+shown() { hearsay "$noun" show "$id" --json | jq -r "$1"; }
 host_states() { shown '[.hosts | sort_by(.host)[].state] | join(" ")'; }
 
 # The last update has the same state on all hosts.
@@ -119,6 +123,12 @@ succeeds() {
     begin "$@"
     ends 0 SUCCESSFUL
     all_are updated
+}
+
+# A patch ends with an exit code and a state: patches CODE STATE ARGUMENT...
+patches() {
+    begin_as patch "${@:3}"
+    ends "$1" "$2"
 }
 
 # The update fails on the last host, and all are restored.
@@ -139,6 +149,8 @@ refused() {
 
 # The first line is the command, which may contain the text too.
 says() { grep -qiF -- "$1" <(tail -n +2 update.log) || fail "the update did not say '$1': $(cat update.log)"; }
+
+says_not() { ! grep -qiF -- "$1" <(tail -n +2 update.log) || fail "the update said '$1': $(cat update.log)"; }
 
 roll_back() {
     begin rollback "$1"

@@ -12,7 +12,6 @@ run() { on "$@" >"$1.out" 2>&1 || fail "$1: $2: $(cat "$1.out")"; }
 # Starts the server, the repository's web server at $url, and hosts with these Debian packages.
 start() {
     make_hosts "$1"
-    local gateway
     gateway=$(docker network inspect --format '{{(index .IPAM.Config 0).Gateway}}' "$name")
     each add_host
     start_server "$gateway"

@@ -38,8 +38,8 @@ make_hosts() {
 
 add_host() {
     docker run --detach --name "$name-$1" --hostname "$1" --network "$name" --network-alias "$1" --cgroupns private \
-        --cap-add SYS_ADMIN --security-opt seccomp=unconfined --security-opt apparmor=unconfined --tmpfs /run \
-        --stop-signal SIGRTMIN+3 "$name" >/dev/null
+        --cap-add SYS_ADMIN --cap-add SYS_PTRACE --security-opt seccomp=unconfined --security-opt apparmor=unconfined \
+        --tmpfs /run --stop-signal SIGRTMIN+3 "$name" >/dev/null
 }
 
 wait_for_host() { ssh "$1" 'until systemctl is-system-running --wait >/dev/null 2>&1; do sleep 0.2; done'; }

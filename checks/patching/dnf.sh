@@ -22,6 +22,7 @@ pack() {
         printf '%s\n' "Name: $1" "Version: $2" 'Release: 1' 'Summary: package for a test' 'License: MIT' \
             'BuildArch: noarch'
         for dependency in "${@:3}"; do echo "Requires: ${dependency/ / >= }"; done
+        [ -z "${provides:-}" ] || echo "Provides: $provides"
         # Debian's shell is in no RPM.
         [ "$1" != base ] || echo 'Provides: /bin/sh'
         printf '%s\n' %description 'A package for a test.' %install "cp -a '$work/tree/.' %{buildroot}"
@@ -36,6 +37,40 @@ pack() {
 }
 
 index() { quietly createrepo_c public; }
+
+check_security() {
+    library "$app-a" 1
+    library "$app-b" 1
+    publish_all
+    each run "$install $app-a $app-b"
+    library "$app-a" 2
+    library "$app-b" 2
+    publish_all
+    cat >updateinfo.xml <<END
+<updates><update type="security"><id>TEST-1</id><title>test</title><issued date="2026-01-01 00:00:00"/>
+<pkglist><collection><package name="$app-a" epoch="0" version="2.0" release="1" arch="noarch">
+<filename>$app-a-2.0-1.noarch.rpm</filename></package></collection></pkglist></update></updates>
+END
+    quietly modifyrepo_c updateinfo.xml public/repodata
+    patches 0 SUCCESSFUL apply --security "${pace[@]}" --soak 0s
+    everywhere '2.0-1, 1.0-1' on "echo \$(installed $app-a), \$(installed $app-b)"
+}
+
+check_kernel() {
+    local version provides='installonlypkg(kernel)'
+    for version in 1 2 3 4; do
+        rm -rf tree after
+        mkdir -p "tree/usr/share/$app"
+        touch "tree/usr/share/$app/$version"
+        pack "$app" "$version.0"
+    done
+    publish_all
+    each run "$install $app-1.0 $app-2.0 $app-3.0"
+    patches 0 SUCCESSFUL apply "$app" "${pace[@]}" --soak 0s
+    everywhere '1 2 3 4' on "ls /usr/share/$app | xargs"
+    patches 0 ROLLED_BACK rollback "$id"
+    everywhere '1 2 3' on "ls /usr/share/$app | xargs"
+}
 
 start procps,dnf,rpm
 mkdir -p files/etc/{yum.repos.d,dnf/vars,rpm} files/opt
@@ -52,8 +87,9 @@ cat >files/usr/local/bin/changed <<'END'
 #!/bin/sh
 rpm --verify "$1" | sed 's/.* //'
 END
+printf '%s\n' '#!/bin/sh' 'dnf repoquery --quiet --userinstalled --queryformat "%{name}"' >files/usr/local/bin/requested
 library base 1
 cp "$(file_of base 1)" files/opt/base.rpm
 set_up='rpm -i /opt/base.rpm'
-# shellcheck disable=SC2119 # It has no further checks.
-package_checks
+package_checks security 'only a package with a security advisory is patched' \
+    kernel 'a patch installs a kernel beside the others, and its rollback removes only that'

@@ -157,10 +157,29 @@ check_vermagic() {
     local before
     before=$(grep -ac 'hsdemo loaded' h1.log h2.log)
     LC_ALL=C sed 's/vermagic=[0-9]/vermagic=0/' "$kernel/2.ko" >other.ko
-    request 2 other.ko
+    LC_ALL=C sed 's/ modversions/ xxxxxxxxxxx/' other.ko >foreign.ko
+    request 2 foreign.ko
     refused "$release" "${request[@]}"
     is "$before" grep -ac 'hsdemo loaded' h1.log h2.log
     all_run 1
+
+    request 2 other.ko
+    succeeds "${request[@]}"
+    says 'versions of its symbols'
+    all_run 2
+}
+
+check_rules() {
+    quietly hearsay exec --on all --shell "printf '%s\\n' \
+        'install hsdemo modprobe --ignore-install hsdemo && modprobe virtio_input && touch /run/installed' \
+        >/etc/modprobe.d/rules.conf"
+    request 2
+    succeeds "${request[@]}"
+    all_run 2
+    everywhere yes on 'test -e /run/installed -a -d /sys/module/virtio_input && echo yes'
+    quietly hearsay exec --on all --shell 'echo softdep hsdemo pre: virtio_balloon >/etc/modprobe.d/rules.conf'
+    succeeds "${request[@]}" --force
+    everywhere yes on 'rm /etc/modprobe.d/rules.conf && test -d /sys/module/virtio_balloon && echo yes'
 }
 
 check_in_use() {
@@ -207,6 +226,7 @@ all_connected
 all_run 1
 checks \
     versions '1 to 2 succeeds, 3 fails on h2 and all return to 2, a reboot loads 2, rollback brings back 1' \
-    vermagic 'a driver for another kernel is refused before anything is unloaded' \
+    vermagic 'a driver for another kernel is refused before anything is unloaded, unless its symbols fit' \
+    rules 'the rules `install` and `softdep` of modprobe apply to the new driver' \
     in_use 'a driver that is in use stays, and all hosts are old' \
     power_cut 'a host that loses power during the soak boots the old driver, and all hosts return to it'

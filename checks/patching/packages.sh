@@ -6,7 +6,8 @@
 #     $refresh, $install, $install_file   commands for a host, and optionally $set_up
 #     $audit                              fails on a host with unmet dependencies
 #     $equals                             stands between a name and a version for $install
-# and on each host the commands `installed NAME`, which prints the version, and `changed NAME`, which prints files.
+# and on each host the commands `installed NAME`, which prints the version, `changed NAME`, which prints files, and
+# `requested`, which prints the names of the packages that are no mere dependencies.
 # Version N is called N.0-1.
 # shellcheck source=checks/lib/cluster.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/cluster.sh"
@@ -151,18 +152,23 @@ check_needed() {
 }
 
 check_dropped() {
-    service 1
+    library "$app-lib" 1
+    service 1 '' "$app-lib 1.0"
     publish_all
     install_first
-    service 3
-    publish "$(file_of "$app" 3)"
+    library "$app-lib" 2
+    service 3 '' "$app-lib 2.0"
+    publish "$(file_of "$app" 3)" "$(file_of "$app-lib" 2)"
     local before
     before=$(pids)
     request 3
     refused --previous "${request[@]}"
+    says "$app 1.0-1"
+    says "$app-lib 1.0-1"
     is "$before" pids
-    rolls_back "${request[@]}" --previous "$(file_of "$app" 1)"
+    rolls_back "${request[@]}" --previous "$(file_of "$app-lib" 1)" --previous "$(file_of "$app" 1)"
     all_run 1
+    everywhere 1.0-1 on "installed $app-lib"
 }
 
 check_file() {
@@ -300,6 +306,88 @@ check_agent() {
     all_connected
 }
 
+# h2 loses a dependency of the new version while h1 installs.
+check_changed() {
+    library "$app-lib" 1
+    service 1
+    service 2 "$(gate h1)" "$app-lib 1.0"
+    publish_all
+    install_first
+    each run "$install $app-lib"
+    local before
+    before=$(on h2 "systemctl show --value --property MainPID $app")
+    request 2
+    begin "${request[@]}"
+    at_gate h1
+    run h2 "${install/install/remove} $app-lib"
+    run h1 "touch /run/$app.go"
+    ends 1 ROLLED_BACK
+    says 'h2: the plan no longer fits'
+    is "$before" on h2 "systemctl show --value --property MainPID $app"
+    all_run 1
+}
+
+check_marks() {
+    local marks="requested | grep '^$app' | sort | xargs"
+    library "$app-lib" 1
+    library "$app-user" 1 "$app-lib 1.0"
+    publish_all
+    each run "$install $app-user"
+    library "$app-extra" 1
+    library "$app-lib" 2 "$app-extra 1.0"
+    publish_all
+    succeeds "$app-lib=2.0-1" "--$kind" "${pace[@]}" --soak 0s
+    everywhere "$app-lib $app-user" on "$marks"
+    roll_back "$id"
+    everywhere "$app-user" on "$marks"
+    everywhere '1.0-1, absent' on "echo \$(installed $app-lib), \$(installed $app-extra)"
+}
+
+check_patch() {
+    local update patch versions="echo \$(installed $app), \$(installed $app-lib), \$(installed $app-extra)"
+    library "$app-lib" 1
+    service 1
+    publish_all
+    install_first
+    run h2 "$install $app-lib"
+    service 2
+    publish_all
+    succeeds "$app=2.0-1" "--$kind" --service "$app" "${pace[@]}" --soak 0s --every 1s
+    update=$id
+    library "$app-extra" 1
+    library "$app-lib" 2
+    service 4 "$(gate h1)" "$app-extra 1.0"
+    # Only the last update has the file of version 2.
+    publish "$(file_of "$app" 4)" "$(file_of "$app-extra" 1)" built/"$app"-lib*
+    is "$app 4.0-1 h1,h2,h3 $app-lib 2.0-1 h2" pending
+
+    begin_as patch apply "$app*" "${pace[@]}" --soak 1s
+    at_gate h1
+    service 5
+    publish_all
+    run h1 "touch /run/$app.go"
+    ends 0 SUCCESSFUL
+    patch=$id
+    is '4.0-1, absent, 1.0-1' on h3 "$versions"
+    is '4.0-1, 2.0-1, 1.0-1' on h2 "$versions"
+    all_run 4
+    sleep 3
+    tracked "$app" 4.0-1
+    has_text "patch $patch" hearsay update rollback "$update" >/dev/null || fail 'the update was rolled back under a patch'
+
+    patches 0 ROLLED_BACK rollback "$patch"
+    is '2.0-1, 1.0-1, absent' on h2 "$versions"
+    all_run 2
+    tracked "$app" 2.0-1
+    roll_back "$update"
+    all_run 1
+}
+
+pending() {
+    hearsay patch ls --on all --json |
+        jq -r --arg app "$app" '[.packages[] | select(.name | startswith($app)) | .name, .new, (.hosts | join(","))] | join(" ")'
+}
+
 # Adds the hosts and runs these checks and further ones: package_checks [NAME TEXT]...
 package_checks() {
     each enrol
@@ -307,7 +395,7 @@ package_checks() {
     checks \
         versions '1 to 2 succeeds, 3 fails on h3 and all return to 2, rollback brings back 1; dependencies follow' \
         needed 'a rollback keeps what later packages need, or refuses before any change' \
-        dropped 'without the old package nothing stops, and --previous supplies it' \
+        dropped 'without the old packages nothing stops, and --previous supplies them' \
         file 'packages from --file are installed and restored' \
         first 'a failed first installation is removed with its dependency' \
         script "a failure of the package's script rolls all hosts back" \
@@ -318,5 +406,8 @@ package_checks() {
         lists 'stale lists are refreshed; the same version is only checked, or forced; an older one is installed' \
         offline 'installing and restoring need no repository' \
         agent 'steps go on while the update stops and restarts the agent' \
+        changed 'a plan that has changed since preparing fails before the service stops' \
+        marks "the update's package counts as requested and its dependencies do not, until the rollback" \
+        patch 'a patch keeps the versions of its start, and a tracked component follows it there and back' \
         "$@"
 }

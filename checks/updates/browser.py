@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Uploads, previews and starts updates in Chromium, and watches rollbacks, at 1280 and at 390 pixels.
+"""Uploads, previews and starts updates and patches in Chromium, and watches rollbacks, at 1280 and at 390 pixels.
 
 Runs on a demo of six hosts. The narrow run goes through a proxy that refuses bodies above 1 MB, as nginx does by
 default.
@@ -19,6 +19,8 @@ from lib.browser import NARROW, WIDE
 from lib.control_page import HOSTS, Page, main, proxy
 from lib.demo import EXAMPLE, Demo
 from lib.harness import Failure, Scene, equal, run
+
+APT_ROOT = Path(__file__).resolve().parents[1] / "lib/apt-root"
 
 
 def received(demo: Demo, digest: str) -> int:
@@ -77,7 +79,7 @@ def install(page: Page, demo: Demo, version: str) -> None:
     page.see(f"web {version} on 6 hosts")
     page.see(digest)
     page.run("const start = document.querySelector('.preview .line button'); start.click(); start.click()")
-    page.see("The new version is on 6 hosts.")
+    page.see("The new version was installed on 6 hosts.")
     equal(len(demo.api("GET", "updates")), before + 1, "the number of updates")
     page.picture("control")
 
@@ -125,7 +127,7 @@ def roll_back_by_hand(page: Page, demo: Demo, version: str, old: str) -> None:
         page.log_in(port, page.width, name, demo.password())
         page.click("Updates")
         page.click(f"web {version}")
-        page.see("The new version is on 6 hosts.")
+        page.see("The new version was installed on 6 hosts.")
         if name == "viewer":
             equal(page.control("Roll back"), None, "a viewer's button")
     for answer in ["dismiss", "accept"]:
@@ -137,8 +139,63 @@ def roll_back_by_hand(page: Page, demo: Demo, version: str, old: str) -> None:
     page.wait_for(lambda: [row["version"] for row in demo.api("GET", "components")] == [old] * 6, "the old version")
 
 
+def repeat_and_follow(page: Page, demo: Demo, version: str) -> None:
+    """Repeats the first update with its stored file, and starts its next version on one host."""
+    page.click("Updates")
+    page.click("web 1.0")
+    page.click("Next version")
+    page.wait_for(lambda: page.run("return document.querySelector('[name=name]').value") == "web", "the earlier values")
+    page.write(version=version, artifact=pack(demo.folder, version), on="h2")
+    page.click("Preview")
+    page.see("services and check")
+    page.click("Start")
+    page.see("The new version was installed on 1 host.")
+    page.click("Updates")
+    page.see("mixed: ")
+    page.look("mixed")
+    page.click("web 1.0")
+    page.click("Repeat")
+    page.see("the earlier file is used")
+    page.look("repeat")
+    page.click("Preview")
+    page.click("Start")
+    page.see("The new version was installed on 1 host; 5 unchanged.")
+    page.look("unchanged")
+
+
+def patch(page: Page, root: Path, version: str) -> None:
+    """Searches for updates, installs those for security, and rolls them back."""
+    run(APT_ROOT, root, "publish", "stable-security", "libdemo", version)
+    run(APT_ROOT, root, "publish", "stable", "demo-tools", version)
+    page.click("Patches")
+    page.write(on="h1")
+    page.click("Search for updates")
+    page.see(f"→ {version}")
+    page.see("2 packages, 1 for security")
+    page.look("pending")
+    page.click("New patch")
+    page.write(soak="0s")
+    page.click("Preview")
+    page.see("security patches on 1 host")
+    page.look("new-patch")
+    page.click("Start")
+    page.see("Packages were upgraded on 1 host.")
+    page.look("patch")
+    equal(run(APT_ROOT, root, "run", "dpkg-query", "--show").split(), ["demo-tools", "1", "libdemo", version], "packages")
+    page.click("Roll back")
+    page.order("/alert/accept", {})
+    page.see("1 restored")
+
+
 def check(scene: Scene, page: Page, files: Path | None) -> None:
-    demo = scene.enter_context(Demo(scene.program, scene.folder, HOSTS))
+    # The hosts manage packages in a folder, and not those of this machine.
+    root, demo = scene.folder / "packages", Demo(scene.program, scene.folder, HOSTS)
+    run(APT_ROOT, root, "init")
+    for name in ["libdemo", "demo-tools"]:
+        run(APT_ROOT, root, "publish", "stable", name, "1")
+        run(APT_ROOT, root, "run", "apt-get", "install", "--yes", name)
+    demo.variables |= {"APT_CONFIG": str(root / "apt.conf"), "DPKG_ROOT": str(root)}
+    scene.enter_context(demo)
     proxied = proxy(scene, demo.port(), files)
     for width, port, good, bad in [
         (WIDE, proxied if files else demo.port(), "1.0", "2.0"),
@@ -148,6 +205,10 @@ def check(scene: Scene, page: Page, files: Path | None) -> None:
         install(page, demo, good)
         fail_and_roll_back(page, demo, good, bad)
     roll_back_by_hand(page, demo, "3.0", "1.0")
+    for width, version in [(WIDE, "5"), (NARROW, "6")]:
+        page.resize(width)
+        repeat_and_follow(page, demo, version)
+        patch(page, root, version)
 
 
 if __name__ == "__main__":

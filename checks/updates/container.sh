@@ -208,6 +208,75 @@ check_missing() {
     is "$before" inspect "$format"
 }
 
+# Version 1 runs on h1 with all kinds of options, and has data in the volume of its image.
+start_equipped() {
+    local version
+    for version in 1 2 3 4 5; do build "$version" 'VOLUME /data'; done
+    engine h1 network inspect front >/dev/null 2>&1 || for network in front back; do
+        quietly engine h1 network create --internal "$network"
+    done
+    by_hand h1 --restart on-failure:3 --volume /run/config:/config --env GREETING=secret --network front \
+        --network-alias www --publish 127.0.0.1:8099:80 --label team=shop --cap-add NET_ADMIN
+    engine h1 network connect back "$app"
+    engine h1 exec "$app" sh -c 'echo kept >/data/file'
+}
+update_h1() { succeeds "$app=$1" --container --image "$(image "$1")" --on h1 --soak 0s "${@:2}"; }
+
+check_inherit() {
+    local before thing format='{{.HostConfig.RestartPolicy}} {{.HostConfig.PortBindings}} {{.HostConfig.CapAdd}}
+        {{.Config.Labels.team}} {{range $name, $it := .NetworkSettings.Networks}}{{$name}} {{end}}'
+    start_equipped
+    before=$(engine h1 inspect --format "$format" "$app")
+    update_h1 2 -- --network none
+    for thing in 'at /data' 'mount /run/config at /config' 'port 8099:80/tcp' 'variable GREETING' 'network front' \
+        'network back' RestartPolicy; do
+        says "$thing"
+    done
+    roll_back "$id"
+
+    update_h1 2 --inherit --check "docker exec $app sh /check"
+    says_not 'lacks'
+    update_h1 4 --inherit --prune -- --env MORE=1
+    update_h1 5 --inherit --prune
+    is '5, edited, secret, default kept 1' engine h1 exec "$app" sh -c 'echo $(cat /state /data/file) $MORE'
+    is "$before" engine h1 inspect --format "$format" "$app"
+    await_text www engine h1 inspect --format '{{.NetworkSettings.Networks.front.Aliases}}' "$app"
+    ! grep -rqa secret server/logs <(hearsay update ls --json) <(hearsay host ls --json) || fail 'the server has a value'
+    is '2 3 4 5' eval "engine h1 images '$registry/$app' --format '{{.Tag}}' | sort | xargs"
+    await_text 'only its hosts know' hearsay update sync "$app" --on all
+    roll_back "$id"
+    is kept engine h1 exec "$app" busybox cat /data/file
+}
+
+check_flags() {
+    start_equipped
+    update_h1 2 -- -dp 127.0.0.1:8098:80 -de GREETING=joined -v /run/config:/config --network front \
+        --network name=back,alias=db
+    await '2, edited, joined, default' engine h1 exec "$app" busybox cat /state
+    is 'back front ' engine h1 inspect --format '{{range $name, $it := .NetworkSettings.Networks}}{{$name}} {{end}}' "$app"
+}
+
+check_sidecar() {
+    local first
+    start_equipped
+    first=$(engine h1 run --detach --name helper --network "container:$app" --volume /run/config:/config \
+        --label com.docker.compose.project=shop "$(image 3)")
+    engine h1 exec helper sh -c 'echo own >/data/file'
+    shares() { [ "$(engine h1 exec helper busybox readlink /proc/1/ns/net)" = \
+        "$(engine h1 exec "$app" busybox readlink /proc/1/ns/net)" ] || fail 'the helper has another network'; }
+    update_h1 2 --inherit
+    says 'helper shares the namespaces'
+    shares
+    is own engine h1 exec helper busybox cat /data/file
+    roll_back "$id"
+    shares
+    is "$first" engine h1 inspect --format '{{.Id}}' helper
+
+    succeeds helper=4 --container --image "$(image 4)" --inherit --on h1 --soak 0s
+    says 'belongs to the Compose project shop'
+    shares
+}
+
 # Health checks of earlier containers would slow down later checks.
 remove_containers() {
     local container
@@ -232,4 +301,7 @@ checks \
     first 'a failed first container is removed' \
     refused 'a container with --rm is refused before anything stops' \
     copied 'a rollback leaves a container alone that was made from a copy of the new one' \
+    inherit 'what a new container would lack is named, --inherit keeps it on the host, and --prune removes old images' \
+    flags "Docker's joined flags and several networks work" \
+    sidecar 'a container that shares the network follows an update and its rollback; one of Compose is named' \
     missing 'an image that the registry lacks is refused before anything stops'

@@ -17,7 +17,13 @@ fn updates_end_all_new_or_all_old_among_faults() {
         assert_eq!(outcome.violation, None, "gossip-sim updates replay {seed}");
         tally.add(&outcome.tally);
     }
-    for kind in ["updates that succeeded", "updates that were rolled back", "agents restore by themselves"] {
+    for kind in [
+        "updates that succeeded",
+        "updates that were rolled back",
+        "agents restore by themselves",
+        "patches that succeeded",
+        "widened updates that succeeded",
+    ] {
         assert!(tally.counts.contains_key(kind), "{kind}:\n{}", tally.report());
     }
 }

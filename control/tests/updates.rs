@@ -9,10 +9,12 @@ use control::model::component::Health;
 use control::model::host::Host;
 use control::model::job::{self, Job, JobId, Stage, Task};
 use control::model::options::Work;
+use control::model::patch::NewPatch;
 use control::model::step::{LATER, Step};
 use control::model::time::{Now, Time};
 use control::model::update::{SavedUpdate, State, Update, UpdateHost};
 use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 /// A fleet with its tables, and the orders that hosts have not finished.
@@ -410,6 +412,34 @@ fn bad_requests_name_the_field_or_the_hosts() {
     assert!(server.jobs.is_empty());
     server.start(&json!({"on": "h1"})).unwrap();
     assert!(server.start(&json!({"on": "h1", "name": "db"})).unwrap_err().detail.contains("update 1 is running on h1"));
+}
+
+#[test]
+fn a_patch_fails_before_any_change_if_hosts_of_one_system_would_get_different_versions() {
+    let outcome = |plans: [(&str, &str); 3]| {
+        let mut server = Server::with_hosts(3);
+        let start =
+            Start::new("olga".to_owned(), NewPatch::deserialize(json!({"on": "all"})).unwrap().into(), 1.into());
+        let refusal = server.request(Request::Start(Box::new(start.clone()))).unwrap_err();
+        assert!(refusal.detail.contains("too old for `patch` on h1, h2, h3"), "{refusal:?}");
+        let hosts = ["h1", "h2", "h3"];
+        for (host, (system, version)) in hosts.into_iter().zip(plans) {
+            let plan = json!({"system": system, "packages": [{"name": "libc6", "old": "1", "new": version}]});
+            let report = json!({"ticket": start.ticket, "plan": (!system.is_empty()).then_some(plan)});
+            server.facts(host, &json!({"steps": 1, "updates": 2, "report": report}));
+        }
+        server.request(Request::Start(Box::new(start))).unwrap();
+        for host in hosts {
+            let facts = serde_json::from_str(&server.hosts[host].facts).unwrap();
+            server.facts(host, &facts);
+            server.succeed(host);
+        }
+        (server.doing(), server.updates[&1].reason.clone().unwrap_or_default())
+    };
+    assert_eq!(outcome([("debian 12", "2"), ("debian 12", "2"), ("debian 13", "3")]), ("h1 install".into(), "".into()));
+    let (doing, reason) = outcome([("debian 12", "2"), ("debian 13", "3"), ("debian 12", "3")]);
+    assert!(doing.is_empty() && reason.starts_with("h3 would get libc6 3, and h1 2"), "{doing}: {reason}");
+    assert!(outcome([("", ""), ("debian 12", "2"), ("debian 12", "2")]).1.starts_with("h1 has not reported"));
 }
 
 #[test]

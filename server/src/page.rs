@@ -5,7 +5,7 @@ use gossip_node::http::{PageFile, page_routes};
 
 const SCRIPT: &str = "text/javascript";
 
-const FILES: [PageFile; 37] = [
+const FILES: [PageFile; 40] = [
     ("/", "text/html", include_str!("page/index.html")),
     ("/server.css", "text/css", include_str!("page/server.css")),
     ("/updates.css", "text/css", include_str!("page/updates.css")),
@@ -31,6 +31,9 @@ const FILES: [PageFile; 37] = [
     ("/updates.js", SCRIPT, include_str!("page/updates.js")),
     ("/update.js", SCRIPT, include_str!("page/update.js")),
     ("/update-hosts.js", SCRIPT, include_str!("page/update-hosts.js")),
+    ("/patches.js", SCRIPT, include_str!("page/patches.js")),
+    ("/packages.js", SCRIPT, include_str!("page/packages.js")),
+    ("/new-patch.js", SCRIPT, include_str!("page/new-patch.js")),
     ("/rollout.js", SCRIPT, include_str!("page/rollout.js")),
     ("/new-update.js", SCRIPT, include_str!("page/new-update.js")),
     ("/release.js", SCRIPT, include_str!("page/release.js")),

@@ -14,6 +14,11 @@ pub struct Need {
     probe: &'static str,
 }
 
+/// Debian's package managers, in versions that know `DPKG_ROOT`.
+pub const APT: Need = Need {
+    what: "apt, and dpkg 1.21.10 or later",
+    probe: "command -v apt-get && dpkg --compare-versions $(dpkg-query -Wf '${Version}' dpkg) ge 1.21.10",
+};
 /// The browser.
 pub const CHROMIUM: Need = Need { what: "chromium", probe: "command -v chromium" };
 /// A `curl` that has the option `--json`.

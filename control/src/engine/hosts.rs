@@ -15,8 +15,8 @@ const SILENCE: Duration = Duration::from_secs(15);
 /// The highest order number that an agent may name. The database has signed numbers.
 pub(super) const ORDER_MAX: u64 = 1 << 62;
 
-/// Longest facts, in bytes. Longer ones are ignored.
-const FACTS_MAX: usize = 64 * 1024;
+/// Longest facts, in bytes. Longer ones are ignored. Only lists of packages make them longer than 64 KiB.
+const FACTS_MAX: usize = 768 * 1024;
 
 /// Most labels of a host.
 const LABELS_MAX: usize = 64;

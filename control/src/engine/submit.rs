@@ -10,7 +10,7 @@ use crate::model::action::{Action, ActionView};
 use crate::model::event::What;
 use crate::model::job::{self, JobId, NewJob, NewStage, State, Task};
 use crate::model::options::{HostOptions, JobOptions, LEVEL};
-use crate::model::step::{self, Step};
+use crate::model::step::Step;
 use crate::model::text;
 use crate::model::time::Now;
 
@@ -126,7 +126,8 @@ impl Engine {
         let (fact, level, what) = match action.view() {
             ActionView::Step(step, _) => {
                 self.check_own_agents(hosts, &format!("`{step}`"))?;
-                ("steps", step::LEVEL, step.to_string())
+                let (fact, level) = step.level();
+                (fact, level, step.to_string())
             }
             ActionView::Command(_) | ActionView::File(_) | ActionView::Reboot => match options.names() {
                 names if names.is_empty() => return Ok(()),
@@ -170,7 +171,7 @@ impl Engine {
         if let Some(step) = old_stages.iter().filter_map(|it| it.action.view().into_step()).find(Step::is_update) {
             let owner = match step {
                 Step::Service(_) => "a service: repeat the `hearsay service` command",
-                _ => "an update: start a new one with `hearsay update`",
+                _ => "an update or a patch: start a new one with `hearsay update` or `hearsay patch`",
             };
             return Err(refuse(Problem::Conflict, format!("job {} belongs to {owner}", old.id)));
         }

@@ -6,7 +6,7 @@ use crate::model::component::Component;
 use crate::model::job::JobId;
 use crate::model::step::Ticket;
 use crate::model::time::Time;
-use crate::model::update::{NewUpdate, SavedUpdate, Update, UpdateHost};
+use crate::model::update::{Inherited, NewUpdate, SavedUpdate, Update, UpdateHost};
 
 /// A request about an update. The answer is [`Answer::Job`](crate::engine::Answer::Job) with the update's number.
 #[derive(Debug, Clone)]
@@ -21,7 +21,7 @@ pub enum Request {
         /// The update.
         update: JobId,
     },
-    /// Rolls back an update that has ended.
+    /// Like [`RollBackHosts`](Self::RollBackHosts), but a later update stands in the way on all hosts or on none.
     RollBack {
         /// Account that asks.
         who: String,
@@ -29,6 +29,15 @@ pub enum Request {
         update: Box<SavedUpdate>,
         /// The later updates of the same component that share a host with it.
         later: Vec<Update>,
+    },
+    /// Rolls back an update that has ended.
+    RollBackHosts {
+        /// Account that asks.
+        who: String,
+        /// The update as the database has it.
+        update: Box<SavedUpdate>,
+        /// The later updates of the same component, and the later patches, that share a host with it.
+        later: Vec<SavedUpdate>,
     },
 }
 
@@ -46,13 +55,17 @@ pub struct Start {
     pub key: Option<(String, String)>,
     /// Job that the database has for this author and key, with the hash of its body.
     pub former: Option<(JobId, String)>,
+    /// The update whose release it brings to further hosts.
+    pub sync_of: Option<JobId>,
+    /// What its release [inherits](super::sync::inheritance).
+    pub inherited: Option<Inherited>,
 }
 
 impl Start {
     /// Returns a request without a key.
     #[must_use]
     pub fn new(author: String, update: NewUpdate, ticket: Ticket) -> Self {
-        Self { author, update, ticket, key: None, former: None }
+        Self { author, update, ticket, key: None, former: None, sync_of: None, inherited: None }
     }
 }
 
@@ -111,7 +124,7 @@ pub struct Event {
     pub at: Time,
     /// Account or host that caused it, or `server`.
     pub who: String,
-    /// Kind. Those of the fleet begin with `update.`, `component.` or `batch.`.
+    /// Kind. Those of the fleet begin with `update.`, `patch.`, `component.` or `batch.`.
     pub what: String,
     /// Job or update to which it belongs.
     pub job: Option<JobId>,

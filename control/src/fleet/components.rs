@@ -23,7 +23,8 @@ impl Fleet {
     }
 
     pub(super) fn on_facts(&mut self, now: Now, host: &str) {
-        let Some(Facts { components, previous, unchanged, .. }) = self.engine.host_row(host).and_then(facts) else {
+        let Some(Facts { components, previous, unchanged, report, .. }) = self.engine.host_row(host).and_then(facts)
+        else {
             return;
         };
         for id in self.updates_of(host) {
@@ -31,6 +32,9 @@ impl Fleet {
             if let Some(version) = previous.get(ticket) {
                 let noted = (Some(text::clean(version, TEXT_MAX)), unchanged.contains(ticket));
                 self.change_host(id, host, |row| (row.previous, row.unchanged) = noted);
+            }
+            if let Some(report) = report.as_ref().filter(|report| report.ticket == self.rollouts[&id].row.ticket) {
+                self.on_report(id, host, report.clone());
             }
         }
         let known = self.components.get(host).cloned().unwrap_or_default();
@@ -40,7 +44,8 @@ impl Fleet {
             Component { state: Health::Unknown, reason, ..row.component.clone() }
         };
         let components = components.unwrap_or_else(|| known.values().map(unknown).collect());
-        let valid = components.into_iter().filter(|it| release::check_name(&it.name).is_ok()).take(COMPONENTS_MAX);
+        let valid =
+            components.into_iter().filter(|it| release::check_folder_name(&it.name).is_ok()).take(COMPONENTS_MAX);
         let reported: BTreeMap<String, Component> = valid.map(|it| (it.name.clone(), it)).collect();
         for (name, row) in &known {
             if row.update.is_none() && !reported.contains_key(name) {

@@ -11,10 +11,13 @@ pub mod batches;
 mod compat;
 mod components;
 mod driving;
+mod patches;
 mod requests;
 mod restores;
+mod rollback;
 mod rollout;
 mod services;
+pub mod sync;
 #[cfg(test)]
 mod tests;
 
@@ -157,7 +160,11 @@ impl Fleet {
         let update = match request {
             Request::Start(start) => self.start(now, *start),
             Request::Cancel { who, update } => self.cancel(now, &who, update),
-            Request::RollBack { who, update, later } => self.roll_back(now, &who, *update, &later),
+            Request::RollBack { who, update, later } => {
+                let later: Vec<_> = later.into_iter().map(|row| rollback::on_hosts_of(&update, row)).collect();
+                self.roll_back(now, &who, *update, &later)
+            }
+            Request::RollBackHosts { who, update, later } => self.roll_back(now, &who, *update, &later),
         };
         self.engine.answer(id, update.map(engine::Answer::Job));
     }

@@ -1,5 +1,6 @@
-//! Starting, cancelling and rolling back updates.
+//! Starting and cancelling updates.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::components::facts;
@@ -7,7 +8,9 @@ use super::{Change, Fleet, Start};
 use crate::engine::{Problem, Refusal, StageHosts, list_hosts, refuse};
 use crate::model::component::Health;
 use crate::model::job::{self, JobId};
-use crate::model::release::Release;
+use crate::model::patch;
+use crate::model::release::{self, Kind, Release};
+use crate::model::report::Notes;
 use crate::model::spec::Parallel;
 use crate::model::step::{self, Step, Target};
 use crate::model::time::Now;
@@ -56,6 +59,8 @@ impl Fleet {
             deferred: false,
             failed_restores: 0,
             jobs: Vec::new(),
+            packages: None,
+            notes: Notes::default(),
         };
         let (hosts, waits_for) = (chosen.iter().map(row).collect(), self.engine.queue(present.iter()));
         Ok(Preview { release: update.release.clone(), parallel, hosts, waits_for })
@@ -73,26 +78,45 @@ impl Fleet {
                 "the agent is too old for updates on {hosts}: upgrade it there, or exclude those hosts with `!NAME`"
             )
         })?;
+        let fields = release.newer_fields().join("`, `");
+        let has_options = |host: &String| self.engine.host_row(host).and_then(facts).map(|facts| facts.updates);
+        conflict(
+            hosts.iter().filter(|host| !fields.is_empty() && has_options(host) < Some(release::LEVEL)),
+            |hosts| {
+                format!(
+                    "the agent is too old for `{fields}` on {hosts}: upgrade it there, or exclude those with `!NAME`"
+                )
+            },
+        )?;
         for (id, rollout) in &self.rollouts {
+            let noun = rollout.row.release.noun();
             let doing = if rollout.row.state == State::Running { "running" } else { "still rolling back" };
             conflict(hosts.iter().filter(|host| rollout.occupies(host)), |hosts| {
-                format!("update {id} is {doing} on {hosts}: wait for it (`hearsay update show {id}`)")
+                format!("{noun} {id} is {doing} on {hosts}: wait for it (`hearsay {noun} show {id}`)")
             })?;
         }
-        let name = &release.name;
-        let is_inconsistent = |host: &&String| {
-            !release.force && self.component(host, name).is_some_and(|it| it.state == Health::Inconsistent)
+        // Its restore would undo a change of the same packages.
+        let is_in_the_way = |name: &str| match release.kind {
+            Kind::Patch => true,
+            Kind::Apt | Kind::Dnf => name == release.name || name == patch::NAME,
+            _ => name == release.name,
         };
+        let rows = hosts.iter().filter_map(|host| self.components.get(host)).flat_map(BTreeMap::values);
+        let mut names = rows.filter(|it| it.component.state == Health::Inconsistent).map(|it| &it.component.name);
+        let Some(name) = names.find(|name| is_in_the_way(name) && !release.force) else { return Ok(()) };
+        let noun = if name == patch::NAME { "patch" } else { "update" };
+        let is_inconsistent =
+            |host: &&String| self.component(host, name).is_some_and(|it| it.state == Health::Inconsistent);
         conflict(hosts.iter().filter(is_inconsistent), |hosts| {
             format!(
-                "{name} is inconsistent on {hosts}: repeat `hearsay update rollback`, or install over it with --force \
+                "{name} is inconsistent on {hosts}: repeat `hearsay {noun} rollback`, or install over it with --force \
                  (`force`)"
             )
         })
     }
 
     pub(super) fn start(&mut self, now: Now, start: Start) -> Result<JobId, Refusal> {
-        let Start { author, update, ticket, key, former } = start;
+        let Start { author, update, ticket, key, former, sync_of, inherited } = start;
         if let Some(id) = self.engine.replay(&author, key.as_ref(), former)? {
             return Ok(id);
         }
@@ -103,7 +127,7 @@ impl Fleet {
             hosts.map(|row| row.host.clone()).collect()
         };
         // A new version of Hearsay has that time again to connect.
-        let ready = release.ready * (1 + u32::from(release.is_hearsay()));
+        let ready = release.ready * (1 + u32::from(release.is_hearsay() || release.is_patch()));
         // An install may wait for the host's lock, install, and restore.
         let install_time = release.timeout * 2 + ready + release.soak + restore_time(&release);
         let prepare = Step::Prepare(ticket.clone(), Box::new(super::compat::for_hosts(&release)));
@@ -114,8 +138,9 @@ impl Fleet {
             stage(&Step::Verify(target.clone()), 0, MARGIN, names(|_| true)),
         ];
         let stages = stages.into_iter().filter(|(_, hosts)| !hosts.is_empty()).collect();
-        let id = self.engine.submit_steps(now, &author, format!("update {target}"), key, true, stages);
-        self.record(now, &author, "update.started", Some(id), None, target.to_string());
+        let name = format!("{} {target}", if release.is_patch() { "apply" } else { "update" });
+        let id = self.engine.submit_steps(now, &author, name, key, true, stages);
+        self.record(now, &author, &format!("{}.started", release.noun()), Some(id), None, target.to_string());
         let row = Update {
             id,
             release,
@@ -125,6 +150,9 @@ impl Fleet {
             author,
             parallel,
             unchanged: false,
+            sync_of,
+            inherited,
+            packages: Vec::new(),
             created_at: now.wall,
             succeeded_at: None,
             ended_at: None,
@@ -136,64 +164,15 @@ impl Fleet {
     pub(super) fn cancel(&mut self, now: Now, who: &str, id: JobId) -> Result<JobId, Refusal> {
         let detail = match self.rollouts.get(&id).map(|rollout| rollout.row.state) {
             Some(State::Running) => return self.engine.cancel(now, who, id).map(|_| id),
-            Some(_) => format!("update {id} is rolling back, which cannot be cancelled"),
+            Some(_) => {
+                format!("{} {id} is rolling back, which cannot be cancelled", self.rollouts[&id].row.release.noun())
+            }
             None => format!("update {id} has ended: see `hearsay update show {id}`"),
         };
         Err(refuse(Problem::Conflict, detail))
     }
 
-    pub(super) fn roll_back(
-        &mut self,
-        now: Now,
-        who: &str,
-        mut saved: SavedUpdate,
-        later: &[Update],
-    ) -> Result<JobId, Refusal> {
-        let id = saved.update.id;
-        let state = self.rollouts.get(&id).map_or(saved.update.state, |rollout| rollout.row.state);
-        // A later update that left something on a host may have deleted the old version there.
-        let has_replaced = |update: &&Update| match update.state {
-            State::Failed => update.release.no_rollback,
-            State::RolledBack => update.succeeded_at.is_some(),
-            _ => !update.unchanged,
-        };
-        let obstacle = match (state, later.iter().find(has_replaced)) {
-            // The response to the first request may have been lost.
-            (State::RollingBack, _) => return Ok(id),
-            (State::Running, _) => Some(format!("is running: `hearsay update cancel {id}` stops it and rolls it back")),
-            (State::RolledBack, _) => Some("is rolled back already".to_owned()),
-            _ if saved.update.release.no_rollback => {
-                Some("was started with `no_rollback`: install the old version with a new update".to_owned())
-            }
-            _ if saved.update.unchanged => {
-                Some("found its version on all hosts: roll back the update that installed it".to_owned())
-            }
-            (State::Failed, _) => Some("changed no host, so there is nothing to roll back".to_owned()),
-            (_, Some(Update { id: newer, release, .. })) => Some(format!(
-                "was followed by update {newer} of {}, and a rollback goes back one step only: install the old \
-                 version with a new update",
-                release.name
-            )),
-            (_, None) => None,
-        };
-        if let Some(obstacle) = obstacle {
-            return Err(refuse(Problem::Conflict, format!("update {id} {obstacle}")));
-        }
-        for row in
-            saved.hosts.iter_mut().filter(|row| matches!(row.state, HostState::Updated | HostState::Inconsistent))
-        {
-            row.state = if self.engine.host_row(&row.host).is_some() { HostState::Owed } else { HostState::Removed };
-            (row.failed_restores, row.reason) = (0, None);
-        }
-        let reason = format!("requested by {who}");
-        self.record(now, who, "update.rolling_back", Some(id), None, reason.clone());
-        saved.update.reason.get_or_insert(reason);
-        (saved.update.state, saved.update.ended_at) = (State::RollingBack, None);
-        self.save_and_add(saved);
-        Ok(id)
-    }
-
-    fn save_and_add(&mut self, saved: SavedUpdate) {
+    pub(super) fn save_and_add(&mut self, saved: SavedUpdate) {
         self.changes.push_back(Change::Update(Box::new(saved.update.clone())));
         self.changes.extend(saved.hosts.iter().map(|row| Change::UpdateHost(saved.update.id, row.clone())));
         self.add(saved);

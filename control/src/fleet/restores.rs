@@ -62,7 +62,14 @@ impl Fleet {
         let step = Step::Restore(Target::new(&row.release, &row.ticket));
         let stages = vec![stage(&step, 0, restore_time(&row.release), vec![host.to_owned()])];
         // It is not exclusive, so no queue delays it.
-        let job = self.engine.submit_steps(now, &row.author, format!("{step} (update {id})"), None, false, stages);
+        let job = self.engine.submit_steps(
+            now,
+            &row.author,
+            format!("{step} ({} {id})", row.release.noun()),
+            None,
+            false,
+            stages,
+        );
         rollout.members.get_mut(host).into_iter().for_each(|member| member.is_restoring = true);
         self.restores.insert(job, id);
         self.change_host(id, host, |row| {

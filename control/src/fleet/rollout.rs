@@ -90,6 +90,11 @@ impl Fleet {
                 row.reason = row.reason.take().or_else(|| task.reason.clone());
             }
         });
+        let has_prepared = matches!(self.engine.step_of(task), Some(Step::Prepare(_, release)) if release.is_patch())
+            && task.state == job::State::Successful;
+        if has_prepared && self.rollouts[&task.job].members[&task.host].row.packages.is_none() {
+            self.fail(task.job, format!("{} has not reported its packages: try again", task.host));
+        }
         if task.state == job::State::Failed {
             let (host, reason) = (&task.host, task.reason.as_deref().unwrap_or_default());
             let names_host = reason.starts_with(&format!("{host} "));
@@ -144,7 +149,7 @@ impl Fleet {
     }
 
     /// Notes a failure. Only the first one is the update's reason.
-    fn fail(&mut self, id: JobId, reason: String) {
+    pub(super) fn fail(&mut self, id: JobId, reason: String) {
         if self.rollouts.get(&id).is_some_and(|rollout| rollout.row.reason.is_none()) {
             self.change_update(id, |row| row.reason = Some(reason));
             self.touched.insert(id);
@@ -172,10 +177,11 @@ impl Fleet {
         };
         let changed = rollout.hosts_in(&[HostState::Touched, HostState::Updated]);
         let rolls_back = !changed.is_empty() && !rollout.row.release.no_rollback;
+        let event = format!("{}.rolling_back", rollout.row.release.noun());
         self.engine.halt(now, id, &reason);
         if rolls_back {
             self.change_update(id, |row| row.state = State::RollingBack);
-            self.record(now, "server", "update.rolling_back", Some(id), None, reason);
+            self.record(now, "server", &event, Some(id), None, reason);
             changed.iter().for_each(|host| self.change_host(id, host, |row| row.state = HostState::Owed));
         }
         self.restore(now, id);
@@ -207,10 +213,11 @@ impl Fleet {
             }
         }
         let reason = rollout.row.reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-        self.record(now, "server", "update.ended", Some(id), None, format!("{}{reason}", state.name()));
+        let event = format!("{}.ended", rollout.row.release.noun());
+        self.record(now, "server", &event, Some(id), None, format!("{}{reason}", state.name()));
     }
 
-    fn change_update(&mut self, id: JobId, change: impl FnOnce(&mut Update)) {
+    pub(super) fn change_update(&mut self, id: JobId, change: impl FnOnce(&mut Update)) {
         let Some(rollout) = self.rollouts.get_mut(&id) else { return };
         change(&mut rollout.row);
         self.changes.push_back(Change::Update(Box::new(rollout.row.clone())));

@@ -16,6 +16,7 @@ use std::time::Duration;
 use tracing::{info, warn};
 
 use crate::model::options::Work;
+use crate::model::step::Step;
 use crate::session::{FromHost, Hello, Log, LogSaved, Order, Outcome, TaskResult, ToHost, VERSION, Welcome};
 
 /// Most bytes of a log in one message.
@@ -67,7 +68,8 @@ struct Task<S: System> {
 impl<S: System> Task<S> {
     fn new(state: State<S>, order: Option<&Order>) -> Self {
         let work = order.and_then(|order| Work::from_json(&order.action).ok());
-        let is_update = work.and_then(|work| work.action.view().into_step()).is_some_and(|step| step.is_update());
+        let step = work.and_then(|work| work.action.view().into_step());
+        let is_update = step.is_some_and(|step| step.is_update() || matches!(step, Step::Scan(_)));
         Self { state, is_exclusive: order.is_some_and(|order| order.exclusive), is_update, sent: 0, saved: 0 }
     }
 }

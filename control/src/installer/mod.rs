@@ -8,10 +8,11 @@
 
 mod health;
 mod record;
+mod succession;
 mod surroundings;
 mod tracker;
 
-pub use record::{FORMAT, Findings, Phase, Record, Side, current, unfinished};
+pub use record::{FORMAT, FORMAT_WITH_OPTIONS, Findings, Phase, Record, Side, current, unfinished};
 pub use surroundings::Surroundings;
 pub use tracker::{Duty, Tracker, Verdict, describe};
 
@@ -56,16 +57,14 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
         return Err("this update was prepared here before: start a new one".to_owned().into());
     }
     if let Some(record) = unfinished(&records).filter(|_| !release.force) {
-        let Release { name, version, .. } = &record.release;
-        return Err(format!("the update to {name} {version} did not finish here: roll it back, or use --force").into());
+        let title = record.release.title();
+        return Err(format!("the update to {title} did not finish here: roll it back, or use --force").into());
     }
-    let current = current(&records);
-    if let Some(old) = current.map(|record| record.release.kind).filter(|&kind| kind != release.kind) {
-        let (name, old) = (&release.name, old.name());
-        return Err(format!("{name} has the kind {old} here: keep that kind, or choose another name").into());
-    }
+    // Each patch stands for itself.
+    let current = current(&records).filter(|_| !release.is_patch());
+    let release = &succession::follow(host, current.map(|record| &record.release), release)?;
     let mut record = Record {
-        format: FORMAT,
+        format: if release.newer_fields().is_empty() { FORMAT } else { FORMAT_WITH_OPTIONS },
         ticket: ticket.clone(),
         number: records.first().map_or(1, |newest| newest.number + 1),
         phase: Phase::Prepared,
@@ -77,16 +76,18 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
         recoveries: 0,
     };
     if let Some(previous) = &record.findings.previous {
+        succession::refuse_downgrade(release, previous)?;
         let health = host.check(&record, Side::Old).await;
         record.was_healthy = health.is_ok();
         let health = health.map_or_else(|reason| format!("fails the health check: {reason}"), |()| "is healthy".into());
-        host.say(&format!("{} {previous} is installed, and {health}", release.name));
+        let installed = format!("{} {previous} is installed, and", release.name);
+        host.say(&format!("{} {health}", if release.is_patch() { "this host" } else { &installed }));
     }
     host.write(&record).await?;
     if let Err(error) = clean(host, &record, &records).await {
         host.say(&format!("warning: cannot delete older releases: {error}"));
     }
-    host.say(&format!("prepared {} {}", release.name, release.version));
+    host.say(&format!("prepared {}", release.title()));
     Ok(())
 }
 
@@ -124,17 +125,25 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     }
     host.confirm(&record).await?;
     abandon_others(host, &records).await?;
-    let Release { name, version, .. } = record.release.clone();
+    let title = record.release.title();
     if record.findings.is_identical {
-        host.say(&format!("{name} {version} is installed already"));
-        let remedy = |reason| format!("{reason}. This version was installed already, and --force installs it again");
-        health::settle(host, &record).await.map_err(remedy)?;
+        let (finding, remedy) = if record.release.is_patch() {
+            ("there is nothing to upgrade".to_owned(), "No package has changed here")
+        } else {
+            (
+                format!("{title} is installed already"),
+                "This version was installed already, and --force installs it again",
+            )
+        };
+        host.say(&finding);
+        host.keep(&record).await?;
+        health::settle(host, &record).await.map_err(|reason| format!("{reason}. {remedy}"))?;
         return Ok(enter(host, &mut record, Phase::Installed).await?);
     }
     enter(host, &mut record, Phase::Installing).await?;
-    host.say(&format!("installing {name} {version}"));
+    host.say(&format!("installing {title}"));
     let Err(reason) = apply(host, &mut record).await else {
-        host.say(&format!("installed {name} {version}"));
+        host.say(&format!("installed {title}"));
         return Ok(());
     };
     host.say(&reason);
@@ -175,7 +184,8 @@ pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(),
         return Err("the new version is no longer installed".to_owned().into());
     }
     host.check(&record, Side::New).await.map_err(|reason| format!("health check failed: {reason}"))?;
-    host.say(&format!("{} {} is healthy", record.release.name, record.release.version));
+    let title = if record.release.is_patch() { "this host".to_owned() } else { record.release.title() };
+    host.say(&format!("{title} is healthy"));
     Ok(())
 }
 
@@ -192,8 +202,9 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     let later = records.iter().filter(|it| it.number > record.number && (it.stands() || it.is_unfinished()));
     let (repetitions, replacements): (Vec<&Record>, Vec<&Record>) = later.partition(|it| it.findings.is_identical);
     // After a restore, an update that changed nothing has found the old version, and stands for that.
-    if let Some(newer) = replacements.first().or(repetitions.first().filter(|_| record.phase == Phase::Restored)) {
-        return Err(format!("the update to {} has replaced this one here", newer.release.version).into());
+    let newer = replacements.first().or(repetitions.first().filter(|_| record.phase == Phase::Restored));
+    if let Some(newer) = newer.filter(|_| !record.findings.is_identical) {
+        return Err(format!("the update to {} has replaced this one here", newer.release.title()).into());
     }
     match record.phase {
         Phase::Dropped if record.mark.is_some() => {
@@ -248,7 +259,7 @@ async fn kill_leftovers(host: &mut impl Surroundings, record: &Record) -> Result
 
 async fn undo(host: &mut impl Surroundings, mut record: Record) -> Result<(), String> {
     enter(host, &mut record, Phase::Restoring).await?;
-    host.say(&format!("rolling back {} {}", record.release.name, record.release.version));
+    host.say(&format!("rolling back {}", record.release.title()));
     host.restore(&record).await.map_err(|reason| format!("restore failed: {reason}"))?;
     if record.was_healthy {
         let health = health::await_ready(host, &record, Side::Old).await;
@@ -261,7 +272,11 @@ async fn undo(host: &mut impl Surroundings, mut record: Record) -> Result<(), St
 
 fn restored(record: &Record) -> String {
     let name = &record.release.name;
-    record.findings.previous.as_ref().map_or_else(|| format!("removed {name}"), |old| format!("restored {name} {old}"))
+    match &record.findings.previous {
+        _ if record.release.is_patch() => "restored the packages".to_owned(),
+        Some(old) => format!("restored {name} {old}"),
+        None => format!("removed {name}"),
+    }
 }
 
 async fn enter(host: &mut impl Surroundings, record: &mut Record, phase: Phase) -> Result<(), String> {

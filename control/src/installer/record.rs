@@ -9,6 +9,10 @@ use crate::model::step::Ticket;
 /// Format version of a [`Record`].
 pub const FORMAT: u32 = 1;
 
+/// Format version of a record whose release has [newer fields](Release::newer_fields). An agent that would ignore them
+/// refuses it.
+pub const FORMAT_WITH_OPTIONS: u32 = 2;
+
 /// Progress of an update on one host.
 ///
 /// ```text
@@ -63,7 +67,7 @@ pub struct Findings {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Record {
-    /// [`FORMAT`].
+    /// [`FORMAT`] or [`FORMAT_WITH_OPTIONS`].
     pub format: u32,
     /// Ticket of the update.
     pub ticket: Ticket,
@@ -99,7 +103,8 @@ impl Record {
     }
 
     /// Returns whether its new version was installed and not undone, with or without success.
-    pub(super) fn stands(&self) -> bool {
+    #[must_use]
+    pub fn stands(&self) -> bool {
         matches!(self.phase, Phase::Installed | Phase::Failed)
     }
 }

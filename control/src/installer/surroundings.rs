@@ -20,6 +20,11 @@ pub trait Surroundings {
     /// Appends a line to the step's log.
     fn say(&mut self, line: &str);
 
+    /// Tells the update's author about an effect that they may not expect.
+    fn warn(&mut self, warning: &str) {
+        self.say(&format!("warning: {warning}"));
+    }
+
     /// Returns the mark that all processes of this step inherit, and those of no other.
     fn mark(&self) -> String;
 
@@ -54,6 +59,11 @@ pub trait Surroundings {
     /// Stops the services, installs the new version and starts them, within the release's `timeout`. After a failure
     /// none of the commands that it started is still running.
     async fn install(&mut self, record: &Record) -> Result<(), String>;
+
+    /// Does what a release asks for beside installing, on a host that has it already.
+    async fn keep(&mut self, _record: &Record) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Makes the new version durable, after its health check has passed.
     async fn commit(&mut self, record: &Record) -> Result<(), String>;

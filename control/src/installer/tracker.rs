@@ -60,8 +60,8 @@ impl Verdict {
     }
 }
 
-/// Returns a component as the facts list it, if an update installed it. `is_changing` says that the step which began
-/// its unfinished record is still running.
+/// Returns a component as the facts list it, if an update installed it. Patches are only listed while they are
+/// inconsistent. `is_changing` says that the step which began its unfinished record is still running.
 #[must_use]
 pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Option<Component> {
     let entry = |record: &Record, state, reason| {
@@ -77,7 +77,7 @@ pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Opt
     };
     let (state, reason) =
         if verdict.failures >= FAILURES { (Health::Unhealthy, verdict.reason) } else { (Health::Healthy, None) };
-    current(records).map(|record| entry(record, state, reason))
+    current(records).filter(|record| !record.release.is_patch()).map(|record| entry(record, state, reason))
 }
 
 /// Work that an agent does for a component by itself.
@@ -118,7 +118,7 @@ impl Tracker {
             (Some(record), _) if record.recoveries < RECOVERIES_MAX => {
                 plan(Duty::Recover, record, RECOVERY_PAUSE, Duration::ZERO)
             }
-            (None, Some(record)) => {
+            (None, Some(record)) if !record.release.is_patch() => {
                 plan(Duty::Check, record, record.release.every, FIRST_CHECK.min(record.release.every))
             }
             _ => {

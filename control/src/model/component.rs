@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::patch::Pending;
+use super::report::Report;
 use super::step::Ticket;
 
 /// Most components of a host. Their facts must fit into one message.
@@ -74,4 +76,12 @@ pub struct Facts {
     pub previous: BTreeMap<Ticket, String>,
     /// Those of these updates that found exactly their release installed.
     pub unchanged: BTreeSet<Ticket>,
+    /// The [level](super::release::LEVEL) of the options of updates that its agent implements.
+    pub updates: u64,
+    /// Its report on the update whose step ran last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub report: Option<Report>,
+    /// The result of its last search for patches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pending: Option<Pending>,
 }

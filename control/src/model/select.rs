@@ -135,7 +135,9 @@ fn no_host(name: &str) -> String {
 }
 
 /// Returns whether `name` fits a pattern, in which `*` stands for any characters.
-fn fits(pattern: &str, name: &str) -> bool {
+#[doc(hidden)]
+#[must_use]
+pub fn fits(pattern: &str, name: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
     let Some(mut name) = name.strip_prefix(first) else { return false };
     let Some((middle, last)) = rest.rsplit_once('*') else { return name.ends_with(rest) };

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::action::{Action, Exec};
 use super::digest::Digest;
+use super::patch::Scan;
 use super::release::{self, Release};
 use service::ServiceStep;
 use transfer::{Get, Put};
@@ -44,6 +45,8 @@ pub enum Step {
     Get(Get),
     /// Works on a member of a service.
     Service(Box<ServiceStep>),
+    /// Searches for updates of the installed packages, which the host then lists in its facts.
+    Scan(Scan),
 }
 
 /// A random name of an update. Its number could be used again after the server's database was replaced.
@@ -92,7 +95,10 @@ impl Step {
         let step: Self = serde_json::from_str(body).and_then(read).map_err(|error| error.to_string())?;
         match &step {
             Self::Prepare(_, release) => release.check()?,
-            Self::Install(target) | Self::Verify(target) | Self::Restore(target) => release::check_name(&target.name)?,
+            Self::Install(target) | Self::Verify(target) | Self::Restore(target) => {
+                release::check_folder_name(&target.name)?;
+            }
+            Self::Scan(_) => {}
             Self::Put(put) => put.check()?,
             Self::Get(get) => get.check()?,
             Self::Service(step) => step.check()?,
@@ -104,8 +110,8 @@ impl Step {
     #[must_use]
     pub fn artifacts(&self) -> Vec<&Digest> {
         match self {
-            Self::Prepare(_, release) => release.artifact.iter().chain(&release.previous).collect(),
-            Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Get(_) => Vec::new(),
+            Self::Prepare(_, release) => release.artifact.iter().chain(release.previous_files()).collect(),
+            Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Get(_) | Self::Scan(_) => Vec::new(),
             Self::Put(put) => vec![&put.artifact],
             Self::Service(step) => step.artifacts(),
         }
@@ -115,6 +121,15 @@ impl Step {
     #[must_use]
     pub fn is_update(&self) -> bool {
         matches!(self, Self::Prepare(..) | Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Service(_))
+    }
+
+    /// Returns the key of a host's facts, and the level that it must have for this step.
+    pub(crate) fn level(&self) -> (&'static str, u64) {
+        match self {
+            Self::Prepare(_, release) if release.newer_fields().is_empty() => ("steps", LEVEL),
+            Self::Prepare(..) | Self::Scan(_) => ("updates", release::LEVEL),
+            _ => ("steps", LEVEL),
+        }
     }
 
     /// Returns whether its success has a reason, which the next stage gets.
@@ -138,7 +153,8 @@ impl fmt::Display for Step {
     /// Writes its meaning, such as `install web 2.0`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Prepare(_, release) => write!(f, "prepare {} {}", release.name, release.version),
+            Self::Prepare(_, release) => write!(f, "prepare {}", release.title()),
+            Self::Scan(_) => f.write_str("search for patches"),
             Self::Install(target) => write!(f, "install {target}"),
             Self::Verify(target) => write!(f, "verify {target}"),
             Self::Restore(target) => write!(f, "roll back {target}"),
@@ -159,7 +175,7 @@ impl Target {
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.name, self.version)
+        f.write_str(&release::title(&self.name, &self.version))
     }
 }
 

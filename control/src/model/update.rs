@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::digest::Digest;
 use super::duration;
 use super::job::JobId;
+use super::patch::Planned;
 use super::release::{Kind, Release};
+use super::report::Notes;
 use super::select::Select;
 use super::spec::Parallel;
 use super::step::Ticket;
@@ -41,6 +43,19 @@ struct Fields {
     on: Select,
     artifact: Option<Digest>,
     previous: Option<Digest>,
+    #[serde(default)]
+    more_previous: Vec<Digest>,
+    into: Option<String>,
+    #[serde(default)]
+    keep_top: bool,
+    #[serde(default)]
+    outside_links: bool,
+    #[serde(default)]
+    prune: bool,
+    #[serde(default)]
+    inherit: bool,
+    #[serde(default)]
+    no_downgrade: bool,
     image: Option<String>,
     #[serde(default)]
     arguments: Vec<String>,
@@ -81,6 +96,13 @@ impl From<Fields> for NewUpdate {
         let release = Release {
             artifact,
             previous,
+            more_previous: fields.more_previous,
+            into: fields.into,
+            keep_top: fields.keep_top,
+            outside_links: fields.outside_links,
+            prune: fields.prune,
+            inherit: fields.inherit,
+            no_downgrade: fields.no_downgrade,
             image,
             arguments,
             module,
@@ -202,12 +224,36 @@ pub struct Update {
     /// True if it succeeded, and all its hosts had its release already. Then it is no step for a rollback.
     #[serde(default)]
     pub unchanged: bool,
+    /// The update whose release it brings to further hosts, if `update sync` started it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sync_of: Option<JobId>,
+    /// With `inherit`: what the server knows of the options that its hosts have kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited: Option<Inherited>,
+    /// Patches: the changes of all hosts that have prepared.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub packages: Vec<Planned>,
     /// Time at which it was accepted.
     pub created_at: Time,
     /// Time at which it succeeded. It stays after a rollback.
     pub succeeded_at: Option<Time>,
     /// Time at which it ended.
     pub ended_at: Option<Time>,
+}
+
+/// The options that earlier updates have given the hosts of an update. `update sync` gives them to new hosts.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Inherited {
+    /// Their services.
+    pub services: Vec<String>,
+    /// The latest check.
+    pub check: Option<String>,
+    /// The latest options of the container.
+    pub arguments: Vec<String>,
+    /// False if containers have further options. Without an earlier update it has no value.
+    pub is_complete: Option<bool>,
 }
 
 /// A host in an update: one row of the table `rollout_host`.
@@ -235,6 +281,12 @@ pub struct UpdateHost {
     pub failed_restores: u32,
     /// Its latest restore jobs, the oldest first.
     pub jobs: Vec<JobId>,
+    /// Patches: the positions of its changes in [`Update::packages`], once it has prepared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub packages: Option<Vec<usize>>,
+    /// What it has reported beside the results of its steps.
+    #[serde(flatten)]
+    pub notes: Notes,
 }
 
 /// An update with all its rows.
@@ -253,6 +305,13 @@ impl SavedUpdate {
     #[must_use]
     pub fn new(update: Update, hosts: Vec<UpdateHost>) -> Self {
         Self { update, hosts }
+    }
+
+    /// Returns the row of a host that takes part.
+    #[must_use]
+    pub fn host(&self, name: &str) -> Option<&UpdateHost> {
+        let index = self.hosts.binary_search_by(|row| row.host.as_str().cmp(name)).ok()?;
+        Some(&self.hosts[index]).filter(|row| row.state != HostState::Skipped)
     }
 
     /// Returns whether it has ended, or only waits for deferred hosts.

@@ -96,6 +96,7 @@ impl Launch<'_> {
         }
         command
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
+            .envs(self.step.iter().flat_map(|_| package_root()))
             .envs(&task.order.variables)
             .env(MARK, task.folder.path())
             .current_dir(self.cwd.unwrap_or("/"));
@@ -143,6 +144,11 @@ pub(super) fn environment() -> [(&'static str, OsString); 3] {
         ("LANG", "C.UTF-8".into()),
         ("HOME", std::env::home_dir().unwrap_or_else(|| "/".into()).into()),
     ]
+}
+
+/// Returns the agent's own variables that point apt and dpkg at another root. Its steps get them too.
+pub(super) fn package_root() -> impl Iterator<Item = (&'static str, OsString)> {
+    ["APT_CONFIG", "DPKG_ROOT"].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)))
 }
 
 /// Returns a file without a name. Unlike a pipe it needs no writer that waits for the command.

@@ -1,11 +1,15 @@
 //! `hearsay health`
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use control::fleet::HostComponent;
 use control::model::component::Health;
+use control::model::patch;
+use serde::Deserialize;
 
 use super::target::read_lists;
+use super::update::show::some;
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
@@ -17,6 +21,14 @@ pub(crate) struct Arguments {
     /// Only these hosts, as for `hearsay exec`.
     #[arg(long, value_name = "HOSTS")]
     on: Option<String>,
+    /// Fail also if one of the hosts lacks a component that is listed, or the versions differ.
+    #[arg(long)]
+    strict: bool,
+}
+
+#[derive(Deserialize)]
+struct Host {
+    name: String,
 }
 
 impl Arguments {
@@ -28,6 +40,17 @@ impl Arguments {
         let text = client.get(&format!("/api/components?{}", parameters.collect::<Vec<_>>().join("&"))).await?;
         let rows: Vec<HostComponent> = parse(&text)?;
         let printed = if json { output::print_json(&text) } else { output::print(table(&rows)) };
+        if self.strict {
+            let on = on.map(|on| format!("?on={}", encode(&on))).unwrap_or_default();
+            let differences = differences(&rows, &client.read::<Vec<Host>>(&format!("/api/hosts{on}")).await?);
+            if rows.is_empty() && self.name.is_none() || !differences.is_empty() {
+                return Err(Error::Failed(if rows.is_empty() {
+                    "there are no components".into()
+                } else {
+                    differences.join("; ")
+                }));
+            }
+        }
         match (rows.iter().filter(|row| row.component.state != Health::Healthy).count(), self.name) {
             (0, Some(name)) if rows.is_empty() => Err(Error::Failed(format!("no host has the component {name:?}"))),
             (0, None) if rows.is_empty() => {
@@ -38,6 +61,26 @@ impl Arguments {
             (count, _) => Err(Error::Failed(format!("not healthy: {count} of {} components", rows.len()))),
         }
     }
+}
+
+/// Names the components that some hosts lack, or have in another version.
+fn differences(rows: &[HostComponent], hosts: &[Host]) -> Vec<String> {
+    let mut components: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
+    for HostComponent { host, component, .. } in rows.iter().filter(|row| row.component.name != patch::NAME) {
+        components.entry(&component.name).or_default().insert(host, &component.version);
+    }
+    let mut differences = Vec::new();
+    for (name, installed) in components {
+        let mut versions: BTreeMap<Option<&str>, Vec<&str>> = BTreeMap::new();
+        hosts.iter().for_each(|it| versions.entry(installed.get(&*it.name).copied()).or_default().push(&it.name));
+        let part = |(version, hosts): (&Option<&str>, &Vec<&str>)| {
+            format!("{} on {}", version.map_or_else(|| "missing".to_owned(), escape), some(hosts))
+        };
+        if versions.len() > 1 {
+            differences.push(format!("{name} is {}", Vec::from_iter(versions.iter().map(part)).join(", and ")));
+        }
+    }
+    differences
 }
 
 fn table(rows: &[HostComponent]) -> String {

@@ -21,6 +21,7 @@ mod job_show;
 mod label;
 pub(crate) mod login;
 mod pages;
+mod patch;
 mod put;
 mod reboot;
 mod service;
@@ -56,6 +57,9 @@ pub(crate) enum Command {
     Reboot(reboot::Arguments),
     /// Install a version on hosts, and roll all of them back if one fails.
     Update(Box<update::Arguments>),
+    /// List and install the updates of the hosts' packages, with rollback.
+    #[command(subcommand, after_help = patch::EXAMPLES)]
+    Patch(patch::Command),
     /// List the components that updates have installed, with their health.
     Health(health::Arguments),
     /// Add, change, start and stop services, such as ZooKeeper or Redis.
@@ -96,6 +100,7 @@ impl Command {
             Self::Get(arguments) => arguments.run(&login::client()?, json).await,
             Self::Reboot(arguments) => arguments.run(&login::client()?, json).await,
             Self::Update(arguments) => arguments.run(&login::client()?, json).await,
+            Self::Patch(command) => command.run(&login::client()?, json).await,
             Self::Health(arguments) => arguments.run(&login::client()?, json).await,
             Self::Service(command) => command.run(&login::client()?, json).await,
             Self::Stack(command) => command.run(&login::client()?, json).await,

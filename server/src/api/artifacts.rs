@@ -1,5 +1,6 @@
 //! Artifacts: who may use them, and the routes that list and remove them. `upload` has the route that adds one.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -17,6 +18,7 @@ use super::access::Account;
 use super::{App, Shares, limit};
 use crate::files::parts::{self, Extent};
 use crate::files::{blocking, disk_problem};
+use crate::store::Store;
 use crate::store::artifacts::Artifact;
 use crate::store::readers::Lane;
 
@@ -91,9 +93,16 @@ pub(super) async fn list(
 ) -> Result<Json<Vec<Artifact>>, Problem> {
     account.need_somewhere(Role::Operator)?;
     let (uploader, limit) = (uploader(&account), limit(page.limit));
-    app.read_in(Lane::List, move |store| store.artifacts(uploader.as_deref(), page.after.as_ref(), limit))
-        .await
-        .map(Json)
+    let read = move |store: &Store| {
+        let mut rows = store.artifacts(uploader.as_deref(), page.after.as_ref(), limit)?;
+        let own =
+            store.releases(false)?.into_iter().filter(|it| uploader.as_ref().is_none_or(|name| it.author == *name));
+        let titles: BTreeMap<_, _> =
+            own.filter_map(|it| Some((it.release.artifact.clone()?, it.release.title()))).collect();
+        rows.iter_mut().for_each(|row| row.release = titles.get(&row.sha256).cloned());
+        Ok(rows)
+    };
+    app.read_in(Lane::List, read).await.map(Json)
 }
 
 /// `GET /api/artifacts/{sha256}`

@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use control::fleet::HostComponent;
 use control::model::component::Health;
+use control::model::host::Host;
 use control::model::select::Select;
 use gossip_node::http::{Parameters, Problem};
 use serde::Deserialize;
@@ -29,15 +30,17 @@ pub(super) async fn list(
     Parameters(Filter { on, name }): Parameters<Filter>,
 ) -> Result<Json<Vec<HostComponent>>, Problem> {
     let (hosts, mut rows) = app.read_in(Lane::List, |store| Ok((store.hosts()?, store.components()?))).await?;
-    let seen = hosts.iter().filter(|host| account.sees(host));
-    let chosen = match on {
-        Some(on) => on.choose(seen).map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?,
-        None => seen.map(|host| host.name.clone()).collect(),
-    };
-    let chosen = BTreeSet::from_iter(chosen);
+    let chosen = choose(&account, &hosts, on.as_ref())?;
     rows.retain(|row| chosen.contains(&row.host) && name.as_ref().is_none_or(|name| row.component.name == *name));
     app.mark_absent(&mut rows);
     Ok(Json(rows))
+}
+
+/// Returns the names of the selected hosts that an account sees, or of all that it sees.
+pub(super) fn choose(account: &Account, hosts: &[Host], on: Option<&Select>) -> Result<BTreeSet<String>, Problem> {
+    let seen = hosts.iter().filter(|host| account.sees(host));
+    let Some(on) = on else { return Ok(seen.map(|host| host.name.clone()).collect()) };
+    Ok(on.choose(seen).map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?.into_iter().collect())
 }
 
 impl App {

@@ -45,6 +45,13 @@ pub(super) struct Filter {
     limit: Option<usize>,
 }
 
+/// Returns the facts of a host without the long lists that have routes of their own.
+pub(crate) fn shown_facts(host: &Host) -> Value {
+    let mut facts: Value = serde_json::from_str(&host.facts).unwrap_or_default();
+    facts.as_object_mut().into_iter().for_each(|facts| facts.retain(|key, _| !matches!(&**key, "pending" | "report")));
+    facts
+}
+
 /// `GET /api/hosts`
 pub(super) async fn list(
     State(app): Shares,
@@ -154,7 +161,7 @@ impl App {
     fn view(&self, host: Host) -> View {
         let is_connected = self.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).contains(&host.name);
         let alive = self.shared.alive.lock().unwrap_or_else(PoisonError::into_inner).get(&host.name).copied();
-        View { facts: serde_json::from_str(&host.facts).unwrap_or_default(), connected: is_connected, alive, host }
+        View { facts: shown_facts(&host), connected: is_connected, alive, host }
     }
 
     fn join_token(self: &Arc<Self>, secret: &[u8]) -> JoinToken {

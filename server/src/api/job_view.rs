@@ -4,6 +4,7 @@ use control::engine::SavedJob;
 use control::model::action::Action;
 use control::model::job::{Job, JobId, Stage, Task};
 use control::model::options::{HostOptions, JobOptions};
+use control::model::update::Update;
 use serde::Serialize;
 
 use super::access::Sight;
@@ -15,6 +16,9 @@ pub(crate) struct View {
     keep_going: bool,
     /// The update that it installs or restores.
     update: Option<JobId>,
+    /// The patch that it installs or restores.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    patch: Option<JobId>,
     /// True in the response to a submission whose key had this job already.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) replayed: bool,
@@ -70,7 +74,7 @@ struct OptionsView {
 }
 
 impl View {
-    pub(super) fn new(saved: SavedJob, options: &JobOptions, update: Option<JobId>, sight: Sight) -> Self {
+    pub(super) fn new(saved: SavedJob, options: &JobOptions, update: Option<&Update>, sight: Sight) -> Self {
         let SavedJob { job, stages, tasks } = saved;
         let mut tasks = tasks.into_iter().peekable();
         let view = |stage: Stage| {
@@ -79,7 +83,8 @@ impl View {
             StageWithTasks { stage: StageView::new(stage, options, sight), tasks }
         };
         let stages = stages.into_iter().map(view).collect();
-        Self { job, keep_going: options.keep_going, update, replayed: false, stages }
+        let [update, patch] = [false, true].map(|is| update.filter(|it| it.release.is_patch() == is).map(|it| it.id));
+        Self { job, keep_going: options.keep_going, update, patch, replayed: false, stages }
     }
 }
 

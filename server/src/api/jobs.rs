@@ -46,7 +46,7 @@ impl App {
             Ok(Some((saved, options, update)))
         };
         let (saved, options, update) = self.read(read).await?.ok_or_else(|| problem(no_job(id)))?;
-        Ok(Json(View::new(saved, &options, update, sight)))
+        Ok(Json(View::new(saved, &options, update.as_ref(), sight)))
     }
 
     /// Refuses a new job that the account may not start, and narrows its hosts to those that it may operate.

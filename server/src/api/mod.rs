@@ -8,15 +8,17 @@ mod batches;
 mod components;
 mod events;
 mod fetched;
-mod hosts;
+pub(crate) mod hosts;
 mod job_view;
 pub(crate) mod jobs;
 mod login;
 mod openapi;
 mod output;
+mod patches;
 mod services;
 mod statistics;
 mod streams;
+mod sync;
 pub(crate) mod updates;
 mod upload;
 
@@ -78,6 +80,7 @@ fn table() -> Routes {
         ("/api/artifacts", get(artifacts::list)),
         ("/api/artifacts/{sha256}", get(artifacts::show).put(upload::put).delete(artifacts::remove)),
         ("/api/components", get(components::list)),
+        ("/api/components/{name}/sync", post(sync::start)),
         ("/api/events", get(events::list)),
         ("/api/hosts", get(hosts::list)),
         ("/api/hosts/{name}", get(hosts::show).patch(hosts::label).delete(hosts::remove)),
@@ -99,7 +102,8 @@ fn table() -> Routes {
         ("/api/updates/{id}/rollback", post(updates::roll_back)),
         ("/metrics", get(statistics::metrics)),
     ];
-    routes.into_iter().chain(advice::routes()).chain(batches::routes()).chain(services::routes()).collect()
+    let more = [advice::routes(), batches::routes(), patches::routes(), services::routes()];
+    routes.into_iter().chain(more.into_iter().flatten()).collect()
 }
 
 pub(crate) fn router(app: Arc<App>) -> Router {

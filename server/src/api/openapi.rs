@@ -3,8 +3,12 @@
 use serde_json::Value;
 
 /// Each has `paths` and `schemas`.
-const PARTS: &[&str] =
-    &[include_str!("openapi/advice.json"), include_str!("openapi/batches.json"), include_str!("openapi/services.json")];
+const PARTS: &[&str] = &[
+    include_str!("openapi/advice.json"),
+    include_str!("openapi/batches.json"),
+    include_str!("openapi/patches.json"),
+    include_str!("openapi/services.json"),
+];
 
 pub(super) fn document() -> Value {
     let parse = |text| serde_json::from_str::<Value>(text).expect("a test parses these files");

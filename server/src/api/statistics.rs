@@ -77,10 +77,16 @@ pub(super) async fn metrics(
 
 async fn add_updates(app: &App, text: &mut String) -> Result<(), Problem> {
     use update::State::{Failed, Inconsistent, RolledBack, RollingBack, Running, Successful};
-    let read = |store: &Store| Ok((store.updates_by_state()?, store.components()?));
-    let (updates, mut components) = app.read_in(Lane::List, read).await?;
+    let read = |store: &Store| Ok((store.updates_by_state(false)?, store.updates_by_state(true)?, store.components()?));
+    let (updates, patches, mut components) = app.read_in(Lane::List, read).await?;
     let states = [Running, Successful, Failed, RollingBack, RolledBack, Inconsistent].map(update::State::name);
-    gauge(text, "updates", "Updates of the last 90 days by state.", by_state(&updates, &states));
+    gauge(
+        text,
+        "updates",
+        "Updates of the last 90 days, and older ones in use, by state.",
+        by_state(&updates, &states),
+    );
+    gauge(text, "patches", "Patches of the last 90 days by state.", by_state(&patches, &states));
     app.mark_absent(&mut components);
     // Neither kind of name has a character that a label must escape.
     let health = components.iter().map(|HostComponent { host, component, .. }| {

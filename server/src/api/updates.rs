@@ -10,7 +10,9 @@ use control::engine::Answer;
 use control::fleet::{Request, Start};
 use control::model::account::Role;
 use control::model::job::JobId;
-use control::model::update::{NewUpdate, SavedUpdate};
+use control::model::patch;
+use control::model::step::Ticket;
+use control::model::update::{NewUpdate, Preview, SavedUpdate};
 use control::session::grpc::transfer::UpdateRequest;
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::Serialize;
@@ -31,12 +33,26 @@ const LIST_MAX: u64 = 100;
 #[derive(Serialize)]
 pub(super) struct View {
     #[serde(flatten)]
-    saved: SavedUpdate,
+    pub(super) saved: SavedUpdate,
     /// Its own job, and the latest restore jobs of its hosts.
     jobs: Vec<JobId>,
     /// True in the response to a request whose key had this update already.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    replayed: bool,
+    pub(super) replayed: bool,
+}
+
+/// The result of a request to start an update.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum Started {
+    Update(Box<View>),
+    Preview(Box<Preview>),
+}
+
+impl Started {
+    pub(super) fn status(&self) -> StatusCode {
+        if matches!(self, Self::Update(_)) { StatusCode::ACCEPTED } else { StatusCode::OK }
+    }
 }
 
 type Accepted = Result<(StatusCode, Json<View>), Problem>;
@@ -50,22 +66,116 @@ impl From<SavedUpdate> for View {
     }
 }
 
+/// The rows of updates are also those of patches. Released clients do not know that kind, so each has its own routes.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Family {
+    Updates,
+    Patches,
+}
+
 impl App {
-    async fn update(self: &Arc<Self>, id: JobId) -> Result<View, Problem> {
+    pub(super) async fn update(self: &Arc<Self>, id: JobId) -> Result<View, Problem> {
         self.read(move |store| store.update(id)).await?.map(View::from).ok_or_else(|| problem(no_update(id)))
     }
 
     /// Reads the number of an update on all of whose hosts the account has a role. One that it does not see is not
     /// there.
-    async fn check_update(self: &Arc<Self>, account: &Account, text: &str, role: Role) -> Result<JobId, Problem> {
-        let wrong = |_| Problem::new(404, "not found", format!("`{text}` is not the number of an update"));
-        let id = text.parse().map_err(wrong)?;
-        let clusters = self.read(move |store| store.clusters_of_update(id)).await?;
+    pub(super) async fn check_update(
+        self: &Arc<Self>,
+        account: &Account,
+        (family, text): (Family, &str),
+        role: Role,
+    ) -> Result<JobId, Problem> {
+        let [article, noun, list, other] = match family {
+            Family::Updates => ["an", "update", "ls", "patch"],
+            Family::Patches => ["a", "patch", "history", "update"],
+        };
+        let missing = |detail| Problem::new(404, "not found", detail);
+        let id = text.parse().map_err(|_| missing(format!("`{text}` is not the number of {article} {noun}")))?;
+        let (clusters, name) = self.read(move |it| Ok((it.clusters_of_update(id)?, it.name_of_update(id)?))).await?;
         if clusters.is_empty() || clusters.iter().any(|cluster| account.need(Role::Viewer, cluster).is_err()) {
-            return Err(problem(no_update(id)));
+            return Err(missing(format!("there is no {noun} {id}: `hearsay {noun} {list}` lists them")));
+        }
+        if (name.as_deref() == Some(patch::NAME)) != (family == Family::Patches) {
+            return Err(missing(format!("there is no {noun} {id}: see `hearsay {other} show {id}`")));
         }
         clusters.iter().try_for_each(|cluster| account.need(role, cluster)).map(|()| id)
     }
+
+    pub(super) async fn updates(&self, account: Account, filter: UpdateFilter) -> Result<Vec<View>, Problem> {
+        let limit = limit(filter.limit).min(LIST_MAX);
+        let updates = self.read_in(Lane::List, move |store| store.updates(&filter, limit, &account.name)).await?;
+        Ok(updates.into_iter().map(View::from).collect())
+    }
+
+    /// Returns the job that a request with this key has started, and the hash of that request.
+    pub(super) async fn earlier(
+        self: &Arc<Self>,
+        account: &Account,
+        key: Option<&(String, String)>,
+    ) -> Result<Option<(JobId, String)>, Problem> {
+        let request = key.map(|(key, _)| (account.name.clone(), key.clone()));
+        self.read(move |store| request.map_or(Ok(None), |(author, key)| store.request(&author, &key))).await
+    }
+
+    /// Starts an update or a patch that an account has sent, or tells what it would do.
+    pub(super) async fn start_update(
+        self: &Arc<Self>,
+        account: Account,
+        mut update: NewUpdate,
+        headers: &HeaderMap,
+        dry_run: bool,
+    ) -> Result<Started, Problem> {
+        let hash = || secret::hash(&serde_json::to_string(&update).unwrap_or_default());
+        let key = request_key(headers)?.map(|key| (key.to_owned(), hash()));
+        self.narrow(&account, vec![&mut update.on]).await?;
+        update.release.check().map_err(|detail| invalid(&detail))?;
+        let (earlier, release) = (self.earlier(&account, key.as_ref()).await?, &update.release);
+        let files = release.artifact.iter().map(|it| ("artifact", it));
+        // A repeated request gets its update although the artifact has been deleted since.
+        for (field, artifact) in files.chain(release.previous_files().map(|it| ("previous", it))) {
+            if dry_run || earlier.is_none() {
+                self.check_artifact(&account, artifact, field).await?;
+            }
+        }
+        let inherited = if release.inherit { Some(self.inheritance(&account, &update).await?) } else { None };
+        let mut start = Start::new(account.name, update, draw_ticket()?);
+        (start.key, start.inherited) = (key, inherited);
+        self.submit_update(start, dry_run, earlier.is_some()).await
+    }
+
+    pub(super) async fn submit_update(
+        self: &Arc<Self>,
+        start: Start,
+        dry_run: bool,
+        replayed: bool,
+    ) -> Result<Started, Problem> {
+        if dry_run {
+            return Ok(Started::Preview(Box::new(
+                self.ask(|reply| Message::Preview(Box::new(start.update), reply)).await?,
+            )));
+        }
+        let Answer::Job(id) = self.ask(|reply| Message::Update(Request::Start(Box::new(start)), reply)).await? else {
+            return Err(broken("the update has no number"));
+        };
+        Ok(Started::Update(Box::new(View { replayed, ..self.update(id).await? })))
+    }
+
+    pub(super) async fn cancel_update(self: &Arc<Self>, account: Account, id: (Family, &str)) -> Result<View, Problem> {
+        let update = self.check_update(&account, id, Role::Operator).await?;
+        self.ask(|reply| Message::Update(Request::Cancel { who: account.name, update }, reply)).await?;
+        self.update(update).await
+    }
+
+    pub(super) async fn roll_back(self: &Arc<Self>, account: Account, id: (Family, &str)) -> Result<View, Problem> {
+        let update = self.check_update(&account, id, Role::Operator).await?;
+        self.ask(|reply| Message::RollBack(account.name, update, reply)).await?;
+        self.update(update).await
+    }
+}
+
+pub(super) fn draw_ticket() -> Result<Ticket, Problem> {
+    Ok((u128::from_le_bytes(secret::draw().map_err(broken)?) as u64).into())
 }
 
 /// `GET /api/updates`
@@ -74,9 +184,10 @@ pub(super) async fn list(
     Extension(account): Extension<Account>,
     Parameters(filter): Parameters<UpdateFilter>,
 ) -> Result<Json<Vec<View>>, Problem> {
-    let limit = limit(filter.limit).min(LIST_MAX);
-    let updates = app.read_in(Lane::List, move |store| store.updates(&filter, limit, &account.name)).await?;
-    Ok(Json(updates.into_iter().map(View::from).collect()))
+    if filter.name.as_deref() == Some(patch::NAME) {
+        return Ok(Json(Vec::new()));
+    }
+    app.updates(account, filter).await.map(Json)
 }
 
 /// `GET /api/updates/{id}`
@@ -85,7 +196,7 @@ pub(super) async fn show(
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Result<Json<View>, Problem> {
-    let id = app.check_update(&account, &id, Role::Viewer).await?;
+    let id = app.check_update(&account, (Family::Updates, &id), Role::Viewer).await?;
     app.update(id).await.map(Json)
 }
 
@@ -95,30 +206,10 @@ pub(super) async fn start(
     Extension(account): Extension<Account>,
     Parameters(Options { dry_run }): Parameters<Options>,
     headers: HeaderMap,
-    Body(mut update): Body<NewUpdate>,
+    Body(update): Body<NewUpdate>,
 ) -> Result<Response, Problem> {
-    let hash = || secret::hash(&serde_json::to_string(&update).unwrap_or_default());
-    let key = request_key(&headers)?.map(|key| (key.to_owned(), hash()));
-    app.narrow(&account, vec![&mut update.on]).await?;
-    update.release.check().map_err(|detail| invalid(&detail))?;
-    let request = key.clone().map(|(key, _)| (account.name.clone(), key));
-    let earlier = app.read(move |store| request.map_or(Ok(None), |(author, key)| store.request(&author, &key))).await?;
-    for (field, artifact) in [("artifact", &update.release.artifact), ("previous", &update.release.previous)] {
-        // A repeated request gets its update although the artifact has been deleted since.
-        if let Some(artifact) = artifact.as_ref().filter(|_| dry_run || earlier.is_none()) {
-            app.check_artifact(&account, artifact, field).await?;
-        }
-    }
-    if dry_run {
-        return Ok(Json(app.ask(|reply| Message::Preview(Box::new(update), reply)).await?).into_response());
-    }
-    let ticket = u128::from_le_bytes(secret::draw().map_err(broken)?) as u64;
-    let mut start = Start::new(account.name, update, ticket.into());
-    start.key = key;
-    let Answer::Job(id) = app.ask(|reply| Message::Update(Request::Start(Box::new(start)), reply)).await? else {
-        return Err(broken("the update has no number"));
-    };
-    Ok((StatusCode::ACCEPTED, Json(View { replayed: earlier.is_some(), ..app.update(id).await? })).into_response())
+    let started = app.start_update(account, update, &headers, dry_run).await?;
+    Ok((started.status(), Json(started)).into_response())
 }
 
 /// Handles `POST /api/updates` for the host whose agent relays it, as the account with this token.
@@ -152,9 +243,7 @@ pub(super) async fn cancel(
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Accepted {
-    let update = app.check_update(&account, &id, Role::Operator).await?;
-    app.ask(|reply| Message::Update(Request::Cancel { who: account.name, update }, reply)).await?;
-    Ok((StatusCode::ACCEPTED, Json(app.update(update).await?)))
+    Ok((StatusCode::ACCEPTED, Json(app.cancel_update(account, (Family::Updates, &id)).await?)))
 }
 
 /// `POST /api/updates/{id}/rollback`
@@ -163,7 +252,5 @@ pub(super) async fn roll_back(
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Accepted {
-    let update = app.check_update(&account, &id, Role::Operator).await?;
-    app.ask(|reply| Message::RollBack(account.name, update, reply)).await?;
-    Ok((StatusCode::ACCEPTED, Json(app.update(update).await?)))
+    Ok((StatusCode::ACCEPTED, Json(app.roll_back(account, (Family::Updates, &id)).await?)))
 }

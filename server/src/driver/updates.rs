@@ -30,6 +30,6 @@ impl Driver {
             return Ok(());
         };
         let later = self.store.later_updates(&update.update)?;
-        self.request_update(Request::RollBack { who, update: Box::new(update), later }, reply)
+        self.request_update(Request::RollBackHosts { who, update: Box::new(update), later }, reply)
     }
 }

@@ -42,7 +42,10 @@ pub(crate) async fn clean(app: Arc<App>) {
 /// A file without a row stays: the database may be an empty or an older one.
 async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
     let rows = app.read(|store| store.artifacts(None, None, u64::MAX)).await?;
-    for sha256 in rows.into_iter().filter(is_expired).map(|row| row.sha256) {
+    // `update sync` needs the files of the versions that hosts have.
+    let standing = app.read(|store| store.releases(true)).await?;
+    let is_standing = |sha256: &_| standing.iter().any(|update| update.release.artifact.as_ref() == Some(sha256));
+    for sha256 in rows.into_iter().filter(is_expired).map(|row| row.sha256).filter(|it| !is_standing(it)) {
         // It may have been uploaded since.
         let _held = app.artifacts.catalogue.lock().await;
         let name = sha256.clone();

@@ -8,8 +8,10 @@ import { Health } from './health.js'
 import { History } from './history.js'
 import { Job } from './job.js'
 import { Jobs } from './jobs.js'
+import { NewPatch } from './new-patch.js'
 import { NewService } from './new-service.js'
 import { NewUpdate } from './new-update.js'
+import { Patches } from './patches.js'
 import { Run } from './run.js'
 import { Service } from './service.js'
 import { Services } from './services.js'
@@ -34,8 +36,8 @@ const Login = {
 }
 
 const menu = {
-  hosts: 'Hosts', run: 'Run', jobs: 'Jobs', updates: 'Updates', services: 'Services', ask: 'Ask', history: 'History',
-  accounts: 'Accounts',
+  hosts: 'Hosts', run: 'Run', jobs: 'Jobs', updates: 'Updates', patches: 'Patches', services: 'Services', ask: 'Ask',
+  history: 'History', accounts: 'Accounts',
 }
 
 function read() {
@@ -51,7 +53,10 @@ function read() {
     add: [AddHost],
     run: [Run, { query: parameters }],
     jobs: first ? [Job, { id: first, stage: second, host: third }] : [Jobs],
-    updates: first === 'new' ? [NewUpdate] : first ? [Update, { id: first, host: second }] : [Updates, { query: parameters }],
+    updates: first === 'new' ? [NewUpdate, { query: parameters }]
+      : first ? [Update, { id: first, host: second, family: view }] : [Updates, { query: parameters }],
+    patches: first === 'new' ? [NewPatch, { query: parameters }]
+      : first ? [Update, { id: first, host: second, family: view }] : [Patches, { query: parameters }],
     services: second ? [Service, { cluster: first, name: second }] : first ? [NewService] : [Services],
     ask: [Ask, { query: parameters }],
     health: [Health, { query: parameters }],

@@ -18,7 +18,7 @@ export function components(host) {
     const found = await get(`api/components${host ? `?on=${encodeURIComponent(host)}` : ''}`)
     rows.value = found.sort((one, other) =>
       rank(one) - rank(other) || inOrder(one.name, other.name) || inOrder(one.host, other.host))
-  }, event => /^(component|update|host)\./.test(event.what) && (!host || !event.host || event.host === host))
+  }, event => /^(component|update|patch|host)\./.test(event.what) && (!host || !event.host || event.host === host))
   return { rows, problem }
 }
 
@@ -47,7 +47,7 @@ export const HealthSummary = {
       const rows = props.rows.filter(row => row.name === name)
       const versions = tally(rows, 'version').sort((one, other) => other[1] - one[1])
       const text = versions.map(([version, count]) => `${version} on ${counted(count, 'host')}`).join(', ')
-      return { name, rows, versions: text }
+      return { name, rows, versions: text, isMixed: versions.length > 1 }
     }))
     return { groups, clean }
   },
@@ -55,10 +55,10 @@ export const HealthSummary = {
     <table class="rows">
       <thead><tr><th>Component</th><th>Health</th><th>Versions</th></tr></thead>
       <tbody>
-        <tr v-for="{ name, rows, versions } in groups" :key="name">
+        <tr v-for="{ name, rows, versions, isMixed } in groups" :key="name">
           <td class="name"><a :href="'#/health?name=' + encodeURIComponent(name)">{{ clean(name) }}</a></td>
           <td><health-counts :rows="rows"></health-counts></td>
-          <td class="detail">{{ clean(versions) }}</td>
+          <td class="detail"><b v-if="isMixed" class="warning">mixed: </b>{{ clean(versions) }}</td>
         </tr>
       </tbody>
     </table>`,
@@ -66,7 +66,13 @@ export const HealthSummary = {
 
 const HealthTable = {
   props: { rows: Array, hasHosts: Boolean },
-  setup: () => ({ TONES, clean }),
+  setup(props) {
+    const versions = computed(() => tally(props.rows, 'name')
+      .map(([name]) => [name, tally(props.rows.filter(row => row.name === name), 'version').length]))
+    const mixed = computed(() => new Set(versions.value.filter(([, count]) => count > 1).map(([name]) => name)))
+    const page = ({ name }) => name === '_patches' ? '#/patches/' : '#/updates/'
+    return { TONES, clean, mixed, page }
+  },
   template: `
     <table class="rows">
       <thead>
@@ -76,10 +82,10 @@ const HealthTable = {
         <tr v-for="row in rows" :key="row.host + ' ' + row.name">
           <td v-if="hasHosts" class="name"><a :href="'#/hosts/' + row.host">{{ row.host }}</a></td>
           <td>{{ clean(row.name) }}</td>
-          <td>{{ clean(row.version) }}</td>
+          <td>{{ clean(row.version) }} <small v-if="mixed.has(row.name)" class="label warning">mixed</small></td>
           <td><span :class="['state', TONES[row.state]]">{{ row.state }}</span></td>
           <td class="detail"><template v-if="row.reason">{{ clean(row.reason) + ' ' }}</template><a v-if="row.update"
-            :href="'#/updates/' + row.update + '/' + row.host">(update&nbsp;{{ row.update }})</a></td>
+            :href="page(row) + row.update + '/' + row.host">(see&nbsp;{{ row.update }})</a></td>
         </tr>
       </tbody>
     </table>`,

@@ -20,7 +20,8 @@ export const History = {
     watch(filter, () => refresh())
     const isFull = computed(() => events.value?.length === EVENTS)
     const tone = ({ what, detail }) => BAD.test(what + detail) ? 'bad' : GOOD.test(what + detail) ? 'good' : ''
-    const page = ({ what, job }) => `#/${/^(update|component)\./.test(what) ? 'updates' : 'jobs'}/${job}`
+    const page = ({ what, job }) =>
+      `#/${{ update: 'updates', component: 'updates', patch: 'patches' }[what.split('.')[0]] ?? 'jobs'}/${job}`
     return { filter, page, events, problem, isFull, tone, clock, moment }
   },
   template: `

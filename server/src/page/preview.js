@@ -1,17 +1,18 @@
 // What an update would do.
 import { computed, ref } from './vendor/vue.js'
 import { Settings } from './release.js'
+import { titleOf } from './rollout.js'
 import { clean } from './terminal.js'
 import { counted, inOrder } from './texts.js'
 
 // Most hosts of a folded list.
 const FOLDED = 12
 
-const Names = {
+export const Names = {
   props: { hosts: Array },
   setup(props) {
     const isFolded = ref(true)
-    const names = computed(() => props.hosts.map(({ host }) => host).sort(inOrder))
+    const names = computed(() => props.hosts.map(row => row.host ?? row).sort(inOrder))
     return { isFolded, names }
   },
   template: `
@@ -29,10 +30,10 @@ export const Preview = {
     const [canaries, rest] = [true, false].map(isCanary => chosen.filter(host => host.canary === isCanary))
     const versions = [...new Set(chosen.map(host => host.previous))]
       .map(version => [version, chosen.filter(host => host.previous === version)])
-    return { skipped, chosen, canaries, rest, versions, clean, counted }
+    return { skipped, chosen, canaries, rest, versions, clean, counted, titleOf }
   },
   template: `
-    <h2>{{ preview.name }} {{ preview.version }} on {{ counted(chosen.length, 'host') }}</h2>
+    <h2>{{ titleOf(preview) }} on {{ counted(chosen.length, 'host') }}</h2>
     <dl>
       <dt>Canaries</dt>
       <dd><names v-if="canaries.length" :hosts="canaries"></names><span v-else class="warning">none</span></dd>
@@ -40,8 +41,8 @@ export const Preview = {
       <template v-if="skipped.length">
         <dt>Skipped</dt><dd class="warning">not connected: <names :hosts="skipped"></names></dd>
       </template>
-      <dt>Installed now</dt>
-      <dd>
+      <dt v-if="!preview.patch">Installed now</dt>
+      <dd v-if="!preview.patch">
         <div v-for="[version, hosts] in versions">
           <b v-if="version">{{ clean(version) }}</b><template v-else>no known version</template>
           on <template v-if="versions.length === 1">{{ hosts.length > 1 ? 'all of them' : hosts[0].host }}</template>

@@ -4,13 +4,15 @@ import { deed } from './texts.js'
 const artifact = (label, hint, isRequired) => ({ name: 'artifact', isFile: true, label, hint, isRequired })
 const module = hint => ({ name: 'module', label: 'Kernel module', hint })
 
+const PREVIOUS = { name: 'previous', isFile: true, isMultiple: true, label: 'Files of installed versions',
+  hint: 'For the rollback, if no cache or repository has them.' }
+
 const packages = (label, extension) => ({
   label,
   hints: { name: 'The name of the package.', version: 'The version of the package, with its release.' },
   fields: [
     artifact(`Package file (${extension})`, 'Without one the hosts use their repositories.'),
-    { name: 'previous', isFile: true, label: 'File of the installed version',
-      hint: 'For the rollback, if no cache or repository has it.' },
+    PREVIOUS,
     module('Only for a DKMS package.'),
   ],
 })
@@ -18,7 +20,14 @@ const packages = (label, extension) => ({
 export const KINDS = {
   archive: {
     label: 'Archive',
-    fields: [artifact('Archive (.tar or .tar.gz)', 'With install_update.sh, health_check.sh and rollback.sh.', true)],
+    fields: [
+      artifact('Archive (tar or zip)', 'With install_update.sh, health_check.sh and rollback.sh, or with a folder.', true),
+      { name: 'into', label: 'Folder', hint: 'Such as /opt/web, which gets releases/VERSION and the link current.' },
+    ],
+    switches: {
+      keep_top: 'With a folder: keep a top folder of the archive',
+      outside_links: 'Accept links that lead out of the archive',
+    },
   },
   apt: packages('apt package', '.deb'),
   dnf: packages('dnf package', '.rpm'),
@@ -28,9 +37,10 @@ export const KINDS = {
     fields: [
       { name: 'image', label: 'Image', isRequired: true, hint: 'Such as nginx:1.27.' },
       artifact('Saved image', 'From docker save. Without one the hosts pull the image.'),
-      { name: 'arguments', label: 'Options of docker run', parse: words,
+      { name: 'arguments', label: 'Options of docker run', parse: words, format: command => deed({ exec: { command } }),
         hint: 'Such as -p 80:8080 -e "A=b c". A command may follow after --.' },
     ],
+    switches: { prune: 'Remove old images that no rollback needs' },
   },
   driver: {
     label: 'Driver',
@@ -46,34 +56,74 @@ function count(text) {
   return Number(text)
 }
 
+const names = { parse: text => text.split(/[\s,]+/).filter(Boolean), format: list => list.join(', ') }
+
+const rollout = timeout => [
+  { name: 'on', label: 'Hosts', isRequired: true, hint: 'Such as all, web-* or role=front,!h3.' },
+  { name: 'canary', label: 'Canaries', initial: '1', parse: count, hint: 'So many hosts go first.' },
+  { name: 'parallel', label: 'Hosts at once', placeholder: 'a tenth', parse: number, hint: 'Such as 5 or 25%.' },
+  { name: 'timeout', label: 'Time limit', initial: timeout, hint: 'For each step on a host.' },
+]
+
+const CHECKS = [
+  { name: 'check', label: 'Check', isWide: true,
+    hint: 'A further shell command that must succeed, such as curl -f localhost.' },
+  { name: 'ready', label: 'Healthy within', initial: '1m', hint: 'After the installation.' },
+  { name: 'soak', label: 'Stays healthy for', initial: '10s', hint: 'Before the host counts as updated.' },
+]
+
 // Returns the sections of the form for a kind. `initial` is the server's default.
-export const sections = kind => ({
+export const sections = kind => kind === 'patch' ? {
+  Packages: [
+    { name: 'packages', label: 'Packages', placeholder: 'all', ...names, hint: 'Such as openssl, libssl* or NAME=VERSION.' },
+    { name: 'exclude', label: 'Except', ...names, hint: 'Such as linux-*.' },
+    { name: 'restart', label: 'Restart', ...names, hint: 'Units of systemd, where they run.' },
+    PREVIOUS,
+  ],
+  Rollout: rollout('30m'),
+  Health: CHECKS,
+} : {
   Release: [
     { name: 'name', label: 'Name', isRequired: true, hint: KINDS[kind].hints?.name ?? 'Such as web.' },
     { name: 'version', label: 'Version', isRequired: true, hint: KINDS[kind].hints?.version ?? 'Such as 2.0.' },
     ...KINDS[kind].fields,
   ],
-  Rollout: [
-    { name: 'on', label: 'Hosts', isRequired: true, hint: 'Such as all, web-* or role=front,!h3.' },
-    { name: 'canary', label: 'Canaries', initial: '1', parse: count, hint: 'So many hosts go first.' },
-    { name: 'parallel', label: 'Hosts at once', placeholder: 'a tenth', parse: number, hint: 'Such as 5 or 25%.' },
-    { name: 'timeout', label: 'Time limit', initial: '10m', hint: 'For each step on a host.' },
-  ],
+  Rollout: rollout('10m'),
   Health: [
-    { name: 'services', label: 'Services', parse: text => text.split(/[\s,]+/).filter(Boolean), isWide: true,
+    { name: 'services', label: 'Services', ...names, isWide: true,
       hint: 'Units of systemd that are stopped for the installation, and must be active after it.' },
-    { name: 'check', label: 'Check', isWide: true,
-      hint: 'A further shell command that must succeed, such as curl -f localhost.' },
-    { name: 'ready', label: 'Healthy within', initial: '1m', hint: 'After the installation.' },
-    { name: 'soak', label: 'Stays healthy for', initial: '10s', hint: 'Before the host counts as updated.' },
+    ...CHECKS,
     { name: 'every', label: 'Then check every', initial: '1m', hint: 'A later failure is only reported.' },
   ],
-})
+}
 
-export const SWITCHES = {
+// Returns the check boxes of the form for a kind.
+export const switches = kind => ({
+  ...kind === 'patch' ? {
+    security: 'Only security updates',
+    restart_stale: 'Restart the units that use replaced libraries',
+    no_refresh: 'Use the package lists as they are',
+  } : {
+    inherit: `Keep each host's services and check${kind === 'container' ? ', and the options of its container' : ''}`,
+    ...KINDS[kind].switches,
+  },
   skip_absent: 'Skip hosts that are not connected',
   force: 'Install over an inconsistent component',
   no_rollback: 'Never roll back: a failure leaves each host as it is',
+})
+
+// Returns the texts and the stored files of the form for an earlier update or patch, or for its next version.
+export function earlier(update, isNext) {
+  const values = { ...update, ...update.patch, force: false }
+  values.on = update.hosts.map(({ host }) => host).join(',')
+  values.canary = update.hosts.filter(({ canary }) => canary).length
+  const form = { kind: update.kind }
+  for (const { name, isFile, format = String } of Object.values(sections(update.kind)).flat()) {
+    if (!isFile && values[name] != null) form[name] = format(values[name])
+  }
+  for (const name in switches(update.kind)) form[name] = !!values[name]
+  if (isNext) return { form: { ...form, version: '', inherit: true }, stored: {} }
+  return { form, stored: update.artifact ? { artifact: [update.artifact] } : {} }
 }
 
 // Splits a line at spaces. Quotes and backslashes work as in a shell, but nothing is expanded.
@@ -93,7 +143,7 @@ function words(line) {
 
 // Returns the body of a request, without its files. An error has the `field` that is wrong.
 export function request(form) {
-  const body = { kind: form.kind }
+  const body = form.kind === 'patch' ? {} : { kind: form.kind }
   for (const { name, isFile, parse = text => text } of Object.values(sections(form.kind)).flat()) {
     const text = !isFile && form[name]?.trim()
     try {
@@ -102,7 +152,7 @@ export function request(form) {
       throw Object.assign(error, { field: name })
     }
   }
-  for (const name in SWITCHES) body[name] = !!form[name]
+  for (const name in switches(form.kind)) body[name] = !!form[name]
   return body
 }
 
@@ -111,16 +161,21 @@ export const Settings = {
   props: { update: Object },
   setup: () => ({
     pairs: update => Object.entries({
-      Kind: KINDS[update.kind]?.label ?? update.kind,
+      Kind: !update.patch && (KINDS[update.kind]?.label ?? update.kind),
+      Packages: update.patch && (update.patch.packages.join(', ') || 'all') + (update.patch.security ? ', for security' : ''),
+      Except: update.patch?.exclude.join(', '),
+      Restarts: update.patch && [...update.patch.restart, ...update.patch.restart_stale ? ['stale units'] : []].join(', '),
       'SHA-256': update.artifact,
-      'Installed file': update.previous,
+      'Installed files': [update.previous, ...update.more_previous ?? []].filter(Boolean).join(', '),
+      Folder: update.into,
       Image: update.image,
       Options: update.arguments && deed({ exec: { command: update.arguments } }),
       Module: update.module,
       Services: update.services.join(', '),
       Check: update.check,
+      Inherits: update.inherit && `services${update.kind === 'container' ? ', check and options' : ' and check'}`,
       'At once': update.parallel,
-      Health: `within ${update.ready}, for ${update.soak}, then every ${update.every}`,
+      Health: `within ${update.ready}, for ${update.soak}${update.patch ? '' : `, then every ${update.every}`}`,
       'Time limit': update.timeout,
       Force: update.force && 'installs over an inconsistent component',
     }).filter(([, value]) => value),

@@ -17,6 +17,11 @@ export const UpdateState = {
   template: `<span :class="['state', STATES[state]?.[1]]">{{ STATES[state]?.[0] ?? state }}</span>`,
 }
 
+// Patches are updates with their own routes and words.
+export const familyOf = ({ kind }) => kind === 'patch' ? 'patches' : 'updates'
+export const nounOf = ({ kind }) => kind === 'patch' ? 'patch' : 'update'
+export const titleOf = ({ kind, name, version }) => kind === 'patch' ? `${version} patches` : `${name} ${version}`
+
 export const isActive = ({ state }) => state === 'RUNNING' || state === 'ROLLING_BACK'
 
 // The words for hosts with their classes, in the order of their display.
@@ -30,12 +35,14 @@ const TONES = {
   skipped: 'SKIPPED',
   restored: 'UNDONE',
   updated: 'SUCCESSFUL',
+  unchanged: 'SKIPPED',
   waiting: 'PENDING',
   untouched: 'CANCELED',
 }
 const rank = word => Object.keys(TONES).indexOf(word)
 
-function hostWord({ state, failed, deferred }, update) {
+function hostWord({ state, failed, deferred, unchanged }, update) {
+  if (unchanged && !failed && ['updated', 'restored'].includes(state)) return 'unchanged'
   if (state === 'owed') return deferred ? 'restore delayed' : 'to restore'
   if (failed && ['untouched', 'touched', 'updated'].includes(state)) return 'failed'
   if (state === 'touched') return isActive(update) ? 'installing' : 'failed'
@@ -58,9 +65,14 @@ export function hostCounts(update) {
     .sort((one, other) => rank(one.word) - rank(other.word))
 }
 
-// Returns whether a later update rules out the rollback of an earlier one. This is the server's rule.
+// Returns the names of the hosts that an update has changed, or may have.
+export const changedHosts = ({ hosts }) => hosts
+  .filter(({ state, unchanged }) => state === 'inconsistent' || !unchanged && !['untouched', 'skipped'].includes(state))
+  .map(({ host }) => host)
+
+// Returns whether a later update of the same name rules out the rollback of an earlier one. The server decides.
 export function replaces(later, earlier) {
-  const hasStayed = { FAILED: later.no_rollback, ROLLED_BACK: !!later.succeeded_at }[later.state] ?? !later.unchanged
-  const hosts = new Set(earlier.hosts.map(({ host }) => host))
-  return later.id > earlier.id && hasStayed && later.hosts.some(({ host }) => hosts.has(host))
+  const hasStayed = { FAILED: later.no_rollback, ROLLED_BACK: !!later.succeeded_at }[later.state] ?? true
+  const hosts = new Set(changedHosts(earlier))
+  return later.id > earlier.id && hasStayed && changedHosts(later).some(host => hosts.has(host))
 }

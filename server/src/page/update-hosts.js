@@ -2,7 +2,7 @@
 import { computed, onMounted, ref, shallowRef, watch } from './vendor/vue.js'
 import { get, live } from './api.js'
 import { TaskLog } from './log.js'
-import { hostCounts, hostRows } from './rollout.js'
+import { familyOf, hostCounts, hostRows } from './rollout.js'
 import { clean } from './terminal.js'
 import { counted, isOpen } from './texts.js'
 
@@ -58,6 +58,7 @@ export const UpdateHosts = {
     const filter = computed(() => counts.value.some(({ word }) => word === chosen.value) ? chosen.value : '')
     const found = computed(() => rows.value.filter(({ host, word }) =>
       (!filter.value || word === filter.value) && host.toLowerCase().includes(search.value.toLowerCase())))
+    const page = `#/${familyOf(props.update)}/${props.update.id}`
     const opened = computed(() => rows.value.find(row => row.host === props.host))
     // A restore clears a host's reason, but its task keeps the cause of the rollback.
     const causes = computed(() => new Map((props.job?.stages ?? []).flatMap(stage => stage.tasks)
@@ -66,10 +67,10 @@ export const UpdateHosts = {
       const tries = state === 'owed' && failed_restores ? ` (${counted(failed_restores, 'failed restore')})` : ''
       return clean(reason ?? causes.value.get(host) ?? '') + tries
     }
-    return { search, chosen, room, rows, counts, filter, found, opened, reason, clean }
+    return { search, chosen, room, rows, counts, filter, found, opened, reason, clean, page }
   },
   template: `
-    <host-logs v-if="opened" :key="host" :row="opened" :job="job" :back="'#/updates/' + update.id"></host-logs>
+    <host-logs v-if="opened" :key="host" :row="opened" :job="job" :back="page"></host-logs>
     <section>
       <h2>Hosts</h2>
       <p class="line">
@@ -81,15 +82,15 @@ export const UpdateHosts = {
         <input v-model.trim="search" name="search" type="search" placeholder="Find a host" aria-label="Find a host">
       </p>
       <table class="rows members">
-        <thead><tr><th>Host</th><th>State</th><th>Version before</th><th>Reason</th><th></th></tr></thead>
+        <thead><tr><th>Host</th><th>State</th><th>{{ update.patch ? '' : 'Version before' }}</th><th>Reason</th><th></th></tr></thead>
         <tbody>
           <tr v-for="row in found.slice(0, room)" :key="row.host">
             <td class="name">{{ row.host }} <small v-if="row.canary" class="label">canary</small></td>
             <td><span :class="['state', row.tone]">{{ row.word }}</span></td>
-            <td class="previous"><template v-if="row.previous">{{ clean(row.previous) }}</template></td>
+            <td class="previous"><template v-if="row.previous && !update.patch">{{ clean(row.previous) }}</template></td>
             <td :class="['detail', { bad: row.state !== 'skipped' }]"><template
               v-if="reason(row)">{{ reason(row) }}</template></td>
-            <td class="logs"><a v-if="row.state !== 'skipped'" :href="'#/updates/' + update.id + '/' + row.host"
+            <td class="logs"><a v-if="row.state !== 'skipped'" :href="page + '/' + row.host"
               :aria-label="'Logs of ' + row.host">Logs</a></td>
           </tr>
         </tbody>

@@ -1,9 +1,10 @@
-// One update, as it goes on.
+// One update or patch, as it goes on.
 import { computed, shallowRef } from './vendor/vue.js'
 import { ask, attempt, get, live, sleep } from './api.js'
+import { Notes, Packages } from './packages.js'
 import { Settings } from './release.js'
 import { operator } from './roles.js'
-import { UpdateState, isActive, replaces } from './rollout.js'
+import { UpdateState, changedHosts, familyOf, isActive, nounOf, replaces, titleOf } from './rollout.js'
 import { clean } from './terminal.js'
 import { ago, counted, isOpen, moment, took } from './texts.js'
 import { UpdateHosts, getJob } from './update-hosts.js'
@@ -16,19 +17,24 @@ const canBeUndone = ({ state, no_rollback, unchanged }) =>
 
 // Returns the newest update that rules out the rollback of this one.
 async function successor(update) {
-  const newest = limit => get(`api/updates?${new URLSearchParams({ name: update.name, limit })}`)
+  const name = update.kind === 'patch' ? {} : { name: update.name }
+  const newest = limit => get(`api/${familyOf(update)}?${new URLSearchParams({ ...name, limit })}`)
   if (!canBeUndone(update) || (await newest(1))[0]?.id === update.id) return undefined
   return (await newest(20)).find(later => replaces(later, update))
 }
 
 // Says what a state means for the hosts.
-function meaning({ state, reason, hosts, no_rollback }) {
+function meaning({ kind, state, reason, hosts, no_rollback }) {
   const count = (...states) => hosts.filter(host => states.includes(host.state)).length
   const some = (...states) => counted(count(...states), 'host')
   const isWaiting = hosts.some(host => host.state === 'owed' && host.deferred)
+  const unchanged = hosts.filter(host => host.state === 'updated' && host.unchanged).length
+  const changed = counted(count('updated') - unchanged, 'host')
+  const result = kind === 'patch' ? `Packages were upgraded on ${changed}` : `The new version was installed on ${changed}`
+  const rest = [[unchanged, 'unchanged'], [count('skipped'), 'skipped']].filter(([n]) => n).map(it => it.join(' '))
   return {
     RUNNING: reason && 'It is stopping. Installations that have begun run to their end.',
-    SUCCESSFUL: `The new version is on ${some('updated')}${count('skipped') ? `; ${count('skipped')} skipped` : ''}.`,
+    SUCCESSFUL: `${[result, ...rest].join('; ')}.`,
     FAILED: no_rollback && count('touched', 'updated')
       ? `It changed ${some('touched', 'updated')}, and was started without rollback.` : 'No host was changed.',
     ROLLING_BACK: `${some('owed')} must still be restored.${isWaiting ? ' The server keeps trying by itself.' : ''}`,
@@ -50,10 +56,10 @@ const phases = ({ stages }) => stages.map(({ step, tasks }, index) => {
 })
 
 export const Update = {
-  components: { Settings, UpdateHosts, UpdateState },
-  props: { id: String, host: String },
+  components: { Notes, Packages, Settings, UpdateHosts, UpdateState },
+  props: { id: String, host: String, family: String },
   setup(props) {
-    const path = `api/updates/${encodeURIComponent(props.id)}`
+    const path = `api/${props.family}/${encodeURIComponent(props.id)}`
     const [update, job, later] = [shallowRef(), shallowRef(), shallowRef()]
     const { problem, refresh } = live(async () => {
       const found = await get(path)
@@ -61,7 +67,7 @@ export const Update = {
       const own = job.value && !isOpen(job.value) ? job.value : await getJob(found.id)
       ;[update.value, job.value, later.value] = [found, own, await successor(found)]
       await sleep(PAUSE * found.hosts.length)
-    }, event => event.what.startsWith('update.') || !update.value || isActive(update.value))
+    }, event => /^(update|patch)\./.test(event.what) || !update.value || isActive(update.value))
 
     const operates = operator()
     const mayAct = computed(() => operates(update.value.hosts.map(({ host }) => host)))
@@ -74,25 +80,28 @@ export const Update = {
       refresh()
     })
     function cancel() {
-      const { name, version, no_rollback } = update.value
-      const then = no_rollback ? 'Hosts that have it keep it.' : 'Hosts that have it are rolled back.'
-      order('cancel', `Cancel the update to ${name} ${version}? Running installations end first. ${then}`)
+      const then = update.value.no_rollback ? 'Hosts that have it keep it.' : 'Hosts that have it are rolled back.'
+      order('cancel', `Cancel ${titleOf(update.value)}? Running installations end first. ${then}`)
     }
     function rollBack() {
-      const { name, version, hosts } = update.value
-      const changed = hosts.filter(({ state }) => state === 'updated' || state === 'inconsistent')
+      const names = new Set(changedHosts(update.value))
+      const changed = update.value.hosts.filter(({ host, state }) => names.has(host) && state !== 'restored')
       const fresh = changed.filter(host => !host.previous).length
       const removal = fresh ? ` It is removed from ${counted(fresh, 'host')} without an earlier version.` : ''
-      const question = `Roll back ${name} ${version} on ${counted(changed.length, 'host')}?`
+      const question = `Roll back ${titleOf(update.value)} on ${counted(changed.length, 'host')}?`
       order('rollback', `${question}${removal} This restores software, not data.`)
     }
-    return { update, job, later, problem, mayCancel, mayRollBack, failure, isBusy, cancel, rollBack,
-      ago, clean, meaning, moment, phases, took }
+    return { update, job, later, problem, mayAct, mayCancel, mayRollBack, failure, isBusy, cancel, rollBack,
+      ago, clean, isActive, meaning, moment, nounOf, phases, titleOf, took }
   },
   template: `
     <div class="title">
-      <h1>{{ update ? update.name + ' ' + update.version : 'Update ' + id }}</h1>
+      <h1>{{ update ? titleOf(update) : (family === 'patches' ? 'Patch ' : 'Update ') + id }}</h1>
       <template v-if="update">
+        <template v-if="mayAct && !isActive(update)">
+          <a class="button second" :href="'#/' + family + '/new?from=' + id">Repeat</a>
+          <a v-if="family === 'updates'" class="button second" :href="'#/updates/new?next&from=' + id">Next version</a>
+        </template>
         <button v-if="mayCancel" class="danger" :disabled="isBusy" @click="cancel">Cancel</button>
         <button v-if="mayRollBack" class="danger" :disabled="isBusy" @click="rollBack">
           {{ update.state === 'INCONSISTENT' ? 'Roll back again' : 'Roll back' }}</button>
@@ -105,21 +114,24 @@ export const Update = {
         <span v-if="!update.succeeded_at || update.state === 'SUCCESSFUL'">
           {{ took({ started_at: update.created_at, ended_at: update.ended_at }) }}</span>
         <span v-if="update.no_rollback" class="label">no rollback</span>
-        <span class="quiet">update {{ update.id }} by {{ update.author }},
+        <span class="quiet">{{ nounOf(update) }} {{ update.id }} by {{ update.author }},
           <span :title="moment(update.created_at) + ' UTC'">{{ ago(update.created_at) }}</span></span>
       </p>
       <p v-if="update.reason" class="cause">{{ clean(update.reason) }}</p>
       <p v-if="meaning(update)" class="reason">{{ meaning(update) }}</p>
       <p v-if="job?.state === 'PENDING'" class="warning">{{ clean(job.reason ?? 'It waits for other jobs.') }}</p>
       <p v-if="later" class="reason">
-        <a :href="'#/updates/' + later.id">Update {{ later.id }}</a> followed, so this one cannot be rolled back.
+        It was followed by <a :href="'#/' + family + '/' + later.id">{{ nounOf(later) }} {{ later.id }}</a>, so it cannot
+        be rolled back.
       </p>
       <p v-if="failure" class="problem" role="alert">{{ failure }}</p>
       <ol v-if="job" class="index" aria-label="Stages">
         <li v-for="{ name, tone, done } in phases(job)">
           <a :class="['cell', tone]" :href="'#/jobs/' + job.id">{{ name }} {{ done }}</a></li>
       </ol>
+      <notes :hosts="update.hosts"></notes>
       <update-hosts :update="update" :job="job" :host="host"></update-hosts>
+      <section v-if="update.packages?.length"><h2>Packages</h2><packages :rows="update.packages"></packages></section>
       <section><h2>Settings</h2><settings :update="update"></settings></section>
     </template>`,
 }

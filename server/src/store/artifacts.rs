@@ -41,11 +41,14 @@ pub(crate) struct Artifact {
     pub(crate) uploaded_at: Time,
     /// End of the last job that used it, or the creation of one that is open.
     pub(crate) used_at: Option<Time>,
+    /// In a list: the name and the version of the newest update that has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) release: Option<String>,
 }
 
 fn artifact(row: &Row) -> Result<Artifact> {
     let (uploaded_at, used_at) = (Time(number(row, 2)?), some_number(row, 3)?.map(Time));
-    Ok(Artifact { sha256: from_name(row, 0)?, size: number(row, 1)?, uploaded_at, used_at })
+    Ok(Artifact { sha256: from_name(row, 0)?, size: number(row, 1)?, uploaded_at, used_at, release: None })
 }
 
 /// Returns a condition: the parameter is NULL, or names an uploader.

@@ -3,6 +3,7 @@
 use control::engine::SavedJob;
 use control::fleet::{Change, Event, HostComponent};
 use control::model::job::JobId;
+use control::model::patch;
 use control::model::step::Step;
 use control::model::time::Time;
 use control::model::update::{SavedUpdate, Update};
@@ -21,6 +22,16 @@ pub(crate) struct UpdateFilter {
     pub(crate) after: Option<u64>,
     pub(crate) limit: Option<u64>,
 }
+
+/// The condition for a row of `rollout` to be standing: one of its hosts has the component, and no later update has
+/// succeeded there. A repetition does not replace a change, which may be rolled back without it.
+const IS_STANDING: &str = "(state = 'SUCCESSFUL' AND EXISTS (
+    SELECT 1 FROM rollout_host AS own JOIN component ON component.host = own.host AND component.name = rollout.name
+    WHERE own.rollout_id = rollout.id AND NOT EXISTS (
+      SELECT 1 FROM rollout AS later JOIN rollout_host AS theirs ON theirs.rollout_id = later.id
+      WHERE later.name = rollout.name AND later.id > rollout.id AND later.state = 'SUCCESSFUL' AND theirs.host = own.host
+        AND theirs.content NOT LIKE '%\"state\":\"skipped\"%'
+        AND (theirs.content NOT LIKE '%\"unchanged\":true%' OR own.content LIKE '%\"unchanged\":true%'))))";
 
 pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     match change {
@@ -45,9 +56,10 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     }
 }
 
-/// Deletes the updates that ended before a time. One that hosts still owe has not ended.
+/// Deletes the updates that ended before a time. One that hosts still owe has not ended, and `update sync` needs the
+/// standing ones.
 pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
-    database.execute("DELETE FROM rollout WHERE ended_at < ?1", params![word(old.0)])
+    database.execute(&format!("DELETE FROM rollout WHERE ended_at < ?1 AND NOT {IS_STANDING}"), params![word(old.0)])
 }
 
 impl Store {
@@ -65,7 +77,7 @@ impl Store {
     }
 
     /// Returns the update that a job installs or restores. The first step of such a job has the update's ticket.
-    pub(crate) fn update_of(&self, saved: &SavedJob) -> Result<Option<JobId>> {
+    pub(crate) fn update_of(&self, saved: &SavedJob) -> Result<Option<Update>> {
         let id = saved.job.id;
         let (name, ticket, earliest) = match saved.stages.first().and_then(|stage| stage.action.view().into_step()) {
             Some(Step::Prepare(ticket, release)) => (release.name, ticket, id),
@@ -74,33 +86,58 @@ impl Store {
         };
         let sql = "SELECT content FROM rollout WHERE name = ?1 AND id BETWEEN ?2 AND ?3";
         let updates: Vec<Update> = self.all(sql, params![name, word(earliest), word(id)], |row| from_json(row, 0))?;
-        Ok(updates.iter().find(|update| update.ticket == ticket).map(|update| update.id))
+        Ok(updates.into_iter().find(|update| update.ticket == ticket))
     }
 
     pub(super) fn open_updates(&self) -> Result<Vec<SavedUpdate>> {
         let open = self.all("SELECT id FROM rollout WHERE ended_at IS NULL ORDER BY id", &[], |row| number(row, 0))?;
-        open.into_iter().filter_map(|id| self.update(id).transpose()).collect()
+        self.updates_by_id(open)
     }
 
-    /// Returns the updates of which an account sees all hosts, the newest first.
+    /// Returns the updates of which an account sees all hosts, the newest first. Patches need their name.
     pub(crate) fn updates(&self, filter: &UpdateFilter, limit: u64, account: &str) -> Result<Vec<SavedUpdate>> {
         let (sees_all, sees_host) = (sees_all("?4"), sees_host("?4", "rollout_host.host"));
         let sql = format!(
-            "SELECT id FROM rollout WHERE id < ?1 AND (?2 IS NULL OR name = ?2) AND ({sees_all}
+            "SELECT id FROM rollout WHERE id < ?1 AND (?2 IS NULL AND name <> ?5 OR name = ?2) AND ({sees_all}
                OR NOT EXISTS (SELECT 1 FROM rollout_host WHERE rollout_id = rollout.id AND NOT {sees_host}))
              ORDER BY id DESC LIMIT ?3"
         );
-        let params = params![filter.after.map_or(i64::MAX, word), filter.name, word(limit), account];
-        self.all(&sql, params, |row| number(row, 0))?.into_iter().filter_map(|id| self.update(id).transpose()).collect()
+        let params = params![filter.after.map_or(i64::MAX, word), filter.name, word(limit), account, patch::NAME];
+        self.updates_by_id(self.all(&sql, params, |row| number(row, 0))?)
     }
 
-    /// Returns the later updates of the same component that share a host with this one, the newest first.
-    pub(crate) fn later_updates(&self, update: &Update) -> Result<Vec<Update>> {
-        let sql = "SELECT content FROM rollout WHERE name = ?2 AND id > ?1 AND EXISTS (
+    /// Returns the standing updates of a component of which an account sees all hosts, the newest first.
+    pub(crate) fn standing_updates(&self, name: &str, account: &str) -> Result<Vec<SavedUpdate>> {
+        let (sees_all, sees_host) = (sees_all("?2"), sees_host("?2", "rollout_host.host"));
+        let sql = format!(
+            "SELECT id FROM rollout WHERE name = ?1 AND {IS_STANDING} AND ({sees_all}
+               OR NOT EXISTS (SELECT 1 FROM rollout_host WHERE rollout_id = rollout.id AND NOT {sees_host}))
+             ORDER BY id DESC"
+        );
+        self.updates_by_id(self.all(&sql, params![name, account], |row| number(row, 0))?)
+    }
+
+    /// Returns the rows of the updates that are standing, or of all. Patches are left out.
+    pub(crate) fn releases(&self, only_standing: bool) -> Result<Vec<Update>> {
+        let condition = if only_standing { IS_STANDING } else { "1 = 1" };
+        let sql = format!("SELECT content FROM rollout WHERE name <> ?1 AND {condition} ORDER BY id");
+        self.all(&sql, params![patch::NAME], |row| from_json(row, 0))
+    }
+
+    fn updates_by_id(&self, ids: Vec<JobId>) -> Result<Vec<SavedUpdate>> {
+        ids.into_iter().filter_map(|id| self.update(id).transpose()).collect()
+    }
+
+    /// Returns the later updates of the same component and the later patches that share a host with this one, the newest
+    /// first.
+    pub(crate) fn later_updates(&self, update: &Update) -> Result<Vec<SavedUpdate>> {
+        let sql = "SELECT id FROM rollout WHERE name IN (?2, ?3) AND id > ?1 AND EXISTS (
                      SELECT 1 FROM rollout_host AS later JOIN rollout_host AS own ON own.host = later.host
                      WHERE later.rollout_id = rollout.id AND own.rollout_id = ?1)
                    ORDER BY id DESC";
-        self.all(sql, params![word(update.id), update.release.name], |row| from_json(row, 0))
+        self.updates_by_id(
+            self.all(sql, params![word(update.id), update.release.name, patch::NAME], |row| number(row, 0))?,
+        )
     }
 
     /// Like [`clusters_of_job`](Self::clusters_of_job).
@@ -109,8 +146,16 @@ impl Store {
         self.all(&sql, params![word(id)], |row| row.get(0))
     }
 
-    pub(crate) fn updates_by_state(&self) -> Result<Vec<(String, u64)>> {
-        self.all("SELECT state, count(*) FROM rollout GROUP BY state", &[], |row| Ok((row.get(0)?, number(row, 1)?)))
+    /// Returns the name of an update's component.
+    pub(crate) fn name_of_update(&self, id: JobId) -> Result<Option<String>> {
+        self.one("SELECT name FROM rollout WHERE id = ?1", params![word(id)], |row| row.get(0))
+    }
+
+    /// Counts the patches, or the other updates.
+    pub(crate) fn updates_by_state(&self, of_patches: bool) -> Result<Vec<(String, u64)>> {
+        let relation = if of_patches { "=" } else { "<>" };
+        let sql = format!("SELECT state, count(*) FROM rollout WHERE name {relation} ?1 GROUP BY state");
+        self.all(&sql, params![patch::NAME], |row| Ok((row.get(0)?, number(row, 1)?)))
     }
 
     pub(crate) fn components(&self) -> Result<Vec<HostComponent>> {

@@ -10,7 +10,11 @@ const AGENT_RUNS: &str = "if grep -qs '/hearsay-host.service$' /proc/self/cgroup
 pub(in crate::fleet) fn for_hosts(release: &Release) -> Release {
     let check = format!("{AGENT_RUNS}; {}", release.check.as_deref().unwrap_or("true"));
     let checked = Release { check: Some(check), ..release.clone() };
-    if release.is_hearsay() && checked.check().is_ok() { checked } else { release.clone() }
+    if release.is_hearsay() && release.newer_fields().is_empty() && checked.check().is_ok() {
+        checked
+    } else {
+        release.clone()
+    }
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
-//! The five properties of updates. They compare what the server reports with what the machines did.
+//! The six properties of updates. They compare what the server reports with what the machines did.
 //!
 //! - `all_or_none`: hosts have the version that the server reports, durably and from then on.
 //! - `order`: nothing stops before all hosts have prepared, and only canaries install before all canaries succeeded.
 //! - `parallel`: at most `parallel` healthy hosts are changing.
 //! - `install`: no install runs twice, beside a restore, or after its own restore.
 //! - `debt`: each update ends, and no host that began to install is forgotten.
+//! - `fixed`: all hosts of an update or a patch install the same version.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +27,8 @@ struct Part {
     has_begun: bool,
     is_installed: bool,
     is_restored: bool,
+    /// True if its restore has left the version of a later update.
+    is_kept: bool,
     /// Its state as the server last saved it.
     saved: Option<HostState>,
     /// The mark of the step that last stopped the service.
@@ -38,6 +41,8 @@ pub(in super::super) struct Checker {
     parts: BTreeMap<(Ticket, String), Part>,
     /// The files that each host must have, as far as the server has said so.
     promised: BTreeMap<String, Files>,
+    /// The version that the first host of each update has installed.
+    versions: BTreeMap<Ticket, String>,
 }
 
 /// A verdict with the name of its property.
@@ -73,7 +78,12 @@ impl Checker {
             Deed::Prepared(files) => part.old = Some(files),
             Deed::Installed => part.is_installed = true,
             Deed::Restored => part.is_restored = true,
-            Deed::Wrote => require("install", !part.is_restored, || format!("{host} installs {id} after its restore"))?,
+            Deed::Kept => part.is_kept = true,
+            Deed::Wrote(version) => {
+                require("install", !part.is_restored, || format!("{host} installs {id} after its restore"))?;
+                let first = self.versions.entry(update.ticket.clone()).or_insert_with(|| version.clone());
+                require("fixed", *first == version, || format!("{id} installs {first}, and {version} on {host}"))?;
+            }
             Deed::Installs(mark) => {
                 require("install", !part.has_begun, || format!("{host} installs update {id} again"))?;
                 (part.has_begun, part.mark) = (true, Some(mark));
@@ -128,7 +138,12 @@ impl Checker {
             Change::UpdateHost(id, row) => {
                 let part = self.part(&tables.updates[id].ticket, &row.host);
                 let (before, old) = (part.saved.replace(row.state), part.old.clone());
+                let (has_begun, is_kept) = (part.has_begun, part.is_kept);
+                let is_truthful = !(row.unchanged && has_begun);
+                require("all_or_none", is_truthful, || format!("update {id} has changed the unchanged {}", row.host))?;
                 match row.state {
+                    // Other updates decide the version of such a host.
+                    HostState::Restored if row.unchanged || is_kept => Ok(()),
                     // A reopened update saves its earlier restores again, although the hosts may have moved on.
                     HostState::Restored if before != Some(HostState::Restored) => {
                         self.promise(hosts, *id, &row.host, old.unwrap_or_default())
@@ -163,8 +178,10 @@ impl Checker {
             require("all_or_none", fits, || format!("update {id} is {state:?}, and {host} is {:?}", row.state))?;
             let is_forgotten = has_begun && matches!(row.state, HostState::Untouched | HostState::Skipped);
             require("debt", !is_forgotten, || format!("{host} began to install update {id}, and owes nothing"))?;
-            if row.state == HostState::Updated {
-                self.promise(hosts, id, host, [(); 2].map(|()| Some(update.release.version.clone())))?;
+            let planned = row.packages.iter().flatten().map(|&index| &update.packages[index].upgrade.new).next();
+            let version = if update.release.is_patch() { planned } else { Some(&update.release.version) };
+            if let Some(version) = version.filter(|_| row.state == HostState::Updated) {
+                self.promise(hosts, id, host, [(); 2].map(|()| Some(version.clone())))?;
             }
         }
         Ok(())

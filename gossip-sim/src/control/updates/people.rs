@@ -1,9 +1,10 @@
-//! People who start, cancel and roll back updates.
+//! People who start, widen, cancel and roll back updates and patches.
 
 use std::time::Duration;
 
 use control::engine;
 use control::fleet::{Request, Start};
+use control::model::patch::Choice;
 use control::model::release::{Kind, Release};
 use control::model::spec::Parallel;
 use control::model::update::NewUpdate;
@@ -25,7 +26,7 @@ impl World {
                 // The driver saves before it reads the database.
                 self.server.flush(&mut self.base, &mut self.network);
                 let tables = &self.server.store.updates;
-                Request::RollBack { who, update: Box::new(tables.update(id)), later: tables.later(id) }
+                Request::RollBackHosts { who, update: Box::new(tables.update(id)), later: tables.later(id) }
             }
             _ => return,
         };
@@ -35,7 +36,8 @@ impl World {
     fn new_update(&mut self, who: String) -> Start {
         let draw = &mut self.base.draw;
         let (ticket, last) = (draw.below(u64::MAX), self.server.store.updates.updates.values().next_back());
-        let version = match last.filter(|_| draw.chance(15)) {
+        let is_patch = draw.chance(25);
+        let version = match last.filter(|last| !is_patch && !last.release.is_patch() && draw.chance(30)) {
             Some(last) => last.release.version.clone(),
             None => self.base.now.steady.as_millis().to_string(),
         };
@@ -43,7 +45,12 @@ impl World {
             let host = &self.hosts[draw.below(self.hosts.len() as u64) as usize];
             host.machine.borrow().site.software_mut().broken.insert(version.clone());
         }
-        let mut release = Release::new(NAME, &version, Kind::Apt);
+        // The repositories move on during a rollout, and some lag behind.
+        for host in self.hosts.iter().filter(|_| is_patch && !draw.chance(10)) {
+            host.machine.borrow().site.software_mut().offered.clone_from(&version);
+        }
+        let mut release =
+            if is_patch { Release::of_patch(Choice::default()) } else { Release::new(NAME, &version, Kind::Apt) };
         let seconds = Duration::from_secs;
         (release.ready, release.soak, release.timeout) = (seconds(draw.below(5)), seconds(draw.below(4)), seconds(40));
         (release.no_rollback, release.force) = (draw.chance(5), draw.chance(30));

@@ -8,14 +8,18 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use control::installer::{self, Failure, RECOVERIES_MAX, current, unfinished};
+use control::installer::{self, Failure, RECOVERIES_MAX, Record, current, unfinished};
 use control::model::component::{Component, Facts, Health};
+use control::model::patch;
+use control::model::release;
 use control::model::step::{self, Step};
 
 use super::NAME;
 use super::software::{Deed, Process, Software};
 use crate::chaos::draw::Draw;
 use crate::control::base::Base;
+
+const NAMES: [&str; 2] = [NAME, patch::NAME];
 
 type End = Result<(), Failure>;
 
@@ -63,7 +67,12 @@ impl Site {
     }
 
     pub(in super::super) fn start(&mut self, mark: &str, step: Step) {
-        let mut process = Process { software: Rc::clone(&self.software), mark: mark.to_owned() };
+        let name = match &step {
+            Step::Prepare(_, release) => release.name.clone(),
+            Step::Install(target) | Step::Verify(target) | Step::Restore(target) => target.name.clone(),
+            other => unreachable!("nobody submits {other}"),
+        };
+        let mut process = Process { software: Rc::clone(&self.software), mark: mark.to_owned(), name };
         let work = async move {
             let (target, deed) = match step {
                 Step::Prepare(ticket, release) => return installer::prepare(&mut process, &ticket, &release).await,
@@ -93,13 +102,21 @@ impl Site {
             (software.now, software.draw) = (now, Draw::new(base.draw.below(u64::MAX), "software"));
             software.trouble = u64::from(base.fault(300));
             software.run_scripts();
-            software.lock.is_none() && unfinished(&software.records).is_some_and(|it| it.recoveries < RECOVERIES_MAX)
+            let is_due =
+                |name: &&str| unfinished(&software.records_of(name)).is_some_and(|it| it.recoveries < RECOVERIES_MAX);
+            let has_unfinished = software.records.iter().any(Record::is_unfinished);
+            NAMES.into_iter().filter(|_| software.lock.is_none() && has_unfinished).find(is_due)
         };
-        if needs_recovery && has_agent && now >= self.recover_at && base.draw.chance(20) {
+        if let Some(name) = needs_recovery
+            && has_agent
+            && now >= self.recover_at
+            && base.draw.chance(20)
+        {
             base.count("agents restore by themselves", "");
             self.recover_at = now + Duration::from_secs(60);
             let mark = format!("recovery {}", now.as_millis());
-            let mut process = Process { software: Rc::clone(&self.software), mark: mark.clone() };
+            let mut process =
+                Process { software: Rc::clone(&self.software), mark: mark.clone(), name: name.to_owned() };
             self.running.insert(mark, Box::pin(async move { installer::recover(&mut process).await }));
         }
         let mut context = Context::from_waker(Waker::noop());
@@ -167,16 +184,21 @@ impl Site {
 
     pub(in super::super) fn facts(&self) -> Facts {
         let software = self.software();
-        let stuck = unfinished(&software.records).filter(|_| software.lock.is_none());
-        let state = if stuck.is_some() { Health::Inconsistent } else { Health::Healthy };
-        let record = stuck.or_else(|| current(&software.records));
-        let component = record.map(|it| Component::new(NAME.to_owned(), it.release.version.clone(), state, None));
-        let mut facts = Facts::default();
-        if let Some(newest) = software.records.iter().max_by_key(|record| record.number) {
-            facts.previous.extend(newest.findings.previous.clone().map(|version| (newest.ticket.clone(), version)));
-            facts.unchanged.extend(newest.findings.is_identical.then(|| newest.ticket.clone()));
+        let (mut facts, mut components) = (Facts::default(), Vec::new());
+        for name in NAMES {
+            let records = software.records_of(name);
+            let stuck = unfinished(&records).filter(|_| software.lock.is_none());
+            let state = if stuck.is_some() { Health::Inconsistent } else { Health::Healthy };
+            let record = stuck.or_else(|| current(&records).filter(|_| name == NAME));
+            components
+                .extend(record.map(|it| Component::new(name.to_owned(), it.release.version.clone(), state, None)));
+            if let Some(newest) = records.iter().max_by_key(|record| record.number) {
+                facts.previous.extend(newest.findings.previous.clone().map(|version| (newest.ticket.clone(), version)));
+                facts.unchanged.extend(newest.findings.is_identical.then(|| newest.ticket.clone()));
+            }
         }
-        (facts.steps, facts.components) = (step::LEVEL, Some(component.into_iter().collect()));
+        (facts.steps, facts.updates, facts.components) = (step::LEVEL, release::LEVEL, Some(components));
+        facts.report.clone_from(&software.report);
         facts
     }
 }

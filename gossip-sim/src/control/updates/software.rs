@@ -8,9 +8,12 @@ use std::task::Poll;
 use std::time::Duration;
 
 use control::installer::{Findings, Record, Side, Surroundings};
+use control::model::patch::Upgrade;
 use control::model::release::Release;
+use control::model::report::{Plan, Report};
 use control::model::step::Ticket;
 
+use super::NAME;
 use crate::chaos::draw::Draw;
 
 /// The versions of the component's two files. They differ in half an installation.
@@ -25,8 +28,10 @@ pub(super) enum Deed {
     Installs(String),
     /// A step with this mark stopped the service to restore.
     Restores(String),
-    /// A file of the new version was written.
-    Wrote,
+    /// A file of this version was written.
+    Wrote(String),
+    /// The restore of a patch left a version that a later update has installed.
+    Kept,
     /// An install step ended with success.
     Installed,
     /// A restore step ended with success.
@@ -54,6 +59,10 @@ pub(super) struct Software {
     /// The mark of the running service, if it runs.
     pub(super) service: Option<String>,
     pub(super) scripts: Vec<Script>,
+    /// The version to which a patch would upgrade.
+    pub(super) offered: String,
+    /// The plan of the patch that was prepared last.
+    pub(super) report: Option<Report>,
     /// Versions that fail their health check here.
     pub(super) broken: BTreeSet<String>,
     /// Marks of the step that has the lock, and of those that are cancelled.
@@ -73,6 +82,8 @@ impl Software {
             synced: Files::default(),
             service: None,
             scripts: Vec::new(),
+            offered: "0".to_owned(),
+            report: None,
             broken: BTreeSet::new(),
             lock: None,
             cancelled: BTreeSet::new(),
@@ -85,11 +96,24 @@ impl Software {
         self.files[0].as_ref().filter(|_| self.files[0] == self.files[1])
     }
 
+    pub(super) fn records_of(&self, name: &str) -> Vec<Record> {
+        self.records.iter().filter(|record| record.release.name == name).cloned().collect()
+    }
+
+    /// Lets the component follow a patch.
+    fn retrack(&mut self, from: Option<&String>, to: Option<&String>) {
+        let is_due = |it: &&mut Record| it.release.name == NAME && it.stands() && Some(&it.release.version) == from;
+        self.records
+            .iter_mut()
+            .filter(is_due)
+            .for_each(|record| record.release.version = to.cloned().unwrap_or_default());
+    }
+
     pub(super) fn run_scripts(&mut self) {
         let now = self.now;
         for script in self.scripts.extract_if(.., |script| script.ends_at <= now) {
-            self.files[1] = Some(script.version);
-            self.deeds.push((script.ticket, Deed::Wrote));
+            self.files[1] = Some(script.version.clone());
+            self.deeds.push((script.ticket, Deed::Wrote(script.version)));
         }
     }
 
@@ -104,6 +128,8 @@ impl Software {
 pub(super) struct Process {
     pub(super) software: Rc<RefCell<Software>>,
     pub(super) mark: String,
+    /// The component, or the patches.
+    pub(super) name: String,
 }
 
 impl Drop for Process {
@@ -132,7 +158,12 @@ impl Process {
 }
 
 fn old_files(record: &Record) -> Files {
-    serde_json::from_value(record.findings.details.clone()).expect("prepare wrote them")
+    serde_json::from_value(record.findings.details["old"].clone()).expect("prepare wrote them")
+}
+
+fn new_version(record: &Record) -> Option<String> {
+    let planned = || record.findings.details["new"].as_str().map(str::to_owned);
+    if record.release.is_patch() { planned() } else { Some(record.release.version.clone()) }
 }
 
 impl Surroundings for Process {
@@ -160,7 +191,7 @@ impl Surroundings for Process {
     }
 
     async fn records(&mut self) -> Result<Vec<Record>, String> {
-        Ok(self.with(|it| it.records.clone()).await)
+        Ok(self.with(|it| it.records_of(&self.name)).await)
     }
 
     async fn write(&mut self, record: &Record) -> Result<(), String> {
@@ -186,7 +217,19 @@ impl Surroundings for Process {
             findings.previous.clone_from(&it.files[0]);
             findings.is_identical = it.version() == Some(&new.version);
             it.synced = it.files.clone();
-            findings.details = serde_json::json!(it.files);
+            // A patch upgrades only what is installed.
+            let planned = it.files[0].as_ref().map(|_| it.offered.clone());
+            if new.is_patch() {
+                findings.previous = Some("packages".to_owned());
+                findings.is_identical = it.files == [planned.clone(), planned.clone()];
+                let (mut upgrade, mut plan, mut report) =
+                    (Upgrade::default(), Plan::default(), Report::new(ticket.clone()));
+                (upgrade.name, upgrade.old, upgrade.new) = (NAME.to_owned(), it.files[0].clone(), it.offered.clone());
+                plan.packages.extend((!findings.is_identical).then_some(upgrade));
+                report.plan = Some(plan);
+                it.report = Some(report);
+            }
+            findings.details = serde_json::json!({ "old": it.files, "new": planned });
             it.deeds.push((ticket.clone(), Deed::Prepared(it.files.clone())));
             findings
         })
@@ -203,7 +246,7 @@ impl Surroundings for Process {
     }
 
     async fn install(&mut self, record: &Record) -> Result<(), String> {
-        let (ticket, version, mark) = (&record.ticket, &record.release.version, &self.mark);
+        let (ticket, version, mark) = (&record.ticket, &new_version(record).unwrap_or_default(), &self.mark);
         self.with(|it| {
             it.service = None;
             it.deeds.push((ticket.clone(), Deed::Installs(mark.clone())));
@@ -211,12 +254,15 @@ impl Surroundings for Process {
         .await;
         self.attempt("unpack", |it| {
             it.files[0] = Some(version.clone());
-            it.deeds.push((ticket.clone(), Deed::Wrote));
+            it.deeds.push((ticket.clone(), Deed::Wrote(version.clone())));
             let ends_at = it.now + it.draw.time(Duration::ZERO, Duration::from_secs(12));
             it.scripts.push(Script { mark: mark.clone(), ticket: ticket.clone(), version: version.clone(), ends_at });
         })
         .await?;
         while self.with(|it| it.scripts.iter().any(|script| script.mark == *mark)).await {}
+        if record.release.is_patch() {
+            self.attempt("retrack", |it| it.retrack(old_files(record)[0].as_ref(), Some(version))).await?;
+        }
         self.start_service().await;
         Ok(())
     }
@@ -231,16 +277,33 @@ impl Surroundings for Process {
             it.deeds.push((record.ticket.clone(), Deed::Restores(self.mark.clone())));
         })
         .await;
-        for (i, version) in old_files(record).into_iter().enumerate() {
-            self.attempt("restore a file", |it| it.files[i] = version).await?;
+        let (old, new) = (old_files(record), new_version(record));
+        let is_other = |it: &mut Software| it.version().is_some() && it.files[0] != old[0] && it.files[0] != new;
+        if record.release.is_patch() && self.with(is_other).await {
+            self.with(|it| it.deeds.push((record.ticket.clone(), Deed::Kept))).await;
+        } else {
+            for (i, version) in old.iter().enumerate() {
+                self.attempt("restore a file", |it| it.files[i].clone_from(version)).await?;
+            }
+            if record.release.is_patch() {
+                self.attempt("retrack", |it| it.retrack(new.as_ref(), old[0].as_ref())).await?;
+            }
         }
         self.start_service().await;
         self.commit(record).await
     }
 
     async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
-        let wanted = if side == Side::New { Some(&record.release.version) } else { record.findings.previous.as_ref() };
         let is_healthy = |it: &mut Software| {
+            let wanted = match side {
+                Side::New => new_version(record),
+                _ if record.release.is_patch() => it.files[0].clone(),
+                _ => record.findings.previous.clone(),
+            };
+            let wanted = wanted.as_ref();
+            if record.release.is_patch() && wanted.is_none() {
+                return true;
+            }
             it.service.is_some() && it.version() == wanted && wanted.is_some_and(|it_is| !it.broken.contains(it_is))
         };
         if self.with(is_healthy).await { Ok(()) } else { Err("no response".to_owned()) }

@@ -11,7 +11,7 @@ use control::model::update::{SavedUpdate, State, Update, UpdateHost};
 pub(in super::super) struct Tables {
     pub(super) updates: BTreeMap<JobId, Update>,
     hosts: BTreeMap<JobId, BTreeMap<String, UpdateHost>>,
-    pub(super) components: BTreeMap<String, HostComponent>,
+    pub(super) components: BTreeMap<(String, String), HostComponent>,
 }
 
 impl Tables {
@@ -19,8 +19,8 @@ impl Tables {
         match change {
             Change::Update(row) => drop(self.updates.insert(row.id, *row)),
             Change::UpdateHost(id, row) => drop(self.hosts.entry(id).or_default().insert(row.host.clone(), row)),
-            Change::Component(row) => drop(self.components.insert(row.host.clone(), row)),
-            Change::RemoveComponent { host, .. } => drop(self.components.remove(&host)),
+            Change::Component(row) => drop(self.components.insert((row.host.clone(), row.component.name.clone()), row)),
+            Change::RemoveComponent { host, name } => drop(self.components.remove(&(host, name))),
             _ => {}
         }
     }
@@ -37,15 +37,22 @@ impl Tables {
         SavedUpdate::new(self.updates[&id].clone(), self.hosts(id).cloned().collect())
     }
 
-    /// Returns the later updates that share a host with this one.
-    pub(super) fn later(&self, id: JobId) -> Vec<Update> {
+    /// Returns the later updates of the same name, and the later patches, that share a host with this one.
+    pub(super) fn later(&self, id: JobId) -> Vec<SavedUpdate> {
         let shares = |other: JobId| self.hosts(other).any(|row| self.hosts[&id].contains_key(&row.host));
-        self.updates.range(id + 1..).filter(|(other, _)| shares(**other)).map(|(_, update)| update.clone()).collect()
+        let is_related = |other: &Update| other.release.is_patch() || !self.updates[&id].release.is_patch();
+        let later = self.updates.range(id + 1..).map(|(_, other)| other);
+        later.filter(|other| shares(other.id) && is_related(other)).map(|other| self.update(other.id)).collect()
     }
 
     /// Describes the end of each update.
     pub(in super::super) fn ends(&self) -> impl Iterator<Item = &'static str> {
-        self.updates.values().map(|update| match update.state {
+        let is_widened = |update: &Update| !update.unchanged && self.hosts(update.id).any(|row| row.unchanged);
+        self.updates.values().map(move |update| match update.state {
+            State::Successful if update.release.is_patch() => "patches that succeeded",
+            State::RolledBack if update.release.is_patch() => "patches that were rolled back",
+            State::Successful if is_widened(update) => "widened updates that succeeded",
+            State::RolledBack if is_widened(update) => "widened updates that were rolled back",
             State::Successful => "updates that succeeded",
             State::Failed => "updates that failed without a rollback",
             State::RolledBack => "updates that were rolled back",

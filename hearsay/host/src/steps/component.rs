@@ -4,11 +4,16 @@
 //! components/
 //!   .lock              held by the step that installs or restores
 //!   .recovery          held as well if the agent began that step by itself
+//!   .report            what the last step has to tell the author of its update
+//!   .pending           the result of the last search for patches
+//!   .packages/         the files of the installed packages that updates have brought
+//!   _patches/          the patches, like a component
 //!   web/
 //!     root/            HEARSAY_ROOT, which belongs to the hooks
 //!     releases/        the stored versions
 //!     state/           only the agent's user may enter
 //!       TICKET.json    a record
+//!       TICKET.units   the neighbours before that update
 //!       health         the tracker's verdict
 //!       restarts       the restart counters of the services at the last check
 //!       changing       held by a step that found the component consistent
@@ -22,8 +27,8 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use base::atomic::sync_folder;
-use control::installer::{FORMAT, Record, Verdict};
-use control::model::release::check_name;
+use control::installer::{FORMAT_WITH_OPTIONS, Record, Verdict};
+use control::model::release::check_folder_name;
 use serde_json::Value;
 
 use super::{cannot, lock, reserved};
@@ -45,7 +50,7 @@ impl Component {
     /// Returns the components in the agent's folder, sorted by name.
     pub(super) fn all(data: &Path) -> io::Result<Vec<Self>> {
         let names = list(&data.join("components"))?;
-        Ok(names.iter().filter(|name| check_name(name).is_ok()).map(|name| Self::new(data, name)).collect())
+        Ok(names.iter().filter(|name| check_folder_name(name).is_ok()).map(|name| Self::new(data, name)).collect())
     }
 
     pub(super) fn name(&self) -> String {
@@ -112,7 +117,12 @@ impl Component {
 
     pub(super) fn remove(&self, record: &Record) -> Result<(), String> {
         let path = self.record(record);
+        let _ = reserved::remove(&self.neighbours(record));
         reserved::remove(&path).map_err(cannot("delete", &path))
+    }
+
+    pub(super) fn neighbours(&self, record: &Record) -> PathBuf {
+        self.state(&format!("{}.units", record.ticket))
     }
 
     fn record(&self, record: &Record) -> PathBuf {
@@ -135,7 +145,7 @@ fn read_record(path: &Path) -> Result<Option<Record>, String> {
     let Some(json) = reserved::read::<Value>(path).map_err(|error| unreadable(error.to_string()))? else {
         return Ok(None);
     };
-    if json["format"].as_u64().is_some_and(|format| format > FORMAT.into()) {
+    if json["format"].as_u64().is_some_and(|format| format > FORMAT_WITH_OPTIONS.into()) {
         return Err(format!("a newer version of Hearsay wrote {}: upgrade this agent", path.display()));
     }
     serde_json::from_value(json).map_err(|error| unreadable(error.to_string()))

@@ -5,7 +5,7 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use base::atomic::Draft;
 use control::installer::{Findings, Phase, Record, Side};
 use control::model::release::Release;
 use control::model::step::Ticket;
-use rustix::system::uname;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 
 use super::cannot;
-use super::component::{create_folder, delete};
+use super::component::{create_folder, delete, list};
 use super::kind::{Bench, Kind, changed, details, findings};
 use super::module::{self, Identity, canonical, field};
 use super::shell::tool;
+use super::stale::kernel;
 use crate::transfer;
 
 /// Time within which the server must answer.
@@ -47,13 +47,15 @@ struct Files {
     old: PathBuf,
     /// The place that depmod prefers to the kernel's own modules.
     target: PathBuf,
+    /// A root in which modprobe finds the kernel's modules as they will be.
+    preview: PathBuf,
 }
 
 impl Files {
     fn new(at: &Bench, ticket: &Ticket, release: &Release, kernel: &str) -> Self {
         let (name, store) = (name(release), at.component.releases().join(ticket.as_str()));
         let target = PathBuf::from(format!("/lib/modules/{kernel}/updates/{name}.ko"));
-        Self { name, new: store.join("new.ko"), old: store.join("old.ko"), target }
+        Self { name, new: store.join("new.ko"), old: store.join("old.ko"), target, preview: store.join("root") }
     }
 
     /// Sets a module aside that somebody else has put at the target since the update was prepared.
@@ -105,6 +107,9 @@ impl Kind for Driver {
                  --no-rollback"
             ));
         }
+        if !is_identical {
+            build_preview(at, &files, &kernel)?;
+        }
         if files.target.exists() {
             fs::copy(&files.target, &files.old).map_err(cannot("copy", &files.target))?;
         }
@@ -121,16 +126,16 @@ impl Kind for Driver {
     }
 
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (Files { name, new, .. }, _) = Files::of(at, record)?;
-        // insmod knows neither dependencies nor the options in /etc/modprobe.d.
-        let needed = field(&mut at.shell, new.as_ref(), "depends")?;
-        if !needed.is_empty() {
-            at.shell.run("modprobe", tool("modprobe", &["-a", "--"]).args(needed.split(',')))?;
+        let (files, details) = Files::of(at, record)?;
+        // An agent of the release `a4a1164` may have prepared the update.
+        if !files.preview.exists() {
+            build_preview(at, &files, &details.kernel)?;
         }
-        let configuration = at.shell.ask("modprobe", &mut tool("modprobe", &["-c"]))?;
-        module::unload(&mut at.shell, &name)?;
-        at.shell.say(&format!("loading {name}"));
-        at.shell.run("insmod", tool("insmod", &[]).arg(new).args(options(&configuration, &name))).map(drop)
+        module::unload(&mut at.shell, &files.name)?;
+        at.shell.say(&format!("loading {}", files.name));
+        // The variable also reaches the modprobe that an `install` rule runs.
+        let options = format!("--dirname \"{}\"", files.preview.display());
+        at.shell.run("modprobe", tool("modprobe", &["--", &files.name]).env("MODPROBE_OPTIONS", options)).map(drop)
     }
 
     fn commit(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
@@ -190,10 +195,6 @@ pub(super) fn reach(data: &Path) -> Result<(), String> {
     connected.map_err(|_| "no answer".to_owned())?.map(drop).map_err(|status| status.message().to_owned())
 }
 
-fn kernel() -> String {
-    uname().release().to_string_lossy().into_owned()
-}
-
 /// Fails unless the new file is this module for this kernel.
 fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> Result<(), String> {
     let mut magic = [0; 4];
@@ -205,9 +206,11 @@ fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> 
     let vermagic = field(&mut at.shell, new.as_ref(), "vermagic")?;
     let built_for = vermagic.split(' ').next().unwrap_or_default();
     if built_for != kernel {
-        return Err(format!(
-            "the module's vermagic is for Linux {built_for:?}, and this host runs {kernel}: rebuild it"
-        ));
+        let difference = format!("the module's vermagic is for Linux {built_for:?}, and this host runs {kernel}");
+        if !has_fitting_symbols(at, name, new, &vermagic) {
+            return Err(format!("{difference}: rebuild it"));
+        }
+        at.warn(&format!("{difference}: the kernel judges it by the versions of its symbols"));
     }
     // Modules of old kernels do not have this field.
     match canonical(&field(&mut at.shell, new.as_ref(), "name")?) {
@@ -216,10 +219,56 @@ fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> 
     }
 }
 
-/// Returns a module's options from the output of `modprobe -c`.
-fn options<'a>(configuration: &'a str, name: &str) -> Vec<&'a str> {
-    let lines = configuration.lines().filter_map(|line| line.strip_prefix("options ")?.split_once(' '));
-    lines.filter(|(module, _)| canonical(module) == name).map(|(_, options)| options).collect()
+/// Returns whether the kernel would ignore the release in a module's vermagic, as far as one of its own modules shows.
+fn has_fitting_symbols(at: &mut Bench, name: &str, new: &Path, vermagic: &str) -> bool {
+    let loaded = fs::read_to_string("/proc/modules").unwrap_or_default();
+    let mut names = [name].into_iter().chain(loaded.lines().filter_map(|line| line.split(' ').next()));
+    let find = |name| at.shell.ask("modinfo", &mut tool("modinfo", &["-n", name])).ok();
+    let Some(model) = names.find_map(find).map(|file| PathBuf::from(file.trim())) else { return false };
+    let features = |vermagic: &str| vermagic.split_once(' ').map(|(_, rest)| rest.trim().to_owned());
+    let is_alike =
+        field(&mut at.shell, model.as_ref(), "vermagic").is_ok_and(|own| features(&own) == features(vermagic));
+    let [ours, theirs] = [new, &model].map(|file| {
+        at.shell.ask("modprobe", tool("modprobe", &["--dump-modversions", "--"]).arg(file)).unwrap_or_default()
+    });
+    is_alike && vermagic.contains(" modversions") && symbols_agree(&ours, &theirs)
+}
+
+/// Compares lines of a checksum and a symbol. Each module with symbol versions has `module_layout`.
+fn symbols_agree(ours: &str, theirs: &str) -> bool {
+    let differs =
+        |line: &str| theirs.lines().any(|other| other != line && other.split('\t').nth(1) == line.split('\t').nth(1));
+    [ours, theirs].iter().all(|list| list.contains("module_layout")) && !ours.lines().any(differs)
+}
+
+/// Links the kernel's modules and the new one into `preview`, and lets depmod index them.
+fn build_preview(at: &mut Bench, Files { name, new, preview, .. }: &Files, kernel: &str) -> Result<(), String> {
+    let (real, partial) = (Path::new("/lib/modules").join(kernel), preview.with_extension("partial"));
+    let copy = partial.join("lib/modules").join(kernel);
+    delete(&partial)?;
+    let link = || {
+        fs::create_dir_all(copy.join("updates"))?;
+        // Newer versions of kmod look there.
+        symlink(".", partial.join("usr"))?;
+        let is_index = |entry: &str| {
+            entry.starts_with("modules.") && !matches!(&entry[8..], "order" | "builtin" | "builtin.modinfo")
+        };
+        for entry in list(&real)?.iter().filter(|entry| *entry != "updates" && !is_index(entry)) {
+            symlink(real.join(entry), copy.join(entry))?;
+        }
+        for entry in list(&real.join("updates"))?.iter().filter(|entry| **entry != format!("{name}.ko")) {
+            symlink(real.join("updates").join(entry), copy.join("updates").join(entry))?;
+        }
+        fs::hard_link(new, copy.join(format!("updates/{name}.ko")))
+    };
+    link().map_err(cannot("create", &copy))?;
+    at.shell.run("depmod", tool("depmod", &["--basedir"]).arg(&partial).arg(kernel))?;
+    let found = at.shell.ask("modinfo", tool("modinfo", &["-n", name, "--basedir"]).arg(&partial))?;
+    if !is_same(Path::new(found.trim()), new) {
+        let other = found.trim().replacen(&*partial.to_string_lossy(), "", 1);
+        return Err(format!("modprobe would prefer {other}: remove it, or update its package"));
+    }
+    fs::rename(&partial, preview).map_err(cannot("create", preview))
 }
 
 fn is_same(one: &Path, other: &Path) -> bool {
@@ -246,7 +295,7 @@ mod tests {
     fn only_a_module_of_somebody_else_is_set_aside() {
         let folder = tempfile::tempdir().unwrap();
         let [new, old, target] = ["new.ko", "old.ko", "a.ko"].map(|name| folder.path().join(name));
-        let files = Files { name: "a".to_owned(), new, old, target };
+        let files = Files { name: "a".to_owned(), new, old, target, preview: PathBuf::new() };
         fs::write(&files.new, "new").unwrap();
         for content in ["new", "one", "two"] {
             fs::write(&files.target, content).unwrap();
@@ -257,8 +306,9 @@ mod tests {
     }
 
     #[test]
-    fn a_module_gets_all_its_configured_options() {
-        let text = "blacklist a_b\noptions a-b x=1 y=\"2 3\"\noptions a_bc z=0\noptions a_b debug\nalias pci:v1 a_b\n";
-        assert_eq!(options(text, "a_b"), ["x=1 y=\"2 3\"", "debug"]);
+    fn shared_symbols_must_have_the_same_versions() {
+        let ours = "0x01\tmodule_layout\n0x02\tprintk\n";
+        let theirs = ["0x01\tmodule_layout\n0x03\tkfree\n", "0x01\tmodule_layout\n0x04\tprintk\n", ""];
+        assert_eq!(theirs.map(|theirs| symbols_agree(ours, theirs)), [true, false, false]);
     }
 }

@@ -1,7 +1,8 @@
 //! The interface of the ways to install a component.
 
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use control::installer::{Findings, Record, Side};
 use control::model::digest::Digest;
@@ -12,7 +13,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::component::{Component, create_folder, delete};
+use super::notes::Notes;
+use super::output::Output;
 use super::shell::{Shell, has};
+use super::usage::merged;
 use super::{archive, container, driver, packages};
 use crate::transfer;
 
@@ -38,7 +42,17 @@ pub(super) trait Kind {
     /// Fails if the component has changed since the record was prepared.
     fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String>;
 
+    /// Returns the installed files that the update or its restore replaces.
+    fn footprint(&self, _at: &mut Bench, _record: &Record) -> Result<Footprint, String> {
+        Ok(Footprint::default())
+    }
+
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String>;
+
+    /// Takes over a version that was installed already.
+    fn keep(&self, _at: &mut Bench, _record: &Record) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Completes an installation whose health check has passed.
     fn commit(&self, _at: &mut Bench, _record: &Record) -> Result<(), String> {
@@ -70,12 +84,29 @@ pub(super) trait Kind {
 /// Returns the implementation of a release's kind.
 pub(super) fn of(release: &Release) -> Result<&'static dyn Kind, String> {
     match release.kind {
+        release::Kind::Archive if release.into.is_some() => Ok(&archive::Plain),
         release::Kind::Archive => Ok(&archive::Archive),
+        release::Kind::Patch => Ok(packages::of_host()?),
         release::Kind::Apt => Ok(&packages::APT),
         release::Kind::Dnf => Ok(&packages::DNF),
         release::Kind::Container => Ok(&container::Containers),
         release::Kind::Driver => Ok(&driver::Driver),
         other => Err(format!("this agent cannot install the kind {}: upgrade it", other.name())),
+    }
+}
+
+/// Some installed files.
+#[derive(Debug, Default)]
+pub(super) struct Footprint {
+    /// [`merged`] paths.
+    pub(super) files: BTreeSet<String>,
+    /// All below these folders.
+    pub(super) folders: Vec<PathBuf>,
+}
+
+impl Footprint {
+    pub(super) fn contains(&self, path: &str) -> bool {
+        self.files.contains(merged(path)) || self.folders.iter().any(|folder| Path::new(path).starts_with(folder))
     }
 }
 
@@ -85,9 +116,27 @@ pub(super) struct Bench {
     pub(super) shell: Shell,
     /// A lock of the package manager, which is held while packages change.
     pub(super) guard: Option<File>,
+    pub(super) notes: Notes,
 }
 
 impl Bench {
+    /// `has_task` says that standard output is the log of a task. The notes are for the update with this `ticket`.
+    pub(super) fn new(component: Component, has_task: bool, ticket: Option<&Ticket>) -> Result<Self, String> {
+        let shell = Shell::new(component.path(), Output::new(component.state("output.log"), has_task))?;
+        Ok(Self { notes: Notes::new(component.data(), ticket), component, shell, guard: None })
+    }
+
+    /// Tells the update's author about an effect that they may not expect.
+    pub(super) fn warn(&mut self, warning: &str) {
+        self.shell.say(&format!("warning: {warning}"));
+        // The log has it too, so a full disk must not fail the step.
+        let _ = self.notes.change(|report| {
+            if report.notes.warnings.iter().all(|known| known != warning) {
+                report.notes.warnings.push(warning.to_owned());
+            }
+        });
+    }
+
     /// Fetches and verifies an artifact. Unless it is moved away, the next download or the end of preparing deletes it.
     pub(super) fn download(&mut self, artifact: &Digest) -> Result<PathBuf, String> {
         let folder = self.component.state("downloads");
@@ -115,7 +164,7 @@ pub(super) fn short(artifact: &Digest) -> &str {
     &artifact.as_str()[..32]
 }
 
-/// Returns the result of preparing. The details must be a struct without a field `running`.
+/// Returns the result of preparing. The details must be a struct without the fields of `health::Common`.
 pub(super) fn findings(previous: Option<String>, is_identical: bool, details: &impl Serialize) -> Findings {
     let mut findings = Findings::default();
     (findings.previous, findings.is_identical) = (previous, is_identical);
@@ -130,5 +179,6 @@ pub(super) fn details<T: DeserializeOwned>(record: &Record) -> Result<T, String>
 
 /// Returns the error of `confirm`.
 pub(super) fn changed(record: &Record) -> String {
-    format!("{} has changed here since the update was prepared: start a new one", record.release.name)
+    let what = if record.release.is_patch() { "a package" } else { &record.release.name };
+    format!("{what} has changed here since the update was prepared: start a new one")
 }

@@ -1,7 +1,9 @@
 //! The steps of updates on this machine. `control::installer` decides their order.
 //!
-//! - `site` is the machine as the installer sees it. It hands the work to a `kind`, and to `services`.
-//! - The kinds are `archive` with its `hooks`, `packages`, `container` with `docker`, and `driver` with `module`.
+//! - `site` is the machine as the installer sees it. It hands the work to a `kind`, and `health` judges the result.
+//! - The kinds are `archive`, `packages`, `container`, and `driver` with `module`.
+//! - `services` are units. `neighbours` keeps those running that depend on a component, and `restarts` renews those
+//!   that are `stale`. Both learn from the `usage` of files by processes. `notes` has what users must know.
 //! - `component` is the folder with the records, which are `reserved` files, and its `lock`s.
 //! - `shell` runs commands, and `output` takes what they and their daemons write.
 //! - `own` adds the checks for an update of Hearsay itself.
@@ -11,22 +13,26 @@
 mod archive;
 mod component;
 mod container;
-mod docker;
 mod driver;
-mod hooks;
+mod health;
 mod kind;
 mod lock;
 pub(super) mod members;
 mod module;
+mod neighbours;
+mod notes;
 mod output;
 mod own;
 mod packages;
 pub(super) mod report;
 mod reserved;
+mod restarts;
 mod services;
 mod shell;
 mod site;
+mod stale;
 pub(super) mod tracker;
+mod usage;
 
 use std::ffi::OsString;
 use std::io::{self, Write as _};
@@ -91,15 +97,16 @@ pub fn from_agent() -> Option<Result<ExitCode, Error>> {
 /// Runs the step of the order with this folder.
 fn run(step: &Step, order: &Path) -> Result<(), Failure> {
     let data = order.ancestors().nth(2).ok_or_else(|| format!("{MARK} is not the folder of an order"))?;
-    let site = |name: &str| Site::new(Component::new(data, name), Some(order));
+    let site = |name: &str, ticket| Site::new(Component::new(data, name), Some((order, ticket)));
     match step {
         Step::Prepare(ticket, release) => {
             let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-            finish(installer::prepare(&mut site(&release.name)?, ticket, &own::complete(release, &groups)))
+            finish(installer::prepare(&mut site(&release.name, ticket)?, ticket, &own::complete(release, &groups)))
         }
-        Step::Install(target) => finish(installer::install(&mut site(&target.name)?, &target.ticket)),
-        Step::Verify(target) => finish(installer::verify(&mut site(&target.name)?, &target.ticket)),
-        Step::Restore(target) => finish(installer::restore(&mut site(&target.name)?, &target.ticket)),
+        Step::Install(target) => finish(installer::install(&mut site(&target.name, &target.ticket)?, &target.ticket)),
+        Step::Verify(target) => finish(installer::verify(&mut site(&target.name, &target.ticket)?, &target.ticket)),
+        Step::Restore(target) => finish(installer::restore(&mut site(&target.name, &target.ticket)?, &target.ticket)),
+        Step::Scan(scan) => Ok(packages::scan(data, scan)?),
         Step::Service(step) => members::run(step, data, order),
         _ => Err(format!("this version cannot {step}").into()),
     }

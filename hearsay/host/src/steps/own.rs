@@ -24,11 +24,19 @@ pub(super) fn is_unit(name: &str) -> bool {
     name == UNIT || UNIT.strip_suffix(".service") == Some(name)
 }
 
+/// Returns whether this process descends from the agent's unit.
+pub(super) fn is_in_unit() -> bool {
+    has_unit(&fs::read_to_string("/proc/self/cgroup").unwrap_or_default())
+}
+
+fn has_unit(groups: &str) -> bool {
+    groups.lines().any(|line| line.rsplit('/').next() == Some(UNIT))
+}
+
 /// Adds the agent's unit to the services of such an update. `groups` is the content of `/proc/self/cgroup`.
 pub(super) fn complete(release: &Release, groups: &str) -> Release {
     let mut release = release.clone();
-    let is_in_unit = groups.lines().any(|line| line.rsplit('/').next() == Some(UNIT));
-    if release.is_hearsay() && is_in_unit && !release.services.iter().any(|name| is_unit(name)) {
+    if release.is_hearsay() && has_unit(groups) && !release.services.iter().any(|name| is_unit(name)) {
         release.services.push(UNIT.to_owned());
     }
     release

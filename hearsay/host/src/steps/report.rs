@@ -4,10 +4,10 @@ use std::path::Path;
 
 use control::installer::{Record, describe};
 use control::model::component::{self, COMPONENTS_MAX, Facts, Health};
-use control::model::{step, text};
+use control::model::{release, step, text};
 
 use super::component::Component;
-use super::lock;
+use super::{lock, notes, packages};
 
 /// Longest reason, in bytes.
 const REASON_MAX: usize = 200;
@@ -15,7 +15,8 @@ const REASON_MAX: usize = 200;
 /// Reads them from the agent's folder.
 pub(crate) fn read(data: &Path) -> Facts {
     let mut facts = Facts::default();
-    facts.steps = step::LEVEL;
+    (facts.steps, facts.updates) = (step::LEVEL, release::LEVEL);
+    (facts.report, facts.pending) = (notes::read(data), packages::pending(data));
     let Ok(all) = Component::all(data) else { return facts };
     let (mut components, mut previous) = (Vec::new(), Vec::new());
     for component in all {
@@ -23,12 +24,12 @@ pub(crate) fn read(data: &Path) -> Facts {
         components.extend(described);
         let newest = records.into_iter().max_by_key(|record| record.number);
         let identical = newest.as_ref().filter(|record| record.findings.is_identical);
-        facts.unchanged.extend(identical.filter(|_| previous.len() < COMPONENTS_MAX).map(|it| it.ticket.clone()));
+        facts.unchanged.extend(identical.filter(|_| previous.len() <= COMPONENTS_MAX).map(|it| it.ticket.clone()));
         previous.extend(newest.and_then(|record| Some((record.ticket, record.findings.previous?))));
     }
     components.truncate(COMPONENTS_MAX);
     facts.components = Some(components);
-    facts.previous = previous.into_iter().take(COMPONENTS_MAX).collect();
+    facts.previous = previous.into_iter().take(COMPONENTS_MAX + 1).collect();
     facts
 }
 

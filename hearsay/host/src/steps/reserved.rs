@@ -52,7 +52,12 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
 }
 
 fn spare(path: &Path) -> PathBuf {
-    path.with_extension("spare")
+    // A record and its neighbours differ only in their extensions.
+    if path.extension() == Some("json".as_ref()) {
+        path.with_extension("spare")
+    } else {
+        path.with_added_extension("spare")
+    }
 }
 
 fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {

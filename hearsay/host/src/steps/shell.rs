@@ -1,5 +1,6 @@
 //! Runs the commands of a step, within a time limit.
 
+use std::fs::File;
 use std::io::{self, PipeReader, Read as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
@@ -36,6 +37,8 @@ pub(super) struct Shell {
     count: u64,
     limit: Duration,
     deadline: Instant,
+    /// Standard input of the next command.
+    input: Option<File>,
 }
 
 /// The treatment of a command's output.
@@ -69,7 +72,7 @@ impl Shell {
         set_child_subreaper(Some(getpid())).map_err(|error| format!("cannot watch over processes: {error}"))?;
         let random = SysRng.try_next_u64().map_err(|error| format!("cannot draw a random number: {error}"))?;
         let mark = format!("{}/{random:016x}/", folder.display());
-        Ok(Self { output, mark, count: 0, limit: Duration::ZERO, deadline: Instant::now() })
+        Ok(Self { output, mark, count: 0, limit: Duration::ZERO, deadline: Instant::now(), input: None })
     }
 
     pub(super) fn mark(&self) -> &str {
@@ -83,6 +86,11 @@ impl Shell {
     /// Sets the time for all commands from now on.
     pub(super) fn allow(&mut self, limit: Duration) {
         (self.limit, self.deadline) = (limit, Instant::now() + limit);
+    }
+
+    /// Gives the next command a standard input.
+    pub(super) fn feed(&mut self, input: File) {
+        self.input = Some(input);
     }
 
     /// Tries to get the lock of another program, for at most half of the remaining time.
@@ -128,6 +136,7 @@ impl Shell {
         let mark = format!("{}{}/", self.mark, self.count);
         // A dead daemon must not look alive to a check.
         reap(None);
+        command.stdin(self.input.take().map_or_else(Stdio::null, Stdio::from));
         let (pid, mut streams) =
             spawn(command.env(STEP_MARK, &mark), mode).map_err(|error| format!("cannot run {name}: {error}"))?;
         let status = self.watch(pid, &mut streams, mode);
@@ -172,7 +181,7 @@ fn spawn(command: &mut Command, mode: Mode) -> io::Result<(Pid, [Stream; 2])> {
     let error = if mode == Mode::Asked { Some(io::pipe()?) } else { None };
     let (error, error_writer) = error.unzip();
     command.stderr(error_writer.map_or_else(|| writer.try_clone(), Ok)?).stdout(writer);
-    let child = command.stdin(Stdio::null()).process_group(0).spawn();
+    let child = command.process_group(0).spawn();
     // This closes the writing ends here.
     command.stdout(Stdio::null()).stderr(Stdio::null());
     Ok((Pid::from_child(&child?), [Some(out), error].map(|pipe| Stream { pipe, bytes: Vec::new() })))

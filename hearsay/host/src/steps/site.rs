@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use control::installer::{Findings, Record, Side, Surroundings, unfinished};
@@ -14,19 +13,15 @@ use control::model::step::Ticket;
 use rustix::fs::syncfs;
 use rustix::io::retry_on_intr;
 use rustix::process::getpid;
-use serde::Deserialize;
 
 use super::component::{Component, delete, list};
+use super::health::{CHECK_TIME, Common};
 use super::kind::{self, Bench, details, short};
-use super::output::Output;
-use super::services::Restarts;
-use super::shell::{self, Shell};
-use super::{cannot, lock, own, report, services};
+use super::neighbours::Neighbours;
+use super::shell;
+use super::{cannot, health, lock, own, packages, report, restarts, services};
 use crate::machine::{Folder, Machine};
 use crate::processes;
-
-/// Time for each part of a health check.
-const CHECK_TIME: Duration = Duration::from_secs(10);
 
 /// Longest time for which a step waits for a recovery. The server's restore often comes just after one has begun.
 const RECOVERY_PATIENCE: Duration = Duration::from_secs(30);
@@ -42,18 +37,11 @@ pub(super) struct Site {
     locks: Vec<File>,
 }
 
-/// The part of a record's details that all kinds have.
-#[derive(Deserialize)]
-struct Common {
-    /// The services that ran when the update was prepared.
-    running: Vec<String>,
-}
-
 impl Site {
-    pub(super) fn new(component: Component, order: Option<&Path>) -> Result<Self, String> {
-        let shell = Shell::new(component.path(), Output::new(component.state("output.log"), order.is_some()))?;
-        let order = order.map(Path::to_owned);
-        Ok(Self { at: Bench { component, shell, guard: None }, order, begin: Instant::now(), locks: Vec::new() })
+    /// `order` has the folder of the step's order, and the ticket of its update.
+    pub(super) fn new(component: Component, order: Option<(&Path, &Ticket)>) -> Result<Self, String> {
+        let at = Bench::new(component, order.is_some(), order.map(|(_, ticket)| ticket))?;
+        Ok(Self { at, order: order.map(|(folder, _)| folder.to_owned()), begin: Instant::now(), locks: Vec::new() })
     }
 
     /// Releases the locks before the process ends.
@@ -76,7 +64,36 @@ impl Site {
             self.revive_agent(record);
         }
         installed?;
-        services::start(&mut self.at.shell, &record.release.services)
+        services::start(&mut self.at.shell, &record.release.services)?;
+        let mut neighbours = Neighbours::load(&self.at, record);
+        neighbours.revive(&mut self.at);
+        neighbours.note_woken(&mut self.at)?;
+        restarts::carry_out(&mut self.at, record, neighbours)
+    }
+
+    fn find_neighbours(&mut self, record: &Record) -> Result<Neighbours, String> {
+        let footprint = kind::of(&record.release)?.footprint(&mut self.at, record)?;
+        Neighbours::find(&mut self.at, record, &footprint)
+    }
+
+    /// Brings back the units that ran before the update, and stops the others.
+    fn restore_units(&mut self, record: &Record) -> Result<(), String> {
+        let (Common { running, .. }, neighbours) = (details(record)?, Neighbours::load(&self.at, record));
+        // The scripts of a package start its services.
+        let stopped = Vec::from_iter(record.release.services.iter().filter(|name| !running.contains(name)).cloned());
+        services::stop(&mut self.at.shell, &stopped)?;
+        neighbours.stop_idle(&mut self.at)?;
+        match services::start(&mut self.at.shell, &running) {
+            Err(error) if !record.was_healthy => self.at.warn(&error),
+            started => started?,
+        }
+        neighbours.revive(&mut self.at);
+        if stopped.is_empty() && record.findings.previous.is_some() {
+            neighbours.revive_newcomers(&mut self.at);
+        }
+        restarts::carry_out(&mut self.at, record, neighbours)?;
+        // Otherwise the installer waits for the old version's health, which includes them.
+        if record.was_healthy { Ok(()) } else { health::await_neighbours(&mut self.at, record) }
     }
 
     /// Starts the agent after a failure that would leave it stopped. Nobody could repair this host without it.
@@ -114,6 +131,10 @@ impl Surroundings for Site {
 
     fn say(&mut self, line: &str) {
         self.at.shell.say(line);
+    }
+
+    fn warn(&mut self, warning: &str) {
+        self.at.warn(warning);
     }
 
     fn mark(&self) -> String {
@@ -157,7 +178,7 @@ impl Surroundings for Site {
     async fn prepare(&mut self, ticket: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String> {
         let kind = kind::of(new)?;
         let others = report::read(self.at.component.data()).components.unwrap_or_default();
-        if others.iter().filter(|other| other.name != new.name).count() >= COMPONENTS_MAX {
+        if !new.is_patch() && others.iter().filter(|other| other.name != new.name).count() >= COMPONENTS_MAX {
             return Err(format!("this host has {COMPONENTS_MAX} components, which is the limit: combine some"));
         }
         self.at.component.create()?;
@@ -165,7 +186,7 @@ impl Surroundings for Site {
         let old = current.iter().flat_map(|record| &record.release.services);
         let names: Vec<String> =
             new.services.iter().chain(old.filter(|name| !new.services.contains(name))).cloned().collect();
-        let running = services::running(&mut self.at.shell, &names)?;
+        let [running, stopped] = services::running(&mut self.at.shell, &names)?;
         let findings = kind.prepare(&mut self.at, ticket, new, current);
         let _ = delete(&self.at.component.state("downloads"));
         if findings.is_err() {
@@ -173,6 +194,14 @@ impl Surroundings for Site {
         }
         let mut findings = findings?;
         findings.details["running"] = running.into();
+        if findings.previous.is_some() && !findings.is_identical {
+            for unit in stopped.iter().filter(|unit| new.services.contains(unit)) {
+                self.at.warn(&format!("{unit} does not run, and --service will start it"));
+            }
+        }
+        if new.is_patch() {
+            findings.details["healthy"] = health::healthy_components(&mut self.at)?.into();
+        }
         self.sync()?;
         Ok(findings)
     }
@@ -199,7 +228,18 @@ impl Surroundings for Site {
         if !record.findings.is_identical {
             kind.acquire(&mut self.at)?;
         }
-        kind.confirm(&mut self.at, record)
+        kind.confirm(&mut self.at, record)?;
+        // The server has the plan of a patch by now.
+        let _ = self.at.notes.change(|report| report.plan = None);
+        let neighbours = self.find_neighbours(record)?;
+        neighbours.warn_of_broken(&mut self.at);
+        neighbours.save(&self.at, record)
+    }
+
+    async fn keep(&mut self, record: &Record) -> Result<(), String> {
+        kind::of(&record.release)?.keep(&mut self.at, record)?;
+        let neighbours = Neighbours::load(&self.at, record);
+        restarts::carry_out(&mut self.at, record, neighbours)
     }
 
     async fn install(&mut self, record: &Record) -> Result<(), String> {
@@ -215,7 +255,7 @@ impl Surroundings for Site {
     }
 
     async fn commit(&mut self, record: &Record) -> Result<(), String> {
-        if record.release.is_hearsay() {
+        if packages::changes_hearsay(record) {
             own::await_connection(self.at.component.data(), record.release.ready)?;
         }
         self.at.shell.allow(record.release.timeout);
@@ -225,46 +265,30 @@ impl Surroundings for Site {
 
     async fn confirm_harmless(&mut self, record: &Record) -> Result<(), String> {
         self.at.shell.allow(record.release.timeout);
-        kind::of(&record.release)?.confirm_harmless(&mut self.at, record)
+        kind::of(&record.release)?.confirm_harmless(&mut self.at, record)?;
+        let now = self.find_neighbours(record)?;
+        let neighbours = Neighbours::load(&self.at, record).for_rollback(&mut self.at, record, now)?;
+        // On a full disk those from before the update have to do.
+        neighbours.save(&self.at, record).unwrap_or_else(|error| self.say(&format!("warning: {error}")));
+        Ok(())
     }
 
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
         self.at.shell.output.repeat_daemons();
         self.at.shell.allow(record.release.timeout);
-        let (Common { running }, names) = (details(record)?, &record.release.services);
         let kind = kind::of(&record.release)?;
         kind.confirm_way_back(&mut self.at, record)?;
         kind.acquire(&mut self.at)?;
-        if let Err(error) = services::stop(&mut self.at.shell, names) {
+        if let Err(error) = services::stop(&mut self.at.shell, &record.release.services) {
             self.say(&format!("warning: {error}"));
         }
         kind.restore(&mut self.at, record).inspect_err(|_| self.revive_agent(record))?;
         self.at.guard = None;
-        // The scripts of a package start its services.
-        let stopped: Vec<String> = names.iter().filter(|name| !running.contains(name)).cloned().collect();
-        services::stop(&mut self.at.shell, &stopped)?;
-        match services::start(&mut self.at.shell, &running) {
-            Err(error) if !record.was_healthy => self.say(&format!("warning: {error}")),
-            started => started?,
-        }
+        self.restore_units(record)?;
         self.sync()
     }
 
     async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
-        let release = record.release_of(side);
-        // A version that no update installed need not have the services of the new one.
-        let is_foreign = side == Side::Old && record.old_release.is_none();
-        let names = if is_foreign { details::<Common>(record)?.running } else { release.services.clone() };
-        self.at.shell.allow(CHECK_TIME);
-        services::check(&mut self.at.shell, &names, &Restarts::of(&self.at.component))?;
-        self.at.shell.allow(CHECK_TIME);
-        kind::of(release)?.check(&mut self.at, record, side)?;
-        let Some(check) = &release.check else { return Ok(()) };
-        let version = record.findings.previous.as_ref().filter(|_| side == Side::Old).unwrap_or(&release.version);
-        let mut command = Command::new("/bin/sh");
-        command.args(["-c", "--", check]).current_dir("/");
-        command.env("HEARSAY_VERSION", version).env("HEARSAY_ROOT", self.at.component.root());
-        self.at.shell.allow(CHECK_TIME);
-        self.at.shell.probe("the check", &mut command)
+        health::check(&mut self.at, record, side, self.order.is_none() && !record.is_unfinished())
     }
 }

@@ -1,11 +1,16 @@
-use std::io::Write as _;
+use std::fs;
+use std::io::{Cursor, Write as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
 use std::process::Command;
 
+use ::tar::{Builder, EntryType, Header};
+use ::zip::ZipWriter;
+use ::zip::write::SimpleFileOptions;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use tar::{Builder, Header};
 use tempfile::TempDir;
 
+use super::tree::BLOCK;
 use super::*;
 
 const ROOM: Room = Room { bytes: BYTES_MAX, entries: ENTRIES_MAX, disk: u64::MAX };
@@ -34,11 +39,37 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
+/// Like [`pack`], with `/` at the end of a folder and `->` in a link.
+fn pack_zip(entries: &[(&str, &str)]) -> Vec<u8> {
+    let (mut writer, options) = (ZipWriter::new(Cursor::new(Vec::new())), SimpleFileOptions::default());
+    for &(name, text) in entries {
+        match text.strip_prefix("->") {
+            Some(target) => writer.add_symlink(name, target, options).unwrap(),
+            None if name.ends_with('/') => writer.add_directory(name, options).unwrap(),
+            None => {
+                writer.start_file(name, options.unix_permissions(0o777)).unwrap();
+                writer.write_all(text.as_bytes()).unwrap();
+            }
+        }
+    }
+    writer.finish().unwrap().into_inner()
+}
+
+/// Returns the output of a line of shell that runs in a folder, or nothing if a program is missing.
+fn output(folder: &Path, line: &str) -> Option<Vec<u8>> {
+    let ended = Command::new("sh").args(["-c", line]).current_dir(folder).output().unwrap();
+    (ended.status.code() != Some(127)).then_some(ended.stdout)
+}
+
+fn extract_into(archive: &[u8], folder: &Path, room: Room, links: Links) -> Result<(), String> {
+    extract(Cursor::new(archive), &mut Tree::new(folder, room, links))
+}
+
 /// Returns the error, after checking that nothing was written beside the folder.
 fn refusal(archive: &[u8], room: Room) -> String {
     let outer = TempDir::new().unwrap();
     fs::create_dir(outer.path().join("in")).unwrap();
-    let error = extract(archive, &outer.path().join("in"), room).unwrap_err();
+    let error = extract_into(archive, &outer.path().join("in"), room, Links::Inside).unwrap_err();
     assert_eq!(fs::read_dir(outer.path()).unwrap().count(), 1, "{error}");
     error
 }
@@ -55,9 +86,13 @@ fn ordinary_archives_are_unpacked_without_dangerous_modes() {
         (EntryType::Symlink, "lib/app", "../bin/app"),
     ]);
     let halves = [gzip(&plain[..1000]), gzip(&plain[1000..]), vec![0; 100]].concat();
-    for archive in [gzip(&plain), halves, plain] {
+    let zipped = pack_zip(&[("bin/", ""), ("bin/app", "new"), ("copy", "new"), ("lib/app", "->../bin/app")]);
+    let frames = [&plain[..1000], &plain[1000..]].map(|half| zstd::encode_all(half, 3).unwrap()).concat();
+    let source = TempDir::new().unwrap();
+    fs::write(source.path().join("plain"), &plain).unwrap();
+    for archive in [gzip(&plain), halves, zipped, frames, plain].into_iter().chain(output(source.path(), "xz <plain")) {
         let folder = TempDir::new().unwrap();
-        extract(&archive[..], folder.path(), ROOM).unwrap();
+        extract_into(&archive, folder.path(), ROOM, Links::Inside).unwrap();
         for name in ["bin/app", "copy", "lib/app"] {
             assert_eq!(fs::read_to_string(folder.path().join(name)).unwrap(), "new");
             assert_eq!(fs::metadata(folder.path().join(name)).unwrap().permissions().mode() & 0o7777, 0o755);
@@ -84,6 +119,77 @@ fn nothing_leaves_the_folder() {
         let error = refusal(&pack(entries), ROOM);
         assert!(error.contains(expected), "{entries:?}: {error}");
     }
+    for (entries, expected) in [
+        (&[("../x", "")][..], "leads out"),
+        (&[("a", "->/dev/null")], "may lead out"),
+        (&[("a", "->."), ("a/b", "")], "is a link or a file"),
+    ] {
+        let error = refusal(&pack_zip(entries), ROOM);
+        assert!(error.contains(expected), "{entries:?}: {error}");
+    }
+}
+
+#[test]
+fn nothing_is_written_through_a_link_that_may_lead_anywhere() {
+    let (outside, link) = (TempDir::new().unwrap(), EntryType::Symlink);
+    let target = outside.path().to_str().unwrap();
+    let file = format!("{target}/file");
+    for (entries, is_accepted) in [
+        (&[(link, "log", target)][..], true),
+        (&[(link, "log", &file), (EntryType::Regular, "log", "x")], true),
+        (&[(link, "log", target), (EntryType::Regular, "log/file", "x")], false),
+        (&[(link, "log", target), (EntryType::Directory, "log/", "")], false),
+    ] {
+        let unpacked = extract_into(&pack(entries), TempDir::new().unwrap().path(), ROOM, Links::Anywhere);
+        assert_eq!((unpacked.is_ok(), fs::read_dir(target).unwrap().count()), (is_accepted, 0), "{entries:?}");
+    }
+}
+
+/// Returns a folder with a sparse file, and its archives in each format of the installed programs.
+fn sparse_archives(size: u64) -> (TempDir, Vec<Vec<u8>>) {
+    let folder = TempDir::new().unwrap();
+    let file = File::create(folder.path().join("holes")).unwrap();
+    file.set_len(size).unwrap();
+    [1 << 20, 3 << 20].into_iter().for_each(|offset| file.write_all_at(b"data", offset).unwrap());
+    let pax = ["0.0", "0.1", "1.0"].map(|version| format!("tar --format=pax --sparse-version={version} -S"));
+    let programs = pax.iter().map(String::as_str).chain(["tar --format=gnu -S", "bsdtar"]);
+    let archives = programs.filter_map(|program| output(folder.path(), &format!("{program} -cf - holes"))).collect();
+    (folder, archives)
+}
+
+#[test]
+fn sparse_files_keep_their_content_and_their_holes() {
+    let (source, archives) = sparse_archives(8 << 20);
+    assert!(archives.len() >= 4);
+    for archive in archives {
+        let folder = TempDir::new().unwrap();
+        extract_into(&archive, folder.path(), ROOM, Links::Inside).unwrap();
+        let [original, copy] = [&source, &folder].map(|folder| folder.path().join("holes"));
+        assert!(fs::read(&copy).unwrap() == fs::read(&original).unwrap());
+        assert!(copy.metadata().unwrap().blocks() <= original.metadata().unwrap().blocks() + 64);
+    }
+}
+
+#[test]
+fn damaged_archives_stay_within_the_folder_and_the_limits() {
+    let mut archives = sparse_archives(4 << 20).1;
+    archives.push(pack_zip(&[("a/b", "content"), ("a/c", "->b")]));
+    let mut state = 1_u64;
+    let mut draw = |limit: usize| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (state >> 33) as usize % limit
+    };
+    for _ in 0..400 {
+        let mut archive = archives[draw(archives.len())].clone();
+        let used: Vec<usize> = (0..archive.len()).filter(|&at| archive[at] != 0).collect();
+        (0..=draw(3)).for_each(|_| archive[used[draw(used.len())]] = b"0199,\n/.\xff"[draw(9)]);
+        let outer = TempDir::new().unwrap();
+        fs::create_dir(outer.path().join("in")).unwrap();
+        let _ = extract_into(&archive, &outer.path().join("in"), Room { bytes: 8 << 20, ..ROOM }, Links::Inside);
+        let sizes =
+            fs::read_dir(outer.path().join("in")).unwrap().map(|entry| entry.unwrap().metadata().unwrap().len());
+        assert!(sizes.max() <= Some(8 << 20) && fs::read_dir(outer.path()).unwrap().count() == 1);
+    }
 }
 
 #[test]
@@ -93,9 +199,10 @@ fn other_formats_and_damage_are_named() {
     let checksum = flipped.len() - 8;
     flipped[checksum] ^= 1;
     for (archive, expected) in [
-        (&b"PK\x03\x04.."[..], "a zip file"),
-        (b"\xfd7zXZ\0..", "xz"),
-        (b"\x28\xb5\x2f\xfd..", "zstd"),
+        (&b"PK\x03\x04.."[..], "damaged"),
+        (b"\xfd7zXZ\0..", "damaged"),
+        (b"\x28\xb5\x2f\xfd..", "damaged"),
+        (b"\x28\xb5\x2f\xfd\x00\xa8\x01\x00\x00", "too much memory"),
         (b"BZh5..", "bzip2"),
         (b"", "an empty file"),
         (&gzip(&[b'x'; 2000]), "not a tar archive"),
@@ -118,13 +225,12 @@ fn limits_are_checked_before_an_entry_is_written() {
         pack(&[(EntryType::Regular, "a", ""), (EntryType::GNULongName, "b", &name), (EntryType::Regular, "c", "")]);
     assert!(refusal(&long, ROOM).contains("more than 1 MiB"));
 
-    let folder = TempDir::new().unwrap();
-    File::create(folder.path().join("holes")).unwrap().set_len(BYTES_MAX + 1).unwrap();
-    for (format, expected) in [("--format=gnu", "32 GiB"), ("--format=pax", "sparse file")] {
-        let mut tar = Command::new("tar");
-        let sparse = tar.args(["-cSf", "-", format, "holes"]).current_dir(folder.path()).output().unwrap().stdout;
-        let error = refusal(&sparse, ROOM);
-        assert!(error.contains(expected), "{error}");
+    let zipped = pack_zip(&[("a", "12345"), ("b", "12345")]);
+    assert!(refusal(&zipped, Room { entries: 1, ..ROOM }).contains("500000 entries"));
+    assert!(refusal(&zipped, Room { bytes: 9, ..ROOM }).contains("32 GiB"));
+    assert!(refusal(&pack_zip(&[("a/b/c/d", "")]), Room { entries: 3, ..ROOM }).contains("500000 entries"));
+    for sparse in sparse_archives(BYTES_MAX + 1).1 {
+        assert!(refusal(&sparse, ROOM).contains("32 GiB"));
     }
 }
 
@@ -132,7 +238,9 @@ fn limits_are_checked_before_an_entry_is_written() {
 fn an_archive_that_is_cut_between_entries_or_in_its_checksum_is_refused() {
     let plain = pack(&[(EntryType::Regular, "a", "1"), (EntryType::Regular, "b", "2")]);
     let packed = gzip(&plain);
-    for cut in [&plain[..1024], &packed[..packed.len() - 6]] {
+    let (framed, zipped) = (zstd::encode_all(&plain[..], 3).unwrap(), pack_zip(&[("a", "1")]));
+    for cut in [&plain[..1024], &packed[..packed.len() - 6], &framed[..framed.len() - 1], &zipped[..zipped.len() - 30]]
+    {
         assert!(refusal(cut, ROOM).contains("damaged or incomplete"));
     }
 }

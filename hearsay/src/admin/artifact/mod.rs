@@ -33,7 +33,7 @@ pub(crate) enum Command {
     },
     /// List the artifacts that you may use.
     Ls,
-    /// Remove artifacts. The server does so by itself after 30 days without use.
+    /// Remove artifacts. The server does so by itself after 30 days without use, unless a host has that release.
     Rm {
         #[arg(required = true)]
         sha256: Vec<Digest>,
@@ -46,6 +46,7 @@ struct Artifact {
     size: u64,
     uploaded_at: Time,
     used_at: Option<Time>,
+    release: Option<String>,
 }
 
 impl Command {
@@ -72,6 +73,14 @@ pub(super) async fn upload(client: &Client, file: &Path) -> Result<Digest, Error
     send(client, &Source::prepare(move || Source::of_file(opened)).await?).await
 }
 
+pub(super) async fn upload_all(client: &Client, files: &[PathBuf]) -> Result<Vec<Digest>, Error> {
+    let mut digests = Vec::new();
+    for file in files {
+        digests.push(upload(client, file).await?);
+    }
+    Ok(digests)
+}
+
 async fn list(client: &Client, json: bool) -> Result<(), Error> {
     let (mut artifacts, mut after) = (Vec::new(), String::new());
     loop {
@@ -89,10 +98,16 @@ async fn list(client: &Client, json: bool) -> Result<(), Error> {
     if json {
         return artifacts.iter().try_for_each(|(_, text)| output::print(text));
     }
-    let row = |(Artifact { sha256, size, uploaded_at, used_at }, _)| {
+    let row = |(Artifact { sha256, size, uploaded_at, used_at, release }, _)| {
         let used_at = used_at.map_or_else(|| "never".to_owned(), |time| time.to_string());
-        [sha256.to_string(), HumanBytes(size).to_string(), uploaded_at.to_string(), used_at]
+        [
+            sha256.to_string(),
+            HumanBytes(size).to_string(),
+            uploaded_at.to_string(),
+            used_at,
+            release.unwrap_or_default(),
+        ]
     };
-    let head = ["SHA-256", "SIZE", "UPLOADED", "USED"].map(str::to_owned);
+    let head = ["SHA-256", "SIZE", "UPLOADED", "USED", "RELEASE"].map(str::to_owned);
     output::print(output::table(&std::iter::once(head).chain(artifacts.into_iter().map(row)).collect::<Vec<_>>()))
 }

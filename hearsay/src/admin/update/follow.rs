@@ -1,17 +1,20 @@
 //! Follows an update to its end: prints what its hosts do, cancels it on a signal, and exits as it did.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use control::model::job::{self, JobId};
-use control::model::update::{HostState, SavedUpdate, State, UpdateHost};
+use control::model::release::Release;
+use control::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
 use tokio::time::{sleep, timeout};
 
 use super::show::{count, summary};
+use super::{Family, notes};
 use crate::admin::follow::stream::READ_TIMEOUT;
 use crate::admin::follow::{Interrupts, persist};
+use crate::admin::patch::Packages;
 use crate::admin::view::Job;
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
@@ -41,14 +44,15 @@ pub(super) async fn run(
     json: bool,
     interrupts: Option<Interrupts>,
 ) -> Result<(), Error> {
-    let id = parse::<SavedUpdate>(&text)?.update.id;
+    let Update { id, release, .. } = parse::<SavedUpdate>(&text)?.update;
+    let (noun, path) = (release.noun(), Family::of(&release).path());
     let mut work = pin!(watch(client, text, json));
     let interrupted = async {
         let Some(mut interrupts) = interrupts else { return std::future::pending().await };
         interrupts.next().await;
-        output::complain(format_args!("cancelling update {id}. Ctrl-C again stops waiting for its rollback"));
+        output::complain(format_args!("cancelling {noun} {id}. Ctrl-C again stops waiting for its rollback"));
         let cancelled = async {
-            if let Err(error) = persist(client, "POST", &format!("/api/updates/{id}/cancel")).await {
+            if let Err(error) = persist(client, "POST", &format!("{path}/{id}/cancel")).await {
                 output::complain(error);
             }
             std::future::pending::<()>().await;
@@ -63,7 +67,7 @@ pub(super) async fn run(
         () = interrupted => Err(Error::Reported),
     };
     let (saved, text) = watched.inspect_err(|_| {
-        output::complain(format_args!("update {id} continues on the server: hearsay update show {id} --follow"));
+        output::complain(format_args!("{noun} {id} continues on the server: hearsay {noun} show {id} --follow"));
     })?;
     conclude(client, &saved, json.then_some(text), goal).await
 }
@@ -77,14 +81,31 @@ fn say(line: impl Display) {
 async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(SavedUpdate, String), Error> {
     let (begin, mut saved) = (Instant::now(), parse::<SavedUpdate>(&text)?);
     let (id, release) = (saved.update.id, &saved.update.release);
+    let path = format!("{}/{id}", Family::of(release).path());
     if !is_quiet && saved.update.state == State::Running {
-        let (name, version, hosts) = (&release.name, &release.version, count(&saved.hosts));
-        say(format_args!("update {id}: {name} {version} on {hosts}. Logs: hearsay job follow {id}"));
+        let (noun, title, hosts) = (release.noun(), release.title(), count(&saved.hosts));
+        say(format_args!("{noun} {id}: {title} on {hosts}. Logs: hearsay job follow {id}"));
         let job = Job::read(client, id).await.ok().filter(|job| job.state == job::State::Pending);
         job.and_then(|job| job.reason).into_iter().for_each(|reason| say(escape(&reason)));
     }
-    let (mut told, mut has_failed) = (BTreeMap::new(), false);
+    let (mut told, mut has_failed, mut has_listed) = (BTreeMap::new(), false, saved.update.state != State::Running);
+    // A rollback does not repeat the warnings of its update.
+    let mut warned = BTreeSet::new();
+    if has_listed {
+        new_warnings(&saved, &mut warned);
+    }
     loop {
+        let has_prepared =
+            saved.hosts.iter().any(|row| !matches!(row.state, HostState::Untouched | HostState::Skipped));
+        if has_prepared && !std::mem::replace(&mut has_listed, true) && !is_quiet && !saved.update.packages.is_empty() {
+            say(parse::<Packages>(&text)?.table());
+        }
+        // The hosts of a fleet mostly warn alike, and prepare at different times.
+        if has_prepared || saved.is_settled() {
+            new_warnings(&saved, &mut warned)
+                .into_iter()
+                .for_each(|it| if is_quiet { output::complain(it) } else { say(it) });
+        }
         if !is_quiet {
             if let Some(reason) = saved.update.reason.as_ref().filter(|_| !has_failed) {
                 let doing = if saved.update.state == State::RollingBack { "rolling back" } else { "stopping" };
@@ -97,28 +118,35 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
             return Ok((saved, text));
         }
         sleep((begin.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
-        text = persist(client, "GET", &format!("/api/updates/{id}")).await?;
+        text = persist(client, "GET", &path).await?;
         saved = parse(&text)?;
     }
+}
+
+fn new_warnings(saved: &SavedUpdate, told: &mut BTreeSet<(String, String)>) -> Vec<String> {
+    let all = saved.hosts.iter().flat_map(|row| notes::warnings(&row.notes).into_iter().map(|line| (&*row.host, line)));
+    notes::grouped(all.filter(|(host, line)| told.insert(((*host).to_owned(), line.clone()))))
 }
 
 /// Prints a line for each host whose description differs from the last one.
 fn tell_changes(saved: &SavedUpdate, told: &mut BTreeMap<String, String>) {
     let width = saved.hosts.iter().map(|row| row.host.len()).max().unwrap_or(0);
     for row in &saved.hosts {
-        if let Some(line) = describe(row, &saved.update.release.version).filter(|it| told.get(&row.host) != Some(it)) {
+        if let Some(line) = describe(row, &saved.update.release).filter(|it| told.get(&row.host) != Some(it)) {
             say(format_args!("{:width$}  {}", row.host, escape(&line)));
             told.insert(row.host.clone(), line);
         }
     }
 }
 
-fn describe(row: &UpdateHost, version: &str) -> Option<String> {
-    let canary = if row.canary { " (canary)" } else { "" };
+fn describe(row: &UpdateHost, release: &Release) -> Option<String> {
+    let (canary, is_patch) = (if row.canary { " (canary)" } else { "" }, release.is_patch());
+    let version = if is_patch { "packages" } else { &release.version };
     Some(match (row.state, &row.previous, &row.reason) {
         (HostState::Owed, _, Some(reason)) if row.deferred => format!("owes a restore: {reason}"),
         (HostState::Owed, _, Some(reason)) if row.failed_restores > 0 => format!("will try again: {reason}"),
         (HostState::Skipped | HostState::Inconsistent, _, Some(reason)) => format!("{}: {reason}", row.state.name()),
+        (HostState::Updated | HostState::Restored, ..) if row.unchanged && is_patch => "unchanged".to_owned(),
         (HostState::Updated | HostState::Restored, ..) if row.unchanged => format!("unchanged: had {version} already"),
         (HostState::Restored, Some(previous), _) => format!("restored {previous}"),
         (HostState::Restored, None, _) => "restored: not installed".to_owned(),
@@ -126,6 +154,7 @@ fn describe(row: &UpdateHost, version: &str) -> Option<String> {
         (_, _, Some(reason)) if row.failed => format!("failed: {reason}"),
         (HostState::Touched, ..) if row.unchanged => format!("checking {version}{canary}"),
         (HostState::Touched, ..) => format!("installing {version}{canary}"),
+        (HostState::Updated, ..) if is_patch => "patched".to_owned(),
         (HostState::Updated, Some(previous), _) => format!("updated {previous} -> {version}"),
         (HostState::Updated, ..) => format!("installed {version}"),
         _ => return None,
@@ -134,7 +163,7 @@ fn describe(row: &UpdateHost, version: &str) -> Option<String> {
 
 /// Prints the result, and returns the exit status.
 async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, goal: Goal) -> Result<(), Error> {
-    let (id, state) = (saved.update.id, saved.update.state);
+    let (id, state, noun) = (saved.update.id, saved.update.state, saved.update.release.noun());
     let is_unchanged = saved.hosts.iter().all(|row| matches!(row.state, HostState::Untouched | HostState::Skipped));
     let is_reached = match goal {
         Goal::New => state == State::Successful,
@@ -143,12 +172,17 @@ async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, go
     if json.is_none() && !is_reached {
         print_logs(client, saved).await;
     }
+    if json.is_none() {
+        let lines =
+            saved.hosts.iter().flat_map(|row| notes::aftermath(&row.notes).into_iter().map(|it| (&*row.host, it)));
+        notes::grouped(lines).into_iter().for_each(say);
+    }
     match state {
         State::RollingBack => output::complain(format_args!(
-            "the server restores the remaining hosts as soon as it can: hearsay update show {id}"
+            "the server restores the remaining hosts as soon as it can: hearsay {noun} show {id}"
         )),
         State::Inconsistent => output::complain(format_args!(
-            "repair the inconsistent hosts, then run `hearsay update rollback {id}`, or a new update with --force"
+            "repair the inconsistent hosts, then run `hearsay {noun} rollback {id}`, or a new {noun} with --force"
         )),
         _ => {}
     }

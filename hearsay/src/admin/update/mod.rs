@@ -1,10 +1,14 @@
 //! `hearsay update`
 
 mod follow;
-mod show;
+pub(super) mod notes;
+pub(super) mod rollout;
+pub(super) mod show;
 mod start;
+mod sync;
 
 use control::model::job::JobId;
+use control::model::release::Release;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -14,8 +18,10 @@ const EXAMPLES: &str = "\
 Examples:
   hearsay update web=2.0 --archive web.tar.gz --on all --canary 1 --parallel 2
   hearsay update nginx=1.24.0-2 --apt --service nginx --check 'curl -f localhost' --on role=front
-  hearsay update api=3 --container --image api:3 --on all -- -p 80:8080
-  hearsay update e1000e=3.8 --driver e1000e.ko --on all";
+  hearsay update app=1.4 --archive app-1.4.zip --into /opt/app --service app --on all
+  hearsay update api=3 --container --image api:3 --inherit --on all
+  hearsay update e1000e=3.8 --driver e1000e.ko --on all
+  hearsay update sync web --on all";
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, after_help = EXAMPLES)]
@@ -29,7 +35,15 @@ pub(crate) struct Arguments {
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     /// List the updates, the newest first.
-    Ls(show::List),
+    Ls {
+        /// Only the updates of this component.
+        name: Option<String>,
+        /// Most updates. 0: all.
+        #[arg(long, default_value_t = 20, value_name = "NUMBER")]
+        limit: usize,
+    },
+    /// Bring new or lagging hosts to the latest successful release among the hosts. It never downgrades.
+    Sync(sync::Arguments),
     /// Print an update with its hosts.
     Show {
         /// Number of the update.
@@ -50,20 +64,53 @@ enum Command {
     },
 }
 
+/// Updates and patches have the same operations, on separate routes.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Family {
+    Updates,
+    Patches,
+}
+
+/// Something to do with one that has been started.
+pub(super) enum Operation {
+    Show { follow: bool },
+    Cancel,
+    RollBack,
+}
+
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let (id, verb, goal) = match self.command {
+        let (id, operation) = match self.command {
             None => return self.start.run(client, json).await,
-            Some(Command::Ls(list)) => return list.run(client, json).await,
-            Some(Command::Show { id, follow: false }) => return show::one(client, id, json).await,
-            Some(Command::Show { id, follow: true }) => {
-                let text = client.get(&format!("/api/updates/{id}")).await?;
-                return follow::run(client, text, Goal::New, json, None).await;
-            }
-            Some(Command::Cancel { id }) => (id, "cancel", Goal::Old),
-            Some(Command::Rollback { id }) => (id, "rollback", Goal::Old),
+            Some(Command::Ls { name, limit }) => return show::list(client, Family::Updates, name, limit, json).await,
+            Some(Command::Sync(arguments)) => return arguments.run(client, json).await,
+            Some(Command::Show { id, follow }) => (id, Operation::Show { follow }),
+            Some(Command::Cancel { id }) => (id, Operation::Cancel),
+            Some(Command::Rollback { id }) => (id, Operation::RollBack),
         };
-        let text = client.send("POST", &format!("/api/updates/{id}/{verb}"), "").await?;
+        operation.run(client, Family::Updates, id, json).await
+    }
+}
+
+impl Family {
+    fn of(release: &Release) -> Self {
+        if release.is_patch() { Self::Patches } else { Self::Updates }
+    }
+
+    fn path(self) -> &'static str {
+        if self == Self::Patches { "/api/patches" } else { "/api/updates" }
+    }
+}
+
+impl Operation {
+    pub(super) async fn run(self, client: &Client, family: Family, id: JobId, json: bool) -> Result<(), Error> {
+        let path = format!("{}/{id}", family.path());
+        let (text, goal) = match self {
+            Self::Show { follow: false } => return show::one(&client.get(&path).await?, json),
+            Self::Show { follow: true } => (client.get(&path).await?, Goal::New),
+            Self::Cancel => (client.send("POST", &format!("{path}/cancel"), "").await?, Goal::Old),
+            Self::RollBack => (client.send("POST", &format!("{path}/rollback"), "").await?, Goal::Old),
+        };
         follow::run(client, text, goal, json, None).await
     }
 }

@@ -1,11 +1,14 @@
 //! Updates as text.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use control::model::job::JobId;
+use control::model::release::Release;
 use control::model::update::{HostState, Preview, SavedUpdate, State, UpdateHost};
 use serde_json::value::RawValue;
 
+use super::{Family, notes};
+use crate::admin::patch::Packages;
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
@@ -13,70 +16,99 @@ use crate::output::{self, escape};
 /// Most hosts that a summary names for one state.
 const NAMED_MAX: usize = 5;
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct List {
-    /// Only the updates of this component.
+/// Prints the newest updates or patches. A `limit` of 0 prints all.
+pub(in crate::admin) async fn list(
+    client: &Client,
+    family: Family,
     name: Option<String>,
-    /// Most updates. 0: all.
-    #[arg(long, default_value_t = 20, value_name = "NUMBER")]
     limit: usize,
-}
-
-impl List {
-    pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let name = self.name.map(|name| format!("name={}&", encode(&name))).unwrap_or_default();
-        let limit = if self.limit == 0 { usize::MAX } else { self.limit };
-        let mut rows =
-            vec![["UPDATE", "STATE", "NAME", "VERSION", "KIND", "HOSTS", "BY", "STARTED (UTC)"].map(String::from)];
-        let mut position = String::new();
-        'pages: loop {
-            let wanted = (limit - (rows.len() - 1)).saturating_add(1);
-            let page: Vec<Box<RawValue>> = client.read(&format!("/api/updates?{name}limit={wanted}{position}")).await?;
-            if page.is_empty() {
-                break;
+    json: bool,
+) -> Result<(), Error> {
+    let name = name.map(|name| format!("name={}&", encode(&name))).unwrap_or_default();
+    let (limit, path) = (if limit == 0 { usize::MAX } else { limit }, family.path());
+    let head = match family {
+        Family::Updates => ["UPDATE", "STATE", "NAME", "VERSION", "KIND", "HOSTS", "BY", "STARTED (UTC)"],
+        Family::Patches => ["PATCH", "STATE", "CHOICE", "PACKAGES", "SECURITY", "HOSTS", "BY", "STARTED (UTC)"],
+    };
+    let (mut rows, mut position) = (vec![head.map(String::from)], String::new());
+    'pages: loop {
+        let wanted = (limit - (rows.len() - 1)).saturating_add(1);
+        let page: Vec<Box<RawValue>> = client.read(&format!("{path}?{name}limit={wanted}{position}")).await?;
+        if page.is_empty() {
+            break;
+        }
+        for text in page {
+            if rows.len() > limit {
+                let nouns = path.rsplit('/').next().unwrap_or_default();
+                output::complain(format_args!("these are the newest {limit} {nouns}: --limit 0 lists all"));
+                break 'pages;
             }
-            for text in page {
-                if rows.len() > limit {
-                    output::complain(format_args!("these are the newest {limit} updates: --limit 0 lists all"));
-                    break 'pages;
-                }
-                let saved: SavedUpdate = parse(text.get())?;
-                position = format!("&after={}", saved.update.id);
-                rows.push(row(saved));
-                if json {
-                    output::print(text)?;
-                }
+            let saved: SavedUpdate = parse(text.get())?;
+            position = format!("&after={}", saved.update.id);
+            rows.push(row(saved));
+            if json {
+                output::print(text)?;
             }
         }
-        if json { Ok(()) } else { output::print(output::table(&rows)) }
     }
+    if json { Ok(()) } else { output::print(output::table(&rows)) }
 }
 
 fn row(SavedUpdate { update, hosts, .. }: SavedUpdate) -> [String; 8] {
     let (release, started) = (update.release, update.created_at.to_string().replace(" UTC", ""));
-    let (state, kind) = (update.state.name().to_owned(), release.kind.name().to_owned());
-    [update.id.to_string(), state, release.name, release.version, kind, hosts.len().to_string(), update.author, started]
+    let count = |only_security: bool| {
+        let upgrades = update.packages.iter().map(|it| &it.upgrade).filter(|it| it.security || !only_security);
+        upgrades.map(|it| &it.name).collect::<BTreeSet<_>>().len().to_string()
+    };
+    let [first, second, third] = if release.is_patch() {
+        [release.version, count(false), count(true)]
+    } else {
+        [release.name, release.version, release.kind.name().to_owned()]
+    };
+    let state = update.state.name().to_owned();
+    [update.id.to_string(), state, first, second, third, hosts.len().to_string(), update.author, started]
 }
 
-/// Prints an update with its hosts.
-pub(super) async fn one(client: &Client, id: JobId, json: bool) -> Result<(), Error> {
-    let text = client.get(&format!("/api/updates/{id}")).await?;
+/// Prints an update or a patch with its hosts.
+pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print(text);
     }
-    let saved: SavedUpdate = parse(&text)?;
+    let saved: SavedUpdate = parse(text)?;
     let (update, release) = (&saved.update, &saved.update.release);
-    let (name, version, kind) = (&release.name, &release.version, release.kind.name());
-    output::print(format_args!("{name} {version} ({kind}), started by {} at {}", update.author, update.created_at))?;
+    let kind = if release.is_patch() { String::new() } else { format!(" ({})", release.kind.name()) };
+    output::print(format_args!("{}{kind}, started by {} at {}", release.title(), update.author, update.created_at))?;
+    if !update.packages.is_empty() {
+        output::print(parse::<Packages>(text)?.table())?;
+    }
     let row = |row: &UpdateHost| {
-        let jobs =
-            std::iter::once(&id).chain(&row.jobs).filter(|_| row.state != HostState::Skipped).map(JobId::to_string);
-        let (jobs, reason) = (jobs.collect::<Vec<_>>().join(","), escape(row.reason.as_deref().unwrap_or_default()));
-        [row.host.clone(), row.state.name().to_owned(), previous(row), jobs, reason]
+        let jobs = std::iter::once(&update.id).chain(&row.jobs).filter(|_| row.state != HostState::Skipped);
+        let jobs = Vec::from_iter(jobs.map(JobId::to_string)).join(",");
+        let (previous, reason) = (previous(release, row), escape(row.reason.as_deref().unwrap_or_default()));
+        [row.host.clone(), state(row).to_owned(), previous, jobs, reason]
     };
     let head = ["HOST", "STATE", "PREVIOUS", "JOBS", "REASON"].map(String::from);
     output::print(output::table(&std::iter::once(head).chain(saved.hosts.iter().map(row)).collect::<Vec<_>>()))?;
+    let lines = saved.hosts.iter().flat_map(|row| {
+        notes::warnings(&row.notes).into_iter().chain(notes::aftermath(&row.notes)).map(|line| (&*row.host, line))
+    });
+    notes::grouped(lines).iter().try_for_each(output::print)?;
     output::print(summary(&saved))
+}
+
+/// Returns the word for a host. The API has no state for one that had the release already.
+fn state(row: &UpdateHost) -> &'static str {
+    if row.unchanged && matches!(row.state, HostState::Updated | HostState::Restored) {
+        "unchanged"
+    } else {
+        row.state.name()
+    }
+}
+
+/// Names some hosts, and counts the rest.
+pub(in crate::admin) fn some(hosts: &[impl AsRef<str>]) -> String {
+    let names = Vec::from_iter(hosts.iter().take(NAMED_MAX).map(AsRef::as_ref)).join(", ");
+    if hosts.len() > NAMED_MAX { format!("{names} and {} more", hosts.len() - NAMED_MAX) } else { names }
 }
 
 /// Prints what an update would do.
@@ -92,17 +124,17 @@ pub(super) fn preview(text: &str, json: bool) -> Result<(), Error> {
             _ => "after the canaries",
         };
         let part = if hosts.iter().any(|row| row.canary) || row.state == HostState::Skipped { part } else { "update" };
-        [row.host.clone(), previous(row), part.to_owned()]
+        [row.host.clone(), previous(&release, row), part.to_owned()]
     };
     let head = ["HOST", "VERSION", "PLAN"].map(String::from);
     output::print(output::table(&std::iter::once(head).chain(hosts.iter().map(row)).collect::<Vec<_>>()))?;
     waits_for.iter().try_for_each(|job| output::print(format_args!("would wait for {job}")))?;
-    let (name, version, hosts) = (&release.name, &release.version, count(&hosts));
-    output::print(format_args!("dry run: would install {name} {version} on {hosts}, {parallel} at a time"))
+    let (title, hosts) = (release.title(), count(&hosts));
+    output::print(format_args!("dry run: would install {title} on {hosts}, {parallel} at a time"))
 }
 
-fn previous(row: &UpdateHost) -> String {
-    row.previous.as_deref().map_or_else(|| "-".to_owned(), escape)
+fn previous(release: &Release, row: &UpdateHost) -> String {
+    row.previous.as_deref().filter(|_| !release.is_patch()).map_or_else(|| "-".to_owned(), escape)
 }
 
 /// Counts the hosts that take part.
@@ -113,25 +145,19 @@ pub(super) fn count(hosts: &[UpdateHost]) -> String {
     }
 }
 
-/// Returns one line that begins `update 7 STATE`. It names the hosts that need attention.
+/// Returns one line that begins `update 7 STATE` or `patch 7 STATE`. It names the hosts that need attention.
 pub(super) fn summary(saved: &SavedUpdate) -> String {
-    let mut states: BTreeMap<HostState, Vec<&str>> = BTreeMap::new();
-    saved.hosts.iter().for_each(|row| states.entry(row.state).or_default().push(&row.host));
-    let part = |(state, hosts): (&HostState, &Vec<&str>)| {
-        let more = if hosts.len() > NAMED_MAX { ", …" } else { "" };
-        match state {
-            HostState::Untouched | HostState::Updated | HostState::Restored => {
-                format!("{} {}", hosts.len(), state.name())
-            }
-            _ => format!("{} {} ({}{more})", hosts.len(), state.name(), hosts[..hosts.len().min(NAMED_MAX)].join(", ")),
-        }
+    let mut states: BTreeMap<(HostState, bool), (&str, Vec<&str>)> = BTreeMap::new();
+    for row in &saved.hosts {
+        let key = if state(row) == "unchanged" { (HostState::Restored, true) } else { (row.state, false) };
+        states.entry(key).or_insert((state(row), Vec::new())).1.push(&row.host);
+    }
+    let part = |((state, _), (word, hosts)): (&(HostState, bool), &(&str, Vec<&str>))| match state {
+        HostState::Untouched | HostState::Updated | HostState::Restored => format!("{} {word}", hosts.len()),
+        _ => format!("{} {word} ({})", hosts.len(), some(hosts)),
     };
     let (update, parts) = (&saved.update, states.iter().map(part).collect::<Vec<_>>().join(", "));
     let reason = update.reason.as_deref().map(|reason| format!("; {}", escape(reason))).unwrap_or_default();
-    let note = match update.state {
-        State::Failed if update.release.no_rollback => ", no rollback",
-        _ if update.unchanged => ", none changed",
-        _ => "",
-    };
-    format!("update {} {}: {parts}{note}{reason}", update.id, update.state.name())
+    let note = if update.state == State::Failed && update.release.no_rollback { ", no rollback" } else { "" };
+    format!("{} {} {}: {parts}{note}{reason}", update.release.noun(), update.id, update.state.name())
 }

@@ -6,18 +6,13 @@ use std::time::Duration;
 use control::model::digest::Digest;
 use control::model::duration;
 use control::model::release::{Kind, Release};
-use control::model::select::Select;
-use control::model::spec::Parallel;
 use control::model::update::NewUpdate;
-use serde::Deserialize;
 
-use super::follow::{self, Goal};
-use super::show;
-use crate::admin::follow::Interrupts;
-use crate::admin::{artifact, submit, target};
-use crate::client::{Client, parse};
+use super::Family;
+use super::rollout::{Limits, Rollout};
+use crate::admin::artifact;
+use crate::client::Client;
 use crate::error::Error;
-use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[group(skip)]
@@ -33,13 +28,15 @@ pub(crate) struct Arguments {
     health: Health,
     #[command(flatten)]
     rollout: Rollout,
+    #[command(flatten)]
+    limits: Limits,
 }
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Kind (choose one)")]
 #[group(required = true, multiple = false)]
 struct Source {
-    /// A tar archive with install_update.sh, health_check.sh and rollback.sh.
+    /// A tar or zip archive. It has install_update.sh, health_check.sh and rollback.sh, or goes with --into.
     #[arg(long, value_name = "FILE")]
     archive: Option<PathBuf>,
     /// A Debian package.
@@ -62,9 +59,25 @@ struct Details {
     /// A .deb, .rpm or saved image, in place of the repository or registry.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["archive", "driver"])]
     file: Option<PathBuf>,
-    /// The package file of the installed version, if the hosts cannot get it any more.
+    /// The file of an installed package that changes, if the hosts cannot get it any more. May be repeated.
     #[arg(long, value_name = "FILE")]
-    previous: Option<PathBuf>,
+    previous: Vec<PathBuf>,
+    /// Install an archive without hooks as DIR/releases/VERSION, and point the link DIR/current at it.
+    #[arg(long, value_name = "DIR", requires = "archive")]
+    into: Option<String>,
+    /// Keep a folder that contains all of the archive. Otherwise its content becomes the release.
+    #[arg(long, requires = "into")]
+    keep_top: bool,
+    /// Accept symbolic links that lead out of the archive.
+    #[arg(long, requires = "archive")]
+    outside_links: bool,
+    /// Keep each host's former services and check, and the volumes, ports, variables, networks and other settings of
+    /// its container.
+    #[arg(long)]
+    inherit: bool,
+    /// Remove the component's old images that no rollback needs.
+    #[arg(long, requires = "container")]
+    prune: bool,
     /// The container's image.
     #[arg(long)]
     image: Option<String>,
@@ -96,78 +109,20 @@ struct Health {
     every: Option<Duration>,
 }
 
-#[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Rollout")]
-#[allow(clippy::struct_excessive_bools, reason = "these are flags")]
-struct Rollout {
-    /// Hosts, as for `hearsay exec`: all, web-*, label=value, @FILE, !NAME.
-    #[arg(long, required = true, value_name = "HOSTS")]
-    on: Option<String>,
-    /// Number of hosts, the first by name, that must succeed before any other is changed.
-    #[arg(long, default_value_t = 1, value_name = "NUMBER")]
-    canary: u32,
-    /// Number of hosts that change at once, or a percentage such as 25%. 0: all. Default: a tenth, rounded up.
-    #[arg(long, value_name = "NUMBER")]
-    parallel: Option<Parallel>,
-    /// Time for each of preparing, installing and restoring on a host. Default: 10m.
-    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
-    timeout: Option<Duration>,
-    /// Leave out hosts that are not connected. Otherwise they prevent the update.
-    #[arg(long)]
-    skip_absent: bool,
-    /// After a failure leave every host as it is. No later rollback is possible either.
-    #[arg(long)]
-    no_rollback: bool,
-    /// Install although the component is inconsistent, or has this version already.
-    #[arg(long)]
-    force: bool,
-    /// Key of the request. The same key means the same update, so a repeated command starts nothing twice.
-    #[arg(long, value_parser = submit::key)]
-    key: Option<String>,
-    /// Upload the files and print the plan, but ask no host, so their content is not checked.
-    #[arg(long)]
-    dry_run: bool,
-    /// Print `update NUMBER`, and do not wait. `hearsay update show --follow` waits for it later.
-    #[arg(long)]
-    detach: bool,
-}
-
 fn component(text: &str) -> Result<(String, String), &'static str> {
-    let remedy = "write NAME=VERSION, such as web=2.0. The commands ls, show, cancel and rollback come before any flag";
+    let remedy =
+        "write NAME=VERSION, such as web=2.0. The commands ls, show, sync, cancel and rollback come before any flag";
     text.split_once('=').map(|(name, version)| (name.to_owned(), version.to_owned())).ok_or(remedy)
 }
 
 impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        #[derive(Deserialize)]
-        struct Accepted {
-            id: u64,
-            #[serde(default)]
-            replayed: bool,
-        }
         let mut update = self.update()?;
         if let Some(file) = self.file() {
             update.release.artifact = Some(artifact::upload(client, file).await?);
         }
-        if let Some(file) = &self.details.previous {
-            update.release.previous = Some(artifact::upload(client, file).await?);
-        }
-        let body = serde_json::to_string(&update).map_err(Error::failed)?;
-        let Rollout { key, dry_run, detach, .. } = self.rollout;
-        if dry_run {
-            return show::preview(&client.send("POST", "/api/updates?dry_run=true", &body).await?, json);
-        }
-        let (interrupts, has_key) = ((!detach).then(Interrupts::catch).transpose()?, key.is_some());
-        let text = submit::send(client, "/api/updates", &body, key).await?;
-        let Accepted { id, replayed } = parse(&text)?;
-        if has_key && replayed {
-            output::complain(format_args!("the key belongs to update {id}: nothing new starts"));
-        }
-        match interrupts {
-            None if json => output::print(text),
-            None => output::print(format_args!("update {id}")),
-            interrupts => follow::run(client, text, Goal::New, json, interrupts).await,
-        }
+        update.release.set_previous_files(artifact::upload_all(client, &self.details.previous).await?);
+        self.rollout.run(client, Family::Updates, &serde_json::to_string(&update).map_err(Error::failed)?, json).await
     }
 
     fn file(&self) -> Option<&Path> {
@@ -176,7 +131,7 @@ impl Arguments {
 
     /// Returns the update, checked before anything is uploaded. Its artifacts are placeholders.
     fn update(&self) -> Result<NewUpdate, Error> {
-        let Self { component, source, details, health, rollout } = self;
+        let Self { component, source, details, health, rollout, limits } = self;
         let kind = match source {
             Source { archive: Some(_), .. } => Kind::Archive,
             Source { apt: true, .. } => Kind::Apt,
@@ -187,19 +142,22 @@ impl Arguments {
         let (name, version) = component.clone().unwrap_or_default();
         let mut release = Release::new(&name, &version, kind);
         release.artifact = self.file().map(|_| Digest::from([0; 32]));
-        release.previous = details.previous.as_ref().map(|_| Digest::from([0; 32]));
+        release.set_previous_files(vec![Digest::from([0; 32]); details.previous.len()]);
+        (release.into, release.keep_top) = (details.into.clone(), details.keep_top);
+        (release.outside_links, release.inherit, release.prune) =
+            (details.outside_links, details.inherit, details.prune);
         (release.image, release.module) = (details.image.clone(), details.module.clone());
         (release.arguments, release.services) = (details.arguments.clone(), health.services.clone());
         release.check.clone_from(&health.check);
         release.ready = health.ready.unwrap_or(release.ready);
         release.soak = health.soak.unwrap_or(release.soak);
         release.every = health.every.unwrap_or(release.every);
-        release.timeout = rollout.timeout.unwrap_or(release.timeout);
-        (release.no_rollback, release.force) = (rollout.no_rollback, rollout.force);
+        release.timeout = limits.timeout.unwrap_or(release.timeout);
+        (release.no_rollback, release.force) = (limits.no_rollback, limits.force);
         release.check().map_err(Error::Usage)?;
-        let on = target::read_lists(rollout.on.as_deref().unwrap_or_default(), Path::new(""))?;
-        let mut update = NewUpdate::new(release, Select::try_from(on).map_err(Error::Usage)?);
-        (update.canary, update.parallel, update.skip_absent) = (rollout.canary, rollout.parallel, rollout.skip_absent);
+        let mut update = NewUpdate::new(release, rollout.on()?);
+        update.canary = rollout.canary.unwrap_or(update.canary);
+        (update.parallel, update.skip_absent) = (rollout.parallel, rollout.skip_absent);
         Ok(update)
     }
 }

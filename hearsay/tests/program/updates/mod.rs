@@ -1,6 +1,8 @@
 //! Updates of several hosts.
 
 mod api;
+mod packages;
+mod releases;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -128,7 +130,7 @@ fn a_repeated_update_changes_nothing_and_keeps_the_way_back() {
     let update = ["update", "web=2", "--archive", &other, "--on", "all", "--soak", "0s"];
     assert!(fleet.demo.print(&update).contains("h1  updated 1 -> 2\n"));
     for id in 3..9 {
-        assert!(fleet.demo.print(&update).ends_with(&format!("update {id} SUCCESSFUL: 1 updated, none changed\n")));
+        assert!(fleet.demo.print(&update).ends_with(&format!("update {id} SUCCESSFUL: 1 unchanged\n")));
     }
     assert!(fleet.demo.run(&["update", "rollback", "8"]).error.contains("roll back the update that installed it"));
     assert_eq!(fleet.demo.run(&["update", "rollback", "2"]).code, Some(0));

@@ -60,11 +60,13 @@ impl Mirror {
         let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let alive = app.shared.alive.lock().unwrap_or_else(PoisonError::into_inner);
         let hosts = hosts.into_iter().filter(|host| account.sees(host)).map(|host| {
+            let facts =
+                if host.facts.is_empty() { "{}".to_owned() } else { crate::api::hosts::shown_facts(&host).to_string() };
             let fields = [
                 ("cluster", host.cluster),
                 ("connected", connected.contains(&host.name).to_string()),
                 ("alive", alive.get(&host.name).map_or_else(|| "unknown".to_owned(), bool::to_string)),
-                ("facts", if host.facts.is_empty() { "{}".to_owned() } else { host.facts }),
+                ("facts", facts),
             ];
             (host.name, fields)
         });

@@ -16,7 +16,7 @@ use super::site::Exit;
 use super::{STOP_TIMEOUT, SUPERVISE, scripts};
 use crate::command::environment;
 use crate::processes::{self, Process, STEP_MARK};
-use crate::steps::{cannot, hooks, lock, output, shell};
+use crate::steps::{archive::hooks, cannot, lock, output, shell};
 
 const LOOK: Duration = Duration::from_millis(10);
 

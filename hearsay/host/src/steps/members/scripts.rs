@@ -11,7 +11,7 @@ use rustix::process::geteuid;
 use super::folder::Folder;
 use crate::account::Account;
 use crate::env_file::{self, EnvFile, Note};
-use crate::steps::{cannot, hooks};
+use crate::steps::{archive::hooks, cannot};
 
 /// Longest file with secrets, in bytes.
 const SECRETS_MAX: u64 = 1 << 20;

@@ -1,6 +1,6 @@
 //! Chooses the changes of an update that can be undone without breaking a package that was installed since.
 
-use super::Change;
+use super::manager::Change;
 
 /// A package that must stay as it is, for the sake of another.
 #[derive(Debug, PartialEq)]

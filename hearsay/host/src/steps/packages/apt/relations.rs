@@ -1,6 +1,6 @@
 //! The relations between Debian packages. dpkg does not check those of other packages when it downgrades one.
 
-use super::needs::Need;
+use crate::steps::packages::needs::Need;
 
 /// The format in which dpkg prints an [`Entry`].
 pub(super) const FORMAT: &str = "${Package}\t${Version}\t${Architecture}\t${Multi-Arch}\t${Provides}\t\
@@ -88,9 +88,9 @@ pub(super) fn needs([staying, going, coming]: [&[Entry<'_>]; 3], compare: &mut C
 
 #[cfg(test)]
 mod tests {
-    use super::super::needs::choose;
-    use super::super::{Change, Package};
     use super::*;
+    use crate::steps::packages::manager::{Change, Package};
+    use crate::steps::packages::needs::choose;
 
     fn entry<'a>(name: &'a str, version: &'a str, depends: &'a str) -> Entry<'a> {
         Entry { name, version, architecture: "amd64", multi_arch: "", provides: "", depends, breaks: "" }
@@ -106,8 +106,7 @@ mod tests {
             entry("base", "2", ""),
         ];
         let old = [entry("base", "1", "")];
-        let package = |it: Entry<'_>| Package { name: it.name.into(), version: "2".into(), architecture: "all".into() };
-        let changes = new.map(|it| Change { old: None, new: package(it), round: 0 });
+        let changes = new.map(|it| Change::adding(Package::new(it.name, "2", "all")));
         let (undone, _) = choose("client", changes.iter().collect(), |undone| {
             let is_undone = |it: &Entry<'_>| undone.iter().any(|change| change.new.name == it.name);
             let (going, staying): (Vec<_>, Vec<_>) = new.into_iter().chain([later]).partition(is_undone);

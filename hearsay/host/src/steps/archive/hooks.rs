@@ -9,17 +9,21 @@ use std::process::Command;
 
 use rustix::fs::{Access, access};
 
-use super::component::list;
-use super::shell::has;
+use crate::steps::component::list;
+use crate::steps::shell::has;
 
-pub(super) const INSTALL: &str = "install_update.sh";
-pub(super) const CHECK: &str = "health_check.sh";
-pub(super) const ROLLBACK: &str = "rollback.sh";
+pub(in crate::steps) const INSTALL: &str = "install_update.sh";
+pub(in crate::steps) const CHECK: &str = "health_check.sh";
+pub(in crate::steps) const ROLLBACK: &str = "rollback.sh";
 
 const ELF: &[u8] = b"\x7fELF";
 
+pub(in crate::steps) fn has_any(folder: &Path) -> bool {
+    [INSTALL, CHECK, ROLLBACK].iter().any(|name| folder.join(name).exists())
+}
+
 /// Fails if a hook of an unpacked archive is missing, or could not start.
-pub(super) fn check(folder: &Path) -> Result<(), String> {
+pub(in crate::steps) fn check(folder: &Path) -> Result<(), String> {
     for name in [INSTALL, CHECK, ROLLBACK] {
         let path = folder.join(name);
         let Some(file) = fs::metadata(&path).ok().filter(fs::Metadata::is_file) else {
@@ -44,7 +48,7 @@ pub(super) fn check(folder: &Path) -> Result<(), String> {
 }
 
 /// Returns the command that runs a hook in its folder. A script without `#!` is one for `sh`.
-pub(super) fn command(folder: &Path, name: &str) -> Result<Command, String> {
+pub(in crate::steps) fn command(folder: &Path, name: &str) -> Result<Command, String> {
     let path = folder.join(name);
     let start = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
     check_interpreter(name, &start)?;
@@ -83,6 +87,9 @@ fn missing(folder: &Path, name: &str) -> String {
     }
     match names.iter().find(|other| *other != name && other.eq_ignore_ascii_case(name)) {
         Some(other) => format!("the archive has {other}, but no {name}: rename it"),
-        None => format!("the archive has no {name}: it needs {INSTALL}, {CHECK} and {ROLLBACK} at its top"),
+        None => format!(
+            "the archive has no {name}: it needs {INSTALL}, {CHECK} and {ROLLBACK} at its top, or --into DIR to do \
+             without"
+        ),
     }
 }

@@ -1,15 +1,19 @@
 //! The `docker` command.
 
+use std::io::{Seek as _, Write as _};
 use std::process::Command;
 
+use rustix::fs::{MemfdFlags, memfd_create};
 use serde::Deserialize;
+use serde_json::Value;
 
-use super::shell::{Mode, Shell, tool};
+use crate::steps::kind::Bench;
+use crate::steps::shell::{Mode, Shell, tool};
 
 /// The parts of `docker container inspect` that matter here.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Container {
+pub(in crate::steps) struct Container {
     pub(super) id: String,
     name: String,
     /// Id of its image.
@@ -18,6 +22,9 @@ pub(super) struct Container {
     state: State,
     config: Config,
     host_config: HostConfig,
+    /// All that Docker has printed.
+    #[serde(skip)]
+    pub(super) whole: Value,
 }
 
 #[derive(Debug, Deserialize)]
@@ -63,15 +70,37 @@ struct RestartPolicy {
 
 impl Container {
     /// Returns the container with exactly this name or id.
-    pub(super) fn find(shell: &mut Shell, wanted: &str) -> Result<Option<Self>, String> {
+    pub(in crate::steps) fn find(shell: &mut Shell, wanted: &str) -> Result<Option<Self>, String> {
         let ended = shell.execute("docker", &mut docker(&["container", "inspect", wanted]), Mode::Asked)?;
         if !ended.status.success() && ended.error.to_lowercase().contains("no such container") {
             return Ok(None);
         }
-        let found: Vec<Self> = serde_json::from_str(&ended.success("docker inspect")?)
-            .map_err(|error| format!("cannot read the answer of docker inspect: {error}"))?;
+        let found = Self::parse(&ended.success("docker inspect")?)?;
         // Docker also takes a name such as `db` for the start of an id.
         Ok(found.into_iter().find(|container| container.name() == wanted || container.id == wanted))
+    }
+
+    /// Returns the containers that run, ordered by id.
+    pub(super) fn running(shell: &mut Shell) -> Result<Vec<Self>, String> {
+        let ids = ask(shell, &mut docker(&["ps", "--quiet", "--no-trunc"]))?;
+        let (mut ids, mut all) = (Vec::from_iter(ids.lines()), Vec::new());
+        ids.sort_unstable();
+        for some in ids.chunks(100) {
+            // It fails for one that has gone since, and prints the others.
+            let ended = shell.execute("docker", docker(&["container", "inspect"]).args(some), Mode::Asked)?;
+            all.extend(Self::parse(&ended.out)?);
+        }
+        Ok(all)
+    }
+
+    fn parse(text: &str) -> Result<Vec<Self>, String> {
+        let read = |whole: Value| Self::deserialize(&whole).map(|container| Self { whole, ..container });
+        let all = serde_json::from_str::<Vec<Value>>(text).and_then(|all| all.into_iter().map(read).collect());
+        all.map_err(|error| format!("cannot read the output of docker inspect: {error}"))
+    }
+
+    pub(in crate::steps) fn is_paused(&self) -> bool {
+        self.state.status == "paused"
     }
 
     pub(super) fn name(&self) -> &str {
@@ -113,12 +142,12 @@ impl Container {
     }
 }
 
-pub(super) fn docker(arguments: &[&str]) -> Command {
+pub(in crate::steps) fn docker(arguments: &[&str]) -> Command {
     tool("docker", arguments)
 }
 
 /// Runs a command of Docker, and returns its output. The error is Docker's message, without its hint at `--help`.
-pub(super) fn ask(shell: &mut Shell, command: &mut Command) -> Result<String, String> {
+pub(in crate::steps) fn ask(shell: &mut Shell, command: &mut Command) -> Result<String, String> {
     let name = format!("docker {}", command.get_args().next().unwrap_or_default().display());
     let mut ended = shell.execute(&name, command, Mode::Asked)?;
     let is_cause = |line: &&str| !line.contains("--help'") && !line.starts_with("Usage:");
@@ -126,9 +155,31 @@ pub(super) fn ask(shell: &mut Shell, command: &mut Command) -> Result<String, St
     Ok(ended.success(&name)?.trim().to_owned())
 }
 
+/// Sends a request to the engine's API through the command, which knows where the engine is.
+pub(super) fn post(at: &mut Bench, path: &str, body: &Value) -> Result<Value, String> {
+    let body = body.to_string();
+    let head = format!("POST {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n");
+    let write = || {
+        let mut file = std::fs::File::from(memfd_create("request", MemfdFlags::CLOEXEC)?);
+        write!(file, "{head}Content-Length: {}\r\n\r\n{body}", body.len())?;
+        file.rewind().map(|()| file)
+    };
+    at.shell.feed(write().map_err(|error| format!("cannot write a request for Docker: {error}"))?);
+    let response = ask(&mut at.shell, &mut docker(&["system", "dial-stdio"]))?;
+    let content: Value =
+        response.split_once("\r\n\r\n").and_then(|it| serde_json::from_str(it.1).ok()).unwrap_or_default();
+    match response.split(' ').nth(1) {
+        Some(status) if status.starts_with('2') => Ok(content),
+        _ => Err(format!(
+            "Docker refuses: {}",
+            content["message"].as_str().or(response.lines().next()).unwrap_or_default()
+        )),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
 

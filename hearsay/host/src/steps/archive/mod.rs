@@ -1,20 +1,28 @@
-//! The kind `archive`: a tar file whose hooks install, check and roll back.
+//! The kind `archive`. Its `hooks` install, check and roll back, unless it is a `plain` one.
+
+pub(super) mod hooks;
+mod plain;
 
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use base::atomic::sync_folder;
 use control::installer::{Findings, Phase, Record, Side};
 use control::model::digest::Digest;
 use control::model::release::Release;
 use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
-use super::component::{create_folder, delete};
-use super::kind::{Bench, Kind, changed, details, findings, short};
-use super::{cannot, hooks};
-use crate::unpack::unpack;
+use super::cannot;
+use super::component::{create_folder, delete, list};
+use super::kind::{Bench, Footprint, Kind, changed, details, findings, short};
+use crate::unpack::{Links, unpack_with};
+pub(super) use plain::Plain;
+
+/// The folder in which the archiver of macOS keeps attributes.
+const ATTRIBUTES: &str = "__MACOSX";
 
 pub(super) struct Archive;
 
@@ -26,12 +34,14 @@ struct Details {
 
 impl Kind for Archive {
     fn prepare(&self, at: &mut Bench, _: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String> {
-        require_link(at)?;
+        require_link(&link_of(at))?;
         let stored = folder(at, new)?;
         if stored.exists() && hooks::check(&stored).is_ok() {
             at.shell.say("the archive is stored already");
         } else {
-            store(at, artifact(new)?, &stored)?;
+            let partial = at.component.releases().join("unpacking");
+            store(at, new, &partial, &stored, hooks::has_any)?;
+            hooks::check(&stored).inspect_err(|_| drop(delete(&stored)))?;
         }
         if let Some(old) = current.map(|record| &record.release).filter(|_| !new.no_rollback)
             && !folder(at, old)?.exists()
@@ -51,6 +61,10 @@ impl Kind for Archive {
     fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let is_unchanged = details::<Details>(record)?.link == read_link(at) && folder(at, &record.release)?.exists();
         if is_unchanged { Ok(()) } else { Err(changed(record)) }
+    }
+
+    fn footprint(&self, at: &mut Bench, _: &Record) -> Result<Footprint, String> {
+        Ok(Footprint { folders: vec![at.component.root(), at.component.releases()], ..Footprint::default() })
     }
 
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
@@ -84,21 +98,41 @@ impl Kind for Archive {
     }
 }
 
-/// Downloads and unpacks an archive. The folder gets its name when it is complete and durable.
-fn store(at: &mut Bench, artifact: &Digest, stored: &Path) -> Result<(), String> {
-    let partial = at.component.releases().join("unpacking");
-    delete(&partial)?;
-    let file = at.download(artifact)?;
+/// Downloads an archive, and unpacks it in `partial`. The folder gets its name when it is complete and durable.
+///
+/// If all is in one folder that `is_wrapper` accepts, that takes the place of the archive's top.
+fn store(
+    at: &mut Bench,
+    release: &Release,
+    partial: &Path,
+    stored: &Path,
+    is_wrapper: impl Fn(&Path) -> bool,
+) -> Result<(), String> {
+    delete(partial)?;
+    let file = at.download(artifact(release)?)?;
     at.shell.say("unpacking");
-    create_folder(&partial, 0o755)?;
-    let unpacked = unpack(&file, &partial).and_then(|()| hooks::check(&partial));
-    delete(&file)?;
-    if unpacked.is_err() {
-        let _ = delete(&partial);
-        return unpacked;
-    }
-    delete(stored)?;
-    fs::rename(&partial, stored).map_err(cannot("create", stored))
+    create_folder(partial, 0o755)?;
+    let unpacked = unpack_with(&file, partial, if release.outside_links { Links::Anywhere } else { Links::Optional });
+    let moved = unpacked.and_then(|link_to_top| {
+        let names = list(partial).map_err(cannot("read", partial))?;
+        let wrapper = match &Vec::from_iter(names.iter().filter(|name| *name != ATTRIBUTES))[..] {
+            [only] => Some(partial.join(only)).filter(|top| top.is_dir() && !top.is_symlink() && is_wrapper(top)),
+            _ => None,
+        };
+        if let Some(link) = link_to_top.filter(|_| wrapper.is_some() && !release.outside_links) {
+            return Err(format!(
+                "the link {link:?} leads out of the archive's top folder: allow that with --outside-links"
+            ));
+        }
+        wrapper
+            .iter()
+            .flat_map(|top| top.file_name())
+            .for_each(|top| at.shell.say(&format!("using its folder {top:?}")));
+        delete(stored)?;
+        fs::rename(wrapper.as_deref().unwrap_or(partial), stored).map_err(cannot("create", stored))?;
+        sync_folder(stored.parent().unwrap_or(stored)).map_err(cannot("create", stored))
+    });
+    moved.and(delete(partial)).and(delete(&file))
 }
 
 fn artifact(release: &Release) -> Result<&Digest, String> {
@@ -115,12 +149,15 @@ fn target(release: &Release) -> Result<PathBuf, String> {
 }
 
 fn read_link(at: &Bench) -> Option<PathBuf> {
-    fs::read_link(at.component.root().join("current")).ok()
+    fs::read_link(link_of(at)).ok()
+}
+
+fn link_of(at: &Bench) -> PathBuf {
+    at.component.root().join("current")
 }
 
 /// Fails if somebody has put a file or folder in the place of `current`.
-fn require_link(at: &Bench) -> Result<(), String> {
-    let link = at.component.root().join("current");
+fn require_link(link: &Path) -> Result<(), String> {
     if link.exists() && !link.is_symlink() {
         return Err(format!("{} is no link, and would be deleted: move it away", link.display()));
     }
@@ -129,13 +166,21 @@ fn require_link(at: &Bench) -> Result<(), String> {
 
 /// Points `current` at a release, or deletes it.
 fn switch(at: &Bench, release: Option<&Release>) -> Result<(), String> {
-    require_link(at)?;
     // A hook may have deleted the folder.
     create_folder(&at.component.root(), 0o755)?;
-    let (link, new) = (at.component.root().join("current"), at.component.root().join(".current"));
-    let Some(release) = release else { return delete(&link) };
+    point(&link_of(at), release.map(target).transpose()?.as_deref())
+}
+
+/// Replaces or deletes a link, atomically and durably.
+fn point(link: &Path, target: Option<&Path>) -> Result<(), String> {
+    require_link(link)?;
+    let new = link.with_file_name(".current");
     delete(&new)?;
-    symlink(target(release)?, &new).and_then(|()| fs::rename(&new, &link)).map_err(cannot("replace", &link))
+    match target {
+        Some(target) => symlink(target, &new).and_then(|()| fs::rename(&new, link)).map_err(cannot("replace", link))?,
+        None => delete(link)?,
+    }
+    sync_folder(link.parent().unwrap_or(link)).map_err(cannot("replace", link))
 }
 
 /// Runs a hook of the new release.

@@ -1,0 +1,107 @@
+//! Rolling back an update that has ended. Each host goes back one step, so the later updates are judged per host.
+
+use super::Fleet;
+use crate::engine::{Problem, Refusal, list_hosts, refuse};
+use crate::model::job::JobId;
+use crate::model::release::Kind;
+use crate::model::time::Now;
+use crate::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
+
+impl Fleet {
+    pub(super) fn roll_back(
+        &mut self,
+        now: Now,
+        who: &str,
+        mut saved: SavedUpdate,
+        later: &[SavedUpdate],
+    ) -> Result<JobId, Refusal> {
+        let (id, noun) = (saved.update.id, saved.update.release.noun());
+        let obstacle = match self.rollouts.get(&id).map_or(saved.update.state, |rollout| rollout.row.state) {
+            // The response to the first request may have been lost.
+            State::RollingBack => return Ok(id),
+            State::Running => Some(format!("is running: `hearsay {noun} cancel {id}` stops it and rolls it back")),
+            State::RolledBack => Some("is rolled back already".to_owned()),
+            _ if saved.update.release.no_rollback => {
+                Some("was started with `no_rollback`: install the old version with a new update".to_owned())
+            }
+            _ if saved.update.unchanged => Some(format!("changed no host: roll back the {noun} that installed it")),
+            State::Failed => Some("changed no host, so there is nothing to roll back".to_owned()),
+            _ => later.iter().find_map(|later| saved.obstacle(later)),
+        };
+        if let Some(obstacle) = obstacle {
+            return Err(refuse(Problem::Conflict, format!("{noun} {id} {obstacle}")));
+        }
+        let name = &saved.update.release.name;
+        for row in saved.hosts.iter_mut().filter(|row| can_be_restored(row)) {
+            let is_followed = later.iter().any(|it| it.update.release.name == *name && it.host(&row.host).is_some());
+            row.state = match self.engine.host_row(&row.host) {
+                None => HostState::Removed,
+                // It has nothing to undo, and may no longer have the record.
+                Some(_) if !has_changed(row) && is_followed => HostState::Restored,
+                Some(_) => HostState::Owed,
+            };
+            (row.failed_restores, row.reason) = (0, None);
+        }
+        let reason = format!("requested by {who}");
+        self.record(now, who, &format!("{noun}.rolling_back"), Some(id), None, reason.clone());
+        saved.update.reason.get_or_insert(reason);
+        (saved.update.state, saved.update.ended_at) = (State::RollingBack, None);
+        self.save_and_add(saved);
+        Ok(id)
+    }
+}
+
+impl SavedUpdate {
+    /// Returns the reason why a later update or patch rules out the rollback of this one, if it does.
+    #[must_use]
+    pub fn obstacle(&self, later: &Self) -> Option<String> {
+        let Update { id, release, state, .. } = &later.update;
+        let own = &self.update.release;
+        let is_same = release.name == own.name;
+        // A later update that stayed on a host may have deleted the old version there.
+        let has_stayed = match state {
+            State::Failed => release.no_rollback,
+            State::RolledBack => is_same && later.update.succeeded_at.is_some(),
+            _ => true,
+        };
+        let has_package = |row: &UpdateHost| {
+            let mut planned = row.packages.iter().flatten().filter_map(|&index| later.update.packages.get(index));
+            matches!(own.kind, Kind::Apt | Kind::Dnf) && planned.any(|planned| planned.upgrade.name == own.name)
+        };
+        let is_in_the_way = |row: &UpdateHost| match state {
+            State::Running => true,
+            State::RollingBack if row.state == HostState::Owed => true,
+            _ => has_changed(row) && (is_same || has_package(row)),
+        };
+        let restored = self.hosts.iter().filter(|row| has_stayed && can_be_restored(row) && has_changed(row));
+        let hosts = list_hosts(restored.map(|row| &row.host).filter(|it| later.host(it).is_some_and(is_in_the_way)))?;
+        let noun = release.noun();
+        let remedy = match state {
+            State::Running | State::RollingBack => "wait for its end".to_owned(),
+            _ if is_same => {
+                "a rollback goes back one step only, so install the old version with a new update".to_owned()
+            }
+            _ => format!("that changed {}, so roll it back first", own.name),
+        };
+        Some(format!("was followed by {noun} {id} on {hosts}: {remedy}"))
+    }
+}
+
+fn can_be_restored(row: &UpdateHost) -> bool {
+    matches!(row.state, HostState::Updated | HostState::Inconsistent)
+}
+
+fn has_changed(row: &UpdateHost) -> bool {
+    match row.state {
+        HostState::Untouched | HostState::Skipped => false,
+        HostState::Inconsistent => true,
+        _ => !row.unchanged,
+    }
+}
+
+/// Returns a later update of which only the row is known, as if it had treated all hosts of an earlier one alike.
+pub(super) fn on_hosts_of(earlier: &SavedUpdate, update: Update) -> SavedUpdate {
+    let row = |row: &UpdateHost| UpdateHost { state: HostState::Updated, unchanged: update.unchanged, ..row.clone() };
+    let hosts = earlier.hosts.iter().map(row).collect();
+    SavedUpdate::new(update, hosts)
+}

@@ -1,0 +1,132 @@
+//! Chooses the release and the hosts of `update sync`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{HostComponent, Start};
+use crate::engine::{Problem, Refusal, list_hosts, refuse};
+use crate::model::job::JobId;
+use crate::model::release::{Kind, Release};
+use crate::model::select::Select;
+use crate::model::spec::Parallel;
+use crate::model::step::Ticket;
+use crate::model::update::{HostState, Inherited, NewUpdate, SavedUpdate, State};
+use crate::model::version::is_newer;
+
+/// The latest release among some hosts, and how each of them stands to it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The update that introduced the release.
+    pub source: JobId,
+    /// The release's version.
+    pub version: String,
+    /// The hosts that get it.
+    pub lagging: Vec<String>,
+    /// The hosts that have it.
+    pub current: Vec<String>,
+    /// The hosts that keep a newer version, with that version.
+    pub ahead: BTreeMap<String, String>,
+}
+
+/// Returns the plan for some hosts, and the update that carries it out unless none is lagging.
+///
+/// `updates` and `components` are those with this name. The updates have the newest first.
+///
+/// # Errors
+/// No update has succeeded on these hosts, or a new host would lack what the others have inherited.
+pub fn plan(
+    name: &str,
+    hosts: &[String],
+    updates: &[SavedUpdate],
+    components: &[HostComponent],
+    (author, ticket): (String, Ticket),
+) -> Result<(Plan, Option<Start>), Refusal> {
+    let installed: BTreeMap<&String, &String> = components.iter().map(|it| (&it.host, &it.component.version)).collect();
+    let standing = |host: &String| {
+        let version = *installed.get(host)?;
+        // A repetition outlasts the rollback of the update that it repeats. A patch leaves a newer version.
+        let own = || history(updates, host);
+        let is_patched = |Release { kind, version: own, .. }: &Release| is_newer(*kind, version, own);
+        own()
+            .find(|it| it.update.release.version == *version)
+            .or_else(|| own().find(|it| is_patched(&it.update.release)))
+    };
+    let standing: BTreeMap<&String, &SavedUpdate> = hosts.iter().filter_map(|it| Some((it, standing(it)?))).collect();
+    let Some(latest) = standing.values().max_by_key(|saved| origin(saved)) else {
+        let detail = format!("no update of {name} has succeeded on these hosts: select one that has it too");
+        return Err(refuse(Problem::Missing, detail));
+    };
+    let wanted = &latest.update.release;
+    let (lagging, current, ahead) = Default::default();
+    let mut plan = Plan { source: origin(latest), version: wanted.version.clone(), lagging, current, ahead };
+    for host in hosts {
+        let own = standing.get(host).map(|saved| &saved.update.release).filter(|own| own.version == wanted.version);
+        let is_other_build = own.is_some_and(|own| (&own.artifact, &own.image) != (&wanted.artifact, &wanted.image));
+        match installed.get(host) {
+            Some(&version) if is_newer(wanted.kind, version, &wanted.version) => {
+                plan.ahead.insert(host.clone(), version.clone());
+            }
+            Some(&version) if *version == wanted.version && !is_other_build => plan.current.push(host.clone()),
+            _ => plan.lagging.push(host.clone()),
+        }
+    }
+    if plan.lagging.is_empty() {
+        return Ok((plan, None));
+    }
+    let (release, is_complete) = with_inherited(latest);
+    // A host may have a newer package, container or module than its component says.
+    let release = Release { force: false, no_downgrade: release.kind != Kind::Archive, ..release };
+    if let Some(new) = list_hosts(plan.lagging.iter().filter(|host| !is_complete && !installed.contains_key(host))) {
+        let detail = format!(
+            "{name} has inherited options that only its hosts know, so {new} would lack them: install it there with \
+             `hearsay update` and all options"
+        );
+        return Err(refuse(Problem::Conflict, detail));
+    }
+    let on = Select::try_from(plan.lagging.join(",")).map_err(|detail| refuse(Problem::Invalid, detail))?;
+    let mut update = NewUpdate::new(release, on);
+    update.canary = latest.hosts.iter().filter(|row| row.canary).count().try_into().unwrap_or(u32::MAX);
+    update.parallel = Some(Parallel::Hosts(latest.update.parallel));
+    let mut start = Start::new(author, update, ticket);
+    start.sync_of = Some(plan.source);
+    start.inherited = wanted.inherit.then(|| Inherited { is_complete: Some(is_complete), ..Inherited::default() });
+    Ok((plan, Some(start)))
+}
+
+/// Returns what a release with `inherit` gets from its predecessor on these hosts. `updates` are as for [`plan`].
+#[must_use]
+pub fn inheritance(release: &Release, hosts: &[String], updates: &[SavedUpdate]) -> Inherited {
+    let standing = hosts.iter().filter_map(|host| history(updates, host).next());
+    let Some(latest) = standing.max_by_key(|saved| origin(saved)) else { return Inherited::default() };
+    let (earlier, is_complete) = with_inherited(latest);
+    let is_mixed =
+        !release.arguments.is_empty() && !earlier.arguments.is_empty() && release.arguments != earlier.arguments;
+    let Release { services, check, arguments, .. } = earlier;
+    Inherited { services, check, arguments, is_complete: Some(is_complete && !is_mixed) }
+}
+
+fn origin(saved: &SavedUpdate) -> JobId {
+    saved.update.sync_of.unwrap_or(saved.update.id)
+}
+
+/// Returns the successful updates of a host, the newest first.
+fn history<'a>(updates: &'a [SavedUpdate], host: &str) -> impl Iterator<Item = &'a SavedUpdate> {
+    let is_updated = move |saved: &SavedUpdate| saved.host(host).is_some_and(|row| row.state == HostState::Updated);
+    updates.iter().filter(move |saved| saved.update.state == State::Successful && is_updated(saved))
+}
+
+/// Returns the release of an update with what it has inherited, and false if its containers have further options.
+fn with_inherited(saved: &SavedUpdate) -> (Release, bool) {
+    let mut release = saved.update.release.clone();
+    let Inherited { services, check, arguments, is_complete } = saved.update.inherited.clone().unwrap_or_default();
+    release.inherit_checks(&Release { services, check, ..release.clone() });
+    if release.arguments.is_empty() {
+        release.arguments = arguments;
+    }
+    // Without a predecessor, it has inherited from containers that somebody started, if from any.
+    let is_complete = is_complete.unwrap_or_else(|| saved.hosts.iter().all(|row| row.previous.is_none()));
+    let is_complete = is_complete || !release.inherit || release.kind != Kind::Container;
+    (release, is_complete)
+}

@@ -1,0 +1,44 @@
+//! How a release follows the one that a host has.
+
+use std::path::Path;
+
+use super::Surroundings;
+use crate::model::release::{Kind, Release};
+use crate::model::version::is_newer;
+
+/// Returns the release as this host installs it: with the checks that it inherits. Warns about those that it drops.
+pub(super) fn follow(host: &mut impl Surroundings, old: Option<&Release>, new: &Release) -> Result<Release, String> {
+    let (mut new, Some(old)) = (new.clone(), old) else { return Ok(new.clone()) };
+    let name = &old.name;
+    if old.kind != new.kind {
+        return Err(format!("{name} has the kind {} here: keep that kind, or choose another name", old.kind.name()));
+    }
+    if old.into.as_deref().map(Path::new) != new.into.as_deref().map(Path::new) {
+        let manner = old.into.as_ref().map_or_else(|| "by hooks".to_owned(), |folder| format!("with --into {folder}"));
+        return Err(format!("{name} was installed {manner} here: keep that, or choose another name"));
+    }
+    if new.inherit {
+        new.inherit_checks(old);
+    }
+    // An update of Hearsay gets its unit and a check without being asked.
+    if !new.is_hearsay() {
+        let services =
+            old.services.iter().filter(|unit| !new.has_service(unit)).map(|unit| format!("--service {unit}"));
+        let check = old.check.iter().filter(|_| new.check.is_none()).map(|check| format!("--check {check:?}"));
+        for dropped in services.chain(check) {
+            host.warn(&format!("this update drops {dropped}: --inherit keeps it"));
+        }
+    }
+    Ok(new)
+}
+
+/// Fails if a release forbids going back from the installed version.
+pub(super) fn refuse_downgrade(new: &Release, installed: &str) -> Result<(), String> {
+    // A container that somebody started has the name of its image as its version.
+    let version =
+        if new.kind == Kind::Container { installed.rsplit(':').next().unwrap_or(installed) } else { installed };
+    if new.no_downgrade && is_newer(new.kind, version, &new.version) {
+        return Err(format!("{} {installed} is newer than {}: exclude this host with `!NAME`", new.name, new.version));
+    }
+    Ok(())
+}

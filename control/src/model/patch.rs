@@ -1,0 +1,264 @@
+//! Patches: updates that upgrade the packages which each host has installed.
+//!
+//! A patch is an [update](super::update) whose release has the kind [`Kind::Patch`] and the name [`NAME`].
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::digest::Digest;
+use super::duration;
+use super::release::{Kind, Release, check_units, check_word};
+use super::report::Staleness;
+use super::select::{Select, fits};
+use super::spec::Parallel;
+use super::time::Time;
+use super::update::NewUpdate;
+
+/// The name under which hosts and the server keep patches. No component can have it.
+pub const NAME: &str = "_patches";
+
+/// Most packages of a patch on one host, and of its list of pending ones. They must fit into its facts.
+pub const PACKAGES_MAX: usize = 1500;
+
+/// Most names or patterns in each list of a request.
+const PATTERNS_MAX: usize = 200;
+
+/// Longest name of a package with its version, in bytes.
+const PATTERN_MAX: usize = 200;
+
+/// Default time limit for each of preparing, installing and restoring.
+const TIMEOUT: Duration = Duration::from_secs(1800);
+
+/// The packages that a patch upgrades, and the units that it restarts.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Choice {
+    /// Names, patterns with `*`, or `NAME=VERSION`. Without any, all packages are chosen.
+    pub packages: Vec<String>,
+    /// True if only packages with a security update are chosen.
+    pub security: bool,
+    /// Names or patterns of packages that must not change.
+    pub exclude: Vec<String>,
+    /// Units that are restarted on hosts where they run, if packages have changed or they are stale.
+    pub restart: Vec<String>,
+    /// True if units with stale libraries are restarted.
+    pub restart_stale: bool,
+    /// True if hosts use their package lists as they are.
+    pub no_refresh: bool,
+}
+
+impl Choice {
+    pub(super) fn check(&self) -> Result<(), String> {
+        for (field, list, others) in [("packages", &self.packages, "._+-~:^="), ("exclude", &self.exclude, "._+-")] {
+            if list.len() > PATTERNS_MAX {
+                return Err(format!("`{field}` has {} names, and may have {PATTERNS_MAX}: use `*`", list.len()));
+            }
+            for pattern in list {
+                let (name, version) = pattern.split_once('=').unwrap_or((pattern, "0"));
+                let is_plain =
+                    !pattern.contains('=') && check_word(field, &name.replace('*', "x"), others, PATTERN_MAX).is_ok();
+                if !is_plain {
+                    check_word(field, pattern, others, PATTERN_MAX)?;
+                }
+                if name.contains(':') || version.is_empty() || version.contains('=') {
+                    return Err(format!(
+                        "`{field}` has {pattern:?}: write NAME or NAME=VERSION, without an architecture"
+                    ));
+                }
+            }
+        }
+        check_units("restart", &self.restart)
+    }
+
+    /// Returns whether a package must not change.
+    #[must_use]
+    pub fn excludes(&self, name: &str) -> bool {
+        self.exclude.iter().any(|pattern| fits(pattern, name))
+    }
+
+    /// Returns whether a pending upgrade is chosen, other than by a version.
+    #[must_use]
+    pub fn includes(&self, upgrade: &Upgrade) -> bool {
+        let is_named = self.packages.is_empty() || self.packages.iter().any(|pattern| fits(pattern, &upgrade.name));
+        let is_pinned = self.pinned().any(|(name, _)| name == upgrade.name);
+        is_named && !is_pinned && (upgrade.security || !self.security) && !self.excludes(&upgrade.name)
+    }
+
+    /// Returns the names and versions of the packages that were given as `NAME=VERSION`.
+    pub fn pinned(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.packages.iter().filter_map(|package| package.split_once('='))
+    }
+
+    /// Returns the names and patterns that none of these packages fits.
+    #[must_use]
+    pub fn unmatched(&self, installed: &[&str]) -> Vec<&str> {
+        let names = self.packages.iter().map(|package| package.split('=').next().unwrap_or(package));
+        names.filter(|pattern| !installed.iter().any(|name| fits(pattern, name))).collect()
+    }
+}
+
+/// A change of one package.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Upgrade {
+    /// Name of the package.
+    pub name: String,
+    /// Its architecture.
+    pub architecture: String,
+    /// The installed version, unless the package is added.
+    pub old: Option<String>,
+    /// The version that replaces it.
+    pub new: String,
+    /// True if it contains a security update.
+    pub security: bool,
+    /// True if the package is held, or its upgrade would need a held package or remove one. A patch leaves it out.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub kept_back: bool,
+}
+
+/// A change that a patch has fixed for the hosts with one operating system.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Planned {
+    /// The operating system and its release, such as `debian 12`.
+    pub system: String,
+    /// The change.
+    #[serde(flatten)]
+    pub upgrade: Upgrade,
+}
+
+/// The result of a host's last search for updates.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Pending {
+    /// Time of the search, on the host's clock.
+    pub checked_at: Time,
+    /// True if packages have changed since.
+    pub outdated: bool,
+    /// The reason why the list may be incomplete.
+    pub problem: Option<String>,
+    /// The upgrades.
+    pub packages: Vec<Upgrade>,
+    /// What still runs replaced files.
+    #[serde(flatten)]
+    pub staleness: Staleness,
+}
+
+/// The step that searches for updates.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Scan {
+    /// True if the host uses its package lists as they are.
+    pub no_refresh: bool,
+}
+
+impl Scan {
+    /// Time limit of the step.
+    pub const TIMEOUT: Duration = Duration::from_secs(600);
+}
+
+/// A patch that a user asks for. The fields are those of [`Choice`] and of [`NewUpdate`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct NewPatch {
+    on: Select,
+    #[serde(default)]
+    packages: Vec<String>,
+    #[serde(default)]
+    security: bool,
+    #[serde(default)]
+    exclude: Vec<String>,
+    #[serde(default)]
+    restart: Vec<String>,
+    #[serde(default)]
+    restart_stale: bool,
+    #[serde(default)]
+    no_refresh: bool,
+    #[serde(default)]
+    previous: Vec<Digest>,
+    canary: Option<u32>,
+    parallel: Option<Parallel>,
+    check: Option<String>,
+    #[serde(default, with = "duration::option")]
+    ready: Option<Duration>,
+    #[serde(default, with = "duration::option")]
+    soak: Option<Duration>,
+    #[serde(default, with = "duration::option")]
+    timeout: Option<Duration>,
+    #[serde(default)]
+    skip_absent: bool,
+    #[serde(default)]
+    no_rollback: bool,
+    #[serde(default)]
+    force: bool,
+}
+
+impl Release {
+    /// Returns the release of a patch, with the default times.
+    #[must_use]
+    pub fn of_patch(choice: Choice) -> Self {
+        let version = match &choice {
+            Choice { security: true, .. } => "security",
+            Choice { packages, .. } if packages.is_empty() => "all",
+            Choice { .. } => "selected",
+        };
+        Self { patch: Some(choice), timeout: TIMEOUT, ..Self::new(NAME, version, Kind::Patch) }
+    }
+}
+
+impl From<NewPatch> for NewUpdate {
+    fn from(patch: NewPatch) -> Self {
+        let NewPatch { packages, security, exclude, restart, restart_stale, no_refresh, .. } = patch;
+        let usual = Release::of_patch(Choice { packages, security, exclude, restart, restart_stale, no_refresh });
+        let mut release = Release {
+            check: patch.check,
+            ready: patch.ready.unwrap_or(usual.ready),
+            soak: patch.soak.unwrap_or(usual.soak),
+            timeout: patch.timeout.unwrap_or(usual.timeout),
+            no_rollback: patch.no_rollback,
+            force: patch.force,
+            ..usual
+        };
+        release.set_previous_files(patch.previous);
+        let usual = Self::new(release, patch.on);
+        let canary = patch.canary.unwrap_or(usual.canary);
+        Self { canary, parallel: patch.parallel, skip_absent: patch.skip_absent, ..usual }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn choice(packages: &[&str], security: bool) -> Choice {
+        let packages = packages.iter().map(ToString::to_string).collect();
+        Choice { packages, security, exclude: vec!["*-doc".to_owned()], ..Choice::default() }
+    }
+
+    #[test]
+    fn names_patterns_and_security_narrow_the_choice() {
+        let chosen = |choice: Choice| {
+            let pending = [("libc6", true), ("libc-doc", true), ("libfoo", false), ("tzdata", false)];
+            let pending = pending.map(|(name, security)| Upgrade { name: name.into(), security, ..Upgrade::default() });
+            pending.iter().filter(|it| choice.includes(it)).map(|it| &*it.name).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(chosen(choice(&[], false)), "libc6 libfoo tzdata");
+        assert_eq!(chosen(choice(&[], true)), "libc6");
+        assert_eq!(chosen(choice(&["lib*", "libc6=2"], false)), "libfoo");
+        assert_eq!(choice(&["lib*", "ngnix", "vim=2"], false).unmatched(&["libc6", "nginx", "vim"]), ["ngnix"]);
+    }
+
+    #[test]
+    fn a_name_is_never_an_option() {
+        assert_eq!(choice(&["g++", "*ssl*", "redis=5:7.0~u1"], false).check(), Ok(()));
+        for wrong in ["-o", "", "a b", "a=", "a*=1", "a=1=2", "./a.deb", "libc6:i386"] {
+            assert!(choice(&[wrong], false).check().unwrap_err().starts_with("`packages`"), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! What a host has to say about an update, beside the result of its steps.
+
+use serde::{Deserialize, Serialize};
+
+use super::patch::Upgrade;
+use super::step::Ticket;
+use super::text;
+
+/// Most lines of each list.
+pub const LINES_MAX: usize = 40;
+
+/// Longest line, in bytes.
+const LINE_MAX: usize = 400;
+
+/// A host's report on the update whose step ran last.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The update.
+    pub ticket: Ticket,
+    /// The part for people.
+    #[serde(flatten)]
+    pub notes: Notes,
+    /// The changes of a patch, from its preparation until its installation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<Plan>,
+}
+
+/// Things to know about a host after an update.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Notes {
+    /// Effects that the author may not expect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// The units that were restarted on request.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restarted: Vec<String>,
+    /// What still runs replaced files.
+    #[serde(flatten)]
+    pub staleness: Staleness,
+}
+
+/// Software that has been replaced on the disk, and still runs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Staleness {
+    /// The units, and the processes outside of units, that use a deleted library or program.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stale: Vec<String>,
+    /// The reason why the host needs a reboot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reboot: Option<String>,
+}
+
+/// The packages that a patch changes on one host.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The operating system and its release, such as `debian 12`.
+    pub system: String,
+    /// The changes.
+    pub packages: Vec<Upgrade>,
+}
+
+impl Report {
+    /// Returns an empty report.
+    #[must_use]
+    pub fn new(ticket: Ticket) -> Self {
+        Self { ticket, notes: Notes::default(), plan: None }
+    }
+}
+
+impl Notes {
+    /// Returns the notes within their limits.
+    #[must_use]
+    pub fn cleaned(self) -> Self {
+        Self { warnings: clean(&self.warnings), restarted: clean(&self.restarted), staleness: self.staleness.cleaned() }
+    }
+}
+
+impl Staleness {
+    /// Returns it within its limits.
+    #[must_use]
+    pub fn cleaned(self) -> Self {
+        Self { stale: clean(&self.stale), reboot: self.reboot.map(|reason| text::clean(&reason, LINE_MAX)) }
+    }
+}
+
+/// The last line of a list that is too long counts the rest.
+fn clean(lines: &[String]) -> Vec<String> {
+    let kept = if lines.len() > LINES_MAX { LINES_MAX - 1 } else { lines.len() };
+    let rest = (kept < lines.len()).then(|| format!("and {} more", lines.len() - kept));
+    lines[..kept].iter().map(|line| text::clean(line, LINE_MAX)).chain(rest).collect()
+}

@@ -1,0 +1,101 @@
+//! The images of a component.
+
+use control::model::release::Release;
+use serde::{Deserialize, Serialize};
+
+use super::docker::{Container, ask, docker};
+use crate::steps::kind::Bench;
+use crate::steps::{cannot, reserved};
+
+/// Most images that are remembered for a later `prune`.
+const USED_MAX: usize = 1000;
+
+/// An image that the component has had.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Used {
+    pub(super) name: String,
+    pub(super) id: String,
+}
+
+pub(super) fn name(release: &Release) -> &str {
+    release.image.as_deref().unwrap_or_default()
+}
+
+pub(super) fn id(at: &mut Bench, image: &str) -> Result<String, String> {
+    inspect(at, image, "{{.Id}}")
+}
+
+fn inspect(at: &mut Bench, image: &str, format: &str) -> Result<String, String> {
+    ask(&mut at.shell, &mut docker(&["image", "inspect", "--format", format, image]))
+}
+
+/// Loads or pulls the image. Returns its id.
+pub(super) fn obtain(at: &mut Bench, new: &Release, old: Option<&Container>) -> Result<String, String> {
+    let name = name(new);
+    if let Some(artifact) = &new.artifact {
+        let file = at.download(artifact)?;
+        at.shell.say("loading the image");
+        let output = ask(&mut at.shell, docker(&["load", "--quiet", "--input"]).arg(file))?;
+        let loaded: Vec<&str> =
+            output.lines().filter_map(|line| line.strip_prefix("Loaded ")?.rsplit(' ').next()).collect();
+        // The host may have an older image of this name.
+        let id = self::id(at, name).ok();
+        if id.is_none() || !loaded.iter().any(|image| self::id(at, image).ok() == id) {
+            return Err(format!("the file has {}, not {name}: change --image", loaded.join(", ")));
+        }
+    } else {
+        at.shell.say(&format!("pulling {name}"));
+        if let Err(error) = ask(&mut at.shell, &mut docker(&["pull", "--quiet", name])) {
+            let failure = format!("cannot pull {name}: {error}");
+            let id = self::id(at, name).map_err(|_| &failure)?;
+            // With a tag such as `latest` the update would succeed and change nothing.
+            let is_running = old.is_some_and(|old| old.image == id);
+            if is_running && !new.force && inspect(at, name, "{{len .RepoDigests}}")? != "0" {
+                return Err(format!("{failure}. Use --force to keep the image that runs now"));
+            }
+            at.shell.say(&format!("warning: using this host's {name}, since {error}"));
+        }
+    }
+    let built_for = inspect(at, name, "{{.Architecture}}")?;
+    let engine = ask(&mut at.shell, &mut docker(&["version", "--format={{.Server.Arch}}"]))?;
+    if built_for != engine && !new.arguments.iter().any(|argument| argument.starts_with("--platform")) {
+        return Err(format!("{name} is for {built_for}, and this host is {engine}: use another image, or --platform"));
+    }
+    id(at, name)
+}
+
+fn used(at: &Bench) -> Vec<Used> {
+    reserved::read(&at.component.state("images")).ok().flatten().unwrap_or_default()
+}
+
+fn set_used(at: &Bench, images: &[Used]) -> Result<(), String> {
+    let path = at.component.state("images");
+    reserved::write(&path, &&images[images.len().saturating_sub(USED_MAX)..]).map_err(cannot("write", &path))
+}
+
+pub(super) fn note(at: &Bench, image: Used) -> Result<(), String> {
+    let known = used(at);
+    if known.contains(&image) { Ok(()) } else { set_used(at, &[known, vec![image]].concat()) }
+}
+
+/// Removes the images that the component has had, unless a container has them. So the way back stays.
+pub(super) fn prune(at: &mut Bench) -> Result<(), String> {
+    let mut staying = Vec::new();
+    for image in used(at) {
+        let users =
+            ask(&mut at.shell, &mut docker(&["ps", "--all", "--quiet", &format!("--filter=ancestor={}", image.id)]));
+        let Ok(tags) = inspect(at, &image.id, "{{len .RepoTags}}") else { continue };
+        // Its name may have moved on, and other names are somebody else's.
+        let has_name = id(at, &image.name).is_ok_and(|id| id == image.id);
+        let reference = if has_name { &image.name } else { &image.id };
+        if !users?.is_empty()
+            || !has_name && tags != "0"
+            || ask(&mut at.shell, &mut docker(&["rmi", reference])).is_err()
+        {
+            staying.push(image);
+        } else {
+            at.shell.say(&format!("removed the image {reference}"));
+        }
+    }
+    set_used(at, &staying)
+}

@@ -1,0 +1,353 @@
+//! Compares a new container with the old one, and completes its configuration with what only the old one has.
+//!
+//! Docker has parsed the options of both, so this works on what `docker inspect` prints, and on nothing else.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::options::Options;
+
+/// Settings that options may set to their default, which would then look as if they were left out.
+const EXPLICIT: [(&str, &[&str]); 9] = [
+    ("RestartPolicy", &["--restart"]),
+    ("User", &["--user", "-u"]),
+    ("WorkingDir", &["--workdir", "-w"]),
+    ("Entrypoint", &["--entrypoint"]),
+    ("Cmd", &["--entrypoint"]),
+    ("Privileged", &["--privileged"]),
+    ("ReadonlyRootfs", &["--read-only"]),
+    ("Memory", &["--memory", "-m"]),
+    ("LogConfig", &["--log-driver"]),
+];
+
+/// Settings that are compared in their own way, or belong to one container.
+const SPECIAL: [&str; 19] = [
+    "AttachStderr",
+    "AttachStdin",
+    "AttachStdout",
+    "Binds",
+    "ConsoleSize",
+    "ContainerIDFile",
+    "Env",
+    "ExposedPorts",
+    "Hostname",
+    "Image",
+    "Labels",
+    "MacAddress",
+    "Mounts",
+    "NetworkMode",
+    "PortBindings",
+    "StdinOnce",
+    "Tmpfs",
+    "Volumes",
+    "VolumesFrom",
+];
+
+/// The prefixes of labels that a tool has set to recognise its own container.
+const FOREIGN_LABELS: [&str; 2] = ["hearsay.", "com.docker.compose."];
+
+/// The bodies of the requests that create a container and connect its further networks. They may have secrets.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Blueprint {
+    pub(super) create: Value,
+    pub(super) networks: Vec<(String, Value)>,
+}
+
+/// Two containers, and what each would have without any option.
+pub(super) struct Comparison<'a> {
+    pub(super) old: &'a Value,
+    pub(super) old_bare: &'a Value,
+    pub(super) new: &'a Value,
+    pub(super) new_bare: &'a Value,
+    pub(super) options: &'a Options<'a>,
+    /// True if only that is named which can be kept.
+    pub(super) is_inheriting: bool,
+}
+
+fn items(value: &Value) -> impl Iterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
+}
+
+fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    value.as_object().into_iter().flatten()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn push(list: &mut Value, item: Value) {
+    *list = items(list).cloned().chain([item]).collect();
+}
+
+/// Versions of Docker write an unset value in several ways.
+fn is_unset(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(|field| is_unset(field) || field == "no"),
+        _ => [Value::Null, json!(false), json!(0), json!("")].contains(value),
+    }
+}
+
+fn is_same(a: &Value, b: &Value) -> bool {
+    a == b || is_unset(a) && is_unset(b)
+}
+
+impl Blueprint {
+    /// Returns that of a container as it is.
+    pub(super) fn of(container: &Value) -> Self {
+        let mut create = container["Config"].clone();
+        create["HostConfig"] = container["HostConfig"].clone();
+        if !has_own_hostname(container) {
+            create["Hostname"] = json!("");
+        }
+        let mut blueprint = Self { create, networks: Vec::new() };
+        fields(&container["NetworkSettings"]["Networks"]).for_each(|(name, _)| blueprint.connect(container, name));
+        blueprint
+    }
+
+    /// Like [`of`](Self::of), with the same anonymous volumes.
+    pub(super) fn copying(container: &Value) -> Self {
+        let mut blueprint = Self::of(container);
+        for mount in items(&container["Mounts"]).filter(|mount| is_anonymous(container, mount)) {
+            blueprint.mount(container, mount);
+        }
+        blueprint
+    }
+
+    fn mode(&self) -> &str {
+        match text(&self.create["HostConfig"]["NetworkMode"]) {
+            "default" => "bridge",
+            mode => mode,
+        }
+    }
+
+    /// Adds a network of a container.
+    fn connect(&mut self, container: &Value, name: &str) {
+        let known = &container["NetworkSettings"]["Networks"][name];
+        let aliases = items(&known["Aliases"]).filter(|alias| !is_short_id(container, text(alias)));
+        let mut endpoint = json!({ "Aliases": Vec::from_iter(aliases) });
+        ["IPAMConfig", "Links", "DriverOpts"].into_iter().for_each(|key| endpoint[key] = known[key].clone());
+        if name == self.mode() || known["NetworkID"] == self.mode() {
+            let mode = self.mode().to_owned();
+            self.create["NetworkingConfig"] = json!({ "EndpointsConfig": { mode: endpoint } });
+        } else {
+            self.networks.push((name.to_owned(), endpoint));
+        }
+    }
+
+    /// Adds a mount of a container, in place of an anonymous volume at its destination.
+    fn mount(&mut self, container: &Value, mount: &Value) {
+        let (from, own, destination) =
+            (&container["HostConfig"], &mut self.create["HostConfig"], &mount["Destination"]);
+        own["Mounts"] = items(&own["Mounts"]).filter(|spec| spec["Target"] != *destination).cloned().collect();
+        if let Some(bind) = items(&from["Binds"]).find(|bind| is_bind_at(bind, destination)) {
+            push(&mut own["Binds"], bind.clone());
+        } else if let Some(spec) = items(&from["Mounts"]).find(|spec| spec["Target"] == *destination) {
+            let mut spec = spec.clone();
+            if mount["Type"] == "volume" {
+                spec["Source"] = mount["Name"].clone();
+            }
+            push(&mut own["Mounts"], spec);
+        } else {
+            let mode = if mount["RW"] == false { ":ro" } else { "" };
+            push(&mut own["Binds"], format!("{}:{}{mode}", source(mount), text(destination)).into());
+        }
+    }
+}
+
+fn is_short_id(container: &Value, name: &str) -> bool {
+    name.len() == 12 && text(&container["Id"]).starts_with(name)
+}
+
+/// Returns whether somebody has chosen its host name. With another's network it has that one's name.
+fn has_own_hostname(container: &Value) -> bool {
+    let (name, settings) = (text(&container["Config"]["Hostname"]), &container["HostConfig"]);
+    let is_shared = text(&settings["NetworkMode"]).starts_with("container:") || settings["NetworkMode"] == "host";
+    !name.is_empty() && !is_short_id(container, name) && !is_shared && settings["UTSMode"] != "host"
+}
+
+fn source(mount: &Value) -> &str {
+    text(&mount[if mount["Type"] == "volume" { "Name" } else { "Source" }])
+}
+
+fn is_bind_at(bind: &Value, destination: &Value) -> bool {
+    text(bind).split(':').nth(1).is_some_and(|path| std::path::Path::new(path) == text(destination))
+}
+
+fn is_anonymous(container: &Value, mount: &Value) -> bool {
+    let (settings, name) = (&container["HostConfig"], source(mount));
+    let is_named = items(&settings["Binds"]).any(|bind| is_bind_at(bind, &mount["Destination"]))
+        || items(&settings["Mounts"]).any(|spec| spec["Source"] == name);
+    let is_random = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+    mount["Type"] == "volume" && is_random && !is_named && is_unset(&settings["VolumesFrom"])
+}
+
+impl Comparison<'_> {
+    /// Returns the new container with all that it lacks, and the names of those things without their values.
+    pub(super) fn merge(&self) -> (Blueprint, Vec<String>) {
+        let mut blueprint = Blueprint::of(self.new);
+        let steps = [Self::mounts, Self::ports, Self::variables, Self::networks, Self::settings];
+        let names = steps.into_iter().flat_map(|step| step(self, &mut blueprint)).collect();
+        (blueprint, names)
+    }
+
+    fn mounts(&self, blueprint: &mut Blueprint) -> Vec<String> {
+        let is_taken = |path: &str| {
+            !self.new["HostConfig"]["Tmpfs"][path].is_null()
+                || items(&self.new["Mounts"]).any(|it| it["Destination"] == path && !is_anonymous(self.new, it))
+        };
+        let mut names = Vec::new();
+        let temporary = &self.old["HostConfig"]["Tmpfs"];
+        for (path, options) in fields(temporary).filter(|(path, _)| !is_taken(path)) {
+            blueprint.create["HostConfig"]["Tmpfs"][path] = options.clone();
+            names.push(format!("the tmpfs at {path}"));
+        }
+        for mount in items(&self.old["Mounts"]) {
+            let path = text(&mount["Destination"]);
+            if !is_taken(path) && temporary[path].is_null() {
+                blueprint.mount(self.old, mount);
+                let what = if mount["Type"] == "volume" { "volume" } else { "mount" };
+                names.push(format!("the {what} {} at {path}", source(mount)));
+            }
+        }
+        names
+    }
+
+    fn ports(&self, blueprint: &mut Blueprint) -> Vec<String> {
+        let (new, mut names) = (&self.new["HostConfig"]["PortBindings"], Vec::new());
+        for (port, bindings) in fields(&self.old["HostConfig"]["PortBindings"]) {
+            let protocol = port.rsplit('/').next().unwrap_or_default();
+            let taken = fields(new).filter(|(other, _)| other.ends_with(protocol)).flat_map(|(_, all)| items(all));
+            let taken = Vec::from_iter(taken.map(|binding| &binding["HostPort"]).filter(|it| !is_unset(it)));
+            // Options that name a port say all about it.
+            for binding in items(bindings).filter(|it| new[port].is_null() && !taken.contains(&&it["HostPort"])) {
+                push(&mut blueprint.create["HostConfig"]["PortBindings"][port], binding.clone());
+                blueprint.create["ExposedPorts"][port] = json!({});
+                names.push(format!("the port {}:{port}", text(&binding["HostPort"])));
+            }
+        }
+        names
+    }
+
+    fn variables(&self, blueprint: &mut Blueprint) -> Vec<String> {
+        let own = |container: &Value, bare: &Value| -> Vec<String> {
+            let is_own = |variable: &&Value| items(&bare["Config"]["Env"]).all(|usual| usual != *variable);
+            items(&container["Config"]["Env"]).filter(is_own).map(|it| text(it).to_owned()).collect()
+        };
+        let name = |variable: &str| variable.split('=').next().unwrap_or_default().to_owned();
+        let given = own(self.new, self.new_bare);
+        let given = given.iter().map(String::as_str).chain(self.options.values(&["-e", "--env"]));
+        let (given, mut names) = (Vec::from_iter(given.map(name)), Vec::new());
+        for variable in own(self.old, self.old_bare).into_iter().filter(|it| !given.contains(&name(it))) {
+            let all = &mut blueprint.create["Env"];
+            *all = items(all).filter(|other| name(text(other)) != name(&variable)).cloned().collect();
+            names.push(format!("the variable {}", name(&variable)));
+            push(all, variable.into());
+        }
+        for (key, value) in fields(&self.old["Config"]["Labels"]) {
+            let is_own = *value != self.old_bare["Config"]["Labels"][key];
+            let is_given = self.new["Config"]["Labels"][key] != self.new_bare["Config"]["Labels"][key];
+            if is_own && !is_given && !FOREIGN_LABELS.iter().any(|prefix| key.starts_with(prefix)) {
+                blueprint.create["Labels"][key] = value.clone();
+                names.push(format!("the label {key}"));
+            }
+        }
+        names
+    }
+
+    fn networks(&self, blueprint: &mut Blueprint) -> Vec<String> {
+        let (old, mut names) = (Blueprint::of(self.old), Vec::new());
+        let is_exclusive = |mode: &str| matches!(mode, "host" | "none") || mode.starts_with("container:");
+        let (is_given, mut known) = (!self.options.networks().is_empty(), &self.new["NetworkSettings"]["Networks"]);
+        if !is_given && old.mode() != blueprint.mode() {
+            blueprint.create["HostConfig"]["NetworkMode"] = old.mode().into();
+            (blueprint.create["NetworkingConfig"], known) = (Value::Null, &Value::Null);
+            names.extend(is_exclusive(old.mode()).then(|| format!("the network {}", old.mode())));
+        }
+        if is_exclusive(old.mode()) {
+            return names;
+        }
+        for (name, _) in fields(&self.old["NetworkSettings"]["Networks"]).filter(|(name, _)| known[name].is_null()) {
+            // The default network only stood in for the one that the options name now.
+            if !(is_given && name == "bridge" && old.mode() == "bridge") {
+                if !is_exclusive(blueprint.mode()) {
+                    blueprint.connect(self.old, name);
+                } else if self.is_inheriting {
+                    continue;
+                }
+                names.push(format!("the network {name}"));
+            }
+        }
+        names
+    }
+
+    fn settings(&self, blueprint: &mut Blueprint) -> Vec<String> {
+        let mut names = Vec::new();
+        let is_explicit = |key: &str| {
+            EXPLICIT.iter().any(|(setting, flags)| *setting == key && !self.options.values(flags).is_empty())
+                || key == "Cmd" && !self.options.command.is_empty()
+        };
+        for part in ["Config", "HostConfig"] {
+            for (key, value) in fields(&self.old[part]).filter(|(key, _)| !SPECIAL.contains(&&***key)) {
+                let is_given = is_explicit(key) || !is_same(&self.new[part][key], &self.new_bare[part][key]);
+                let is_lacking = !is_same(value, &self.old_bare[part][key]) && !is_same(value, &self.new[part][key]);
+                if is_lacking && !is_given {
+                    let settings = if part == "Config" { &mut blueprint.create } else { &mut blueprint.create[part] };
+                    settings[key] = value.clone();
+                    names.push(format!("the setting {key}"));
+                }
+            }
+        }
+        let is_shared = blueprint.mode().starts_with("container:");
+        if has_own_hostname(self.old) && !has_own_hostname(self.new) && !is_shared {
+            blueprint.create["Hostname"] = self.old["Config"]["Hostname"].clone();
+            names.push("the setting Hostname".to_owned());
+        }
+        names
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn container(volume: char, variables: &[&str], settings: &Value, networks: &Value) -> Value {
+        json!({
+            "Id": "0123456789abcdef",
+            "Config": { "Hostname": "0123456789ab", "Env": variables },
+            "HostConfig": settings,
+            "Mounts": [{ "Type": "volume", "Name": volume.to_string().repeat(64), "Destination": "/data", "RW": true }],
+            "NetworkSettings": { "Networks": networks },
+        })
+    }
+
+    #[test]
+    fn only_what_somebody_has_set_and_the_options_leave_out_is_inherited() {
+        let (usual, bridge) =
+            (json!({ "NetworkMode": "default", "RestartPolicy": { "Name": "no" } }), json!({ "bridge": {} }));
+        let ports = json!({ "80/tcp": [{ "HostPort": "8080" }], "81/tcp": [{ "HostPort": "8081" }] });
+        let settings = json!({ "NetworkMode": "front", "RestartPolicy": { "Name": "always" }, "PortBindings": ports });
+        let networks = json!({ "front": { "Aliases": ["0123456789ab", "www"] }, "back": {} });
+        let old = container('a', &["VERSION=1", "KEY=secret", "MODE=old"], &settings, &networks);
+        let mut new = container('b', &["VERSION=2", "MODE=new"], &usual, &bridge);
+        new["HostConfig"]["PortBindings"] = json!({ "90/tcp": [{ "HostPort": "8081" }] });
+        let [old_bare, new_bare] =
+            ["VERSION=1", "VERSION=2"].map(|version| container('c', &[version], &usual, &bridge));
+        let merge = |arguments: &[&str]| {
+            let arguments = Vec::from_iter(arguments.iter().map(ToString::to_string));
+            let options = &Options::parse(&arguments);
+            Comparison { old: &old, old_bare: &old_bare, new: &new, new_bare: &new_bare, options, is_inheriting: true }
+                .merge()
+        };
+        let (Blueprint { create, networks }, names) = merge(&[]);
+        let volume = format!("the volume {} at /data", "a".repeat(64));
+        let rest = ["the port 8080:80/tcp", "the variable KEY", "the network back", "the network front"];
+        assert_eq!(names, [&[&*volume][..], &rest, &["the setting RestartPolicy"]].concat());
+        assert_eq!(create["Env"], json!(["VERSION=2", "MODE=new", "KEY=secret"]));
+        assert_eq!(create["HostConfig"]["Binds"], json!([format!("{}:/data", "a".repeat(64))]));
+        assert_eq!(create["NetworkingConfig"]["EndpointsConfig"]["front"]["Aliases"], json!(["www"]));
+        assert_eq!((&create["Hostname"], networks.len()), (&json!(""), 1));
+        assert_eq!(merge(&["--restart", "no"]).0.create["HostConfig"]["RestartPolicy"]["Name"], "no");
+    }
+}

@@ -1,0 +1,214 @@
+//! The kind `container`. The old container is kept, stopped and under another name, so a restore revives it as it was.
+
+pub(super) mod docker;
+mod images;
+mod inherit;
+mod options;
+mod sidecars;
+mod swap;
+mod trial;
+
+use control::installer::{Findings, Phase, Record, Side};
+use control::model::release::Release;
+use control::model::step::Ticket;
+use serde::{Deserialize, Serialize};
+
+use super::kind::{Bench, Kind, changed, details, findings};
+use super::services::Restarts;
+use super::shell::has;
+use docker::{Container, ask, docker};
+use images::Used;
+use inherit::Blueprint;
+use sidecars::Sidecar;
+use swap::{LABEL, Old};
+
+pub(super) struct Containers;
+
+#[derive(Serialize, Deserialize)]
+struct Details {
+    /// Id of the new image.
+    image: String,
+    old: Option<Old>,
+    /// The new container, if it inherits anything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    blueprint: Option<Blueprint>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    sidecars: Vec<Sidecar>,
+}
+
+impl Kind for Containers {
+    fn prepare(
+        &self,
+        at: &mut Bench,
+        ticket: &Ticket,
+        new: &Release,
+        current: Option<&Record>,
+    ) -> Result<Findings, String> {
+        if !has("docker") {
+            return Err("this host has no docker: install it".to_owned());
+        }
+        let old = Container::find(&mut at.shell, &new.name)?;
+        if old.as_ref().is_some_and(Container::is_temporary) {
+            let name = &new.name;
+            return Err(format!("{name} runs with --rm, so stopping would delete it: start it again without --rm"));
+        }
+        let image = images::obtain(at, new, old.as_ref())?;
+        images::note(at, Used { name: images::name(new).to_owned(), id: image.clone() })?;
+        let trial = trial::rehearse(at, ticket, new, &image)?;
+        let has_image = |image: &str| old.as_ref().is_some_and(|old| old.image == image);
+        let ours = current.filter(|record| details::<Details>(record).is_ok_and(|it| has_image(&it.image)));
+        let is_same = |Record { phase, release, .. }: &Record| {
+            let has_options = release.arguments == new.arguments || new.inherit && new.arguments.is_empty();
+            *phase == Phase::Installed && release.version == new.version && has_options
+        };
+        let is_identical =
+            !new.force && has_image(&image) && ours.is_some_and(is_same) && old.iter().any(Container::is_started);
+        let previous = old.as_ref().map(|old| ours.map_or(old.image_name(), |it| &it.release.version).to_owned());
+        let mut details = Details { image, old: old.as_ref().map(Old::of), blueprint: None, sidecars: Vec::new() };
+        if let Some(old) = old.as_ref().filter(|_| !is_identical) {
+            let (blueprint, lacking) = trial::compare(at, ticket, new, [old, &trial])?;
+            details.blueprint = (new.inherit && !lacking.is_empty()).then_some(blueprint);
+            details.sidecars = sidecars::find(at, old)?;
+            explain(at, ticket, new, old, &lacking, &details.sidecars);
+        }
+        Ok(findings(previous, is_identical, &details))
+    }
+
+    fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        let Details { image, old, sidecars, .. } = details(record)?;
+        let found = Container::find(&mut at.shell, &record.release.name)?;
+        let ids = |sidecars: &[Sidecar]| Vec::from_iter(sidecars.iter().map(|it| it.old.id.clone()));
+        let replaced = found.as_ref().filter(|_| !record.findings.is_identical);
+        let is_unchanged = ids(&replaced.map_or(Ok(Vec::new()), |it| sidecars::find(at, it))?) == ids(&sidecars)
+            && found.map(|found| found.id) == old.map(|old| old.id)
+            && images::id(at, images::name(&record.release)).is_ok_and(|id| id == image);
+        if is_unchanged { Ok(()) } else { Err(changed(record)) }
+    }
+
+    fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        let (Details { old, blueprint, sidecars, .. }, name) = (details(record)?, &record.release.name);
+        sidecars.iter().try_for_each(|sidecar| sidecar.old.set_aside(at, &sidecar.name, &record.ticket))?;
+        old.iter().try_for_each(|old| old.set_aside(at, name, &record.ticket))?;
+        at.shell.say(&format!("starting the container {name}"));
+        let id = match &blueprint {
+            Some(blueprint) => swap::build(at, blueprint, name, &record.ticket)?,
+            None => swap::create(at, &record.release, name, &record.ticket)?,
+        };
+        ask(&mut at.shell, &mut docker(&["start", &id]))?;
+        sidecars
+            .iter()
+            .try_for_each(|it| it.start_copy(at, &record.ticket).map_err(|error| format!("{}: {error}", it.name)))
+    }
+
+    fn keep(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        self.commit(at, record)
+    }
+
+    fn commit(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        if let Some(Err(error)) = record.release.prune.then(|| images::prune(at)) {
+            at.warn(&format!("cannot remove old images: {error}"));
+        }
+        Ok(())
+    }
+
+    fn confirm_way_back(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        details::<Details>(record)?.old.iter().try_for_each(|old| old.find(at).map(drop))
+    }
+
+    fn confirm_harmless(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        let (Details { sidecars, .. }, name) = (details(record)?, &record.release.name);
+        let (Some(main), own) = (Container::find(&mut at.shell, name)?, labelled(at, &record.ticket)?) else {
+            return Ok(());
+        };
+        let is_copy = |it: &Sidecar| own.contains(&it.old.id) && sidecars.iter().any(|known| known.name == it.name);
+        match sidecars::find(at, &main)?.iter().find(|sidecar| !is_copy(sidecar)) {
+            Some(Sidecar { name: other, .. }) => {
+                Err(format!("{other} has joined the namespaces of {name} since: remove it, and roll back again"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        let (name, Details { old, image, sidecars, .. }) = (&record.release.name, details(record)?);
+        // The newest comes first, so a sidecar goes before the container that it shares.
+        for id in labelled(at, &record.ticket)? {
+            // `docker commit` passes the label on to an image, and so to other people's containers.
+            let is_own = |it: &Container| it.image == image || sidecars.iter().any(|own| own.image == it.image);
+            let Some(found) = Container::find(&mut at.shell, &id)?.filter(is_own) else { continue };
+            at.shell.say(&format!("removing the new container {}, whose last output was:", found.name()));
+            let _ = at.shell.run("docker logs", &mut docker(&["logs", "--tail=20", &id]));
+            let _ = ask(&mut at.shell, &mut docker(&["stop", &id]));
+            ask(&mut at.shell, &mut docker(&["rm", "--force", &id]))?;
+        }
+        old.iter().try_for_each(|old| old.revive(at, name))?;
+        sidecars.iter().try_for_each(|it| it.old.revive(at, &it.name).map_err(|error| format!("{}: {error}", it.name)))
+    }
+
+    fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
+        let (name, Details { image, old, sidecars, .. }) = (&record.release.name, details(record)?);
+        let found = Container::find(&mut at.shell, name)?.ok_or_else(|| format!("there is no container {name}"))?;
+        let is_right = if side == Side::New { found.image == image } else { old.is_some_and(|old| old.id == found.id) };
+        if !is_right {
+            return Err(format!("another container has the name {name}, with the image {}", found.image_name()));
+        }
+        let has_restarted = Restarts::of(&at.component).count("/container", found.restart_count);
+        found.judge()?;
+        if has_restarted {
+            return Err("the container ended, and Docker restarted it".to_owned());
+        }
+        // Between updates a sidecar is somebody else's concern.
+        sidecars.iter().filter(|_| record.is_unfinished()).try_for_each(|sidecar| sidecar.check(at))
+    }
+
+    fn prune(&self, at: &mut Bench, kept: &[&Record]) -> Result<(), String> {
+        let names = ask(&mut at.shell, &mut docker(&["ps", "--all", "--format={{.Names}}"]))?;
+        let aside = Vec::from_iter(names.lines().filter_map(|name| Some((name, name.rsplit_once("-before-")?))));
+        let own = aside.iter().filter(|(_, (name, _))| *name == at.component.name());
+        let tickets = own.filter_map(|(_, (_, ticket))| Ticket::try_from((*ticket).to_owned()).ok());
+        let obsolete = Vec::from_iter(tickets.filter(|ticket| kept.iter().all(|record| record.ticket != *ticket)));
+        // Sidecars were set aside under the same ticket.
+        for (name, _) in aside.iter().filter(|(_, (_, ticket))| obsolete.iter().any(|it| it.as_str() == *ticket)) {
+            if let Some(old) = Container::find(&mut at.shell, name)? {
+                images::note(at, Used { name: old.image_name().to_owned(), id: old.image })?;
+            }
+            ask(&mut at.shell, &mut docker(&["rm", name]))?;
+        }
+        Ok(())
+    }
+}
+
+/// Says what the replacement of a container does beside changing its image.
+fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lacking: &[String], sidecars: &[Sidecar]) {
+    let name = &new.name;
+    let (variables, others): (Vec<_>, Vec<_>) = lacking.iter().partition(|it| it.starts_with("the variable "));
+    // A container may have dozens of variables, and a report has few lines.
+    let names = variables.chunks(8).map(|some| Vec::from_iter(some.iter().filter_map(|it| it.rsplit(' ').next())));
+    let variables =
+        names.map(|some| format!("the variable{} {}", if some.len() == 1 { "" } else { "s" }, some.join(", ")));
+    let (labels, others): (Vec<_>, Vec<_>) = others.into_iter().cloned().partition(|it| it.starts_with("the label "));
+    if let Some(project) = old.whole["Config"]["Labels"]["com.docker.compose.project"].as_str() {
+        at.warn(&format!(
+            "{name} belongs to the Compose project {project}, whose `up` would start {name}-before-{ticket} beside the new \
+             container: remove the service from its file, or change the image there instead"
+        ));
+    }
+    for Sidecar { name: other, .. } in sidecars {
+        at.warn(&format!("{other} shares the namespaces of {name}, and is replaced by a copy with the same volumes"));
+    }
+    for thing in others.into_iter().chain(variables).chain(labels) {
+        if new.inherit {
+            at.shell.say(&format!("inheriting {thing}"));
+        } else {
+            at.warn(&format!("the new container lacks {thing}: see --inherit"));
+        }
+    }
+}
+
+fn labelled(at: &mut Bench, ticket: &Ticket) -> Result<Vec<String>, String> {
+    let ids = ask(
+        &mut at.shell,
+        &mut docker(&["ps", "--all", "--quiet", "--no-trunc", &format!("--filter=label={LABEL}={ticket}")]),
+    )?;
+    Ok(ids.lines().map(str::to_owned).collect())
+}

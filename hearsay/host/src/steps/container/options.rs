@@ -1,0 +1,117 @@
+//! The options of `docker run`, as `docker create` and `docker network connect` take them.
+
+/// The options without a value. All others take one.
+const SHORT_SWITCHES: &str = "ditPq";
+const LONG_SWITCHES: [&str; 15] = [
+    "--detach",
+    "--disable-content-trust",
+    "--help",
+    "--init",
+    "--interactive",
+    "--no-healthcheck",
+    "--oom-kill-disable",
+    "--privileged",
+    "--publish-all",
+    "--quiet",
+    "--read-only",
+    "--rm",
+    "--sig-proxy",
+    "--tty",
+    "--use-api-socket",
+];
+
+/// Those that only `docker run` has.
+const ATTACHING: [&str; 4] = ["-d", "--detach", "--detach-keys", "--sig-proxy"];
+
+const NETWORK: [&str; 2] = ["--network", "--net"];
+
+#[derive(Debug, Default)]
+pub(super) struct Options<'a> {
+    /// Each option with its value. A stray word stands in the place of an option, for Docker to judge.
+    pairs: Vec<(String, Option<&'a str>)>,
+    pub(super) command: &'a [String],
+}
+
+impl<'a> Options<'a> {
+    pub(super) fn parse(arguments: &'a [String]) -> Self {
+        let mut parts = arguments.splitn(2, |argument| argument == "--");
+        let (mut words, command) = (parts.next().unwrap_or_default().iter(), parts.next().unwrap_or_default());
+        let mut pairs = Vec::new();
+        while let Some(word) = words.next() {
+            let mut next = || words.next().map(String::as_str);
+            match (word.strip_prefix('-').unwrap_or_default(), word.split_once('=')) {
+                ("", _) => pairs.push((word.clone(), None)),
+                (long, Some((name, value))) if long.starts_with('-') => pairs.push((name.to_owned(), Some(value))),
+                (long, None) if long.starts_with('-') => {
+                    pairs.push((word.clone(), (!LONG_SWITCHES.contains(&&**word)).then(next).flatten()));
+                }
+                (joined, _) => {
+                    for (at, letter) in joined.char_indices() {
+                        let value = match &joined[at + letter.len_utf8()..] {
+                            rest if rest.starts_with('=') => Some(&rest[1..]),
+                            _ if SHORT_SWITCHES.contains(letter) => None,
+                            "" => next(),
+                            rest => Some(rest),
+                        };
+                        pairs.push((format!("-{letter}"), value));
+                        if value.is_some() {
+                            break;
+                        }
+                    }
+                }
+            }
+        }
+        Self { pairs, command }
+    }
+
+    pub(super) fn values(&self, names: &[&str]) -> Vec<&'a str> {
+        let named = self.pairs.iter().filter(|(name, _)| names.contains(&&**name));
+        named.map(|(_, value)| value.unwrap_or_default()).collect()
+    }
+
+    pub(super) fn networks(&self) -> Vec<&'a str> {
+        self.values(&NETWORK)
+    }
+
+    /// Returns the words for `docker create`. Engines before 25 accept only one network there.
+    pub(super) fn for_create(&self) -> Vec<String> {
+        let mut networks = 0;
+        let mut is_kept = |name: &str| {
+            networks += usize::from(NETWORK.contains(&name));
+            !ATTACHING.contains(&name) && (networks == 1 || !NETWORK.contains(&name))
+        };
+        let words = |(name, value): &(String, Option<&str>)| match value {
+            // `-e=` would be the value `=`.
+            Some("") => vec![name.clone(), String::new()],
+            Some(value) => vec![format!("{name}={value}")],
+            None => vec![name.clone()],
+        };
+        self.pairs.iter().filter(|(name, _)| is_kept(name)).flat_map(words).collect()
+    }
+
+    /// Returns the words for `docker network connect`, up to the container, for each further network.
+    pub(super) fn for_connect(&self) -> Vec<Vec<String>> {
+        let words = |network: &&str| {
+            let fields = network.split(',').map(|field| field.split_once('=').unwrap_or(("name", field)));
+            let (names, options): (Vec<_>, Vec<_>) = fields.partition(|(key, _)| *key == "name");
+            let options = options.iter().map(|(key, value)| format!("--{key}={value}"));
+            options.chain(["--".to_owned()]).chain(names.iter().map(|(_, name)| (*name).to_owned())).collect()
+        };
+        self.networks().iter().skip(1).map(words).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn joined_flags_are_separated_and_further_networks_are_connected() {
+        let line = "-dp 80:8080 -itd -e -d -deA=b --detach --init --net a --network=name=b,alias=db --network c -- serve -d --";
+        let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        let options = Options::parse(&arguments);
+        assert_eq!(options.for_create(), ["-p=80:8080", "-i", "-t", "-e=-d", "-e=A=b", "--init", "--net=a"]);
+        assert_eq!(options.for_connect(), [&["--alias=db", "--", "b"][..], &["--", "c"]]);
+        assert_eq!((options.values(&["-e"]), options.command.join(" ")), (vec!["-d", "A=b"], "serve -d --".to_owned()));
+    }
+}

@@ -1,0 +1,68 @@
+//! Containers that never run. They let Docker judge the options before anything stops, and show what those mean.
+
+use control::model::release::Release;
+use control::model::step::Ticket;
+use serde_json::Value;
+
+use super::docker::{Container, ask, docker};
+use super::inherit::{Blueprint, Comparison};
+use super::options::Options;
+use super::swap::{self, discard};
+use crate::steps::kind::Bench;
+
+fn name(release: &Release, ticket: &Ticket) -> String {
+    format!("{}-trial-{ticket}", release.name)
+}
+
+/// Inspects and removes a container.
+fn examine(at: &mut Bench, id: &str) -> Result<Container, String> {
+    let trial = Container::find(&mut at.shell, id);
+    discard(at, id);
+    trial?.ok_or_else(|| "somebody has removed the trial container: try again".to_owned())
+}
+
+/// Returns the container that the options of a release make.
+pub(super) fn rehearse(at: &mut Bench, ticket: &Ticket, new: &Release, image: &str) -> Result<Container, String> {
+    let name = name(new, ticket);
+    let id = swap::create(at, new, &name, ticket)?;
+    let problem = match examine(at, &id)? {
+        trial if trial.is_temporary() => "--rm would delete the container when the next update stops it",
+        trial if trial.name() != name => "--name is not possible: the container has the component's name",
+        trial if trial.image == image => return Ok(trial),
+        _ => "a word among the options is taken for the image: write the container's command after a second --",
+    };
+    Err(problem.to_owned())
+}
+
+/// Returns the trial with all that only the old container has, and the names of those things.
+pub(super) fn compare(
+    at: &mut Bench,
+    ticket: &Ticket,
+    new: &Release,
+    [old, trial]: [&Container; 2],
+) -> Result<(Blueprint, Vec<String>), String> {
+    let name = name(new, ticket);
+    let (old_bare, new_bare) = (&bare(at, &name, &old.image)?, &bare(at, &name, &trial.image)?);
+    let options = &Options::parse(&new.arguments);
+    let (blueprint, names) =
+        Comparison { old: &old.whole, old_bare, new: &trial.whole, new_bare, options, is_inheriting: new.inherit }
+            .merge();
+    if new.inherit && !names.is_empty() {
+        let id =
+            swap::build(at, &blueprint, &name, ticket).map_err(|it| format!("with the inherited options, {it}"))?;
+        discard(at, &id);
+    }
+    Ok((blueprint, names))
+}
+
+/// Returns the container that an image makes without any option.
+fn bare(at: &mut Bench, name: &str, image: &str) -> Result<Value, String> {
+    let mut create = |command: &[&str]| ask(&mut at.shell, docker(&["create", "--name", name, image]).args(command));
+    // An image need not have a command.
+    let (id, has_command) = create(&[]).map(|id| (id, true)).or_else(|_| create(&["none"]).map(|id| (id, false)))?;
+    let mut container = examine(at, &id)?.whole;
+    if !has_command {
+        container["Config"]["Cmd"].take();
+    }
+    Ok(container)
+}

@@ -1,0 +1,86 @@
+//! One health check of a component, or of the whole host during a patch.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use control::installer::{Record, Side, current, unfinished};
+use serde::Deserialize;
+
+use super::cannot;
+use super::component::Component;
+use super::kind::{self, Bench, details};
+use super::neighbours::Neighbours;
+use super::services::{self, Restarts};
+
+/// Time for each part of a health check.
+pub(super) const CHECK_TIME: Duration = Duration::from_secs(10);
+
+/// The part of a record's details that all kinds have.
+#[derive(Deserialize)]
+pub(super) struct Common {
+    /// The services that ran when the update was prepared.
+    pub(super) running: Vec<String>,
+    /// Patches: the components that were healthy then.
+    #[serde(default)]
+    healthy: Vec<String>,
+}
+
+/// Checks one version. Between updates, as `is_routine` says, the units that merely depend on it do not count.
+pub(super) fn check(at: &mut Bench, record: &Record, side: Side, is_routine: bool) -> Result<(), String> {
+    let (release, Common { running, healthy }) = (record.release_of(side), details(record)?);
+    // A version that no update installed need not have the services of the new one.
+    let is_foreign = side == Side::Old && record.old_release.is_none();
+    let names = if is_foreign { &running } else { &release.services };
+    at.shell.allow(CHECK_TIME);
+    services::check(&mut at.shell, names, &Restarts::of(&at.component))?;
+    Neighbours::load(at, record).check(at, names, is_routine)?;
+    at.shell.allow(CHECK_TIME);
+    kind::of(release)?.check(at, record, side)?;
+    for name in healthy {
+        check_other(at, Component::new(at.component.data(), &name)).map_err(|reason| format!("{name}: {reason}"))?;
+    }
+    let Some(check) = &release.check else { return Ok(()) };
+    let version = record.findings.previous.as_ref().filter(|_| side == Side::Old).unwrap_or(&release.version);
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", "--", check]).current_dir("/");
+    command.env("HEARSAY_VERSION", version).env("HEARSAY_ROOT", at.component.root());
+    at.shell.allow(CHECK_TIME);
+    at.shell.probe("the check", &mut command)
+}
+
+/// Checks a component as the tracker does. One that has no version is as healthy as it can be.
+fn check_other(at: &mut Bench, other: Component) -> Result<(), String> {
+    let records = other.records()?;
+    let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else { return Ok(()) };
+    let own = std::mem::replace(&mut at.component, other);
+    let health = check(at, record, Side::New, true);
+    at.component = own;
+    health
+}
+
+/// Returns the names of the other components that are healthy now, and warns about the rest.
+pub(super) fn healthy_components(at: &mut Bench) -> Result<Vec<String>, String> {
+    let (data, own) = (at.component.data().to_owned(), at.component.name());
+    let mut healthy = Vec::new();
+    for other in Component::all(&data).map_err(cannot("read", &data))?.into_iter().filter(|it| it.name() != own) {
+        let name = other.name();
+        match check_other(at, other) {
+            Ok(()) => healthy.push(name),
+            Err(reason) => at.warn(&format!("{name} is unhealthy before the patch, and is not checked: {reason}")),
+        }
+    }
+    Ok(healthy)
+}
+
+/// Requires the neighbours of a restored component to run within its `ready`.
+pub(super) fn await_neighbours(at: &mut Bench, record: &Record) -> Result<(), String> {
+    let (neighbours, end) = (Neighbours::load(at, record), Instant::now() + record.release.ready);
+    loop {
+        at.shell.allow(CHECK_TIME);
+        let health = neighbours.check(at, &[], false);
+        if health.is_ok() || Instant::now() >= end {
+            return health;
+        }
+        std::thread::sleep(Duration::from_millis(500));
+    }
+}

@@ -1,0 +1,181 @@
+//! The units and containers around a component. Those that ran before a change must run after it.
+//!
+//! systemd passes a stop on to dependent units, but not the start that follows. And a unit that only groups others is
+//! active although they have failed.
+
+mod engine;
+mod relations;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use control::installer::Record;
+use serde::{Deserialize, Serialize};
+
+use super::kind::{Bench, Footprint};
+use super::services::{self, Restarts, Unit};
+use super::{cannot, own, reserved, usage};
+use engine::Engine;
+use relations::{Bond, Seeds};
+
+/// The surroundings of a component before an update changed it. They are kept beside the record.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Neighbours {
+    /// The concerned units that ran.
+    units: BTreeMap<String, Bond>,
+    /// Those that began to run after the update. A rollback starts them again if it can.
+    newcomers: Vec<String>,
+    /// The parts of the release's services that had failed.
+    broken: Vec<String>,
+    /// The units of the changing packages that did not run. Their scripts may start them.
+    idle: Vec<String>,
+    /// Those of them that the installation has started.
+    woken: Vec<String>,
+    engine: Option<Engine>,
+}
+
+impl Neighbours {
+    /// Looks at the host.
+    pub(super) fn find(at: &mut Bench, record: &Record, footprint: &Footprint) -> Result<Self, String> {
+        let named = record.release.services.clone();
+        if !services::is_booted() {
+            return Ok(Self::default());
+        }
+        let uses = |user: &usage::User| user.files.iter().any(|file| footprint.contains(file));
+        let users = usage::all(true).into_iter().filter(uses).filter_map(|user| user.unit);
+        let users = users.filter(|unit| !own::is_unit(unit)).collect();
+        let seeds = Seeds { named, shipped: footprint.files.iter().filter_map(|it| unit_in(it)).collect(), users };
+        if seeds.named.is_empty() && seeds.shipped.is_empty() && seeds.users.is_empty() {
+            return Ok(Self::default());
+        }
+        let all = services::show_all(&mut at.shell)?;
+        let units: BTreeMap<String, Bond> = seeds.concerned(&all).into_iter().collect();
+        let restarts = Restarts::of(&at.component);
+        for unit in all.iter().filter(|unit| units.contains_key(&unit.name)) {
+            restarts.note(unit);
+        }
+        let is_docker = |unit: &Unit| unit.is_active() && unit.name == engine::UNIT;
+        let has_engine = units.contains_key(engine::UNIT)
+            || all.iter().any(|unit| is_docker(unit) && seeds.named.iter().any(|name| unit.is_called(name)));
+        let engine = has_engine.then(|| Engine::note(&mut at.shell).ok()).flatten();
+        let shipped =
+            Vec::from_iter(seeds.shipped.into_iter().filter(|it| it.ends_with(".service") && !it.contains('@')));
+        let idle = services::show(&mut at.shell, &shipped)?.into_iter();
+        let idle = idle.filter(|it| !it.is_wanted() && !it.is_job() && !it.is_on_demand() && !it.is("Type", "oneshot"));
+        let idle = idle.filter(|unit| !seeds.named.iter().any(|name| unit.is_called(name))).map(|it| it.name).collect();
+        Ok(Self { units, broken: failed_parts(at, &seeds.named)?, idle, engine, ..Self::default() })
+    }
+
+    /// Returns what was noted for an update. Those of the release `a4a1164` have nothing.
+    pub(super) fn load(at: &Bench, record: &Record) -> Self {
+        reserved::read(&at.component.neighbours(record)).ok().flatten().unwrap_or_default()
+    }
+
+    pub(super) fn save(&self, at: &Bench, record: &Record) -> Result<(), String> {
+        let path = at.component.neighbours(record);
+        let is_empty = self.units.is_empty() && self.broken.is_empty() && self.idle.is_empty() && self.engine.is_none();
+        if is_empty && !path.exists() { Ok(()) } else { reserved::write(&path, self).map_err(cannot("write", &path)) }
+    }
+
+    pub(super) fn warn_of_broken(&self, at: &mut Bench) {
+        self.broken
+            .iter()
+            .for_each(|unit| at.warn(&format!("{unit} had failed before the update, and is not checked")));
+    }
+
+    /// Returns what the rollback of a finished update has to keep running, if the host is `now` like this.
+    pub(super) fn for_rollback(self, at: &mut Bench, record: &Record, now: Self) -> Result<Self, String> {
+        let names = Vec::from_iter(self.units.keys().chain(&record.release.services).cloned());
+        // Without a failure, somebody has stopped those that do not run.
+        let has_failure = services::show(&mut at.shell, &names)?.iter().any(Unit::has_crashed);
+        let is_own = |name: &String| self.units.contains_key(name) || self.woken.contains(name);
+        let newcomers = now.units.iter().filter(|(name, bond)| **bond != Bond::Loose && !is_own(name));
+        let newcomers = newcomers.map(|(name, _)| name.clone()).collect();
+        let units = self.units.into_iter().filter(|(name, _)| has_failure || now.units.contains_key(name));
+        let units: BTreeMap<String, Bond> = units.collect();
+        let idle = now.idle.into_iter().filter(|name| !units.contains_key(name)).chain(self.woken.clone()).collect();
+        Ok(Self { units, newcomers, idle, engine: now.engine, ..self })
+    }
+
+    /// Adds units that must run from now on.
+    pub(super) fn require(&mut self, units: &[Unit]) {
+        for unit in units {
+            let bond = if unit.is_on_demand() { Bond::Loose } else { Bond::Dependent };
+            self.units
+                .entry(unit.name.clone())
+                .and_modify(|it| *it = if *it == Bond::Part { *it } else { bond })
+                .or_insert(bond);
+        }
+    }
+
+    /// Starts what the change has stopped. [`check`](Self::check) names what does not start.
+    pub(super) fn revive(&self, at: &mut Bench) {
+        let wanted = self.units.iter().filter(|(_, bond)| **bond != Bond::Loose).map(|(name, _)| name.clone());
+        // Containers do not bring up an engine that waits for its socket.
+        let wanted = Vec::from_iter(wanted.chain(self.engine.iter().map(|_| engine::UNIT.to_owned())));
+        let started = services::start_stopped(&mut at.shell, &wanted);
+        let revived = self.engine.as_ref().map_or(Ok(()), |engine| engine.revive(&mut at.shell));
+        [started, revived].into_iter().filter_map(Result::err).for_each(|error| at.shell.say(&error));
+    }
+
+    pub(super) fn revive_newcomers(&self, at: &mut Bench) {
+        if let Err(error) = services::start_stopped(&mut at.shell, &self.newcomers) {
+            at.warn(&format!("a unit that was started after the update does not run without it: {error}"));
+        }
+    }
+
+    /// Notes the idle units that the scripts of packages have started.
+    pub(super) fn note_woken(&mut self, at: &mut Bench) -> Result<(), String> {
+        self.woken =
+            services::show(&mut at.shell, &self.idle)?.into_iter().filter(Unit::is_wanted).map(|it| it.name).collect();
+        self.woken
+            .iter()
+            .for_each(|unit| at.warn(&format!("{unit} did not run before, and its package has started it")));
+        Ok(())
+    }
+
+    pub(super) fn stop_idle(&self, at: &mut Bench) -> Result<(), String> {
+        services::stop(&mut at.shell, &self.idle)
+    }
+
+    /// Fails with the names of those that do not run. Between updates only the parts of the `services` count.
+    pub(super) fn check(&self, at: &mut Bench, services: &[String], only_parts: bool) -> Result<(), String> {
+        let watched = self.units.iter().filter(|(_, bond)| !only_parts || **bond == Bond::Part);
+        let (names, bonds): (Vec<String>, Vec<Bond>) = watched.map(|(name, bond)| (name.clone(), *bond)).unzip();
+        let restarts = Restarts::of(&at.component);
+        let judge = |(unit, bond): (&Unit, Bond)| {
+            let has_restarted = restarts.note(unit);
+            // The new version may do without one of its units.
+            let is_excused = !unit.exists() && !unit.is_wanted() || bond == Bond::Loose && !unit.has_crashed();
+            unit.judge(has_restarted).err().filter(|_| !is_excused || has_restarted && bond != Bond::Loose)
+        };
+        let mut problems: Vec<String> =
+            services::show(&mut at.shell, &names)?.iter().zip(bonds).filter_map(judge).collect();
+        let failed =
+            failed_parts(at, services)?.into_iter().filter(|it| !self.broken.contains(it) && !names.contains(it));
+        problems.extend(failed.map(|part| format!("{part} is failed")));
+        if let Some(engine) = self.engine.as_ref().filter(|_| !only_parts) {
+            problems
+                .extend(engine.missing(&mut at.shell)?.iter().map(|name| format!("the container {name} does not run")));
+        }
+        if problems.is_empty() { Ok(()) } else { Err(problems.join(", and ")) }
+    }
+}
+
+fn failed_parts(at: &mut Bench, names: &[String]) -> Result<Vec<String>, String> {
+    let groups = services::show(&mut at.shell, names)?;
+    let parts = Vec::from_iter(groups.iter().flat_map(|unit| unit.list("ConsistsOf")).map(str::to_owned));
+    let parts = services::show(&mut at.shell, &parts)?.into_iter();
+    Ok(parts.filter(|part| part.has_crashed() && !part.is_job()).map(|part| part.name).collect())
+}
+
+/// Returns the unit that a file of a package defines.
+fn unit_in(file: &str) -> Option<String> {
+    let (folder, name) = (Path::new(file).parent()?, Path::new(file).file_name()?.to_str()?);
+    if folder == Path::new("/etc/init.d") {
+        return Some(format!("{}.service", name.trim_end_matches(".sh")));
+    }
+    let is_unit = folder.ends_with("systemd/system") && (name.ends_with(".service") || name.ends_with(".socket"));
+    is_unit.then(|| name.to_owned())
+}

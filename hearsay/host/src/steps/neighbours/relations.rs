@@ -1,0 +1,101 @@
+//! Chooses the units that a change of a component concerns.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::steps::services::Unit;
+
+/// The reasons for which a unit is the component's own.
+#[derive(Debug, Default)]
+pub(super) struct Seeds {
+    /// The release names these.
+    pub(super) named: Vec<String>,
+    /// The changing packages contain these, which may be templates.
+    pub(super) shipped: BTreeSet<String>,
+    /// The processes of these use the changing files.
+    pub(super) users: BTreeSet<String>,
+}
+
+/// The way in which a unit that ran before a change is judged after it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Bond {
+    /// It must run, also between updates.
+    Part,
+    /// It must run.
+    Dependent,
+    /// It may end, as a job or a service that starts on demand does, but it must not fail.
+    Loose,
+}
+
+impl Seeds {
+    fn ships(&self, unit: &Unit) -> bool {
+        let template = |name: &str| name.split_once('@').map(|(start, _)| format!("{start}@.service"));
+        unit.names()
+            .any(|name| self.shipped.contains(name) || template(name).is_some_and(|it| self.shipped.contains(&it)))
+    }
+
+    /// Returns the active units that belong to the component or depend on it.
+    pub(super) fn concerned(&self, units: &[Unit]) -> Vec<(String, Bond)> {
+        let named = || units.iter().filter(|unit| self.named.iter().any(|name| unit.is_called(name)));
+        let parts = closure(units, named(), &["ConsistsOf"]);
+        let is_daemon = |unit: &Unit| ["WantedBy", "RequiredBy", "PartOf"].iter().any(|it| unit.list(it).count() > 0);
+        let own = units.iter().filter(|unit| self.ships(unit) || self.users.contains(&unit.name) && is_daemon(unit));
+        // These are the ways in which systemd passes a stop on.
+        let relations = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
+        let bound = closure(units, named().chain(own.filter(|unit| unit.is_active())), &relations);
+        let bond = |unit: &Unit| match (parts.contains(&*unit.name), bound.contains(&*unit.name)) {
+            _ if !unit.is_active() || unit.is_job() || named().any(|named| named.name == unit.name) => None,
+            (true, _) if !unit.is_on_demand() => Some(Bond::Part),
+            (_, true) if !unit.is_on_demand() => Some(Bond::Dependent),
+            (_, is_bound) => (is_bound || self.users.contains(&unit.name)).then_some(Bond::Loose),
+        };
+        units.iter().filter_map(|unit| Some((unit.name.clone(), bond(unit)?))).collect()
+    }
+}
+
+/// Returns some units, and all to which these properties lead from them.
+fn closure<'a>(units: &'a [Unit], first: impl Iterator<Item = &'a Unit>, properties: &[&str]) -> BTreeSet<&'a str> {
+    let (mut found, mut waiting) = (BTreeSet::new(), Vec::from_iter(first));
+    while let Some(unit) = waiting.pop() {
+        if found.insert(&*unit.name) {
+            let next = properties.iter().flat_map(|property| unit.list(property));
+            waiting.extend(next.filter_map(|name| units.iter().find(|other| other.name == name)));
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dependents_and_parts_are_concerned_and_others_are_not() {
+        let units = [
+            "Id=db.service;Names=db.service sql.service;ConsistsOf=db@main.service db@off.service",
+            "Id=db@main.service;RequiredBy=shop.service backup.service",
+            "Id=db@off.service;ActiveState=inactive",
+            "Id=shop.service;BoundBy=proxy.socket",
+            "Id=proxy.socket;RequiredBy=proxy.service",
+            "Id=proxy.service;TriggeredBy=proxy.socket",
+            "Id=backup.service;TriggeredBy=backup.timer",
+            "Id=web.service;WantedBy=multi-user.target",
+            "Id=import.service",
+            "Id=unrelated.service;WantedBy=multi-user.target",
+        ];
+        let unit = |text: &str| Unit::parse(&format!("{text};ActiveState=active").replace(';', "\n")).unwrap();
+        let concerned = |seeds: Seeds| {
+            let found = seeds.concerned(&units.map(unit));
+            found.iter().map(|(name, bond)| format!("{name} {bond:?}")).collect::<Vec<_>>().join(", ")
+        };
+        let rest = "shop.service Dependent, proxy.socket Dependent, proxy.service Loose";
+        let named = Seeds { named: vec!["sql".into()], ..Seeds::default() };
+        assert_eq!(concerned(named), format!("db@main.service Part, {rest}"));
+        let shipped = Seeds { shipped: ["db@.service".into()].into(), ..Seeds::default() };
+        assert_eq!(concerned(shipped), format!("db@main.service Dependent, {rest}"));
+        let users = Seeds { users: ["web.service".into(), "import.service".into()].into(), ..Seeds::default() };
+        assert_eq!(concerned(users), "web.service Dependent, import.service Loose");
+    }
+}

@@ -1,0 +1,182 @@
+//! Debian packages. apt does the work, and dpkg only repairs what an interrupted run has left.
+
+mod output;
+mod relations;
+mod resolve;
+mod transaction;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use control::model::patch::Upgrade;
+use control::model::release::Kind;
+
+use super::manager::{Change, Installed, Manager, Package, Planner, Transaction, Wanted};
+use super::needs::Need;
+use crate::steps::kind::Bench;
+use crate::steps::lock;
+use crate::steps::shell::{Mode, tool};
+use relations::Entry;
+
+/// The lock of a program that runs dpkg several times, that of dpkg itself, and that of the package lists.
+const FRONTEND_LOCK: &str = "var/lib/dpkg/lock-frontend";
+const LOCK: &str = "var/lib/dpkg/lock";
+const LISTS_LOCK: &str = "var/lib/apt/lists/lock";
+
+const CACHE: &str = "var/cache/apt/archives";
+
+pub(super) struct Apt;
+
+impl Manager for Apt {
+    fn kind(&self) -> Kind {
+        Kind::Apt
+    }
+
+    fn tools(&self) -> [&'static str; 2] {
+        ["apt-get", "dpkg"]
+    }
+
+    fn database(&self, _: &mut Bench) -> Result<PathBuf, String> {
+        Ok(database())
+    }
+
+    fn acquire(&self, at: &mut Bench) -> Result<(), String> {
+        if at.guard.is_none() {
+            let take = || Ok(lock::take(&in_root(FRONTEND_LOCK))?.filter(|_| !lock::is_held(&in_root(LOCK))));
+            at.guard = Some(at.shell.await_lock("dpkg", take)?);
+        }
+        Ok(())
+    }
+
+    fn spellings(&self, version: &str) -> Vec<String> {
+        vec![version.to_owned()]
+    }
+
+    /// Returns the name that apt uses.
+    fn file_name(&self, Package { name, version, architecture }: &Package) -> String {
+        format!("{name}_{}_{architecture}.deb", version.replace(':', "%3a"))
+    }
+
+    fn inspect(&self, at: &mut Bench, file: &Path) -> Result<Package, String> {
+        let fields = show(at, file, "${Package}\t${Version}\t${Architecture}");
+        let fields = fields.map_err(|error| format!("the file is not a Debian package: {error}"))?;
+        let mut fields = fields.split('\t');
+        let mut next = || fields.next().unwrap_or_default();
+        Ok(Package::new(next(), next(), next()))
+    }
+
+    fn installed(&self, at: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String> {
+        let text = query(at, "${Package}\t${Version}\t${Architecture}\t${Status}\n", names)?;
+        Ok(text.lines().filter_map(output::installed).collect())
+    }
+
+    fn contents(&self, at: &mut Bench, packages: &[&Package]) -> Result<String, String> {
+        let mut paths = String::new();
+        // The shell keeps only the end of a long output.
+        for some in packages.chunks(20) {
+            let mut list = tool("dpkg-query", &["--listfiles", "--"]);
+            paths += &at.shell.ask("dpkg-query", list.args(some.iter().copied().map(qualified)))?;
+        }
+        Ok(paths)
+    }
+
+    fn refresh(&self, at: &mut Bench) -> Result<(), String> {
+        at.shell.await_lock("apt", || Ok((!lock::is_held(&in_root(LISTS_LOCK))).then_some(())))?;
+        let mut update = tool("apt-get", &["update", "--option=quiet=1", "--option=APT::Update::Error-Mode=any"]);
+        output::success(at.shell.execute("apt-get update", &mut update, Mode::Shown)?).map(drop)
+    }
+
+    fn pending(&self, at: &mut Bench) -> Result<Vec<Upgrade>, String> {
+        resolve::pending(at)
+    }
+
+    fn resolve(&self, at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
+        Ok(resolve::fetch(at, wanted, folder)?.into_iter().map(Change::adding).collect())
+    }
+
+    fn fetch_installed(&self, at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
+        let is_cached = |package: &Package| {
+            let name = self.file_name(package);
+            fs::copy(in_root(CACHE).join(&name), folder.join(&name))
+                .inspect_err(|_| drop(fs::remove_file(folder.join(&name))))
+                .is_ok()
+        };
+        let rest: Vec<&Package> = packages.iter().copied().filter(|package| !is_cached(package)).collect();
+        resolve::download_available(at, &rest, folder)
+    }
+
+    fn rehearse(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+        transaction::rehearse(at, transaction)
+    }
+
+    fn run(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+        transaction::run(at, transaction)
+    }
+
+    fn undo(&self, at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
+        transaction::undo(at, changes, plan)
+    }
+
+    fn mark(&self, at: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
+        let mut mark = tool("apt-mark", &[if is_dependency { "auto" } else { "manual" }, "--"]);
+        at.shell.ask("apt-mark", mark.args(packages.iter().copied().map(qualified))).map(drop)
+    }
+
+    fn requested(&self, at: &mut Bench) -> Option<Vec<String>> {
+        let names = at.shell.ask("apt-mark", &mut tool("apt-mark", &["showmanual"])).ok()?;
+        Some(names.lines().map(|name| name.split(':').next().unwrap_or(name).to_owned()).collect())
+    }
+
+    fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
+        let format = format!("--showformat=${{db:Status-Status}} {}", relations::FORMAT);
+        let all = at.shell.ask("dpkg-query", &mut tool("dpkg-query", &["--show", &format]))?;
+        let all = all.lines().filter_map(|line| line.split_once(' '));
+        let installed = all.filter(|(state, _)| !matches!(*state, "not-installed" | "config-files"));
+        let (going, staying): (Vec<_>, Vec<_>) = installed.filter_map(|(_, line)| Entry::parse(line)).partition(|it| {
+            let package = Package::new(it.name, "", it.architecture);
+            changes.iter().any(|change| change.new.is_same(&package))
+        });
+        let old = old.iter().map(|file| show(at, file, relations::FORMAT)).collect::<Result<String, _>>()?;
+        let coming: Vec<_> = old.lines().filter_map(Entry::parse).collect();
+        let mut answers = BTreeMap::new();
+        let needs = relations::needs([&staying, &going, &coming], &mut |words| {
+            let mut compare = tool("dpkg", &["--compare-versions"]);
+            let ask = || at.shell.execute("dpkg", compare.args(words), Mode::Asked).map(|ended| ended.status.success());
+            *answers.entry(words.join(" ")).or_insert_with(ask) == Ok(true)
+        });
+        answers.into_values().find_map(Result::err).map_or(Ok(needs), Err)
+    }
+}
+
+/// Returns whether the agent manages the packages below `DPKG_ROOT`, and not those of its machine.
+pub(in crate::steps) fn has_other_root() -> bool {
+    in_root("") != Path::new("/")
+}
+
+fn in_root(path: &str) -> PathBuf {
+    Path::new("/").join(std::env::var_os("DPKG_ROOT").unwrap_or_default()).join(path)
+}
+
+pub(super) fn database() -> PathBuf {
+    in_root("var/lib/dpkg/status")
+}
+
+/// Prints fields of the known packages with these names, or of all.
+fn query(at: &mut Bench, format: &str, names: &[&str]) -> Result<String, String> {
+    let mut query = tool("dpkg-query", &["--show", "--showformat", format, "--"]);
+    let ended = at.shell.execute("dpkg-query", query.args(names), Mode::Asked)?;
+    // Code 1 says that a package is unknown.
+    if ended.status.code() == Some(1) { Ok(ended.out) } else { ended.success("dpkg-query") }
+}
+
+fn show(at: &mut Bench, file: &Path, format: &str) -> Result<String, String> {
+    at.shell.ask("dpkg-deb", tool("dpkg-deb", &["--show", "--showformat", format]).arg(file))
+}
+
+fn qualified(package: &Package) -> String {
+    match &*package.architecture {
+        "all" | "" => package.name.clone(),
+        architecture => format!("{}:{architecture}", package.name),
+    }
+}

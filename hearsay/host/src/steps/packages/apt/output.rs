@@ -1,0 +1,165 @@
+//! Reads the output of apt and dpkg.
+
+use std::collections::BTreeMap;
+
+use crate::steps::packages::manager::{Installed, Package};
+use crate::steps::shell::Ended;
+
+/// What `apt-get --simulate` would do.
+#[derive(Debug, Default)]
+pub(super) struct Simulation {
+    pub(super) installed: Vec<Unpacked>,
+    pub(super) removed: Vec<String>,
+    /// The upgrades that it leaves out, as `--verbose-versions` lists them: the name, and the two versions.
+    pub(super) kept_back: Vec<[String; 3]>,
+}
+
+#[derive(Debug)]
+pub(super) struct Unpacked {
+    pub(super) package: Package,
+    pub(super) old: Option<String>,
+    /// True if a security suite has this version.
+    pub(super) is_security: bool,
+}
+
+/// The versions of a package in `apt-cache policy`.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Policy {
+    /// Those that a repository has.
+    pub(super) available: Vec<String>,
+    /// True if a security suite has one that is newer than the installed one.
+    pub(super) has_security_update: bool,
+}
+
+pub(super) fn installed(line: &str) -> Option<Installed> {
+    let [name, version, architecture, status] = line.split('\t').collect::<Vec<_>>().try_into().ok()?;
+    let [wish, flag, state] = status.split(' ').collect::<Vec<_>>().try_into().ok()?;
+    (!matches!(state, "not-installed" | "config-files")).then(|| Installed {
+        package: Package::new(name, version, architecture),
+        is_complete: flag == "ok" && matches!(state, "installed" | "triggers-awaited" | "triggers-pending"),
+        is_held: wish == "hold",
+    })
+}
+
+pub(super) fn simulation(text: &str) -> Result<Simulation, String> {
+    let mut simulation = Simulation::default();
+    for line in text.lines() {
+        match line.split(' ').collect::<Vec<_>>()[..] {
+            ["Inst", name, ..] => {
+                let unpacked = unpacked(name, line).ok_or_else(|| format!("cannot read apt's line {line:?}"))?;
+                simulation.installed.push(unpacked);
+            }
+            ["Remv" | "Purg", name, ..] => simulation.removed.push(name.to_owned()),
+            _ => {}
+        }
+    }
+    let section = text.lines().skip_while(|line| !line.ends_with("kept back:")).skip(1);
+    let entry = |line: &str| match line.split([' ', '(', ')']).filter(|it| !it.is_empty()).collect::<Vec<_>>()[..] {
+        [name, old, "=>", new] => Some([name, old, new].map(str::to_owned)),
+        _ => None,
+    };
+    simulation.kept_back = section.map_while(entry).collect();
+    Ok(simulation)
+}
+
+/// Reads a line such as `Inst web [1.0] (2.0 Debian:12/stable [amd64])`.
+fn unpacked(name: &str, line: &str) -> Option<Unpacked> {
+    let (before, after) = line.split_once('(')?;
+    let (version, rest) = after.split_once(' ')?;
+    let (origins, architecture) = rest.split_once("])")?.0.rsplit_once('[')?;
+    let old = before.split_once('[').and_then(|(_, rest)| rest.split_once(']')).map(|(old, _)| old.to_owned());
+    let package = Package::new(name.split(':').next()?, version, architecture);
+    Some(Unpacked { package, old, is_security: origins.to_lowercase().contains("-security") })
+}
+
+/// Returns the policies by the names that apt prints, which have an architecture only if that is foreign.
+pub(super) fn policies(text: &str) -> BTreeMap<&str, Policy> {
+    let mut policies: BTreeMap<&str, Policy> = BTreeMap::new();
+    // The table has the newest version first.
+    let (mut name, mut version, mut is_newer) = ("", "", true);
+    for line in text.lines() {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [heading] if !line.starts_with(' ') => (name, is_newer) = (heading.trim_end_matches(':'), true),
+            ["***", installed, ..] => (version, is_newer) = (installed, false),
+            [other, _, ..] if line.starts_with("     ") && !line.starts_with("      ") => version = other,
+            [_, _, suite, .., "Packages"] => {
+                let policy = policies.entry(name).or_default();
+                policy.available.push(version.to_owned());
+                policy.has_security_update |= is_newer && suite.split('/').any(|part| part.ends_with("-security"));
+            }
+            _ => {}
+        }
+    }
+    policies
+}
+
+/// Returns the output of apt or dpkg if it has succeeded, and otherwise its first error. The last line is a summary.
+pub(super) fn success(ended: Ended) -> Result<String, String> {
+    let text = format!("{}\n{}", ended.out, ended.error);
+    let cause = first_error(&text).or_else(|| unmet_dependency(&text));
+    let cause = cause.or_else(|| Some(format!("apt: {}", text.lines().find_map(|line| line.strip_prefix("E: "))?)));
+    ended.success("apt").map_err(|error| cause.unwrap_or(error))
+}
+
+fn first_error(output: &str) -> Option<String> {
+    let mut lines = output.lines().skip_while(|line| !line.starts_with("dpkg: error"));
+    let first = lines.next()?;
+    let cause = lines.next().filter(|line| line.starts_with(' '));
+    // The path of a stored file would crowd out the cause.
+    let words = first.split(' ').map(|word| word.rsplit('/').next().unwrap_or(word));
+    Some(words.collect::<Vec<_>>().join(" ") + cause.unwrap_or_default())
+}
+
+fn unmet_dependency(output: &str) -> Option<String> {
+    let line = output.lines().skip_while(|line| !line.ends_with("unmet dependencies:")).nth(1)?;
+    Some(format!("apt has unmet dependencies: {}", line.trim()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_simulation_has_versions_origins_and_what_is_kept_back() {
+        let text = "The following packages have been kept back:\n   db:i386 (1:1.0 => 1:1.1)\n\
+            The following packages will be upgraded:\n   web (1.0 => 2.0)\n\
+            Inst libc6:i386 [2.36-9] (2.36-9+u4 Debian:12.5/stable, Debian-Security:12/stable [i386]) []\n\
+            Conf libc6:i386 (2.36-9+u4 Debian:12.5/stable [i386])\n\
+            Inst web-data (1:2.0~rc1 local-deb [all]) [web:amd64 ]\n\
+            Inst web [1.0] (2.0 example (old) [amd64])\nRemv mail [1.0]\n";
+        let Simulation { installed, removed, kept_back } = simulation(text).unwrap();
+        let found = Vec::from_iter(installed.iter().map(|it| (it.package.clone(), it.old.as_deref(), it.is_security)));
+        let expected = [
+            (Package::new("libc6", "2.36-9+u4", "i386"), Some("2.36-9"), true),
+            (Package::new("web-data", "1:2.0~rc1", "all"), None, false),
+            (Package::new("web", "2.0", "amd64"), Some("1.0"), false),
+        ];
+        assert_eq!((found, removed), (expected.into(), vec!["mail".to_owned()]));
+        assert_eq!(kept_back, [["db:i386", "1:1.0", "1:1.1"]]);
+    }
+
+    #[test]
+    fn a_security_update_counts_although_a_newer_version_replaces_it() {
+        let table = |first: &str, second: &str| {
+            format!(
+                "web:\n  Installed: 1\n  Version table:\n     3 500\n        500 http://a stable/main amd64 Packages\n\
+                 {first} 2 500\n        500 http://a stable-security/main amd64 Packages\n\
+                 {second} 1 100\n        100 /var/lib/dpkg/status\n"
+            )
+        };
+        let available = vec!["3".to_owned(), "2".to_owned()];
+        assert_eq!(policies(&table("    ", " ***"))["web"], Policy { available, has_security_update: true });
+        assert!(!policies(&table(" ***", "    "))["web"].has_security_update);
+    }
+
+    #[test]
+    fn states_and_errors_of_dpkg_are_read() {
+        let state = |status| installed(&format!("web\t1.0\tall\t{status}")).map(|it| (it.is_complete, it.is_held));
+        assert_eq!(state("hold ok installed"), Some((true, true)));
+        assert_eq!(state("install ok half-configured"), Some((false, false)));
+        assert_eq!(state("install reinstreq half-installed"), Some((false, false)));
+        assert_eq!(state("deinstall ok config-files"), None);
+        let output = "Unpacking\ndpkg: error processing archive /a/web.deb (--install):\n no space\nErrors:\n web\n";
+        assert_eq!(first_error(output).unwrap(), "dpkg: error processing archive web.deb (--install): no space");
+    }
+}

@@ -1,0 +1,163 @@
+//! Lets apt choose packages from its repositories, and download their files.
+
+use std::ffi::OsString;
+use std::fmt::Write as _;
+use std::fs;
+use std::path::Path;
+
+use control::model::patch::Upgrade;
+use rustix::fs::statvfs;
+
+use super::output::{self, Policy, Simulation};
+use super::{Apt, in_root, qualified, query, show};
+use crate::steps::cannot;
+use crate::steps::kind::Bench;
+use crate::steps::packages::manager::{Manager as _, Package, Wanted, would_remove};
+use crate::steps::shell::{Mode, tool};
+
+/// Options for any transaction. A host's settings must not hide the plan, or make apt remove or purge more.
+pub(super) const OPTIONS: [&str; 4] =
+    ["--yes", "--option=quiet=1", "--option=APT::Get::AutomaticRemove=false", "--option=APT::Get::Purge=false"];
+
+pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
+    let mut upgrade = tool("apt-get", &["upgrade", "--simulate", "--with-new-pkgs", "--verbose-versions"]);
+    let text = output::success(at.shell.execute("apt-get", upgrade.args(OPTIONS), Mode::Asked)?)?;
+    let Simulation { installed, kept_back, .. } = output::simulation(&text)?;
+    let mut pending = Vec::new();
+    for found in installed.iter().filter(|found| found.old.is_some()) {
+        let mut upgrade = found.package.upgrade(found.old.as_deref());
+        upgrade.security = found.is_security;
+        pending.push((upgrade, found.package.clone()));
+    }
+    let names = Vec::from_iter(kept_back.iter().map(|[name, ..]| &**name));
+    let present = if names.is_empty() { Vec::new() } else { Apt.installed(at, &names)? };
+    for found in present {
+        let is_own = |[name, ..]: &&[String; 3]| *name == found.package.name || *name == qualified(&found.package);
+        let Some([_, old, new]) = kept_back.iter().find(is_own) else { continue };
+        let mut upgrade = Package { version: new.clone(), ..found.package.clone() }.upgrade(Some(old));
+        upgrade.kept_back = true;
+        pending.push((upgrade, found.package));
+    }
+    let unmarked = Vec::from_iter(pending.iter().filter(|(it, _)| !it.security).map(|(_, package)| package.clone()));
+    let marked = with_policy(at, &Vec::from_iter(&unmarked), |_, policy| policy.has_security_update)?;
+    for (upgrade, package) in &mut pending {
+        upgrade.security |= marked.contains(&&*package);
+    }
+    pending.sort_by(|a, b| a.0.cmp(&b.0));
+    Ok(pending.into_iter().map(|(upgrade, _)| upgrade).collect())
+}
+
+/// Returns the packages whose policy passes a test.
+fn with_policy<'a>(
+    at: &mut Bench,
+    packages: &[&'a Package],
+    test: impl Fn(&Package, &Policy) -> bool,
+) -> Result<Vec<&'a Package>, String> {
+    if packages.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut policy = tool("apt-cache", &["policy", "--"]);
+    let text = at.shell.ask("apt-cache", policy.args(packages.iter().copied().map(qualified)))?;
+    let policies = output::policies(&text);
+    let policy = |package: &Package| policies.get(&*qualified(package)).or_else(|| policies.get(&*package.name));
+    Ok(packages.iter().copied().filter(|package| policy(package).is_some_and(|it| test(package, it))).collect())
+}
+
+pub(super) fn fetch(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Package>, String> {
+    let packages = match simulate(at, wanted, None) {
+        Err(error) if !wanted.pinned.is_empty() => {
+            let preferences = folder.with_file_name("preferences");
+            let pins = pin_sources(at, wanted).map_err(|_| &error)?;
+            let own = fs::read_to_string(in_root("etc/apt/preferences")).unwrap_or_default();
+            fs::write(&preferences, pins + &own).map_err(cannot("write", &preferences))?;
+            simulate(at, wanted, Some(&preferences))?
+        }
+        packages => packages?,
+    };
+    let file = |package| folder.join(Apt.file_name(package));
+    download(at, &Vec::from_iter(packages.iter().filter(|package| !file(package).exists())), folder)?;
+    check_room(at, &packages, folder)?;
+    Ok(packages)
+}
+
+fn simulate(at: &mut Bench, wanted: &Wanted, preferences: Option<&Path>) -> Result<Vec<Package>, String> {
+    // The caller explains held packages.
+    let options = ["install", "--simulate", "--reinstall", "--allow-downgrades", "--allow-change-held-packages"];
+    let mut simulate = tool("apt-get", &options);
+    if let Some(file) = preferences {
+        let mut option = OsString::from("--option=Dir::Etc::Preferences=");
+        option.push(file);
+        simulate.arg(option);
+    }
+    simulate.args(OPTIONS).arg("--");
+    match &wanted.file {
+        Some(file) => simulate.arg(file),
+        None => simulate.args(wanted.pinned.iter().chain(&wanted.offered).map(spec)),
+    };
+    let Simulation { installed, removed, .. } =
+        output::simulation(&output::success(at.shell.execute("apt-get", &mut simulate, Mode::Asked)?)?)?;
+    removed.first().map_or(Ok(()), |name| Err(would_remove(name)))?;
+    Ok(installed.into_iter().map(|found| found.package).collect())
+}
+
+/// Returns preferences with which apt takes the siblings of the pinned packages in their version, where it needs them.
+fn pin_sources(at: &mut Bench, wanted: &Wanted) -> Result<String, String> {
+    let mut pins = String::new();
+    for package in &wanted.pinned {
+        let fields = match &wanted.file {
+            Some(file) => show(at, file, "Source: ${Source}\n")?,
+            None => at.shell.ask("apt-cache", &mut tool("apt-cache", &["show", "--", &spec(package)]))?,
+        };
+        let source = fields.lines().find_map(|line| line.strip_prefix("Source: ")?.split_whitespace().next());
+        let source = source.unwrap_or(&package.name);
+        // Siblings may have another epoch, and only some of them a rebuild.
+        let version = package.version.rsplit(':').next().unwrap_or_default();
+        let base = version.rsplit_once("+b").filter(|(_, it)| it.parse::<u32>().is_ok()).map_or(version, |it| it.0);
+        for (version, priority) in [(version, 1002), (base, 1001)] {
+            let _ = write!(pins, "Package: src:{source}:any\nPin: version *{version}\nPin-Priority: {priority}\n\n");
+        }
+    }
+    Ok(pins)
+}
+
+/// Requires room for the growth of all packages, and for the largest of them beside its old version.
+fn check_room(at: &mut Bench, packages: &[Package], folder: &Path) -> Result<(), String> {
+    let number = |text: &str| text.trim().parse::<u64>().unwrap_or(0);
+    let size = |package| show(at, &folder.join(Apt.file_name(package)), "${Installed-Size}").map(|text| number(&text));
+    let sizes = packages.iter().map(size).collect::<Result<Vec<_>, _>>()?;
+    let names = Vec::from_iter(packages.iter().map(|package| &*package.name));
+    let old = query(at, "${db:Status-Status} ${Installed-Size}\n", &names)?;
+    let old: u64 = old.lines().filter_map(|line| line.strip_prefix("installed ")).map(number).sum();
+    let all: u64 = sizes.iter().sum();
+    let kibibytes = all.min(all.saturating_sub(old) + sizes.iter().max().unwrap_or(&0));
+    if statvfs(in_root("usr")).is_ok_and(|disk| disk.f_bavail * disk.f_frsize / 1024 < kibibytes) {
+        return Err(format!("the packages need {} MiB, which /usr does not have: make room", kibibytes >> 10));
+    }
+    Ok(())
+}
+
+/// Downloads those of the packages that a repository has. apt gives up all if it does not know one.
+pub(super) fn download_available(at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
+    let available = with_policy(at, packages, |package, policy| policy.available.contains(&package.version))?;
+    download(at, &available, folder)
+}
+
+fn download(at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
+    if packages.is_empty() {
+        return Ok(());
+    }
+    let specs = Vec::from_iter(packages.iter().copied().map(spec));
+    at.shell.say(&format!("downloading {}", specs.join(" ")));
+    let mut download = tool("apt-get", &["download", "--"]);
+    let ended = at.shell.execute("apt-get download", download.args(specs).current_dir(folder), Mode::Asked);
+    let downloaded = ended.and_then(output::success);
+    if downloaded.is_err() {
+        // apt writes under the final name.
+        packages.iter().for_each(|package| drop(fs::remove_file(folder.join(Apt.file_name(package)))));
+    }
+    downloaded.map(drop)
+}
+
+fn spec(package: &Package) -> String {
+    format!("{}={}", qualified(package), package.version)
+}

@@ -1,0 +1,118 @@
+//! Lets dnf choose packages, and download their files.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use super::output::obsoleted;
+use super::{Dnf, Frontend, UPGRADE, label, query, transaction};
+use crate::steps::cannot;
+use crate::steps::component::{create_folder, delete, list};
+use crate::steps::kind::Bench;
+use crate::steps::packages::manager::{Change, Manager as _, Package, Wanted, would_remove};
+use crate::steps::packages::store::adopt;
+use crate::steps::shell::{Mode, tool};
+
+pub(super) fn resolve(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
+    let Wanted { pinned, file, offered } = wanted;
+    let specs = pinned.iter().map(|it| format!("{}-{}", it.name, it.version)).chain(offered.iter().map(label));
+    let specs: Vec<OsString> = file.as_ref().map_or_else(|| specs.map(OsString::from).collect(), |it| vec![it.into()]);
+    let is_installed = match &pinned[..] {
+        [only] if offered.is_empty() => {
+            Dnf.installed(at, &[&only.name])?.iter().any(|found| Dnf.has_version(&found.package, &only.version))
+        }
+        _ => false,
+    };
+    let (mut packages, mut output) = fetch(at, if is_installed { "reinstall" } else { "install" }, &specs, folder)?;
+    // Only dnf goes back with `install`.
+    if packages.is_empty() && Frontend::find() == Frontend::Yum && output.contains("Nothing to do") {
+        (packages, output) = fetch(at, "downgrade", &specs, folder)?;
+    }
+    let given = file.as_ref().map(|file| Dnf.inspect(at, file)).transpose()?;
+    packages.extend(given.filter(|given| !packages.contains(given)));
+    if let Some(name) = obsoleted(&output, &packages) {
+        return Err(would_remove(name));
+    }
+    let mut changes: Vec<Change> = packages.into_iter().map(Change::adding).collect();
+    let file = |change: &Change| folder.join(Dnf.file_name(&change.new));
+    for change in &mut changes {
+        let provided = query(at, &file(change), "--provides")?;
+        change.is_beside = change.new.name == "kernel" || provided.contains("installonlypkg(");
+    }
+    // This finds conflicts, another architecture and a lack of disk space. It would replace the other kernels.
+    if !changes.is_empty() && changes.iter().all(|change| !change.is_beside) {
+        transaction::run_checked(at, "rpm", tool("rpm", &UPGRADE).arg("--test").args(changes.iter().map(file)))?;
+    }
+    Ok(changes)
+}
+
+/// Moves the files of a transaction into a folder without running it. Returns their packages, and the output.
+pub(super) fn fetch(
+    at: &mut Bench,
+    verb: &str,
+    specs: &[OsString],
+    folder: &Path,
+) -> Result<(Vec<Package>, String), String> {
+    let (incoming, frontend) = (folder.join("incoming"), Frontend::find());
+    delete(&incoming)?;
+    create_folder(&incoming, 0o755)?;
+    let mut command = tool(frontend.name(), &[verb, "--assumeyes", "--downloadonly", transaction::KEEP_KERNELS]);
+    let mut destination = OsString::from(destination_option(frontend));
+    destination.push(&incoming);
+    let output = at.shell.run(frontend.name(), command.arg(destination).args(specs))?;
+    let mut packages = Vec::new();
+    for name in list(&incoming).map_err(cannot("read", &incoming))?.iter().filter(|name| name.ends_with(".rpm")) {
+        let file = incoming.join(name);
+        // The others check signatures only when they install from a repository.
+        if frontend != Frontend::Dnf4 && !specs.iter().any(|spec| Path::new(spec).ends_with(name)) {
+            check_signature(at, frontend, &file)?;
+        }
+        packages.push(adopt(&Dnf, at, &file, folder)?);
+    }
+    delete(&incoming)?;
+    Ok((packages, output))
+}
+
+/// In dnf 5, `install` and `reinstall` have no `--destdir`, but obey the setting behind it.
+fn destination_option(frontend: Frontend) -> &'static str {
+    match frontend {
+        Frontend::Yum => "--downloaddir=",
+        Frontend::Dnf4 => "--destdir=",
+        Frontend::Dnf5 => "--setopt=destdir=",
+    }
+}
+
+/// Requires a valid signature, unless the package's repository asks for none.
+fn check_signature(at: &mut Bench, frontend: Frontend, file: &Path) -> Result<(), String> {
+    let ended = at.shell.execute("rpm", tool("rpm", &["--checksig"]).arg(file), Mode::Asked)?;
+    if ended.status.success() && (frontend == Frontend::Yum || ended.out.contains("signatures OK")) {
+        return Ok(());
+    }
+    let package = label(&Dnf.inspect(at, file)?);
+    if frontend == Frontend::Dnf5 {
+        let mut find = tool("dnf", &["repoquery", "--quiet", "--queryformat=%{repoid}\n", &package]);
+        let repositories = Vec::from_iter(at.shell.ask("dnf", &mut find)?.split_whitespace()).join(",");
+        let settings = at.shell.ask("dnf", &mut tool("dnf", &[&format!("--dump-repo-config={repositories}")]))?;
+        if !repositories.is_empty() && needs_no_signature(&settings) {
+            return Ok(());
+        }
+    }
+    Err(format!("{package} has no valid signature: import the key of its repository with `rpm --import`"))
+}
+
+fn needs_no_signature(settings: &str) -> bool {
+    let pairs = settings.lines().filter_map(|line| line.split_once(" = "));
+    let mut values = pairs.filter(|(key, _)| matches!(*key, "gpgcheck" | "pkg_gpgcheck")).peekable();
+    values.peek().is_some() && values.all(|(_, value)| value == "0")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unsigned_package_needs_repositories_that_all_allow_it() {
+        let settings =
+            ["gpgcheck = 0\nrepo_gpgcheck = 1\n", "pkg_gpgcheck = 0\npkg_gpgcheck = 1\n", "repo_gpgcheck = 0\n"];
+        assert_eq!(settings.map(needs_no_signature), [true, false, false]);
+    }
+}

@@ -1,0 +1,239 @@
+//! RPM packages. dnf does the work, or yum where dnf is absent, and rpm only repairs what an interrupted run has left.
+
+mod download;
+mod output;
+mod transaction;
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use control::model::patch::Upgrade;
+use control::model::release::Kind;
+
+use super::manager::{Change, Installed, Manager, Package, Planner, Transaction, Wanted};
+use super::needs::Need;
+use crate::steps::kind::Bench;
+use crate::steps::lock;
+use crate::steps::shell::{Mode, has, tool};
+use output::{FORMAT, parse, parse_problem};
+
+/// Options of rpm that install files over any installed version.
+const UPGRADE: [&str; 4] = ["--upgrade", "--verbose", "--oldpackage", "--replacepkgs"];
+
+/// The exit code of `check-update` if there are upgrades.
+const HAS_UPGRADES: i32 = 100;
+
+pub(super) struct Dnf;
+
+/// The program that resolves and runs transactions.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Frontend {
+    Yum,
+    Dnf4,
+    Dnf5,
+}
+
+impl Frontend {
+    fn find() -> Self {
+        let paths = std::env::var_os("PATH").unwrap_or_default();
+        let dnf = std::env::split_paths(&paths).find_map(|folder| folder.join("dnf").canonicalize().ok());
+        match dnf {
+            Some(program) if program.ends_with("dnf5") => Self::Dnf5,
+            None if has("yum") => Self::Yum,
+            _ => Self::Dnf4,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        if self == Self::Yum { "yum" } else { "dnf" }
+    }
+}
+
+impl Manager for Dnf {
+    fn kind(&self) -> Kind {
+        Kind::Dnf
+    }
+
+    fn tools(&self) -> [&'static str; 2] {
+        [Frontend::find().name(), "rpm"]
+    }
+
+    fn database(&self, at: &mut Bench) -> Result<PathBuf, String> {
+        let folder = PathBuf::from(at.shell.ask("rpm", &mut tool("rpm", &["--eval", "%{_dbpath}"]))?.trim());
+        Ok(["rpmdb.sqlite", "Packages.db", "Packages"]
+            .map(|name| folder.join(name))
+            .into_iter()
+            .find(|it| it.exists())
+            .unwrap_or(folder))
+    }
+
+    /// rpm takes its lock itself, and without a terminal does not wait for it.
+    fn acquire(&self, at: &mut Bench) -> Result<(), String> {
+        let path = at.shell.ask("rpm", &mut tool("rpm", &["--eval", "%{_rpmlock_path}"]))?;
+        at.shell.await_lock("rpm", || Ok((!lock::is_held(Path::new(path.trim()))).then_some(())))
+    }
+
+    /// A version may leave out its epoch, and its release.
+    fn spellings(&self, version: &str) -> Vec<String> {
+        let forms = [version, version.split_once(':').map_or(version, |(_, rest)| rest)];
+        let short = forms.map(|form| form.rsplit_once('-').map_or(form, |(short, _)| short));
+        forms.into_iter().chain(short).map(str::to_owned).collect()
+    }
+
+    fn file_name(&self, package: &Package) -> String {
+        format!("{}.rpm", label(package))
+    }
+
+    fn inspect(&self, at: &mut Bench, file: &Path) -> Result<Package, String> {
+        let text = query(at, file, FORMAT).map_err(|error| format!("the file is not an RPM package: {error}"))?;
+        text.lines().find_map(parse).ok_or_else(|| "the file is not an RPM package".to_owned())
+    }
+
+    fn installed(&self, at: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String> {
+        let mut query = tool("rpm", &["--query", FORMAT, if names.is_empty() { "--all" } else { "--" }]);
+        query.args(names);
+        let ended = at.shell.execute("rpm", &mut query, Mode::Asked)?;
+        // The exit code is the number of packages that are not installed.
+        let is_answer = ended.status.code().is_some() && !ended.error.contains("error:");
+        let text = if is_answer { ended.out } else { ended.success("rpm")? };
+        let packages =
+            text.lines().filter_map(parse).filter(|package| names.is_empty() || names.contains(&&*package.name));
+        let mut packages: Vec<Package> = packages.collect();
+        packages.sort_by_key(label);
+        packages.dedup();
+        // An interrupted upgrade leaves both versions in the database.
+        let is_alone = |package: &Package| packages.iter().filter(|other| other.is_same(package)).count() == 1;
+        let installed =
+            |package: &Package| Installed { package: package.clone(), is_complete: is_alone(package), is_held: false };
+        Ok(packages.iter().map(installed).collect())
+    }
+
+    fn contents(&self, at: &mut Bench, packages: &[&Package]) -> Result<String, String> {
+        let mut paths = String::new();
+        // The shell keeps only the end of a long output.
+        for some in packages.chunks(20) {
+            paths += &at
+                .shell
+                .ask("rpm", tool("rpm", &["--query", "--list", "--"]).args(some.iter().copied().map(label)))?;
+        }
+        Ok(paths)
+    }
+
+    fn refresh(&self, at: &mut Bench) -> Result<(), String> {
+        let name = Frontend::find().name();
+        at.shell.ask(name, &mut tool(name, &["clean", "expire-cache"]))?;
+        let mut fill = tool(name, &["--assumeyes", "--setopt=*.skip_if_unavailable=0", "makecache"]);
+        at.shell.run(name, &mut fill).map(drop)
+    }
+
+    fn pending(&self, at: &mut Bench) -> Result<Vec<Upgrade>, String> {
+        let (all, installed) = (check_update(at, &[])?, self.installed(at, &[])?);
+        let security = if all.is_empty() { Vec::new() } else { check_update(at, &["--security"])? };
+        let upgrade = |new: &Package| {
+            let old = installed.iter().rfind(|found| found.package.is_same(new))?;
+            let mut upgrade = new.upgrade(Some(&old.package.version));
+            upgrade.security = security.iter().any(|fixed| fixed.is_same(new));
+            Some(upgrade)
+        };
+        Ok(all.iter().filter(|new| new.architecture != "src").filter_map(upgrade).collect())
+    }
+
+    fn resolve(&self, at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
+        download::resolve(at, wanted, folder)
+    }
+
+    fn fetch_installed(&self, at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
+        let labels: Vec<OsString> = packages.iter().map(|package| label(package).into()).collect();
+        // Some frontends give up all packages if one is missing.
+        if download::fetch(at, "reinstall", &labels, folder).is_err() && labels.len() > 1 {
+            labels.chunks(1).for_each(|one| drop(download::fetch(at, "reinstall", one, folder)));
+        }
+        Ok(())
+    }
+
+    fn rehearse(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+        transaction::rehearse(at, transaction)
+    }
+
+    fn run(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+        transaction::run(at, transaction)
+    }
+
+    fn undo(&self, at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
+        transaction::undo(at, changes, plan)
+    }
+
+    fn mark(&self, at: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
+        let mut mark = match (Frontend::find(), is_dependency) {
+            (Frontend::Yum, _) if !has("yumdb") => return Ok(()),
+            (Frontend::Yum, _) => tool("yumdb", &["set", "reason", if is_dependency { "dep" } else { "user" }]),
+            (Frontend::Dnf4, _) => transaction::offline(&["mark", if is_dependency { "remove" } else { "install" }]),
+            (Frontend::Dnf5, _) => transaction::offline(&["mark", if is_dependency { "dependency" } else { "user" }]),
+        };
+        at.shell.ask("dnf mark", mark.args(packages.iter().copied().map(label))).map(drop)
+    }
+
+    fn requested(&self, at: &mut Bench) -> Option<Vec<String>> {
+        let mut query = transaction::offline(&["repoquery", "--quiet", "--userinstalled", "--queryformat=%{name}\n"]);
+        let names = (Frontend::find() != Frontend::Yum).then(|| at.shell.ask("dnf", &mut query).ok())??;
+        Some(names.split_whitespace().map(str::to_owned).collect())
+    }
+
+    /// rpm cannot try removals and downgrades in one transaction, so their complaints about each other do not count.
+    fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
+        let added: Vec<Change> = changes.iter().copied().filter(|it| it.old.is_none()).cloned().collect();
+        let installed = self.state(at, &added)?;
+        let added: Vec<Installed> = added.iter().flat_map(|change| change.found(&installed)).collect();
+        let (mut erase, mut downgrade) = (tool("rpm", &["--erase", "--test", "--"]), tool("rpm", &UPGRADE));
+        let mut errors = String::new();
+        for trial in [erase.args(added.iter().map(|it| label(&it.package))), downgrade.arg("--test").args(old)] {
+            errors += &at.shell.execute("rpm", trial, Mode::Asked)?.error;
+        }
+        let (mut needs, is_undone) = (Vec::new(), |name: &str| changes.iter().any(|change| change.new.name == name));
+        for (capability, user, is_installed, reason) in errors.lines().filter_map(parse_problem) {
+            let mut query = tool("rpm", &["--query", "--whatprovides", FORMAT, "--"]);
+            let words = capability
+                .split(' ')
+                .map(|it| if capability.starts_with('(') { it.trim_matches(['(', ')']) } else { it });
+            let providers = at.shell.execute("rpm", query.args(words), Mode::Asked)?.out;
+            let providers: Vec<_> =
+                providers.lines().filter_map(parse).map(|it| it.name).filter(|it| is_undone(it)).collect();
+            let kept = match is_installed {
+                true if !is_undone(user) => providers,
+                false if providers.is_empty() => vec![user.to_owned()],
+                _ => continue,
+            };
+            needs.extend(kept.into_iter().map(|package| Need { package, reason: reason.to_owned() }));
+        }
+        Ok(needs)
+    }
+}
+
+fn check_update(at: &mut Bench, options: &[&str]) -> Result<Vec<Package>, String> {
+    let name = Frontend::find().name();
+    let ended = at.shell.execute(name, tool(name, &["--quiet", "check-update"]).args(options), Mode::Asked)?;
+    let text = if ended.status.code() == Some(HAS_UPGRADES) { ended.out } else { ended.success(name)? };
+    Ok(output::upgrades(&text))
+}
+
+/// Without `--nomanifest`, rpm reads a text file as a list of packages.
+fn query(at: &mut Bench, file: &Path, option: &str) -> Result<String, String> {
+    at.shell.ask("rpm", tool("rpm", &["--query", "--package", "--nomanifest", option]).arg(file))
+}
+
+fn label(Package { name, version, architecture }: &Package) -> String {
+    format!("{name}-{version}.{architecture}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_may_leave_out_epoch_and_release() {
+        let package = parse("web\t1:2.0-3.el9\tx86_64").unwrap();
+        let has = |version| Dnf.has_version(&package, version);
+        assert_eq!(["1:2.0-3.el9", "2.0-3.el9", "2.0", "1:2.0"].map(has), [true; 4]);
+        assert_eq!(["2", "2.0-3", "2:2.0"].map(has), [false; 3]);
+    }
+}

@@ -1,0 +1,188 @@
+//! The interface of a package manager, and its nouns.
+
+use std::path::{Path, PathBuf};
+
+use control::installer::Side;
+use control::model::patch::Upgrade;
+use control::model::release::Kind;
+use serde::{Deserialize, Serialize};
+
+use super::needs::Need;
+use crate::steps::kind::Bench;
+
+/// A version of a package.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Package {
+    pub(super) name: String,
+    pub(super) version: String,
+    pub(super) architecture: String,
+}
+
+/// A package in the host's database.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Installed {
+    pub(super) package: Package,
+    /// False if its installation or removal did not finish.
+    pub(super) is_complete: bool,
+    pub(super) is_held: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Change {
+    pub(super) old: Option<Package>,
+    pub(super) new: Package,
+    /// True if it is installed beside its other versions, as the kernels of RPM are.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_beside: bool,
+    /// Unused. An agent of the release `a4a1164` requires it.
+    round: u32,
+}
+
+/// Packages that a transaction must install.
+#[derive(Debug, Default)]
+pub(super) struct Wanted {
+    /// Packages with the version that a user wrote, and no architecture. The other packages of their sources follow.
+    pub(super) pinned: Vec<Package>,
+    /// The stored file of the only pinned package, if no repository is to provide it.
+    pub(super) file: Option<PathBuf>,
+    /// Upgrades that the manager has offered.
+    pub(super) offered: Vec<Package>,
+}
+
+/// One run of the manager on stored files.
+#[derive(Debug, Default)]
+pub(super) struct Transaction {
+    pub(super) installed: Vec<(Package, PathBuf)>,
+    pub(super) removed: Vec<Package>,
+}
+
+/// A package manager.
+pub(super) trait Manager {
+    fn kind(&self) -> Kind;
+
+    /// Returns the programs that it needs.
+    fn tools(&self) -> [&'static str; 2];
+
+    /// Returns the file that changes with the installed packages.
+    fn database(&self, at: &mut Bench) -> Result<PathBuf, String>;
+
+    /// Waits until no other program changes packages.
+    fn acquire(&self, at: &mut Bench) -> Result<(), String>;
+
+    /// Returns the ways in which users may write a version. Each way has its fixed position.
+    fn spellings(&self, version: &str) -> Vec<String>;
+
+    fn has_version(&self, package: &Package, version: &str) -> bool {
+        self.spellings(&package.version).iter().any(|spelling| spelling == version)
+    }
+
+    fn file_name(&self, package: &Package) -> String;
+
+    /// Returns the package in a file.
+    fn inspect(&self, at: &mut Bench, file: &Path) -> Result<Package, String>;
+
+    /// Returns the installed packages with these names, or all without a name.
+    fn installed(&self, at: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String>;
+
+    /// Returns the paths that installed packages own, one in each line.
+    fn contents(&self, at: &mut Bench, packages: &[&Package]) -> Result<String, String>;
+
+    /// Reads the lists of the repositories again. It fails if one of them cannot be had.
+    fn refresh(&self, at: &mut Bench) -> Result<(), String>;
+
+    /// Returns the upgrades that the repositories offer.
+    fn pending(&self, at: &mut Bench) -> Result<Vec<Upgrade>, String>;
+
+    /// Puts the files of the wanted packages and of all that they need into a folder. Returns their changes, without
+    /// the old versions. It fails if a package would be removed, or the disk is too small.
+    fn resolve(&self, at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String>;
+
+    /// Puts the files of installed packages into a folder, as far as a cache or a repository has them.
+    fn fetch_installed(&self, at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String>;
+
+    /// Fails unless a transaction would now do exactly what it says.
+    fn rehearse(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String>;
+
+    /// Runs a transaction without a repository. Edited configuration and the marks of installed packages stay, and added
+    /// packages are marked as dependencies.
+    fn run(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String>;
+
+    /// Undoes changes, also from the middle of a run. `plan` returns the transaction that the present state needs, or
+    /// with `true` one with all old files.
+    fn undo(&self, at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String>;
+
+    /// Marks installed packages as dependencies, or as requested.
+    fn mark(&self, at: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String>;
+
+    /// Returns the names of the packages that somebody has asked for, if it keeps track of them.
+    fn requested(&self, at: &mut Bench) -> Option<Vec<String>>;
+
+    /// Returns what would break if these changes were undone with the `old` files.
+    fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String>;
+
+    /// Returns what the host has of the packages of some changes.
+    fn state(&self, at: &mut Bench, changes: &[Change]) -> Result<Vec<Installed>, String> {
+        let names: Vec<&str> = changes.iter().map(|change| &*change.new.name).collect();
+        if names.is_empty() { Ok(Vec::new()) } else { self.installed(at, &names) }
+    }
+}
+
+pub(super) type Planner<'a> = dyn Fn(&mut Bench, bool) -> Result<Transaction, String> + 'a;
+
+impl Package {
+    pub(super) fn new(name: &str, version: &str, architecture: &str) -> Self {
+        Self { name: name.to_owned(), version: version.to_owned(), architecture: architecture.to_owned() }
+    }
+
+    /// Returns whether installing one replaces the other.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        let is_neutral = |package: &Self| matches!(&*package.architecture, "all" | "noarch");
+        self.name == other.name && (self.architecture == other.architecture || is_neutral(self) || is_neutral(other))
+    }
+
+    /// Returns the upgrade from another version to this one.
+    pub(super) fn upgrade(&self, old: Option<&str>) -> Upgrade {
+        let mut upgrade = Upgrade::default();
+        (upgrade.name, upgrade.architecture) = (self.name.clone(), self.architecture.clone());
+        (upgrade.old, upgrade.new) = (old.map(str::to_owned), self.version.clone());
+        upgrade
+    }
+}
+
+impl Change {
+    pub(super) fn adding(new: Package) -> Self {
+        Self { old: None, new, is_beside: false, round: 0 }
+    }
+
+    /// Returns the versions of its package that the host has.
+    pub(super) fn found(&self, installed: &[Installed]) -> Vec<Installed> {
+        let is_own =
+            |it: &&Installed| if self.is_beside { it.package == self.new } else { it.package.is_same(&self.new) };
+        let own = installed.iter().filter(is_own);
+        own.map(|it| Installed { is_complete: it.is_complete || self.is_beside, ..it.clone() }).collect()
+    }
+
+    pub(super) fn side(&self, side: Side) -> Option<&Package> {
+        if side == Side::New { Some(&self.new) } else { self.old.as_ref() }
+    }
+
+    /// Returns whether the host has exactly one side of it.
+    pub(super) fn is_at(&self, side: Side, installed: &[Installed]) -> bool {
+        let found = self.found(installed);
+        found.iter().all(|found| found.is_complete) && found.iter().map(|found| &found.package).eq(self.side(side))
+    }
+}
+
+impl Transaction {
+    pub(super) fn is_empty(&self) -> bool {
+        self.installed.is_empty() && self.removed.is_empty()
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        self.installed.iter().map(|(_, file)| file)
+    }
+}
+
+pub(super) fn would_remove(name: &str) -> String {
+    format!("this update would remove the package {name}: remove that first, or choose another version")
+}

@@ -1,0 +1,154 @@
+//! The search for pending upgrades, and the choice of a patch among them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use control::installer::Findings;
+use control::model::patch::{self, Choice, PACKAGES_MAX, Pending, Scan, Upgrade};
+use control::model::release::Release;
+use control::model::report::Plan;
+use control::model::time::Time;
+use control::model::version::is_newer;
+use serde::{Deserialize, Serialize};
+
+use super::manager::{Change, Package, Wanted};
+use super::store::Store;
+use super::{Details, Packages, has_other_root, of_host};
+use crate::steps::component::{Component, create_folder};
+use crate::steps::kind::{Bench, findings};
+use crate::steps::stale::Stale;
+use crate::steps::{cannot, reserved};
+
+/// The content of the file `.pending`.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    pending: Pending,
+    /// The database of the installed packages, and the time of its last change.
+    database: PathBuf,
+    modified: Option<SystemTime>,
+}
+
+fn path(data: &Path) -> PathBuf {
+    data.join("components/.pending")
+}
+
+fn modified(file: &Path) -> Option<SystemTime> {
+    fs::metadata(file).and_then(|file| file.modified()).ok()
+}
+
+/// Returns the result of the last search.
+pub(in crate::steps) fn pending(data: &Path) -> Option<Pending> {
+    let Stored { mut pending, database, modified: then } = reserved::read(&path(data)).ok()??;
+    pending.outdated = modified(&database) != then;
+    Some(pending)
+}
+
+/// Searches for upgrades, and saves the result. It fails after that if the list may be incomplete.
+pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
+    let Packages(manager) = of_host()?;
+    create_folder(&data.join("components"), 0o755)?;
+    let at = &mut Bench::new(Component::new(data, patch::NAME), true, None)?;
+    at.shell.allow(Scan::TIMEOUT);
+    let refreshed = if scan.no_refresh { Ok(()) } else { manager.refresh(at) };
+    let database = manager.database(at)?;
+    let (modified, mut pending) = (modified(&database), Pending::default());
+    pending.packages = manager.pending(at)?;
+    if !has_other_root() {
+        pending.staleness = Stale::find().describe().cleaned();
+    }
+    pending.problem = refreshed.err().map(|error| format!("the package lists are not up to date: {error}"));
+    let count = pending.packages.len();
+    if count > PACKAGES_MAX {
+        pending.packages.sort_by_key(|upgrade| !upgrade.security);
+        pending.packages.truncate(PACKAGES_MAX);
+        pending.problem = Some(format!("only {PACKAGES_MAX} of {count} updates are listed"));
+    }
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    pending.checked_at = Time(now.as_millis().try_into().unwrap_or_default());
+    at.shell.say(&format!("pending updates: {count}"));
+    let (problem, path) = (pending.problem.clone(), path(data));
+    reserved::write(&path, &Stored { pending, database, modified }).map_err(cannot("write", &path))?;
+    problem.map_or(Ok(()), Err)
+}
+
+impl Packages {
+    pub(super) fn prepare_patch(
+        &self,
+        at: &mut Bench,
+        store: &Store,
+        new: &Release,
+        choice: &Choice,
+    ) -> Result<Findings, String> {
+        if !choice.no_refresh {
+            let remedy = "repair the repository, or use the lists as they are with --no-refresh";
+            self.0
+                .refresh(at)
+                .map_err(|error| format!("cannot refresh the package lists: {error}. Either {remedy}"))?;
+        }
+        let pending = self.0.pending(at)?;
+        let wanted = self.choose(at, choice, &pending)?;
+        let mut changes = Vec::new();
+        if !wanted.offered.is_empty() || !wanted.pinned.is_empty() {
+            store.create()?;
+            changes = store.fill_new(at, &wanted, false)?;
+        }
+        self.complete(at, &mut changes)?;
+        if let Some(Change { new, .. }) = changes.iter().find(|change| choice.excludes(&change.new.name)) {
+            return Err(format!("{} is excluded, and other upgrades need it: exclude those too", new.name));
+        }
+        if changes.len() > PACKAGES_MAX {
+            return Err(format!("{} packages would change, and {PACKAGES_MAX} may: patch in parts", changes.len()));
+        }
+        store.fill_old(at, new, None, &changes)?;
+        let upgrade = |Change { old, new, .. }: &Change| {
+            let mut upgrade = new.upgrade(old.as_ref().map(|old| &*old.version));
+            upgrade.security = pending.iter().any(|it| it.security && it.name == new.name);
+            upgrade
+        };
+        let mut plan = Plan::default();
+        (plan.system, plan.packages) = (system(), changes.iter().map(upgrade).collect());
+        at.notes.change(|report| report.plan = Some(plan))?;
+        Ok(findings(Some("packages".to_owned()), changes.is_empty(), &Details { changes, ..Details::default() }))
+    }
+
+    fn choose(&self, at: &mut Bench, choice: &Choice, pending: &[Upgrade]) -> Result<Wanted, String> {
+        let installed = if choice.packages.is_empty() { Vec::new() } else { self.0.installed(at, &[])? };
+        for name in choice.unmatched(&Vec::from_iter(installed.iter().map(|found| &*found.package.name))) {
+            at.warn(&format!("{name} is not installed"));
+        }
+        let (kept_back, chosen): (Vec<&Upgrade>, Vec<_>) =
+            pending.iter().filter(|it| choice.includes(it)).partition(|it| it.kept_back);
+        let cause = "it is held, or its upgrade needs a held package or removes another";
+        for Upgrade { name, new, security, .. } in kept_back {
+            if choice.packages.contains(name) {
+                return Err(format!("{name} cannot be upgraded, since {cause}"));
+            }
+            at.warn(&format!(
+                "{name} does not get the {}update {new}, since {cause}",
+                if *security { "security " } else { "" }
+            ));
+        }
+        for upgrade in pending.iter().filter(|it| choice.security && !it.security && choice.packages.contains(&it.name))
+        {
+            at.warn(&format!("{} stays, since {} is no security update", upgrade.name, upgrade.new));
+        }
+        let is_older = |(name, version): &(&str, &str)| {
+            let mut own = installed.iter().filter(|found| found.package.name == *name).peekable();
+            own.peek().is_some() && own.all(|found| is_newer(self.0.kind(), version, &found.package.version))
+        };
+        Ok(Wanted {
+            pinned: choice.pinned().filter(is_older).map(|(name, version)| Package::new(name, version, "")).collect(),
+            file: None,
+            offered: chosen.iter().map(|it| Package::new(&it.name, &it.new, &it.architecture)).collect(),
+        })
+    }
+}
+
+/// Returns the operating system and its release. Hosts that agree on them must get the same versions.
+fn system() -> String {
+    let text = fs::read_to_string("/etc/os-release").unwrap_or_default();
+    let field =
+        |key| text.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default().trim_matches(['"', '\'']);
+    format!("{} {}", field("ID="), field("VERSION_ID=")).trim().to_owned()
+}

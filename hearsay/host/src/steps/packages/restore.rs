@@ -1,0 +1,95 @@
+//! Undoes the changes of an update, except those on which the host has built since.
+
+use control::installer::{Record, Side};
+use control::model::release::Kind;
+
+use super::manager::{Change, Installed, Transaction};
+use super::needs::{self, Need};
+use super::store::Store;
+use super::{Details, Packages, refuse_held};
+use crate::steps::kind::{Bench, details};
+use crate::steps::stale::kernel;
+
+impl Packages {
+    /// Fails if a restore would break other packages, or the manager would refuse it.
+    pub(super) fn rehearse_restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        let (changes, _) = self.plan_restore(at, record)?;
+        let installed = self.0.state(at, &changes)?;
+        refuse_held(&installed)?;
+        let transaction = self.backward(at, record, &changes, false)?;
+        // What another program has left half done is repaired first.
+        if transaction.is_empty() || installed.iter().any(|found| !found.is_complete) {
+            return Ok(());
+        }
+        self.0.rehearse(at, &transaction)
+    }
+
+    /// Returns the changes that it has undone.
+    pub(super) fn restore_packages(&self, at: &mut Bench, record: &Record) -> Result<Vec<Change>, String> {
+        let (changes, kept) = self.plan_restore(at, record)?;
+        kept.iter().for_each(|Need { package, reason }| at.warn(&format!("{package} stays, since {reason}")));
+        self.0.undo(at, &changes, &|at, is_whole| self.backward(at, record, &changes, is_whole))?;
+        self.expect(at, &changes, Side::Old)?;
+        Ok(changes)
+    }
+
+    /// Returns the transaction that undoes changes. Unless it `is_whole`, it leaves out what is old already.
+    fn backward(
+        &self,
+        at: &mut Bench,
+        record: &Record,
+        changes: &[Change],
+        is_whole: bool,
+    ) -> Result<Transaction, String> {
+        let (installed, store) = (self.0.state(at, changes)?, Store::new(self.0, at, &record.ticket));
+        let mut transaction = Transaction::default();
+        for change in changes {
+            match &change.old {
+                // Two files of one version may differ.
+                Some(old) if is_whole || *old == change.new || !change.is_at(Side::Old, &installed) => {
+                    transaction.installed.push((old.clone(), store.file(Side::Old, old)));
+                }
+                Some(_) => {}
+                None => transaction.removed.extend(change.found(&installed).into_iter().map(|found| found.package)),
+            }
+        }
+        Ok(transaction)
+    }
+
+    /// Returns the changes that a restore undoes, and why it leaves the others.
+    fn plan_restore(&self, at: &mut Bench, record: &Record) -> Result<(Vec<Change>, Vec<Need>), String> {
+        let (Details { changes, .. }, name) = (details(record)?, &record.release.name);
+        let installed = self.0.state(at, &changes)?;
+        // Dependencies may be marked as such only at the end of an installation.
+        let is_complete = changes.iter().all(|change| change.found(&installed).iter().any(|it| it.is_complete));
+        let store = Store::new(self.0, at, &record.ticket);
+        // An agent of the release `a4a1164` has left no such file, and has marked only the packages of apt.
+        let is_finished = is_complete && !changes.iter().any(|change| change.is_at(Side::Old, &installed));
+        let is_marked = is_finished && (store.marked().exists() || self.0.kind() == Kind::Apt);
+        let has_added = changes.iter().any(|change| change.old.is_none() && change.new.name != *name);
+        let requested = (is_marked && has_added).then(|| self.0.requested(at)).flatten().unwrap_or_default();
+        let reason_to_stay = |change: &Change| {
+            let is_other = |it: &Installed| it.package != change.new && Some(&it.package) != change.old.as_ref();
+            let is_changed = change.found(&installed).iter().any(|it| it.is_complete && (it.is_held || is_other(it)));
+            let (new, is_added) = (&change.new, change.old.is_none());
+            let is_kernel =
+                new.name.ends_with(&kernel()) || format!("{}.{}", new.version, new.architecture) == kernel();
+            if new.name == *name {
+                None
+            } else if is_added && is_kernel {
+                Some("it is the running kernel: boot the old one to leave it")
+            } else {
+                let is_taken_over = is_changed || is_added && !change.is_beside && requested.contains(&new.name);
+                is_taken_over.then_some("somebody has installed, changed or held it after the update")
+            }
+        };
+        let own = changes.iter().filter(|change| reason_to_stay(change).is_none()).collect();
+        let (undone, mut kept) = needs::choose(name, own, |undone| {
+            let old = store.old_files(undone.iter().copied());
+            self.0.needs(at, undone, &old)
+        })?;
+        let need = |it: &Change| Some(Need { package: it.new.name.clone(), reason: reason_to_stay(it)?.to_owned() });
+        kept.extend(changes.iter().filter_map(need));
+        Ok((undone.into_iter().cloned().collect(), kept))
+    }
+}

@@ -1,0 +1,29 @@
+//! Keeps the components of packages at the version that a patch, or the update of another package, has given them.
+
+use control::installer::Side;
+use control::model::release::Kind;
+
+use super::manager::{Change, Manager};
+use crate::steps::component::Component;
+use crate::steps::kind::Bench;
+
+/// Moves the records of other components to one side of some changes. It is safe to repeat.
+pub(super) fn follow(manager: &dyn Manager, at: &mut Bench, changes: &[Change], side: Side) -> Result<(), String> {
+    for change in changes.iter().filter(|change| change.new.name != at.component.name()) {
+        let Some(old) = &change.old else { continue };
+        let (from, to) = if side == Side::New { (old, &change.new) } else { (&change.new, old) };
+        let spellings = manager.spellings(&from.version).into_iter().zip(manager.spellings(&to.version));
+        let component = Component::new(at.component.data(), &change.new.name);
+        // Records that cannot be read are reported as inconsistent already.
+        for mut record in component.records().unwrap_or_default() {
+            let is_package = record.stands() && matches!(record.release.kind, Kind::Apt | Kind::Dnf);
+            let found =
+                spellings.clone().find(|(from, to)| is_package && *from == record.release.version && from != to);
+            if let Some((_, version)) = found {
+                record.release.version = version;
+                component.write(&record)?;
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! Restarts the units that a patch asks for, and reports what still runs replaced files after a change of packages.
+
+use control::installer::Record;
+use control::model::release::Kind;
+
+use super::kind::Bench;
+use super::neighbours::Neighbours;
+use super::packages::has_other_root;
+use super::services::{self, Unit};
+use super::stale::Stale;
+
+/// Saves the neighbours with the restarted units among them. The health check names one that does not come back.
+pub(super) fn carry_out(at: &mut Bench, record: &Record, mut neighbours: Neighbours) -> Result<(), String> {
+    let (release, is_identical) = (&record.release, record.findings.is_identical);
+    if has_other_root() || !release.is_patch() && (is_identical || !matches!(release.kind, Kind::Apt | Kind::Dnf)) {
+        return Ok(());
+    }
+    let mut stale = Stale::find();
+    let units = chosen(at, record, &stale)?;
+    neighbours.require(&units);
+    neighbours.save(at, record).unwrap_or_else(|error| at.shell.say(&format!("warning: {error}")));
+    let restarted: Vec<String> = units.into_iter().map(|unit| unit.name).collect();
+    if !restarted.is_empty() {
+        services::restart(&mut at.shell, &restarted).unwrap_or_else(|error| at.shell.say(&error));
+        neighbours.revive(at);
+        stale = Stale::find();
+    }
+    let staleness = stale.describe();
+    if !staleness.stale.is_empty() {
+        at.shell.say(&format!("replaced files are in use by {}", staleness.stale.join(", ")));
+    }
+    staleness.reboot.iter().for_each(|reason| at.shell.say(&format!("a reboot is needed: {reason}")));
+    if stale.hidden > 0 && rustix::process::geteuid().is_root() {
+        at.warn("the agent may not examine some processes, so further ones may use replaced files");
+    }
+    let _ = at.notes.change(|report| (report.notes.staleness, report.notes.restarted) = (staleness, restarted));
+    Ok(())
+}
+
+fn chosen(at: &mut Bench, record: &Record, stale: &Stale) -> Result<Vec<Unit>, String> {
+    let Some(choice) = record.release.patch.as_ref().filter(|_| services::is_booted()) else { return Ok(Vec::new()) };
+    let named = services::show(&mut at.shell, &choice.restart)?;
+    for unit in named.iter().filter(|unit| !unit.is_active()) {
+        at.warn(&format!("{} does not run here, so it is not restarted", unit.name));
+    }
+    let stale_units = stale.units();
+    let is_due = |unit: &Unit| !record.findings.is_identical || stale.has(&unit.name);
+    let mut units: Vec<Unit> = named.into_iter().filter(|unit| unit.is_active() && is_due(unit)).collect();
+    let further =
+        stale_units.into_iter().filter(|name| choice.restart_stale && units.iter().all(|it| it.name != *name));
+    let further = services::show(&mut at.shell, &Vec::from_iter(further.map(str::to_owned)))?;
+    units.extend(further.into_iter().filter(|unit| unit.is_active() && !unit.is_job() && !unit.is("Type", "oneshot")));
+    Ok(units)
+}

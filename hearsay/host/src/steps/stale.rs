@@ -1,0 +1,99 @@
+//! Software that packages have replaced on the disk, and that still runs.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use control::model::report::Staleness;
+use control::model::select::fits;
+use rustix::system::uname;
+
+use super::component::list;
+use super::usage::{self, User};
+
+/// Units whose restart would end sessions or containers, cut off the network, or repeat work of the boot.
+const DELICATE: [&str; 19] = [
+    "dbus.service",
+    "dbus-broker.service",
+    "systemd-logind.service",
+    "*getty*.service",
+    "gdm*.service",
+    "lightdm.service",
+    "sddm.service",
+    "docker.service",
+    "containerd.service",
+    "libvirtd.service",
+    "NetworkManager.service",
+    "networking.service",
+    "network.service",
+    "ifup@*",
+    "auditd.service",
+    "cloud-*",
+    "rc-local.service",
+    "apt-daily*",
+    "unattended-upgrades.service",
+];
+
+/// The stale processes at one moment.
+pub(super) struct Stale {
+    users: Vec<User>,
+    /// Number of processes that could not be examined.
+    pub(super) hidden: usize,
+}
+
+impl Stale {
+    pub(super) fn find() -> Self {
+        let mut users = usage::all(false);
+        let hidden = users.iter().filter(|user| user.is_hidden).count();
+        users.retain(|user| user.is_stale);
+        Self { users, hidden }
+    }
+
+    /// Returns the units that may be restarted without being named.
+    pub(super) fn units(&self) -> BTreeSet<&str> {
+        self.users.iter().filter_map(|user| user.unit.as_deref()).filter(|unit| !is_delicate(unit)).collect()
+    }
+
+    pub(super) fn has(&self, unit: &str) -> bool {
+        self.users.iter().any(|user| user.unit.as_deref() == Some(unit))
+    }
+
+    pub(super) fn describe(&self) -> Staleness {
+        let name = |user: &User| user.unit.clone().unwrap_or_else(|| format!("{} (pid {})", user.name, user.pid));
+        let lasting = self.users.iter().filter(|user| user.pid == 1 || user.unit.as_deref().is_some_and(is_delicate));
+        let lasting = Vec::from_iter(lasting.map(name).collect::<BTreeSet<_>>());
+        let mut staleness = Staleness::default();
+        staleness.stale = self.users.iter().map(name).collect::<BTreeSet<_>>().into_iter().collect();
+        staleness.reboot = new_kernel()
+            .or_else(requested_reboot)
+            .or_else(|| (!lasting.is_empty()).then(|| format!("replaced files are in use by {}", lasting.join(", "))));
+        staleness
+    }
+}
+
+fn is_delicate(unit: &str) -> bool {
+    DELICATE.iter().any(|pattern| fits(pattern, unit))
+}
+
+/// Returns the release of the running kernel.
+pub(super) fn kernel() -> String {
+    uname().release().to_string_lossy().into_owned()
+}
+
+/// Names a kernel that was installed since the boot.
+fn new_kernel() -> Option<String> {
+    let statistics = fs::read_to_string("/proc/stat").ok()?;
+    let boot: i64 = statistics.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
+    let is_new = |name: &String| fs::symlink_metadata(Path::new("/boot").join(name)).is_ok_and(|it| it.ctime() > boot);
+    let name = list(Path::new("/boot")).ok()?.into_iter().filter(|it| it.starts_with("vmlinuz-")).rfind(is_new)?;
+    Some(format!("{name} was installed after the boot of Linux {}", kernel()))
+}
+
+/// Reads the request that the scripts of Debian's packages leave.
+fn requested_reboot() -> Option<String> {
+    let packages = fs::read_to_string("/run/reboot-required.pkgs").unwrap_or_default();
+    let packages = Vec::from_iter(packages.lines().collect::<BTreeSet<_>>()).join(", ");
+    let by = if packages.is_empty() { "a package" } else { &packages };
+    Path::new("/run/reboot-required").exists().then(|| format!("requested by {by}"))
+}

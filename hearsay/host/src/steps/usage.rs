@@ -1,0 +1,103 @@
+//! The files that the processes of this host use.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::ErrorKind;
+
+use super::own;
+
+/// The folders of installed programs and libraries. Other deleted files in a process's memory are its own business.
+const INSTALLED: [&str; 5] = ["/usr/", "/lib", "/bin/", "/sbin/", "/opt/"];
+
+/// A process.
+#[derive(Debug, Default)]
+pub(super) struct User {
+    pub(super) pid: u32,
+    pub(super) name: String,
+    /// The system service to which it belongs.
+    pub(super) unit: Option<String>,
+    /// Its program, its libraries, and the absolute paths among its arguments.
+    pub(super) files: BTreeSet<String>,
+    /// True if its program or a library has been deleted or replaced.
+    pub(super) is_stale: bool,
+    /// True if this agent may not read its memory map.
+    pub(super) is_hidden: bool,
+}
+
+/// Returns the processes, or only those of system services. Those of containers and of orders are left out.
+pub(super) fn all(only_services: bool) -> Vec<User> {
+    let pids = fs::read_dir("/proc").into_iter().flatten().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
+    pids.filter_map(|pid| read(pid, only_services)).collect()
+}
+
+fn read(pid: u32, only_services: bool) -> Option<User> {
+    let file = |name: &str| fs::read(format!("/proc/{pid}/{name}")).map(|it| String::from_utf8_lossy(&it).into_owned());
+    let unit = unit_of(&file("cgroup").ok()?);
+    if only_services && unit.is_none() {
+        return None;
+    }
+    let (status, line) = (file("status").ok()?, file("cmdline").ok()?);
+    let field = |key: &str| status.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default().trim();
+    let words: Vec<&str> = line.split('\0').collect();
+    let is_order = (words[0].ends_with("hearsay") || words[0] == "/proc/self/exe")
+        && matches!(words.get(1), Some(&("runner" | "step")));
+    if line.is_empty() || is_order || field("NSpid:").contains('\t') {
+        return None;
+    }
+    // A restart of the agent does not end what its commands have started.
+    let unit = unit.filter(|unit| !own::is_unit(unit) || words.get(1) == Some(&"agent"));
+    let maps = file("maps");
+    let is_hidden = maps.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+    let mut user = User { pid, name: field("Name:").to_owned(), unit, is_hidden, ..User::default() };
+    user.add_maps(&maps.unwrap_or_default());
+    user.files.extend(line.split(['\0', ' ']).filter(|word| word.starts_with('/')).map(str::to_owned));
+    Some(user)
+}
+
+impl User {
+    fn add_maps(&mut self, maps: &str) {
+        let executable = maps.lines().filter(|line| line.split(' ').nth(1).is_some_and(|mode| mode.contains('x')));
+        for path in executable.filter_map(|line| Some(&line[line.find('/')?..])) {
+            let deleted = path.strip_suffix(" (deleted)");
+            self.is_stale |= deleted.is_some() && INSTALLED.iter().any(|folder| path.starts_with(folder));
+            self.files.insert(deleted.unwrap_or(path).to_owned());
+        }
+    }
+}
+
+/// Reads `/proc/PID/cgroup`.
+fn unit_of(groups: &str) -> Option<String> {
+    let mut below = groups.lines().filter_map(|line| Some(line.split_once("/system.slice/")?.1));
+    below.find_map(|path| path.split('/').find(|part| part.ends_with(".service"))).map(str::to_owned)
+}
+
+/// Returns a path without `/usr`. Packages list `/lib/x` for a file that processes know as `/usr/lib/x`.
+pub(super) fn merged(path: &str) -> &str {
+    path.strip_prefix("/usr").filter(|rest| rest.starts_with('/')).unwrap_or(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_deleted_code_of_installed_software_is_stale() {
+        let is_stale = |line: &str| {
+            let mut user = User::default();
+            user.add_maps(&format!("7f00-7f01 {line}\n"));
+            user.is_stale
+        };
+        assert!(is_stale("r-xp 0 00:2c 936006    /usr/lib/x86_64-linux-gnu/libssl.so.3 (deleted)"));
+        assert!(!is_stale("r-xp 0 00:2c 936006    /usr/lib/x86_64-linux-gnu/libssl.so.3"));
+        assert!(!is_stale("r--p 0 00:2c 936006    /usr/lib/locale/locale-archive (deleted)"));
+        assert!(!is_stale("r-xs 0 00:01 7         /memfd:jit (deleted)"));
+    }
+
+    #[test]
+    fn a_process_belongs_to_its_system_service() {
+        let groups = "1:cpu:/\n0::/system.slice/system-postgresql.slice/postgresql@15-main.service/workers\n";
+        assert_eq!(unit_of(groups).unwrap(), "postgresql@15-main.service");
+        assert_eq!(unit_of("0::/user.slice/user-0.slice/user@0.service/app.slice/a.service\n"), None);
+        assert!(all(false).iter().any(|user| user.pid == std::process::id() && !user.files.is_empty()));
+    }
+}

@@ -1,0 +1,99 @@
+//! Sparse files in the pax format, as GNU tar and bsdtar write them.
+//!
+//! The versions 0.0 and 0.1 have the map of the parts in the header. In 1.0 it comes before the content, as lines.
+
+use std::ffi::OsStr;
+use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
+
+/// Most parts of a file. The map is held in memory.
+const PARTS_MAX: u64 = 1 << 20;
+
+/// The map of version 1.0 fills whole blocks of this size.
+const BLOCK: usize = 512;
+
+/// The offset and the length of each part.
+type Parts = Vec<(u64, u64)>;
+
+#[derive(Debug, Default)]
+pub(super) struct Header {
+    name: Option<PathBuf>,
+    size: u64,
+    /// Offsets and lengths in turn.
+    numbers: Vec<u64>,
+    has_map_in_content: bool,
+}
+
+fn invalid() -> io::Error {
+    io::Error::other("the map of this sparse file is damaged or too long: pack it without --sparse")
+}
+
+fn number(digits: &[u8]) -> io::Result<u64> {
+    str::from_utf8(digits).ok().and_then(|text| text.parse().ok()).ok_or_else(invalid)
+}
+
+impl Header {
+    /// Reads the pax fields of an entry. Returns `None` if it is not sparse.
+    pub(super) fn read<'a>(fields: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> io::Result<Option<Self>> {
+        let mut found: Option<Self> = None;
+        for (key, value) in fields.filter_map(|(key, value)| Some((key.strip_prefix(b"GNU.sparse.")?, value))) {
+            let header = found.get_or_insert_default();
+            match key {
+                b"name" => header.name = Some(OsStr::from_bytes(value).into()),
+                b"size" | b"realsize" => header.size = number(value)?,
+                b"major" if number(value)? > 1 => return Err(invalid()),
+                b"major" => header.has_map_in_content = number(value)? == 1,
+                b"offset" | b"numbytes" | b"map" => {
+                    for digits in value.split(|&byte| byte == b',').filter(|digits| !digits.is_empty()) {
+                        header.numbers.push(number(digits)?);
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the file's size, name and parts. Afterwards the `content`, of `stored` bytes, is at the first part.
+    pub(super) fn complete(
+        self,
+        name: PathBuf,
+        content: &mut impl Read,
+        stored: u64,
+    ) -> io::Result<(u64, PathBuf, Parts)> {
+        let (numbers, map_bytes) = if self.has_map_in_content { read_map(content)? } else { (self.numbers, 0) };
+        let (pairs, []) = numbers.as_chunks::<2>() else { return Err(invalid()) };
+        let (mut end, mut sum) = (0, map_bytes);
+        for &[offset, length] in pairs {
+            let next = offset.checked_add(length).filter(|&next| offset >= end && next <= self.size);
+            (end, sum) = (next.ok_or_else(invalid)?, sum.saturating_add(length));
+        }
+        if sum != stored {
+            return Err(invalid());
+        }
+        Ok((self.size, self.name.unwrap_or(name), pairs.iter().map(|&[offset, length]| (offset, length)).collect()))
+    }
+}
+
+/// Returns the numbers after the count, and the bytes that were read.
+fn read_map(content: &mut impl Read) -> io::Result<(Vec<u64>, u64)> {
+    let (mut numbers, mut digits, mut bytes) = (Vec::new(), Vec::new(), 0);
+    loop {
+        let mut block = [0; BLOCK];
+        content.read_exact(&mut block).map_err(|_| invalid())?;
+        bytes += BLOCK as u64;
+        for byte in block {
+            match byte {
+                b'\n' => numbers.push(number(&std::mem::take(&mut digits))?),
+                _ if digits.len() < 20 => digits.push(byte),
+                _ => return Err(invalid()),
+            }
+            match numbers.first() {
+                Some(&count) if count > PARTS_MAX => return Err(invalid()),
+                Some(&count) if numbers.len() as u64 > 2 * count => return Ok((numbers.split_off(1), bytes)),
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Reads a tar archive.
+
+use std::cell::Cell;
+use std::io::{self, BufReader, ErrorKind, Read};
+
+use tar::{Archive, Entry, EntryType};
+
+use super::tree::{BUFFER, Content, Tree, failure, special};
+use super::{REMEDY, damaged, sparse};
+
+/// Most bytes between the contents of two entries. They are held in memory.
+const HEADERS_MAX: u64 = 1 << 20;
+
+/// A reader that fails when its allowance is used up.
+struct Metered<'a> {
+    reader: Box<dyn Read + 'a>,
+    allowance: &'a Cell<u64>,
+    has_ended: bool,
+    /// True if the decompression has failed.
+    has_failed: bool,
+}
+
+impl Read for Metered<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.reader.read(buffer).inspect_err(|_| self.has_failed = true)?;
+        self.has_ended |= length == 0 && !buffer.is_empty();
+        let rest = self.allowance.get().checked_sub(length as u64);
+        self.allowance.set(rest.ok_or_else(|| io::Error::other("the header of an entry has more than 1 MiB"))?);
+        Ok(length)
+    }
+}
+
+/// `is_padded` says that the compressed data may be followed by padding, which its decoder does not accept.
+pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -> Result<(), String> {
+    let (allowance, reader) = (Cell::new(HEADERS_MAX), Box::new(BufReader::with_capacity(BUFFER, source)));
+    let mut archive = Archive::new(Metered { reader, allowance: &allowance, has_ended: false, has_failed: false });
+    let (mut is_first, mut unreadable) = (true, None);
+    for entry in archive.entries().map_err(|error| damaged(&error))? {
+        let mut entry = match entry {
+            Ok(entry) => entry,
+            Err(error) => {
+                unreadable = Some(error);
+                break;
+            }
+        };
+        is_first = false;
+        allowance.set(entry.size());
+        create(&mut entry, tree).map_err(|error| failure(&entry.path_bytes(), &error))?;
+        allowance.set(HEADERS_MAX);
+    }
+    let mut rest = archive.into_inner();
+    match unreadable {
+        Some(_) if is_first && !rest.has_failed => return Err(format!("the file is not a tar archive: {REMEDY}")),
+        Some(error) => return Err(damaged(&error)),
+        None if rest.has_ended => return Err(damaged(&"it lacks the blocks that end a tar file")),
+        None => {}
+    }
+    // The checksum of the compression follows the last entry.
+    let is_damage =
+        |error: &io::Error| error.kind() == ErrorKind::UnexpectedEof || error.to_string().contains("checksum");
+    match io::copy(&mut rest, &mut io::sink()) {
+        Err(error) if rest.has_failed && (!is_padded || is_damage(&error)) => Err(damaged(&error)),
+        _ => Ok(()),
+    }
+}
+
+fn create(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<()> {
+    let (kind, name) = (entry.header().entry_type(), entry.path()?.into_owned());
+    if kind.is_pax_global_extensions() {
+        return Ok(());
+    }
+    let (mode, target) = (entry.header().mode()?, entry.link_name()?.unwrap_or_default().into_owned());
+    match kind {
+        _ if kind.is_dir() || kind.is_file() && entry.path_bytes().ends_with(b"/") => tree.add_folder(&name, mode),
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+            // The reader fills the holes of GNU's own format with zeros.
+            let (size, modified) = (entry.size(), entry.header().mtime().ok());
+            let stored = if kind.is_gnu_sparse() { entry.header().entry_size()? } else { size };
+            let whole = Content { size, parts: vec![(0, size)], stored, mode, modified };
+            let fields = entry.pax_extensions()?.into_iter().flatten().flatten();
+            match sparse::Header::read(fields.map(|field| (field.key_bytes(), field.value_bytes())))? {
+                Some(header) => {
+                    let (size, name, parts) = header.complete(name, entry, stored)?;
+                    tree.add_file(
+                        &name,
+                        &Content { size, stored: parts.iter().map(|it| it.1).sum(), parts, ..whole },
+                        entry,
+                    )
+                }
+                None => tree.add_file(&name, &whole, entry),
+            }
+        }
+        EntryType::Symlink => tree.add_link(&name, &target),
+        EntryType::Link => tree.add_hard_link(&name, &target),
+        _ => Err(special()),
+    }
+}

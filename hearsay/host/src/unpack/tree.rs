@@ -1,0 +1,200 @@
+//! Writes the entries of an archive of any format into a folder.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind, Read, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, symlink};
+use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use super::REMEDY;
+
+/// Most bytes of all files. The holes of sparse files count.
+pub(super) const BYTES_MAX: u64 = 32 << 30;
+
+/// Most files, folders and links.
+pub(super) const ENTRIES_MAX: u64 = 500_000;
+
+/// The unit in which a disk is assumed to give out space.
+pub(super) const BLOCK: u64 = 4096;
+
+pub(super) const BUFFER: usize = 128 << 10;
+
+/// The places to which symbolic links may lead.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Links {
+    Inside,
+    /// Inside, but the user could allow others.
+    Optional,
+    Anywhere,
+}
+
+/// The rest of each limit.
+#[derive(Clone, Copy)]
+pub(super) struct Room {
+    pub(super) bytes: u64,
+    pub(super) entries: u64,
+    pub(super) disk: u64,
+}
+
+impl Room {
+    /// Takes the room for an entry of a size, of which some bytes are `stored` and the others are holes.
+    fn take(&mut self, size: u64, stored: u64) -> io::Result<()> {
+        let beyond = |limit: String| io::Error::other(format!("the archive unpacks to more than {limit}"));
+        self.entries = self.entries.checked_sub(1).ok_or_else(|| beyond(format!("{ENTRIES_MAX} entries: split it")))?;
+        self.bytes =
+            self.bytes.checked_sub(size).ok_or_else(|| beyond(format!("{} GiB: split it", BYTES_MAX >> 30)))?;
+        let disk = self.disk.checked_sub(stored.min(size).next_multiple_of(BLOCK));
+        self.disk = disk.ok_or_else(|| beyond("nine tenths of the free disk: make room".to_owned()))?;
+        Ok(())
+    }
+}
+
+/// The description of a regular file.
+pub(super) struct Content {
+    pub(super) size: u64,
+    /// The offset and the length of each part that the archive has, in order. The rest are holes.
+    pub(super) parts: Vec<(u64, u64)>,
+    /// Less than `size` if blocks of zeros are to become holes.
+    pub(super) stored: u64,
+    pub(super) mode: u32,
+    /// Seconds since 1970.
+    pub(super) modified: Option<u64>,
+}
+
+pub(super) struct Tree<'a> {
+    folder: &'a Path,
+    room: Room,
+    links: Links,
+    /// A link that would lead out if the archive's top folder were removed.
+    pub(super) link_to_top: Option<PathBuf>,
+    buffer: Vec<u8>,
+}
+
+impl<'a> Tree<'a> {
+    pub(super) fn new(folder: &'a Path, room: Room, links: Links) -> Self {
+        Self { folder, room, links, link_to_top: None, buffer: vec![0; BUFFER] }
+    }
+
+    pub(super) fn add_folder(&mut self, name: &Path, mode: u32) -> io::Result<()> {
+        let name = relative(name)?;
+        self.room.take(0, 0)?;
+        let path = self.enter(&name, true)?;
+        // The folder itself keeps the caller's mode.
+        if name.as_os_str().is_empty() { Ok(()) } else { set_mode(&path, mode & 0o755 | 0o700) }
+    }
+
+    pub(super) fn add_file(&mut self, name: &Path, content: &Content, source: &mut impl Read) -> io::Result<()> {
+        self.room.take(content.size, content.stored)?;
+        let path = self.place(name)?;
+        let mut file = replacing(&path, || File::options().write(true).create_new(true).mode(0o600).open(&path))?;
+        let is_sparse = content.stored < content.size;
+        for &(offset, mut length) in &content.parts {
+            if offset > 0 {
+                file.seek(SeekFrom::Start(offset))?;
+            }
+            while length > 0 {
+                let piece = &mut self.buffer[..length.min(if is_sparse { BLOCK } else { BUFFER as u64 }) as usize];
+                source.read_exact(piece).map_err(|error| match error.kind() {
+                    ErrorKind::UnexpectedEof => io::Error::other("the archive ends within this file: pack it again"),
+                    _ => io::Error::other(super::damaged(&error)),
+                })?;
+                length -= piece.len() as u64;
+                if is_sparse && *piece == [0; BLOCK as usize] {
+                    file.seek_relative(BLOCK.cast_signed())?;
+                } else {
+                    file.write_all(piece)?;
+                }
+            }
+        }
+        if is_sparse {
+            file.set_len(content.size)?;
+        }
+        let time = content.modified.and_then(|time| UNIX_EPOCH.checked_add(Duration::from_secs(time)));
+        time.map_or(Ok(()), |time| file.set_modified(time))?;
+        file.set_permissions(Permissions::from_mode(content.mode & 0o755 | 0o400))
+    }
+
+    /// Accepts `..` only at the start of a target: after a name, which may be another link, it could lead anywhere.
+    pub(super) fn add_link(&mut self, name: &Path, target: &Path) -> io::Result<()> {
+        self.room.take(0, 0)?;
+        let (path, depth) = (self.place(name)?, relative(name)?.components().count() - 1);
+        let parts = || target.components().filter(|&part| part != Component::CurDir);
+        let up = parts().take_while(|&part| part == Component::ParentDir).count();
+        let is_inside = up <= depth && parts().skip(up).all(|part| matches!(part, Component::Normal(_)));
+        if !is_inside && self.links != Links::Anywhere {
+            let option = if self.links == Links::Optional { "allow that with --outside-links, " } else { "" };
+            let remedy = format!("{option}use a relative link with `..` only at its start, or pack with --dereference");
+            return Err(io::Error::other(format!("its link to {target:?} may lead out of the archive: {remedy}")));
+        }
+        if is_inside && up == depth {
+            self.link_to_top.get_or_insert_with(|| name.to_owned());
+        }
+        replacing(&path, || symlink(target, &path))
+    }
+
+    pub(super) fn add_hard_link(&mut self, name: &Path, target: &Path) -> io::Result<()> {
+        self.room.take(0, 0)?;
+        let (path, target) = (self.place(name)?, self.place(target)?);
+        if !fs::symlink_metadata(&target)?.is_file() {
+            return Err(io::Error::other("it is a hard link to something other than a file"));
+        }
+        // tar stores a file that was named twice as a link to itself.
+        if target == path { Ok(()) } else { replacing(&path, || fs::hard_link(&target, &path)) }
+    }
+
+    /// Returns the path of an entry, whose folder then exists.
+    fn place(&mut self, name: &Path) -> io::Result<PathBuf> {
+        let name = relative(name)?;
+        self.enter(name.parent().ok_or_else(|| io::Error::other("it has no name"))?, false)?;
+        Ok(self.folder.join(name))
+    }
+
+    /// Creates the missing folders of a path, and fails if one is a link. Each is an entry, unless it `is_counted`.
+    fn enter(&mut self, name: &Path, mut is_counted: bool) -> io::Result<PathBuf> {
+        let mut path = self.folder.to_owned();
+        for part in name {
+            path.push(part);
+            match fs::symlink_metadata(&path) {
+                Ok(found) if found.is_dir() => {}
+                Ok(_) => return Err(io::Error::other(format!("{part:?} in its path is a link or a file"))),
+                Err(_) => {
+                    if !std::mem::take(&mut is_counted) {
+                        self.room.take(0, 0)?;
+                    }
+                    fs::create_dir(&path)?;
+                    set_mode(&path, 0o755)?;
+                }
+            }
+        }
+        Ok(path)
+    }
+}
+
+fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+/// Names the entry in an error.
+pub(super) fn failure(name: &[u8], error: &io::Error) -> String {
+    format!("cannot unpack {:?}: {error}", String::from_utf8_lossy(name).chars().take(200).collect::<String>())
+}
+
+pub(super) fn special() -> io::Error {
+    io::Error::other("it is a device, a pipe or another special file: leave it out")
+}
+
+/// Creates an entry in place of an earlier one with the same name, unless that is a folder.
+fn replacing<T>(path: &Path, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    match create() {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => fs::remove_file(path).and_then(|()| create()),
+        created => created,
+    }
+}
+
+fn relative(path: &Path) -> io::Result<PathBuf> {
+    let part = |part| match part {
+        Component::Normal(name) => Ok(name),
+        _ => Err(io::Error::other(format!("the path leads out of the archive: {REMEDY}"))),
+    };
+    path.components().filter(|&part| part != Component::CurDir).map(part).collect()
+}

@@ -1,0 +1,78 @@
+//! `hearsay patch apply`
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use control::model::duration;
+use control::model::patch::NewPatch;
+use control::model::update::NewUpdate;
+use serde_json::json;
+
+use crate::admin::artifact;
+use crate::admin::update::Family;
+use crate::admin::update::rollout::{Limits, Rollout};
+use crate::client::Client;
+use crate::error::Error;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Names, patterns such as 'libssl*', or NAME=VERSION. Default: all. Only installed packages are upgraded.
+    #[arg(value_name = "PACKAGE")]
+    packages: Vec<String>,
+    /// Upgrade only packages that have a security update.
+    #[arg(long)]
+    security: bool,
+    /// A name or pattern of packages that must not change. May be repeated.
+    #[arg(long, value_name = "PACKAGE", value_delimiter = ',')]
+    exclude: Vec<String>,
+    /// The file of an installed package, if the hosts cannot get it any more. May be repeated.
+    #[arg(long, value_name = "FILE")]
+    previous: Vec<PathBuf>,
+    /// Let the hosts use their package lists as they are.
+    #[arg(long)]
+    no_refresh: bool,
+    /// Restart the units that use replaced libraries, except those that would end sessions or containers.
+    #[arg(long, help_heading = "Health")]
+    restart_stale: bool,
+    /// Restart this unit where it runs. May be repeated.
+    #[arg(long, value_name = "UNIT", value_delimiter = ',', help_heading = "Health")]
+    restart: Vec<String>,
+    /// A shell command that succeeds on a healthy host.
+    #[arg(long, value_name = "COMMAND", help_heading = "Health")]
+    check: Option<String>,
+    /// Time within which the host must be healthy after the installation. Default: 1m.
+    #[arg(long, value_parser = duration::parse, value_name = "TIME", help_heading = "Health")]
+    ready: Option<Duration>,
+    /// Time for which it must then be healthy every second. Default: 10s.
+    #[arg(long, value_parser = duration::parse, value_name = "TIME", help_heading = "Health")]
+    soak: Option<Duration>,
+    #[command(flatten)]
+    rollout: Rollout,
+    #[command(flatten)]
+    limits: Limits,
+}
+
+impl Arguments {
+    pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let Self { rollout, limits, .. } = &self;
+        let mut body = json!({
+            "packages": self.packages,
+            "security": self.security,
+            "exclude": self.exclude,
+            "no_refresh": self.no_refresh,
+            "restart_stale": self.restart_stale,
+            "restart": self.restart,
+            "check": self.check,
+            "no_rollback": limits.no_rollback,
+            "force": limits.force,
+        });
+        rollout.add_to(&mut body)?;
+        for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", limits.timeout)] {
+            time.into_iter().for_each(|time| body[field] = duration::format(time).into());
+        }
+        let patch: NewPatch = serde_json::from_value(body.clone()).map_err(|error| Error::Usage(error.to_string()))?;
+        NewUpdate::from(patch).release.check().map_err(Error::Usage)?;
+        body["previous"] = json!(artifact::upload_all(client, &self.previous).await?);
+        rollout.run(client, Family::Patches, &body.to_string(), json).await
+    }
+}

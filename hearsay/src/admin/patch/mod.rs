@@ -1,0 +1,106 @@
+//! `hearsay patch`
+
+mod apply;
+mod pending;
+
+use control::model::job::JobId;
+use control::model::patch::Upgrade;
+use serde::Deserialize;
+
+use super::update::{self, Family, Operation};
+use crate::client::Client;
+use crate::error::Error;
+use crate::output::escape;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  hearsay patch ls --on all
+  hearsay patch apply --security --on all --restart-stale
+  hearsay patch apply openssl 'libssl*' --on role=front --check 'curl -f localhost'";
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// List the updates that hosts have pending. Exits with 1 if a host could not tell.
+    Ls(pending::Arguments),
+    /// Upgrade installed packages, and roll all hosts back if one fails.
+    Apply(Box<apply::Arguments>),
+    /// List the patches, the newest first.
+    History {
+        /// Most patches. 0: all.
+        #[arg(long, default_value_t = 20, value_name = "NUMBER")]
+        limit: usize,
+    },
+    /// Print a patch with its packages and hosts.
+    Show {
+        /// Number of the patch.
+        id: JobId,
+        /// Wait for its end, and exit with 1 unless it succeeds.
+        #[arg(long)]
+        follow: bool,
+    },
+    /// Stop a running patch, and wait until it is rolled back. Running installations are not interrupted.
+    Cancel {
+        /// Number of the patch.
+        id: JobId,
+    },
+    /// Bring back the packages before the latest patch, and wait for it.
+    Rollback {
+        /// Number of the patch.
+        id: JobId,
+    },
+}
+
+impl Command {
+    pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let (id, operation) = match self {
+            Self::Ls(arguments) => return arguments.run(client, json).await,
+            Self::Apply(arguments) => return arguments.run(client, json).await,
+            Self::History { limit } => return update::show::list(client, Family::Patches, None, limit, json).await,
+            Self::Show { id, follow } => (id, Operation::Show { follow }),
+            Self::Cancel { id } => (id, Operation::Cancel),
+            Self::Rollback { id } => (id, Operation::RollBack),
+        };
+        operation.run(client, Family::Patches, id, json).await
+    }
+}
+
+/// A change of a package, with the hosts that have it in common.
+#[derive(Deserialize)]
+pub(super) struct Group {
+    #[serde(flatten)]
+    upgrade: Upgrade,
+    hosts: Vec<String>,
+}
+
+/// The changes in a patch or in the list of pending updates.
+#[derive(Deserialize)]
+pub(super) struct Packages {
+    #[serde(default)]
+    pub(super) packages: Vec<Group>,
+}
+
+impl Packages {
+    /// Returns them as a table, with the security updates first.
+    pub(super) fn table(&self) -> String {
+        let row = |Group { upgrade, hosts }: &Group| {
+            let notes = [upgrade.security.then_some("security"), upgrade.kept_back.then_some("kept back")];
+            let is_other =
+                |it: &Group| it.upgrade.name == upgrade.name && it.upgrade.architecture != upgrade.architecture;
+            let architecture = self.packages.iter().any(is_other).then(|| format!(":{}", upgrade.architecture));
+            let (name, notes) =
+                (upgrade.name.clone() + &architecture.unwrap_or_default(), Vec::from_iter(notes.into_iter().flatten()));
+            let cells = [
+                &name,
+                upgrade.old.as_deref().unwrap_or("-"),
+                &upgrade.new,
+                &notes.join(", "),
+                &update::show::some(hosts),
+            ];
+            cells.map(escape)
+        };
+        let mut groups = Vec::from_iter(&self.packages);
+        groups.sort_by_key(|group| !group.upgrade.security);
+        let head = ["PACKAGE", "FROM", "TO", "NOTE", "HOSTS"].map(String::from);
+        crate::output::table(&Vec::from_iter(std::iter::once(head).chain(groups.into_iter().map(row))))
+    }
+}

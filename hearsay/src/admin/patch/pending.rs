@@ -1,0 +1,112 @@
+//! `hearsay patch ls`
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use control::model::report::Staleness;
+use control::model::time::Time;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::Packages;
+use crate::admin::follow::{self, Interrupts};
+use crate::admin::submit;
+use crate::admin::target::read_lists;
+use crate::admin::update::notes;
+use crate::admin::view::Job;
+use crate::client::{Client, encode, parse};
+use crate::error::Error;
+use crate::output;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Hosts, as for `hearsay exec`: all, web-*, label=value, @FILE, !NAME.
+    #[arg(long, default_value = "all", value_name = "HOSTS")]
+    on: String,
+    /// List only security updates.
+    #[arg(long)]
+    security: bool,
+    /// Let the hosts use their package lists as they are.
+    #[arg(long)]
+    no_refresh: bool,
+    /// Print the results of the last search, and ask no host. This needs only the role viewer.
+    #[arg(long, conflicts_with = "no_refresh")]
+    cached: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Host {
+    host: String,
+    checked_at: Option<Time>,
+    outdated: bool,
+    problem: Option<String>,
+    #[serde(flatten)]
+    staleness: Staleness,
+}
+
+impl Arguments {
+    pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let on = read_lists(&self.on, Path::new(""))?;
+        let job = if self.cached { None } else { Some(self.search(client, &on).await?) };
+        let mut found: Value = client.read(&format!("/api/patches/pending?on={}", encode(&on))).await?;
+        found["packages"]
+            .as_array_mut()
+            .into_iter()
+            .for_each(|all| all.retain(|it| !self.security || it["security"] == true));
+        // The server still has the earlier result of a host whose search has failed.
+        for (_, task) in job.iter().flat_map(Job::tasks).filter(|(_, task)| task.failure().is_some()) {
+            let mut rows = found["hosts"].as_array_mut().into_iter().flatten();
+            if let Some(row) = rows.find(|row| row["host"] == task.host) {
+                row["problem"] = task.reason.clone().or_else(|| task.failure()).into();
+            }
+        }
+        let hosts: Vec<Host> = parse(&found["hosts"].to_string())?;
+        let printed = if json { output::print(&found) } else { self.print(&parse(&found.to_string())?, &hosts) };
+        match hosts.iter().filter(|host| host.doubt().is_some()).count() {
+            0 => printed,
+            count => Err(Error::Failed(format!("the list may be incomplete for {count} of {} hosts", hosts.len()))),
+        }
+    }
+
+    async fn search(&self, client: &Client, on: &str) -> Result<Job, Error> {
+        let (body, mut interrupts) = (json!({ "on": on, "no_refresh": self.no_refresh }), Interrupts::catch()?);
+        let job: Job = parse(&submit::send(client, "/api/patches/pending", &body.to_string(), None).await?)?;
+        follow::wait(client, &job, &mut interrupts).await?;
+        Job::read(client, job.id).await
+    }
+
+    fn print(&self, found: &Packages, hosts: &[Host]) -> Result<(), Error> {
+        if !found.packages.is_empty() {
+            output::print(found.table())?;
+        }
+        let lines = hosts.iter().flat_map(|host| {
+            notes::of_staleness(&host.staleness).into_iter().chain(host.doubt()).map(|line| (&*host.host, line))
+        });
+        notes::grouped(lines).iter().try_for_each(output::print)?;
+        let names = |only_security: bool| {
+            let groups = found.packages.iter().filter(|group| group.upgrade.security || !only_security);
+            groups.map(|group| &group.upgrade.name).collect::<BTreeSet<_>>().len()
+        };
+        let affected = found.packages.iter().flat_map(|group| &group.hosts).collect::<BTreeSet<_>>().len();
+        let (all, security, count) = (names(false), names(true), hosts.len());
+        let kind = if self.security { "security updates" } else { "updates" };
+        match all {
+            0 if hosts.iter().any(|host| host.doubt().is_some()) => Ok(()),
+            0 => output::print(format_args!("no {kind} are pending")),
+            _ => output::print(format_args!(
+                "pending packages: {all}, for security: {security}, on {affected} of {count} hosts"
+            )),
+        }
+    }
+}
+
+impl Host {
+    /// Returns why its list cannot be relied on.
+    fn doubt(&self) -> Option<String> {
+        match (&self.problem, self.checked_at) {
+            (Some(problem), _) => Some(format!("failed: {problem}")),
+            (None, None) => Some("has not searched yet".to_owned()),
+            (None, Some(time)) => self.outdated.then(|| format!("packages have changed since its search of {time}")),
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The flags of all commands that start an update or a patch, and the request that they make.
+
+use std::path::Path;
+use std::time::Duration;
+
+use control::model::duration;
+use control::model::select::Select;
+use control::model::spec::Parallel;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::follow::{self, Goal};
+use super::{Family, show};
+use crate::admin::follow::Interrupts;
+use crate::admin::{submit, target};
+use crate::client::{Client, parse};
+use crate::error::Error;
+use crate::output;
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Rollout")]
+pub(in crate::admin) struct Rollout {
+    /// Hosts, as for `hearsay exec`: all, web-*, label=value, @FILE, !NAME.
+    #[arg(long, required = true, value_name = "HOSTS")]
+    on: Option<String>,
+    /// Number of hosts, the first by name, that must succeed before any other is changed. Default: 1.
+    #[arg(long, value_name = "NUMBER")]
+    pub(super) canary: Option<u32>,
+    /// Number of hosts that change at once, or a percentage such as 25%. 0: all. Default: a tenth, rounded up.
+    #[arg(long, value_name = "NUMBER")]
+    pub(super) parallel: Option<Parallel>,
+    /// Leave out hosts that are not connected. Otherwise they prevent the start.
+    #[arg(long)]
+    pub(super) skip_absent: bool,
+    /// Key of the request. A repeated command with the same key starts nothing twice.
+    #[arg(long, value_parser = submit::key)]
+    key: Option<String>,
+    /// Upload the files and print the plan, but ask no host, so their content is not checked.
+    #[arg(long)]
+    dry_run: bool,
+    /// Print the number, and do not wait. `show --follow` waits later.
+    #[arg(long)]
+    detach: bool,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Rollout")]
+pub(in crate::admin) struct Limits {
+    /// Time for each of preparing, installing and restoring on a host. Default: 10m, and 30m for a patch.
+    #[arg(long, value_parser = duration::parse, value_name = "TIME")]
+    pub(in crate::admin) timeout: Option<Duration>,
+    /// After a failure leave every host as it is. No later rollback is possible either.
+    #[arg(long)]
+    pub(in crate::admin) no_rollback: bool,
+    /// Install although a host is inconsistent, or has this version already.
+    #[arg(long)]
+    pub(in crate::admin) force: bool,
+}
+
+impl Rollout {
+    pub(super) fn on(&self) -> Result<Select, Error> {
+        let on = target::read_lists(self.on.as_deref().unwrap_or_default(), Path::new(""))?;
+        Select::try_from(on).map_err(Error::Usage)
+    }
+
+    pub(in crate::admin) fn add_to(&self, body: &mut Value) -> Result<(), Error> {
+        (body["on"], body["skip_absent"]) = (json!(self.on()?), json!(self.skip_absent));
+        (body["canary"], body["parallel"]) = (json!(self.canary), json!(self.parallel));
+        Ok(())
+    }
+
+    /// Starts an update or a patch, and follows it.
+    pub(in crate::admin) async fn run(
+        &self,
+        client: &Client,
+        family: Family,
+        body: &str,
+        json: bool,
+    ) -> Result<(), Error> {
+        let (text, interrupts) = self.send(client, family.path(), body).await?;
+        self.follow(client, text, json, interrupts).await
+    }
+
+    /// Returns the response, and the signals that cancel what it has started.
+    pub(super) async fn send(
+        &self,
+        client: &Client,
+        path: &str,
+        body: &str,
+    ) -> Result<(String, Option<Interrupts>), Error> {
+        if self.dry_run {
+            return Ok((client.send("POST", &format!("{path}?dry_run=true"), body).await?, None));
+        }
+        let interrupts = (!self.detach).then(Interrupts::catch).transpose()?;
+        Ok((submit::send(client, path, body, self.key.clone()).await?, interrupts))
+    }
+
+    /// Takes the JSON of what was started, or of its preview.
+    pub(super) async fn follow(
+        &self,
+        client: &Client,
+        text: String,
+        json: bool,
+        interrupts: Option<Interrupts>,
+    ) -> Result<(), Error> {
+        #[derive(Deserialize)]
+        struct Accepted {
+            id: u64,
+            kind: String,
+            #[serde(default)]
+            replayed: bool,
+        }
+        if self.dry_run {
+            return show::preview(&text, json);
+        }
+        let Accepted { id, kind, replayed } = parse(&text)?;
+        let noun = if kind == "patch" { "patch" } else { "update" };
+        if self.key.is_some() && replayed {
+            output::complain(format_args!("the key belongs to {noun} {id}: nothing new starts"));
+        }
+        match interrupts {
+            None if json => output::print(text),
+            None => output::print(format_args!("{noun} {id}")),
+            interrupts => follow::run(client, text, Goal::New, json, interrupts).await,
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! Updates and patches with the real apt and dpkg, whose packages are in a folder of the test.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::Value;
+use test_support::need::{APT, require};
+use test_support::until;
+
+use super::last_line;
+use crate::jobs::Demo;
+use crate::support::{Ended, Place, hearsay};
+
+const APT_ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../checks/lib/apt-root");
+
+/// A demo whose one host manages that folder.
+struct Host(Demo);
+
+impl Host {
+    fn up() -> Self {
+        let host = Self(Demo(Place::new(0)));
+        let (root, place) = (host.0.0.path("root"), &host.0.0);
+        host.root(&["init"]);
+        let mut up = hearsay(&["demo", "up", "1"]);
+        up.env("HEARSAY_LOGIN", place.path("login.toml"))
+            .env("APT_CONFIG", root.join("apt.conf"))
+            .env("DPKG_ROOT", root);
+        assert!(up.output().unwrap().status.success());
+        host
+    }
+
+    fn root(&self, arguments: &[&str]) -> String {
+        let ended: Ended = Command::new(APT_ROOT).arg(self.0.0.path("root")).args(arguments).output().unwrap().into();
+        assert_eq!(ended.code, Some(0), "{arguments:?}: {ended:?}");
+        ended.out
+    }
+
+    fn publish(&self, suite: &str, package: &str, fields: &[&str]) {
+        let (name, version) = package.split_once('=').unwrap();
+        self.root(&[&["publish", suite, name, version], fields].concat());
+    }
+
+    fn shell(&self, line: &str) -> String {
+        self.root(&["run", "sh", "-c", line]).split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+
+    /// Returns the installed packages, and after a semicolon the automatic ones.
+    fn state(&self) -> String {
+        self.shell("dpkg-query -Wf '${db:Status-Status} ${Package}=${Version}\n' | sed -n 's/^installed //p'; echo ';'; apt-mark showauto")
+    }
+
+    fn run(&self, line: &str) -> Ended {
+        self.0.run(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    /// Runs a command that must end with an exit code and a last line, and returns its output.
+    fn ends(&self, line: &str, code: i32, last: &str) -> String {
+        let ended = self.run(line);
+        assert!(last_line(&ended).0 == Some(code) && last_line(&ended).1.contains(last), "{line}: {ended:?}");
+        ended.out
+    }
+}
+
+#[test]
+fn apt_orders_marks_and_runs_its_hooks_and_siblings_follow_a_downgrade() {
+    if !require(&[APT]) {
+        return;
+    }
+    let host = Host::up();
+    for version in ["1", "2"] {
+        host.publish("stable", &format!("web-common={version}"), &["Source: web"]);
+        host.publish("stable", &format!("web={version}"), &[&format!("Pre-Depends: web-common (= {version})")]);
+    }
+    let hook = format!("DPkg::Post-Invoke {{ \"echo ran >>{}\"; }};\n", host.0.0.path("hook").display());
+    host.0.0.write("root/etc/apt/apt.conf.d/hook", &hook);
+    host.ends("update web=2 --apt --on h1 --soak 0s", 0, "SUCCESSFUL");
+    assert_eq!(host.state(), "web=2 web-common=2 ; web-common");
+    host.ends("update web=1 --apt --on h1 --soak 0s", 0, "update 2 SUCCESSFUL");
+    assert_eq!(host.state(), "web=1 web-common=1 ; web-common");
+    host.ends("update rollback 2", 0, "1 restored");
+    host.ends("update web-common=2 --apt --on h1 --soak 0s --force", 0, "update 4 SUCCESSFUL");
+    assert_eq!(host.state(), "web=2 web-common=2 ;");
+    host.ends("update rollback 4", 0, "1 restored");
+    assert_eq!(host.state(), "web=2 web-common=2 ; web-common");
+    assert_eq!(fs::read_to_string(host.0.0.path("hook")).unwrap().lines().count(), 5);
+
+    host.shell("apt-get install --yes web=2");
+    host.publish("stable", "web=3", &[]);
+    host.shell("apt-get install --yes web=3");
+    host.ends("update sync web --on h1", 0, "no host is lagging");
+    host.ends("update web=2 --apt --on h1 --soak 0s --check false --ready 0s", 1, "ROLLED_BACK");
+    assert_eq!(host.state(), "web=3 web-common=2 ; web-common");
+}
+
+#[test]
+fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
+    if !require(&[APT]) {
+        return;
+    }
+    let host = Host::up();
+    ["web=1", "tool=1", "held=1", "extra=1"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    host.shell("apt-get install --yes tool held && apt-mark auto tool && apt-mark hold held");
+    host.ends("update web=1 --apt --on h1 --soak 0s --every 1s", 0, "SUCCESSFUL");
+    host.publish("stable-security", "web=2", &["Depends: extra"]);
+    host.publish("stable-security", "held=2", &[]);
+    host.publish("stable", "tool=2", &[]);
+    assert!(host.run("patch ls --cached").out.contains("h1  has not searched yet"));
+    let listed = host.ends("patch ls --on all", 0, "pending packages: 3, for security: 2, on 1 of 1 hosts");
+    let rows = ["held     1     2   security, kept back  h1", "web      1     2   security             h1"];
+    assert!(listed.contains(&rows.join("\n")), "{listed}");
+
+    let before = host.state();
+    host.ends("patch apply --on h1 --ready 0s --check false", 1, "patch 3 ROLLED_BACK");
+    assert_eq!(host.state(), before);
+    let patched = host.ends("patch apply --security --on h1 --soak 1s", 0, "patch 5 SUCCESSFUL: 1 updated");
+    assert!(patched.contains("held does not get the security update 2"), "{patched}");
+    assert_eq!(host.state(), "extra=1 held=1 tool=1 web=2 ; extra tool");
+    until("the patched version", || host.run("health").out.contains("h1    web   2        healthy"));
+    host.ends("patch apply web nothing --on h1 --soak 0s", 0, "1 unchanged");
+    assert!(host.run("patch ls --cached").out.contains("packages have changed"));
+    assert!(host.run("update rollback 1").error.contains("was followed by patch 5 on h1"));
+
+    // Released clients must not meet the new kind.
+    assert_eq!(host.run("update ls --json").out.lines().count(), 1);
+    assert!(host.run("update show 5").error.contains("hearsay patch show 5"));
+    let shown: Value = serde_json::from_str(&host.run("patch show 5 --json").out).unwrap();
+    assert_eq!((&shown["packages"][1]["name"], &shown["packages"][1]["hosts"][0]), (&"web".into(), &"h1".into()));
+
+    host.ends("patch rollback 5", 0, "patch 5 ROLLED_BACK: 1 restored");
+    assert_eq!(host.state(), before);
+    until("the old version", || host.run("health").out.contains("h1    web   1        healthy"));
+    host.ends("update rollback 1", 0, "ROLLED_BACK");
+}
+
+#[test]
+fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
+    if !require(&[APT]) {
+        return;
+    }
+    let host = Host::up();
+    ["a=1", "b=1"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    host.shell("apt-get install --yes a b && apt-get clean && cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
+    ["a=2", "b=2"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    let (apply, [a, b]) = (
+        "patch apply --on h1 --soak 0s",
+        ["a", "b"].map(|it| host.0.0.path(&format!("root/repository/{it}_1_all.deb"))),
+    );
+    host.ends(apply, 1, "a rollback would lack the installed a 1, b 1: give each file with --previous FILE");
+    host.ends(&format!("{apply} --exclude b --previous {}", a.display()), 0, "SUCCESSFUL");
+    assert_eq!(host.state(), "a=2 b=1 ;");
+    host.ends(&format!("{apply} --previous {} --previous {}", a.display(), b.display()), 0, "SUCCESSFUL");
+
+    // The agent has kept the files of what it installed, although later patches have followed.
+    host.ends(apply, 0, "1 unchanged");
+    host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
+    ["a=3", "a=4"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    host.ends(&format!("{apply} a=3"), 0, "patch 5 SUCCESSFUL");
+    assert_eq!(host.state(), "a=3 b=2 ;");
+
+    host.0.0.write("root/etc/apt/sources.list.d/gone.list", "deb [trusted=yes] copy:/nonexistent ./\n");
+    host.ends(apply, 1, "cannot refresh the package lists");
+    let listed = host.run("patch ls");
+    assert!(
+        listed.code == Some(1) && listed.out.contains("h1  failed: the package lists are not up to date"),
+        "{listed:?}"
+    );
+    host.ends(&format!("{apply} --no-refresh"), 0, "SUCCESSFUL");
+}

@@ -1,0 +1,182 @@
+//! Patches, and the updates that hosts have pending.
+
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use axum::routing::{get, post};
+use axum::{Extension, Json};
+use control::model::account::Role;
+use control::model::component::Facts;
+use control::model::job::{NewJob, NewStage};
+use control::model::options::JobOptions;
+use control::model::patch::{self, NewPatch, Pending, Scan, Upgrade};
+use control::model::select::Select;
+use control::model::spec::JobSpec;
+use control::model::step::Step;
+use gossip_node::http::{Body, Parameters, Problem, Segment};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::access::Account;
+use super::components::choose;
+use super::jobs::{self, Options};
+use super::updates::{Family, Started, View};
+use super::{Routes, Shares};
+use crate::store::Store;
+use crate::store::readers::Lane;
+use crate::store::updates::UpdateFilter;
+
+/// Most hosts that search at once. They all read the repositories.
+const SCANNING_MAX: u32 = 32;
+
+/// Time that a search waits for a host that is not connected.
+const SCAN_WAIT: Duration = Duration::from_secs(5);
+
+type Accepted = Result<(StatusCode, Json<Value>), Problem>;
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/api/patches", get(list).post(start)),
+        ("/api/patches/pending", get(pending).post(scan)),
+        ("/api/patches/{id}", get(show)),
+        ("/api/patches/{id}/cancel", post(cancel)),
+        ("/api/patches/{id}/rollback", post(roll_back)),
+    ]
+}
+
+/// Returns a patch whose packages name their hosts. Its rows have positions in that list instead.
+fn shown(mut view: View) -> Value {
+    let packages = std::mem::take(&mut view.saved.update.packages);
+    let mut hosts = vec![Vec::new(); packages.len()];
+    for row in &mut view.saved.hosts {
+        for index in row.packages.take().into_iter().flatten() {
+            hosts.get_mut(index).into_iter().for_each(|hosts| hosts.push(row.host.clone()));
+        }
+    }
+    let mut packages = Vec::from_iter(packages.into_iter().zip(hosts));
+    packages.sort_by(|(a, _), (b, _)| a.upgrade.cmp(&b.upgrade));
+    let mut json = json!(view);
+    json["packages"] = packages.into_iter().map(|(change, hosts)| json!(WithHosts { change, hosts })).collect();
+    json
+}
+
+#[derive(Serialize)]
+struct WithHosts<T> {
+    #[serde(flatten)]
+    change: T,
+    hosts: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Page {
+    after: Option<u64>,
+    limit: Option<u64>,
+}
+
+/// `GET /api/patches`
+async fn list(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Parameters(Page { after, limit }): Parameters<Page>,
+) -> Result<Json<Vec<Value>>, Problem> {
+    let filter = UpdateFilter { name: Some(patch::NAME.to_owned()), after, limit };
+    Ok(Json(app.updates(account, filter).await?.into_iter().map(shown).collect()))
+}
+
+/// `GET /api/patches/{id}`
+async fn show(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+) -> Result<Json<Value>, Problem> {
+    let id = app.check_update(&account, (Family::Patches, &id), Role::Viewer).await?;
+    app.update(id).await.map(shown).map(Json)
+}
+
+/// `POST /api/patches`
+async fn start(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Parameters(Options { dry_run }): Parameters<Options>,
+    headers: HeaderMap,
+    Body(patch): Body<NewPatch>,
+) -> Accepted {
+    let started = app.start_update(account, patch.into(), &headers, dry_run).await?;
+    Ok((started.status(), Json(if let Started::Update(view) = started { shown(*view) } else { json!(started) })))
+}
+
+/// `POST /api/patches/{id}/cancel`
+async fn cancel(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
+    Ok((StatusCode::ACCEPTED, Json(shown(app.cancel_update(account, (Family::Patches, &id)).await?))))
+}
+
+/// `POST /api/patches/{id}/rollback`
+async fn roll_back(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
+    Ok((StatusCode::ACCEPTED, Json(shown(app.roll_back(account, (Family::Patches, &id)).await?))))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Hosts {
+    on: Option<Select>,
+}
+
+/// `GET /api/patches/pending`
+async fn pending(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Parameters(Hosts { on }): Parameters<Hosts>,
+) -> Result<Json<Value>, Problem> {
+    let rows = app.read_in(Lane::List, Store::hosts).await?;
+    let chosen = choose(&account, &rows, on.as_ref())?;
+    let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let (mut hosts, mut packages) = (Vec::new(), BTreeMap::<Upgrade, Vec<String>>::new());
+    for row in rows.iter().filter(|row| chosen.contains(&row.name)) {
+        let found = serde_json::from_str::<Facts>(&row.facts).ok().and_then(|facts| facts.pending);
+        let checked_at = found.as_ref().map(|found| found.checked_at);
+        let Pending { outdated, problem, packages: own, staleness, .. } = found.unwrap_or_default();
+        hosts.push(json!({
+            "host": row.name,
+            "connected": connected.contains(&row.name),
+            "checked_at": checked_at,
+            "outdated": outdated,
+            "problem": problem,
+            "pending": own.len(),
+            "security": own.iter().filter(|upgrade| upgrade.security).count(),
+            "stale": staleness.stale,
+            "reboot": staleness.reboot,
+        }));
+        own.into_iter().for_each(|upgrade| packages.entry(upgrade).or_default().push(row.name.clone()));
+    }
+    let packages = Vec::from_iter(packages.into_iter().map(|(change, hosts)| WithHosts { change, hosts }));
+    Ok(Json(json!({ "packages": packages, "hosts": hosts })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Search {
+    on: Select,
+    #[serde(default)]
+    no_refresh: bool,
+}
+
+/// `POST /api/patches/pending`
+async fn scan(
+    state: Shares,
+    account: Extension<Account>,
+    options: Parameters<Options>,
+    headers: HeaderMap,
+    Body(Search { on, no_refresh }): Body<Search>,
+) -> Result<Response, Problem> {
+    let (mut scan, mut job_options) = (Scan::default(), JobOptions::default());
+    (scan.no_refresh, job_options.keep_going) = (no_refresh, true);
+    let usual = NewStage::new(on, Step::Scan(scan).to_action());
+    let stage = NewStage { parallel: SCANNING_MAX, wait: Some(SCAN_WAIT), timeout: Scan::TIMEOUT, ..usual };
+    let job = NewJob { name: "search for patches".to_owned(), exclusive: Some(false), stage: vec![stage] };
+    jobs::submit(state, account, options, headers, Body(JobSpec::new(job, job_options))).await
+}

@@ -1,0 +1,113 @@
+//! `update sync`: brings hosts to the latest release among them.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
+use control::fleet::sync::{self, Plan};
+use control::model::release::Release;
+use control::model::select::Select;
+use control::model::spec::Parallel;
+use control::model::update::{Inherited, NewUpdate};
+use gossip_node::http::{Body, Parameters, Problem, Segment};
+use serde::{Deserialize, Serialize};
+
+use super::access::Account;
+use super::components::choose;
+use super::jobs::{Options, request_key};
+use super::updates::{Started, draw_ticket};
+use super::{App, Shares, problem};
+use crate::secret;
+use crate::store::Store;
+use crate::store::readers::Lane;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Request {
+    on: Select,
+    canary: Option<u32>,
+    parallel: Option<Parallel>,
+    #[serde(default)]
+    skip_absent: bool,
+}
+
+#[derive(Serialize)]
+pub(super) struct Synced {
+    /// A repeated request has none.
+    #[serde(flatten)]
+    plan: Option<Plan>,
+    /// There is none if no host is lagging.
+    update: Option<Started>,
+}
+
+/// `POST /api/components/{name}/sync`
+pub(super) async fn start(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+    Parameters(Options { dry_run }): Parameters<Options>,
+    headers: HeaderMap,
+    Body(mut request): Body<Request>,
+) -> Result<(StatusCode, Json<Synced>), Problem> {
+    let hash = || secret::hash(&serde_json::to_string(&(&name, &request)).unwrap_or_default());
+    let key = request_key(&headers)?.map(|key| (key.to_owned(), hash()));
+    app.narrow(&account, vec![&mut request.on]).await?;
+    // Once that update has run, the plan is another one.
+    if let Some((id, hash)) = app.earlier(&account, key.as_ref()).await?.filter(|_| !dry_run) {
+        if key.is_some_and(|(_, own)| own != hash) {
+            return Err(Problem::new(409, "conflict", format!("the key belongs to job {id}: use a new key")));
+        }
+        let mut view = app.update(id).await?;
+        view.replayed = true;
+        return Ok((StatusCode::ACCEPTED, Json(Synced { plan: None, update: Some(Started::Update(Box::new(view))) })));
+    }
+    let (component, reader) = (name.clone(), account.name.clone());
+    let read =
+        move |store: &Store| Ok((store.hosts()?, store.standing_updates(&component, &reader)?, store.components()?));
+    let (hosts, updates, mut components) = app.read_in(Lane::List, read).await?;
+    components.retain(|row| row.component.name == name);
+    let hosts = Vec::from_iter(choose(&account, &hosts, Some(&request.on))?);
+    let planned = sync::plan(&name, &hosts, &updates, &components, (account.name, draw_ticket()?));
+    let (plan, start) = planned.map_err(problem)?;
+    let Some(mut start) = start else { return Ok((StatusCode::OK, Json(Synced { plan: Some(plan), update: None }))) };
+    let update = &mut start.update;
+    app.keep_stored_files(&mut update.release).await?;
+    (update.canary, update.parallel) = (request.canary.unwrap_or(update.canary), request.parallel.or(update.parallel));
+    (update.skip_absent, start.key) = (request.skip_absent, key);
+    let started = app.submit_update(start, dry_run, false).await?;
+    Ok((started.status(), Json(Synced { plan: Some(plan), update: Some(started) })))
+}
+
+impl App {
+    /// Requires the file of a release, and drops those of old versions that are gone. Whoever operates a host with the
+    /// release may use them.
+    async fn keep_stored_files(&self, release: &mut Release) -> Result<(), Problem> {
+        let is_stored = async |sha256| tokio::fs::try_exists(self.artifacts.path(sha256)).await.unwrap_or(false);
+        if let Some(artifact) = &release.artifact
+            && !is_stored(artifact).await
+        {
+            let detail = format!("the file of {} is gone: upload it with `hearsay artifact add`", release.title());
+            return Err(Problem::new(409, "conflict", detail));
+        }
+        let mut stored = Vec::new();
+        for file in release.previous_files() {
+            stored.extend(is_stored(file).await.then(|| file.clone()));
+        }
+        release.set_previous_files(stored);
+        Ok(())
+    }
+
+    pub(super) async fn inheritance(
+        self: &Arc<Self>,
+        account: &Account,
+        update: &NewUpdate,
+    ) -> Result<Inherited, Problem> {
+        let (name, reader) = (update.release.name.clone(), account.name.clone());
+        let (hosts, updates) =
+            self.read(move |store| Ok((store.hosts()?, store.standing_updates(&name, &reader)?))).await?;
+        // The start explains a wrong choice of hosts.
+        let hosts = Vec::from_iter(choose(account, &hosts, Some(&update.on)).unwrap_or_default());
+        Ok(sync::inheritance(&update.release, &hosts, &updates))
+    }
+}

@@ -1,0 +1,9 @@
+// The form for a patch.
+import { NewUpdate } from './new-update.js'
+
+export const NewPatch = {
+  components: { NewUpdate },
+  props: { query: Object },
+  setup: ({ query }) => ({ start: { kind: 'patch', on: query.get('on') ?? 'all', security: query.has('security') } }),
+  template: `<new-update :query="query" :start="start"></new-update>`,
+}

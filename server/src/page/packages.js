@@ -1,0 +1,63 @@
+// Changes of packages, and what hosts report beside their state.
+import { computed, ref } from './vendor/vue.js'
+import { Names } from './preview.js'
+import { clean } from './terminal.js'
+import { inOrder } from './texts.js'
+
+// Rows before a click, and that a click adds.
+const PAGE = 50
+
+export const Packages = {
+  components: { Names },
+  props: { rows: Array },
+  setup(props) {
+    const order = (one, other) => other.security - one.security || inOrder(one.name, other.name)
+    return { sorted: computed(() => props.rows.toSorted(order)), room: ref(PAGE), clean }
+  },
+  template: `
+    <table class="rows">
+      <thead><tr><th>Package</th><th>Version</th><th>Hosts</th></tr></thead>
+      <tbody>
+        <tr v-for="row in sorted.slice(0, room)" :key="[row.name, row.architecture, row.old, row.new, row.hosts[0]].join()">
+          <td class="name">{{ clean(row.name) }}
+            <small v-if="row.security" class="label warning">security</small>
+            <small v-if="row.kept_back" class="label">kept back</small></td>
+          <td><span class="quiet">{{ clean(row.old ?? 'not installed') }} →</span> {{ clean(row.new) }}</td>
+          <td class="detail"><names :hosts="row.hosts"></names></td>
+        </tr>
+      </tbody>
+    </table>
+    <p v-if="rows.length > room" class="search">
+      <button class="second" @click="room += ${PAGE}">Show more ({{ rows.length - room }})</button>
+    </p>`,
+}
+
+// Returns the lines of a host. Numbers of processes would keep equal hosts apart.
+const lines = ({ warnings = [], restarted, stale, reboot }) => [
+  ...warnings,
+  restarted?.length && `restarted ${restarted.join(', ')}`,
+  stale?.length && `still use replaced files: ${[...new Set(stale.map(name => name.split(' (pid ')[0]))].join(', ')}`,
+  reboot && `needs a reboot: ${reboot}`,
+].filter(Boolean)
+
+// Each distinct line once, after its hosts.
+export const Notes = {
+  components: { Names },
+  props: { hosts: Array },
+  setup(props) {
+    const groups = computed(() => {
+      const found = new Map()
+      for (const row of props.hosts) lines(row).forEach(line => found.set(line, [...found.get(line) ?? [], row.host]))
+      return [...found]
+    })
+    return { groups, clean }
+  },
+  template: `
+    <section v-if="groups.length" class="notes">
+      <h2>Notes</h2>
+      <ul>
+        <li v-for="[line, hosts] in groups" :key="line">
+          <b><names :hosts="hosts"></names></b> <span class="warning">{{ clean(line) }}</span></li>
+      </ul>
+    </section>`,
+}
