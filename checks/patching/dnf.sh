@@ -8,6 +8,7 @@
 . "$(dirname "${BASH_SOURCE[0]}")/packages.sh"
 
 kind=dnf
+manager=--dnf
 refresh='dnf clean all && dnf makecache'
 install='dnf install -y'
 install_file='rpm -i'
@@ -52,7 +53,7 @@ check_security() {
 <filename>$app-a-2.0-1.noarch.rpm</filename></package></collection></pkglist></update></updates>
 END
     quietly modifyrepo_c updateinfo.xml public/repodata
-    patches 0 SUCCESSFUL apply --security "${pace[@]}" --soak 0s
+    patches 0 SUCCESSFUL apply --dnf --security "${pace[@]}" --soak 0s
     everywhere '2.0-1, 1.0-1' on "echo \$(installed $app-a), \$(installed $app-b)"
 }
 
@@ -66,7 +67,7 @@ check_kernel() {
     done
     publish_all
     each run "$install $app-1.0 $app-2.0 $app-3.0"
-    patches 0 SUCCESSFUL apply "$app" "${pace[@]}" --soak 0s
+    patches 0 SUCCESSFUL apply --dnf "$app" "${pace[@]}" --soak 0s
     everywhere '1 2 3 4' on "ls /usr/share/$app | xargs"
     patches 0 ROLLED_BACK rollback "$id"
     everywhere '1 2 3' on "ls /usr/share/$app | xargs"

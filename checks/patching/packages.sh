@@ -5,6 +5,7 @@
 #     index                               makes the folder `public` a repository
 #     $refresh, $install, $install_file   commands for a host, and optionally $set_up
 #     $audit                              fails on a host with unmet dependencies
+#     $manager                            the flag of `hearsay patch` that chooses the package manager, if any
 #     $equals                             stands between a name and a version for $install
 # and on each host the commands `installed NAME`, which prints the version, `changed NAME`, which prints files, and
 # `requested`, which prints the names of the packages that are no mere dependencies.
@@ -13,7 +14,7 @@
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/cluster.sh"
 # shellcheck source=checks/lib/containers.sh
 . "$repository/checks/lib/containers.sh"
-declare kind audit refresh install install_file equals
+declare kind manager audit refresh install install_file equals
 
 # ---- packages ----
 
@@ -361,7 +362,7 @@ check_patch() {
     publish "$(file_of "$app" 4)" "$(file_of "$app-extra" 1)" built/"$app"-lib*
     is "$app 4.0-1 h1,h2,h3 $app-lib 2.0-1 h2" pending
 
-    begin_as patch apply "$app*" "${pace[@]}" --soak 1s
+    begin_as patch apply "$app*" ${manager:+"$manager"} "${pace[@]}" --soak 1s
     at_gate h1
     service 5
     publish_all
@@ -384,7 +385,7 @@ check_patch() {
 }
 
 pending() {
-    hearsay patch ls --on all --json |
+    hearsay patch ls ${manager:+"$manager"} --on all --json |
         jq -r --arg app "$app" '[.packages[] | select(.name | startswith($app)) | .name, .new, (.hosts | join(","))] | join(" ")'
 }
 

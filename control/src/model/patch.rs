@@ -47,6 +47,19 @@ pub struct Choice {
     pub restart_stale: bool,
     /// True if hosts use their package lists as they are.
     pub no_refresh: bool,
+    /// The package manager. Without a value each host uses that of its system.
+    pub manager: Option<Manager>,
+}
+
+/// A package manager, for hosts that have both.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Manager {
+    /// apt.
+    Apt,
+    /// dnf or yum.
+    Dnf,
 }
 
 impl Choice {
@@ -155,6 +168,8 @@ pub struct Pending {
 pub struct Scan {
     /// True if the host uses its package lists as they are.
     pub no_refresh: bool,
+    /// The package manager. Without a value the host uses that of its system.
+    pub manager: Option<Manager>,
 }
 
 impl Scan {
@@ -180,6 +195,7 @@ pub struct NewPatch {
     restart_stale: bool,
     #[serde(default)]
     no_refresh: bool,
+    manager: Option<Manager>,
     #[serde(default)]
     previous: Vec<Digest>,
     canary: Option<u32>,
@@ -214,8 +230,9 @@ impl Release {
 
 impl From<NewPatch> for NewUpdate {
     fn from(patch: NewPatch) -> Self {
-        let NewPatch { packages, security, exclude, restart, restart_stale, no_refresh, .. } = patch;
-        let usual = Release::of_patch(Choice { packages, security, exclude, restart, restart_stale, no_refresh });
+        let NewPatch { packages, security, exclude, restart, restart_stale, no_refresh, manager, .. } = patch;
+        let usual =
+            Release::of_patch(Choice { packages, security, exclude, restart, restart_stale, no_refresh, manager });
         let mut release = Release {
             check: patch.check,
             ready: patch.ready.unwrap_or(usual.ready),

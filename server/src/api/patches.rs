@@ -13,7 +13,7 @@ use control::model::account::Role;
 use control::model::component::Facts;
 use control::model::job::{NewJob, NewStage};
 use control::model::options::JobOptions;
-use control::model::patch::{self, NewPatch, Pending, Scan, Upgrade};
+use control::model::patch::{self, Manager, NewPatch, Pending, Scan, Upgrade};
 use control::model::select::Select;
 use control::model::spec::JobSpec;
 use control::model::step::Step;
@@ -163,6 +163,7 @@ struct Search {
     on: Select,
     #[serde(default)]
     no_refresh: bool,
+    manager: Option<Manager>,
 }
 
 /// `POST /api/patches/pending`
@@ -171,10 +172,10 @@ async fn scan(
     account: Extension<Account>,
     options: Parameters<Options>,
     headers: HeaderMap,
-    Body(Search { on, no_refresh }): Body<Search>,
+    Body(Search { on, no_refresh, manager }): Body<Search>,
 ) -> Result<Response, Problem> {
     let (mut scan, mut job_options) = (Scan::default(), JobOptions::default());
-    (scan.no_refresh, job_options.keep_going) = (no_refresh, true);
+    (scan.no_refresh, scan.manager, job_options.keep_going) = (no_refresh, manager, true);
     let usual = NewStage::new(on, Step::Scan(scan).to_action());
     let stage = NewStage { parallel: SCANNING_MAX, wait: Some(SCAN_WAIT), timeout: Scan::TIMEOUT, ..usual };
     let job = NewJob { name: "search for patches".to_owned(), exclusive: Some(false), stage: vec![stage] };

@@ -86,7 +86,7 @@ pub(super) fn of(release: &Release) -> Result<&'static dyn Kind, String> {
     match release.kind {
         release::Kind::Archive if release.into.is_some() => Ok(&archive::Plain),
         release::Kind::Archive => Ok(&archive::Archive),
-        release::Kind::Patch => Ok(packages::of_host()?),
+        release::Kind::Patch => Ok(packages::of(release.patch.as_ref().and_then(|choice| choice.manager))?),
         release::Kind::Apt => Ok(&packages::APT),
         release::Kind::Dnf => Ok(&packages::DNF),
         release::Kind::Container => Ok(&container::Containers),

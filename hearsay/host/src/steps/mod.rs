@@ -101,7 +101,12 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
     match step {
         Step::Prepare(ticket, release) => {
             let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-            finish(installer::prepare(&mut site(&release.name, ticket)?, ticket, &own::complete(release, &groups)))
+            let mut release = own::complete(release, &groups);
+            // The record keeps the choice, whatever is installed later.
+            if let Some(choice) = release.patch.as_mut().filter(|choice| choice.manager.is_none()) {
+                choice.manager = Some(packages::of_system()?);
+            }
+            finish(installer::prepare(&mut site(&release.name, ticket)?, ticket, &release))
         }
         Step::Install(target) => finish(installer::install(&mut site(&target.name, &target.ticket)?, &target.ticket)),
         Step::Verify(target) => finish(installer::verify(&mut site(&target.name, &target.ticket)?, &target.ticket)),

@@ -8,6 +8,7 @@ use control::model::patch::NewPatch;
 use control::model::update::NewUpdate;
 use serde_json::json;
 
+use super::Sources;
 use crate::admin::artifact;
 use crate::admin::update::Family;
 use crate::admin::update::rollout::{Limits, Rollout};
@@ -28,9 +29,8 @@ pub(crate) struct Arguments {
     /// The file of an installed package, if the hosts cannot get it any more. May be repeated.
     #[arg(long, value_name = "FILE")]
     previous: Vec<PathBuf>,
-    /// Let the hosts use their package lists as they are.
-    #[arg(long)]
-    no_refresh: bool,
+    #[command(flatten)]
+    sources: Sources,
     /// Restart the units that use replaced libraries, except those that would end sessions or containers.
     #[arg(long, help_heading = "Health")]
     restart_stale: bool,
@@ -59,13 +59,13 @@ impl Arguments {
             "packages": self.packages,
             "security": self.security,
             "exclude": self.exclude,
-            "no_refresh": self.no_refresh,
             "restart_stale": self.restart_stale,
             "restart": self.restart,
             "check": self.check,
             "no_rollback": limits.no_rollback,
             "force": limits.force,
         });
+        self.sources.add_to(&mut body);
         rollout.add_to(&mut body)?;
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", limits.timeout)] {
             time.into_iter().for_each(|time| body[field] = duration::format(time).into());

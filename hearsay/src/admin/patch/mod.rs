@@ -4,8 +4,9 @@ mod apply;
 mod pending;
 
 use control::model::job::JobId;
-use control::model::patch::Upgrade;
+use control::model::patch::{Manager, Upgrade};
 use serde::Deserialize;
+use serde_json::{Value, json};
 
 use super::update::{self, Family, Operation};
 use crate::client::Client;
@@ -61,6 +62,23 @@ impl Command {
             Self::Rollback { id } => (id, Operation::RollBack),
         };
         operation.run(client, Family::Patches, id, json).await
+    }
+}
+
+/// The flags with which hosts find their updates.
+#[derive(Debug, clap::Args)]
+struct Sources {
+    /// Let the hosts use their package lists as they are.
+    #[arg(long)]
+    no_refresh: bool,
+    /// Use dnf or yum also on a host that has Debian packages.
+    #[arg(long, alias = "yum")]
+    dnf: bool,
+}
+
+impl Sources {
+    fn add_to(&self, body: &mut Value) {
+        (body["no_refresh"], body["manager"]) = (self.no_refresh.into(), json!(self.dnf.then_some(Manager::Dnf)));
     }
 }
 

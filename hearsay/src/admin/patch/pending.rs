@@ -8,7 +8,7 @@ use control::model::time::Time;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Packages;
+use super::{Packages, Sources};
 use crate::admin::follow::{self, Interrupts};
 use crate::admin::submit;
 use crate::admin::target::read_lists;
@@ -26,11 +26,10 @@ pub(crate) struct Arguments {
     /// List only security updates.
     #[arg(long)]
     security: bool,
-    /// Let the hosts use their package lists as they are.
-    #[arg(long)]
-    no_refresh: bool,
+    #[command(flatten)]
+    sources: Sources,
     /// Print the results of the last search, and ask no host. This needs only the role viewer.
-    #[arg(long, conflicts_with = "no_refresh")]
+    #[arg(long, conflicts_with = "Sources")]
     cached: bool,
 }
 
@@ -69,7 +68,8 @@ impl Arguments {
     }
 
     async fn search(&self, client: &Client, on: &str) -> Result<Job, Error> {
-        let (body, mut interrupts) = (json!({ "on": on, "no_refresh": self.no_refresh }), Interrupts::catch()?);
+        let (mut body, mut interrupts) = (json!({ "on": on }), Interrupts::catch()?);
+        self.sources.add_to(&mut body);
         let job: Job = parse(&submit::send(client, "/api/patches/pending", &body.to_string(), None).await?)?;
         follow::wait(client, &job, &mut interrupts).await?;
         Job::read(client, job.id).await

@@ -13,6 +13,7 @@ mod store;
 mod tracked;
 
 use control::installer::{Findings, Record, Side};
+use control::model::patch::Manager as ManagerName;
 use control::model::release::Release;
 use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
@@ -40,20 +41,22 @@ struct Details {
     was_dependency: bool,
 }
 
-/// Returns the package manager of this host's system.
-pub(super) fn of_host() -> Result<&'static Packages, String> {
-    // Either kind of system may have the other's tools.
-    let has_debs = apt::database().metadata().is_ok_and(|status| status.len() > 0);
-    let usable = |packages: &&Packages| packages.0.tools().into_iter().all(has);
-    let order = if has_debs && !has_own_rpms() { [&APT, &DNF] } else { [&DNF, &APT] };
-    order.into_iter().find(usable).ok_or_else(|| "this host has neither apt nor dnf: exclude it".to_owned())
+/// Returns the chosen package manager, or that of this host's system.
+pub(super) fn of(chosen: Option<ManagerName>) -> Result<&'static Packages, String> {
+    match chosen.map_or_else(of_system, Ok)? {
+        ManagerName::Apt => Ok(&APT),
+        _ => Ok(&DNF),
+    }
 }
 
-/// Returns whether dnf has repositories here, and apt has none.
-fn has_own_rpms() -> bool {
-    let has_files = |folder: &str| std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some());
-    let has_sources = has_files("/etc/apt/sources.list.d") || std::path::Path::new("/etc/apt/sources.list").exists();
-    has_files("/etc/yum.repos.d") && !has_sources
+/// Either kind of system may have the other's tools.
+pub(super) fn of_system() -> Result<ManagerName, String> {
+    let has_debs = apt::database().metadata().is_ok_and(|status| status.len() > 0);
+    match [&APT, &DNF].map(|packages| packages.0.tools().into_iter().all(has)) {
+        [true, has_dnf] if has_debs || has_other_root() || !has_dnf => Ok(ManagerName::Apt),
+        [_, true] => Ok(ManagerName::Dnf),
+        _ => Err("this host has neither apt nor dnf: exclude it".to_owned()),
+    }
 }
 
 /// Returns whether an update replaces the agent's program.

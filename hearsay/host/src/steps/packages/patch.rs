@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::manager::{Change, Package, Wanted};
 use super::store::Store;
-use super::{Details, Packages, has_other_root, of_host};
+use super::{Details, Packages, has_other_root, of};
 use crate::steps::component::{Component, create_folder};
 use crate::steps::kind::{Bench, findings};
 use crate::steps::stale::Stale;
@@ -46,7 +46,7 @@ pub(in crate::steps) fn pending(data: &Path) -> Option<Pending> {
 
 /// Searches for upgrades, and saves the result. It fails after that if the list may be incomplete.
 pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
-    let Packages(manager) = of_host()?;
+    let Packages(manager) = of(scan.manager)?;
     create_folder(&data.join("components"), 0o755)?;
     let at = &mut Bench::new(Component::new(data, patch::NAME), true, None)?;
     at.shell.allow(Scan::TIMEOUT);
