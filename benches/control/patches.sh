@@ -32,5 +32,6 @@ done
 read -r ours ours_min ours_max < <(summary ours)
 read -r theirs theirs_min theirs_max < <(summary theirs)
 printf '%s\n' "| $(wc -w <<<"$old") packages | median of ${RUNS:-5} (range), s |" '|---|---|' \
-    "| hearsay patch apply | $ours ($ours_min to $ours_max) |" "| apt-get upgrade | $theirs ($theirs_min to $theirs_max) |"
+    "| hearsay patch apply | $ours ($ours_min to $ours_max) |" \
+    "| apt-get upgrade | $theirs ($theirs_min to $theirs_max) |"
 awk -v ours="$ours" -v theirs="$theirs" 'BEGIN { printf "ratio: %.2f\n", ours / theirs }'

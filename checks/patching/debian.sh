@@ -25,7 +25,8 @@ check_dependents() {
     unit h2 shop 'test ! -e /run/closed && exec sleep infinity' Requires=redis-server.service
     unit h2 resting 'exec sleep infinity' Requires=redis-server.service
     run h2 'systemctl stop resting'
-    unit h2 other 'until systemctl is-active redis-server | grep -qx "inactive\\\\|activating"; do sleep 0.05; done; false'
+    unit h2 other \
+        'until systemctl is-active redis-server | grep -qx "inactive\\\\|activating"; do sleep 0.05; done; false'
     renew h2 redis-server --service redis-server
     ends 0 SUCCESSFUL
     update=$id
@@ -135,7 +136,8 @@ kill_during() {
 }
 
 check_kills() {
-    [ "$(on h2 'apt-get --simulate upgrade | grep -c ^Inst')" -ge 8 ] || { skip 'Debian has few updates today' && return; }
+    [ "$(on h2 'apt-get --simulate upgrade | grep -c ^Inst')" -ge 8 ] ||
+        { skip 'Debian has few updates today' && return; }
     kill_during upgrade 2 'systemctl kill --signal KILL --kill-who main hearsay-host'
     kill_during upgrade 4 'pkill -9 -x apt-get'
     kill_during half-installed 5 'pkill -9 -x dpkg'

@@ -365,7 +365,9 @@ check_patch() {
     begin_as patch apply "$app*" ${manager:+"$manager"} "${pace[@]}" --soak 1s
     at_gate h1
     service 5
-    publish_all
+    # The package manager of h1 is busy.
+    local -a all=("${hosts[@]}")
+    hosts=(h2 h3) && publish_all && hosts=("${all[@]}")
     run h1 "touch /run/$app.go"
     ends 0 SUCCESSFUL
     patch=$id
@@ -374,7 +376,8 @@ check_patch() {
     all_run 4
     sleep 3
     tracked "$app" 4.0-1
-    has_text "patch $patch" hearsay update rollback "$update" >/dev/null || fail 'the update was rolled back under a patch'
+    has_text "patch $patch" hearsay update rollback "$update" >/dev/null ||
+        fail 'the update was rolled back under a patch'
 
     patches 0 ROLLED_BACK rollback "$patch"
     is '2.0-1, 1.0-1, absent' on h2 "$versions"
@@ -386,7 +389,8 @@ check_patch() {
 
 pending() {
     hearsay patch ls ${manager:+"$manager"} --on all --json |
-        jq -r --arg app "$app" '[.packages[] | select(.name | startswith($app)) | .name, .new, (.hosts | join(","))] | join(" ")'
+        jq -r --arg app "$app" '[.packages[] | select(.name | startswith($app))
+            | .name, .new, (.hosts | join(","))] | join(" ")'
 }
 
 # Adds the hosts and runs these checks and further ones: package_checks [NAME TEXT]...

@@ -7,7 +7,8 @@
 
 # shellcheck source=/dev/null
 suite=$(. /etc/os-release && echo "$VERSION_CODENAME")
-apt_get='DEBIAN_FRONTEND=noninteractive apt-get -y -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold'
+apt_get='DEBIAN_FRONTEND=noninteractive apt-get -y'
+apt_get+=' -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold'
 
 # Starts the hosts with only the main suite.
 start_stock() {

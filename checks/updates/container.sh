@@ -236,12 +236,13 @@ check_inherit() {
 
     update_h1 2 --inherit --check "docker exec $app sh /check"
     says_not 'lacks'
-    update_h1 4 --inherit --prune -- --env MORE=1
+    update_h1 4 --inherit --prune -- --env MORE=1 --network front --network-alias more
     update_h1 5 --inherit --prune
     is '5, edited, secret, default kept 1' engine h1 exec "$app" sh -c 'echo $(cat /state /data/file) $MORE'
     is "$before" engine h1 inspect --format "$format" "$app"
     await_text www engine h1 inspect --format '{{.NetworkSettings.Networks.front.Aliases}}' "$app"
-    ! grep -rqa secret server/logs <(hearsay update ls --json) <(hearsay host ls --json) || fail 'the server has a value'
+    ! grep -rqa secret server/logs <(hearsay update ls --json) <(hearsay host ls --json) ||
+        fail 'the server has a value'
     is '2 3 4 5' eval "engine h1 images '$registry/$app' --format '{{.Tag}}' | sort | xargs"
     await_text 'only its hosts know' hearsay update sync "$app" --on all
     roll_back "$id"
@@ -253,7 +254,8 @@ check_flags() {
     update_h1 2 -- -dp 127.0.0.1:8098:80 -de GREETING=joined -v /run/config:/config --network front \
         --network name=back,alias=db
     await '2, edited, joined, default' engine h1 exec "$app" busybox cat /state
-    is 'back front ' engine h1 inspect --format '{{range $name, $it := .NetworkSettings.Networks}}{{$name}} {{end}}' "$app"
+    is 'back front ' \
+        engine h1 inspect --format '{{range $name, $it := .NetworkSettings.Networks}}{{$name}} {{end}}' "$app"
 }
 
 check_sidecar() {
@@ -262,10 +264,14 @@ check_sidecar() {
     first=$(engine h1 run --detach --name helper --network "container:$app" --volume /run/config:/config \
         --label com.docker.compose.project=shop "$(image 3)")
     engine h1 exec helper sh -c 'echo own >/data/file'
-    shares() { [ "$(engine h1 exec helper busybox readlink /proc/1/ns/net)" = \
+    quietly engine h1 run --detach --name second --network container:helper --volume /run/config:/config "$(image 3)"
+    quietly engine h1 create --name stopped --network "container:$app" "$(image 3)"
+    shares() { [ "$(engine h1 exec "${1:-helper}" busybox readlink /proc/1/ns/net)" = \
         "$(engine h1 exec "$app" busybox readlink /proc/1/ns/net)" ] || fail 'the helper has another network'; }
     update_h1 2 --inherit
-    says 'helper shares the namespaces'
+    says 'helper is tied to'
+    says 'must be created again: stopped'
+    shares second
     shares
     is own engine h1 exec helper busybox cat /data/file
     roll_back "$id"
@@ -275,6 +281,23 @@ check_sidecar() {
     succeeds helper=4 --container --image "$(image 4)" --inherit --on h1 --soak 0s
     says 'belongs to the Compose project shop'
     shares
+
+    # Only the later of two updates can be rolled back, and neither removes what the other needs.
+    local earlier=$id later
+    update_h1 2 --inherit
+    later=$id
+    has_text "tied to $app, which was replaced" hearsay update rollback "$earlier" >/dev/null || fail 'no refusal'
+    roll_back "$later"
+    roll_back "$earlier"
+    update_h1 2 --inherit
+    earlier=$id
+    succeeds helper=5 --container --image "$(image 5)" --inherit --on h1 --soak 0s
+    has_text 'roll back its update' hearsay update rollback "$earlier" >/dev/null || fail 'no refusal'
+    roll_back "$id"
+    roll_back "$earlier"
+    is "$first" engine h1 inspect --format '{{.Id}}' helper
+    shares
+    shares second
 }
 
 # Health checks of earlier containers would slow down later checks.

@@ -18,10 +18,12 @@ use crate::model::version::is_newer;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Plan {
-    /// The update that introduced the release.
+    /// The update that introduced the release, or its repetition if it was rolled back.
     pub source: JobId,
     /// The release's version.
     pub version: String,
+    /// True if a patch has raised the version since that update.
+    pub patched: bool,
     /// The hosts that get it.
     pub lagging: Vec<String>,
     /// The hosts that have it.
@@ -58,9 +60,19 @@ pub fn plan(
         let detail = format!("no update of {name} has succeeded on these hosts: select one that has it too");
         return Err(refuse(Problem::Missing, detail));
     };
-    let wanted = &latest.update.release;
+    let (mut wanted, is_complete) = with_inherited(latest);
+    let peers = standing.iter().filter(|(_, saved)| origin(saved) == origin(latest));
+    for &version in peers.filter_map(|(host, _)| installed.get(*host)) {
+        // A patch has it from a repository.
+        if is_newer(wanted.kind, version, &wanted.version) && matches!(wanted.kind, Kind::Apt | Kind::Dnf) {
+            (wanted.version, wanted.artifact) = (version.clone(), None);
+        }
+    }
+    let is_origin = |it: &&SavedUpdate| it.update.id == origin(latest) && it.update.state == State::Successful;
+    let source = &updates.iter().find(is_origin).unwrap_or(latest).update;
+    let (version, patched) = (wanted.version.clone(), wanted.version != source.release.version);
     let (lagging, current, ahead) = Default::default();
-    let mut plan = Plan { source: origin(latest), version: wanted.version.clone(), lagging, current, ahead };
+    let mut plan = Plan { source: source.id, version, patched, lagging, current, ahead };
     for host in hosts {
         let own = standing.get(host).map(|saved| &saved.update.release).filter(|own| own.version == wanted.version);
         let is_other_build = own.is_some_and(|own| (&own.artifact, &own.image) != (&wanted.artifact, &wanted.image));
@@ -75,9 +87,9 @@ pub fn plan(
     if plan.lagging.is_empty() {
         return Ok((plan, None));
     }
-    let (release, is_complete) = with_inherited(latest);
+    let inherits = wanted.inherit;
     // A host may have a newer package, container or module than its component says.
-    let release = Release { force: false, no_downgrade: release.kind != Kind::Archive, ..release };
+    let release = Release { force: false, no_downgrade: wanted.kind != Kind::Archive, ..wanted };
     if let Some(new) = list_hosts(plan.lagging.iter().filter(|host| !is_complete && !installed.contains_key(host))) {
         let detail = format!(
             "{name} has inherited options that only its hosts know, so {new} would lack them: install it there with \
@@ -90,8 +102,8 @@ pub fn plan(
     update.canary = latest.hosts.iter().filter(|row| row.canary).count().try_into().unwrap_or(u32::MAX);
     update.parallel = Some(Parallel::Hosts(latest.update.parallel));
     let mut start = Start::new(author, update, ticket);
-    start.sync_of = Some(plan.source);
-    start.inherited = wanted.inherit.then(|| Inherited { is_complete: Some(is_complete), ..Inherited::default() });
+    start.sync_of = Some(origin(latest));
+    start.inherited = inherits.then(|| Inherited { is_complete: Some(is_complete), ..Inherited::default() });
     Ok((plan, Some(start)))
 }
 

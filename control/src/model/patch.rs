@@ -104,10 +104,11 @@ impl Choice {
         self.packages.iter().filter_map(|package| package.split_once('='))
     }
 
-    /// Returns the names and patterns that none of these packages fits.
+    /// Returns the names and patterns, also the excluded ones, that none of these packages fits.
     #[must_use]
     pub fn unmatched(&self, installed: &[&str]) -> Vec<&str> {
         let names = self.packages.iter().map(|package| package.split('=').next().unwrap_or(package));
+        let names = names.chain(self.exclude.iter().map(String::as_str));
         names.filter(|pattern| !installed.iter().any(|name| fits(pattern, name))).collect()
     }
 }

@@ -40,7 +40,8 @@ async function uploadAll(files, signal, progress) {
 // Returns the fields of a request for lists of digests.
 function attached(kind, { artifact, previous }) {
   if (kind === 'patch') return { previous }
-  return { artifact: artifact?.[0], previous: previous?.[0], ...previous?.length > 1 && { more_previous: previous.slice(1) } }
+  const more = previous?.length > 1 && { more_previous: previous.slice(1) }
+  return { artifact: artifact?.[0], previous: previous?.[0], ...more }
 }
 
 export const NewUpdate = {

@@ -18,7 +18,8 @@ export const Packages = {
     <table class="rows">
       <thead><tr><th>Package</th><th>Version</th><th>Hosts</th></tr></thead>
       <tbody>
-        <tr v-for="row in sorted.slice(0, room)" :key="[row.name, row.architecture, row.old, row.new, row.hosts[0]].join()">
+        <tr v-for="row in sorted.slice(0, room)"
+          :key="[row.name, row.architecture, row.old, row.new, row.hosts[0]].join()">
           <td class="name">{{ clean(row.name) }}
             <small v-if="row.security" class="label warning">security</small>
             <small v-if="row.kept_back" class="label">kept back</small></td>

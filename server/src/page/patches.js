@@ -21,7 +21,8 @@ export const Patches = {
     const { problem, refresh } = live(async () => {
       // Read after the job, the list is at least as far as that.
       const search = job.value && isOpen(job.value) ? await get(`api/jobs/${job.value.id}`) : job.value
-      ;[pending.value, job.value] = [await get('api/patches/pending'), job.value?.id === search?.id ? search : job.value]
+      pending.value = await get('api/patches/pending')
+      if (job.value?.id === search?.id) job.value = search
     }, event => /^(patch|update|host)\./.test(event.what) || event.job === job.value?.id)
     const { failure, isBusy, act } = attempt()
     const search = () => act(async () => {
@@ -30,13 +31,15 @@ export const Patches = {
     })
     const hosts = computed(() => {
       const failures = new Map((job.value?.stages[0].tasks ?? []).map(({ host, reason }) => [host, reason]))
-      return pending.value.hosts.map(row => ({ ...row, warnings: [doubt(row, failures.get(row.host))].filter(Boolean) }))
+      const warnings = row => [doubt(row, failures.get(row.host))].filter(Boolean)
+      return pending.value.hosts.map(row => ({ ...row, warnings: warnings(row) }))
     })
     const summary = computed(() => {
       const { packages, hosts } = pending.value
       const times = hosts.map(({ checked_at }) => checked_at).filter(Boolean)
       const count = rows => new Set(rows.map(({ name }) => name)).size
-      const found = `${counted(count(packages), 'package')}, ${count(packages.filter(row => row.security))} for security`
+      const urgent = count(packages.filter(row => row.security))
+      const found = `${counted(count(packages), 'package')}, ${urgent} for security`
       return times.length ? `${found}. The oldest search was ${ago(Math.min(...times))}.` : ''
     })
     const isSearching = computed(() => isBusy.value || !!job.value && isOpen(job.value))
@@ -54,7 +57,9 @@ export const Patches = {
         <h2>Pending updates</h2>
         <form v-if="operates()" class="line" @submit.prevent="search">
           <input v-model.trim="on" name="on" aria-label="Hosts" autocapitalize="off" required>
-          <button class="second" :disabled="isSearching">{{ isSearching ? 'Searching…' : 'Search for updates' }}</button>
+          <button class="second" :disabled="isSearching">
+            {{ isSearching ? 'Searching…' : 'Search for updates' }}
+          </button>
         </form>
         <p class="quiet" role="status">{{ summary }}</p>
         <packages v-if="pending.packages.length" :rows="pending.packages"></packages>
@@ -62,6 +67,8 @@ export const Patches = {
       <notes :hosts="hosts"></notes>
     </template>
     <update-list family="patches" :after="after">
-      <p class="empty">There is no patch. A patch upgrades the packages of many hosts, and rolls all back if one fails.</p>
+      <p class="empty">
+        There is no patch. A patch upgrades the packages of many hosts, and rolls all back if one fails.
+      </p>
     </update-list>`,
 }

@@ -21,7 +21,8 @@ export const KINDS = {
   archive: {
     label: 'Archive',
     fields: [
-      artifact('Archive (tar or zip)', 'With install_update.sh, health_check.sh and rollback.sh, or with a folder.', true),
+      artifact('Archive (tar or zip)',
+        'With install_update.sh, health_check.sh and rollback.sh, or with a folder.', true),
       { name: 'into', label: 'Folder', hint: 'Such as /opt/web, which gets releases/VERSION and the link current.' },
     ],
     switches: {
@@ -75,7 +76,8 @@ const CHECKS = [
 // Returns the sections of the form for a kind. `initial` is the server's default.
 export const sections = kind => kind === 'patch' ? {
   Packages: [
-    { name: 'packages', label: 'Packages', placeholder: 'all', ...names, hint: 'Such as openssl, libssl* or NAME=VERSION.' },
+    { name: 'packages', label: 'Packages', placeholder: 'all', ...names,
+      hint: 'Such as openssl, libssl* or NAME=VERSION.' },
     { name: 'exclude', label: 'Except', ...names, hint: 'Such as linux-*.' },
     { name: 'restart', label: 'Restart', ...names, hint: 'Units of systemd, where they run.' },
     PREVIOUS,
@@ -162,9 +164,11 @@ export const Settings = {
   setup: () => ({
     pairs: update => Object.entries({
       Kind: !update.patch && (KINDS[update.kind]?.label ?? update.kind),
-      Packages: update.patch && (update.patch.packages.join(', ') || 'all') + (update.patch.security ? ', for security' : ''),
+      Packages: update.patch &&
+        (update.patch.packages.join(', ') || 'all') + (update.patch.security ? ', for security' : ''),
       Except: update.patch?.exclude.join(', '),
-      Restarts: update.patch && [...update.patch.restart, ...update.patch.restart_stale ? ['stale units'] : []].join(', '),
+      Restarts: update.patch &&
+        [...update.patch.restart, ...update.patch.restart_stale ? ['stale units'] : []].join(', '),
       'SHA-256': update.artifact,
       'Installed files': [update.previous, ...update.more_previous ?? []].filter(Boolean).join(', '),
       Folder: update.into,

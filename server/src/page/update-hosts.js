@@ -82,12 +82,15 @@ export const UpdateHosts = {
         <input v-model.trim="search" name="search" type="search" placeholder="Find a host" aria-label="Find a host">
       </p>
       <table class="rows members">
-        <thead><tr><th>Host</th><th>State</th><th>{{ update.patch ? '' : 'Version before' }}</th><th>Reason</th><th></th></tr></thead>
+        <thead><tr>
+          <th>Host</th><th>State</th><th>{{ update.patch ? '' : 'Version before' }}</th><th>Reason</th><th></th>
+        </tr></thead>
         <tbody>
           <tr v-for="row in found.slice(0, room)" :key="row.host">
             <td class="name">{{ row.host }} <small v-if="row.canary" class="label">canary</small></td>
             <td><span :class="['state', row.tone]">{{ row.word }}</span></td>
-            <td class="previous"><template v-if="row.previous && !update.patch">{{ clean(row.previous) }}</template></td>
+            <td class="previous"><template
+              v-if="row.previous && !update.patch">{{ clean(row.previous) }}</template></td>
             <td :class="['detail', { bad: row.state !== 'skipped' }]"><template
               v-if="reason(row)">{{ reason(row) }}</template></td>
             <td class="logs"><a v-if="row.state !== 'skipped'" :href="page + '/' + row.host"

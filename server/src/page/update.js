@@ -30,7 +30,7 @@ function meaning({ kind, state, reason, hosts, no_rollback }) {
   const isWaiting = hosts.some(host => host.state === 'owed' && host.deferred)
   const unchanged = hosts.filter(host => host.state === 'updated' && host.unchanged).length
   const changed = counted(count('updated') - unchanged, 'host')
-  const result = kind === 'patch' ? `Packages were upgraded on ${changed}` : `The new version was installed on ${changed}`
+  const result = `${kind === 'patch' ? 'Packages were upgraded' : 'The new version was installed'} on ${changed}`
   const rest = [[unchanged, 'unchanged'], [count('skipped'), 'skipped']].filter(([n]) => n).map(it => it.join(' '))
   return {
     RUNNING: reason && 'It is stopping. Installations that have begun run to their end.',
@@ -121,8 +121,8 @@ export const Update = {
       <p v-if="meaning(update)" class="reason">{{ meaning(update) }}</p>
       <p v-if="job?.state === 'PENDING'" class="warning">{{ clean(job.reason ?? 'It waits for other jobs.') }}</p>
       <p v-if="later" class="reason">
-        It was followed by <a :href="'#/' + family + '/' + later.id">{{ nounOf(later) }} {{ later.id }}</a>, so it cannot
-        be rolled back.
+        It was followed by <a :href="'#/' + family + '/' + later.id">{{ nounOf(later) }} {{ later.id }}</a>, so it
+        cannot be rolled back.
       </p>
       <p v-if="failure" class="problem" role="alert">{{ failure }}</p>
       <ol v-if="job" class="index" aria-label="Stages">

@@ -29,7 +29,8 @@ const IS_STANDING: &str = "(state = 'SUCCESSFUL' AND EXISTS (
     SELECT 1 FROM rollout_host AS own JOIN component ON component.host = own.host AND component.name = rollout.name
     WHERE own.rollout_id = rollout.id AND NOT EXISTS (
       SELECT 1 FROM rollout AS later JOIN rollout_host AS theirs ON theirs.rollout_id = later.id
-      WHERE later.name = rollout.name AND later.id > rollout.id AND later.state = 'SUCCESSFUL' AND theirs.host = own.host
+      WHERE later.name = rollout.name AND later.id > rollout.id AND later.state = 'SUCCESSFUL'
+        AND theirs.host = own.host
         AND theirs.content NOT LIKE '%\"state\":\"skipped\"%'
         AND (theirs.content NOT LIKE '%\"unchanged\":true%' OR own.content LIKE '%\"unchanged\":true%'))))";
 
@@ -128,8 +129,8 @@ impl Store {
         ids.into_iter().filter_map(|id| self.update(id).transpose()).collect()
     }
 
-    /// Returns the later updates of the same component and the later patches that share a host with this one, the newest
-    /// first.
+    /// Returns the later updates of the same component and the later patches that share a host with this one, the
+    /// newest first.
     pub(crate) fn later_updates(&self, update: &Update) -> Result<Vec<SavedUpdate>> {
         let sql = "SELECT id FROM rollout WHERE name IN (?2, ?3) AND id > ?1 AND EXISTS (
                      SELECT 1 FROM rollout_host AS later JOIN rollout_host AS own ON own.host = later.host

@@ -1,7 +1,7 @@
 //! Unpacks an archive that anybody may have made.
 //!
-//! `tar` with `sparse`, and `zip`, read the formats. All entries pass through `tree`, which writes nothing through a link,
-//! and keeps the limits. Owners, set-ID bits and the write permission of others are not restored.
+//! `tar` with `sparse`, and `zip`, read the formats. All entries pass through `tree`, which writes nothing through a
+//! link, and keeps the limits. Owners, set-ID bits and the write permission of others are not restored.
 
 mod sparse;
 mod tar;

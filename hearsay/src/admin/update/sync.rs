@@ -34,8 +34,9 @@ impl Arguments {
         let (text, interrupts) = self.rollout.send(client, &path, &body.to_string()).await?;
         let Synced { update } = parse(&text)?;
         // The response to a repeated request has no plan.
-        if let Some(Plan { source, version, current, ahead, .. }) = parse(&text).ok().filter(|_| !json) {
-            output::print(format_args!("the latest release is {name} {version}, from update {source}"))?;
+        if let Some(Plan { source, version, patched, current, ahead, .. }) = parse(&text).ok().filter(|_| !json) {
+            let patch = if patched { " and a patch" } else { "" };
+            output::print(format_args!("the latest release is {name} {version}, from update {source}{patch}"))?;
             let current = current.iter().map(|host| (&**host, format!("has {version} already")));
             let ahead = ahead.iter().map(|(host, version)| (&**host, format!("keeps the newer {version}")));
             notes::grouped(current.chain(ahead)).iter().try_for_each(output::print)?;

@@ -46,7 +46,8 @@ impl Host {
 
     /// Returns the installed packages, and after a semicolon the automatic ones.
     fn state(&self) -> String {
-        self.shell("dpkg-query -Wf '${db:Status-Status} ${Package}=${Version}\n' | sed -n 's/^installed //p'; echo ';'; apt-mark showauto")
+        let listed = "dpkg-query -Wf '${db:Status-Status} ${Package}=${Version}\n'";
+        self.shell(&format!("{listed} | sed -n 's/^installed //p'; echo ';'; apt-mark showauto"))
     }
 
     fn run(&self, line: &str) -> Ended {
@@ -116,7 +117,10 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
     assert!(patched.contains("held does not get the security update 2"), "{patched}");
     assert_eq!(host.state(), "extra=1 held=1 tool=1 web=2 ; extra tool");
     until("the patched version", || host.run("health").out.contains("h1    web   2        healthy"));
-    host.ends("patch apply web nothing --on h1 --soak 0s", 0, "1 unchanged");
+    let synced = host.ends("update sync web --on h1", 0, "no host is lagging");
+    assert!(synced.starts_with("the latest release is web 2, from update 1 and a patch"), "{synced}");
+    let mistyped = host.ends("patch apply web nothing --exclude too --on h1 --soak 0s", 0, "1 unchanged");
+    assert!(mistyped.contains("nothing is not installed") && mistyped.contains("too is not installed"), "{mistyped}");
     assert!(host.run("patch ls --cached").out.contains("packages have changed"));
     assert!(host.run("update rollback 1").error.contains("was followed by patch 5 on h1"));
 
@@ -139,7 +143,8 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
     }
     let host = Host::up();
     ["a=1", "b=1"].into_iter().for_each(|package| host.publish("stable", package, &[]));
-    host.shell("apt-get install --yes a b && apt-get clean && cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
+    host.shell("apt-get install --yes a b && apt-get clean");
+    host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
     ["a=2", "b=2"].into_iter().for_each(|package| host.publish("stable", package, &[]));
     let (apply, [a, b]) = (
         "patch apply --on h1 --soak 0s",

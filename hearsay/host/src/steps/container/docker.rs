@@ -80,9 +80,9 @@ impl Container {
         Ok(found.into_iter().find(|container| container.name() == wanted || container.id == wanted))
     }
 
-    /// Returns the containers that run, ordered by id.
-    pub(super) fn running(shell: &mut Shell) -> Result<Vec<Self>, String> {
-        let ids = ask(shell, &mut docker(&["ps", "--quiet", "--no-trunc"]))?;
+    /// Returns all containers, ordered by id.
+    pub(super) fn all(shell: &mut Shell) -> Result<Vec<Self>, String> {
+        let ids = ask(shell, &mut docker(&["ps", "--all", "--quiet", "--no-trunc"]))?;
         let (mut ids, mut all) = (Vec::from_iter(ids.lines()), Vec::new());
         ids.sort_unstable();
         for some in ids.chunks(100) {

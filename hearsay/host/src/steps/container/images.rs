@@ -53,7 +53,7 @@ pub(super) fn obtain(at: &mut Bench, new: &Release, old: Option<&Container>) -> 
             if is_running && !new.force && inspect(at, name, "{{len .RepoDigests}}")? != "0" {
                 return Err(format!("{failure}. Use --force to keep the image that runs now"));
             }
-            at.shell.say(&format!("warning: using this host's {name}, since {error}"));
+            at.warn(&format!("using this host's {name}, since {error}"));
         }
     }
     let built_for = inspect(at, name, "{{.Architecture}}")?;

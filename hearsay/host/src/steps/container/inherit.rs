@@ -43,6 +43,22 @@ const SPECIAL: [&str; 19] = [
     "VolumesFrom",
 ];
 
+/// Lists and maps that options add to. The paths start in `HostConfig`.
+const CUMULATIVE: [&str; 12] = [
+    "/CapAdd",
+    "/CapDrop",
+    "/DeviceCgroupRules",
+    "/Devices",
+    "/DnsSearch",
+    "/ExtraHosts",
+    "/GroupAdd",
+    "/Links",
+    "/LogConfig/Config",
+    "/SecurityOpt",
+    "/Sysctls",
+    "/Ulimits",
+];
+
 /// The prefixes of labels that a tool has set to recognise its own container.
 const FOREIGN_LABELS: [&str; 2] = ["hearsay.", "com.docker.compose."];
 
@@ -93,6 +109,20 @@ fn is_same(a: &Value, b: &Value) -> bool {
     a == b || is_unset(a) && is_unset(b)
 }
 
+/// Returns what an entry of a cumulative list is about. Another entry with this key replaces it.
+fn entry_key(list: &str, entry: &Value) -> String {
+    let (whole, before) = (text(entry), |signs: &[char]| text(entry).split(signs).next().unwrap_or_default());
+    match list {
+        "/CapAdd" | "/CapDrop" => return whole.to_uppercase().trim_start_matches("CAP_").to_owned(),
+        "/Devices" => text(&entry["PathInContainer"]),
+        "/Ulimits" => text(&entry["Name"]),
+        "/ExtraHosts" | "/SecurityOpt" => before(&[':', '=']),
+        "/Links" => whole.rsplit([':', '/']).next().unwrap_or_default(),
+        _ => whole,
+    }
+    .to_owned()
+}
+
 impl Blueprint {
     /// Returns that of a container as it is.
     pub(super) fn of(container: &Value) -> Self {
@@ -120,6 +150,11 @@ impl Blueprint {
             "default" => "bridge",
             mode => mode,
         }
+    }
+
+    fn endpoint(&mut self, network: &str) -> Option<&mut Value> {
+        let further = self.networks.iter_mut().find(|(name, _)| name == network).map(|(_, endpoint)| endpoint);
+        further.or_else(|| self.create.pointer_mut("/NetworkingConfig/EndpointsConfig")?.get_mut(network))
     }
 
     /// Adds a network of a container.
@@ -187,7 +222,15 @@ impl Comparison<'_> {
     /// Returns the new container with all that it lacks, and the names of those things without their values.
     pub(super) fn merge(&self) -> (Blueprint, Vec<String>) {
         let mut blueprint = Blueprint::of(self.new);
-        let steps = [Self::mounts, Self::ports, Self::variables, Self::networks, Self::settings];
+        let steps = [
+            Self::mounts,
+            Self::ports,
+            Self::variables,
+            Self::networks,
+            Self::endpoints,
+            Self::settings,
+            Self::entries,
+        ];
         let names = steps.into_iter().flat_map(|step| step(self, &mut blueprint)).collect();
         (blueprint, names)
     }
@@ -225,6 +268,14 @@ impl Comparison<'_> {
                 push(&mut blueprint.create["HostConfig"]["PortBindings"][port], binding.clone());
                 blueprint.create["ExposedPorts"][port] = json!({});
                 names.push(format!("the port {}:{port}", text(&binding["HostPort"])));
+            }
+        }
+        for (port, _) in fields(&self.old["Config"]["ExposedPorts"]) {
+            let elsewhere = [&self.old_bare["Config"]["ExposedPorts"], &self.old["HostConfig"]["PortBindings"]];
+            let is_lacking = elsewhere.iter().chain([&&blueprint.create["ExposedPorts"]]).all(|it| it[port].is_null());
+            if is_lacking && !blueprint.mode().starts_with("container:") {
+                blueprint.create["ExposedPorts"][port] = json!({});
+                names.push(format!("the exposed port {port}"));
             }
         }
         names
@@ -277,6 +328,61 @@ impl Comparison<'_> {
                     continue;
                 }
                 names.push(format!("the network {name}"));
+            }
+        }
+        names
+    }
+
+    /// Completes the networks that the options name again.
+    fn endpoints(&self, blueprint: &mut Blueprint) -> Vec<String> {
+        let mut names = Vec::new();
+        for (network, old) in fields(&self.old["NetworkSettings"]["Networks"]) {
+            let Some(new) = blueprint.endpoint(network) else { continue };
+            for alias in items(&old["Aliases"]).filter(|alias| !is_short_id(self.old, text(alias))) {
+                if items(&new["Aliases"]).all(|other| other != alias) {
+                    push(&mut new["Aliases"], alias.clone());
+                    names.push(format!("the alias {} in the network {network}", text(alias)));
+                }
+            }
+            for (key, what) in [("IPAMConfig", "fixed address"), ("Links", "links"), ("DriverOpts", "driver options")] {
+                if is_unset(&new[key]) && !is_unset(&old[key]) {
+                    new[key] = old[key].clone();
+                    names.push(format!("the {what} in the network {network}"));
+                }
+            }
+        }
+        names
+    }
+
+    /// Completes the lists and maps that the options add to.
+    fn entries(&self, blueprint: &mut Blueprint) -> Vec<String> {
+        let (old, given, mut names) = (&self.old["HostConfig"], &self.new["HostConfig"], Vec::new());
+        let keys = |settings: &Value, list| {
+            Vec::from_iter(settings.pointer(list).into_iter().flat_map(items).map(|entry| entry_key(list, entry)))
+        };
+        let capabilities = [keys(given, "/CapAdd"), keys(given, "/CapDrop")].concat();
+        for list in CUMULATIVE {
+            let settings = &mut blueprint.create["HostConfig"];
+            let is_other_driver = list.starts_with("/Log") && settings["LogConfig"]["Type"] != old["LogConfig"]["Type"];
+            let (mut taken, setting) = (keys(settings, list), list.split('/').nth(1).unwrap_or_default());
+            let Some((old, new)) = old.pointer(list).zip(settings.pointer_mut(list)) else { continue };
+            if list.starts_with("/Cap") {
+                taken.extend_from_slice(&capabilities);
+                // An inherited list must not undo the other one.
+                let own = keys(given, list);
+                let is_kept =
+                    |it: &&Value| [&capabilities, &own].map(|all| all.contains(&entry_key(list, it))) != [true, false];
+                *new = items(new).filter(is_kept).cloned().collect();
+            }
+            for entry in items(old).filter(|entry| !taken.contains(&entry_key(list, entry))) {
+                push(new, entry.clone());
+                names.push(format!("{} in the setting {setting}", entry_key(list, entry)));
+            }
+            for (key, value) in fields(old).filter(|_| !is_other_driver) {
+                if new[key].is_null() {
+                    new[key] = value.clone();
+                    names.push(format!("{key} in the setting {setting}"));
+                }
             }
         }
         names
@@ -349,5 +455,43 @@ mod tests {
         assert_eq!(create["NetworkingConfig"]["EndpointsConfig"]["front"]["Aliases"], json!(["www"]));
         assert_eq!((&create["Hostname"], networks.len()), (&json!(""), 1));
         assert_eq!(merge(&["--restart", "no"]).0.create["HostConfig"]["RestartPolicy"]["Name"], "no");
+    }
+
+    #[test]
+    fn options_add_to_inherited_lists_and_to_a_network_that_they_name_again() {
+        let settings = json!({
+            "NetworkMode": "front", "CapAdd": ["NET_ADMIN", "SYS_PTRACE"], "ExtraHosts": ["a:10.0.0.1", "b:10.0.0.2"],
+            "LogConfig": { "Type": "local", "Config": { "max-size": "1m" } },
+        });
+        let networks = json!({ "front": { "Aliases": ["www"], "IPAMConfig": { "IPv4Address": "10.0.0.50" } } });
+        let mut old = container('a', &[], &settings, &networks);
+        old["Config"]["ExposedPorts"] = json!({ "999/tcp": {} });
+        let settings = json!({
+            "NetworkMode": "front", "CapAdd": null, "CapDrop": ["CAP_SYS_PTRACE"], "ExtraHosts": ["b:10.0.0.3"],
+            "LogConfig": { "Type": "local", "Config": { "max-file": "2" } },
+        });
+        let new = container('b', &[], &settings, &json!({ "front": { "Aliases": ["extra"] } }));
+        let bare = &container('c', &[], &json!({}), &json!({}));
+        let arguments = ["--network=front".to_owned()];
+        let options = &Options::parse(&arguments);
+        let (Blueprint { create, .. }, names) =
+            Comparison { old: &old, old_bare: bare, new: &new, new_bare: bare, options, is_inheriting: true }.merge();
+        let expected = [
+            "the exposed port 999/tcp",
+            "the alias www in the network front",
+            "the fixed address in the network front",
+            "the setting CapAdd",
+            "a in the setting ExtraHosts",
+            "max-size in the setting LogConfig",
+        ];
+        assert_eq!(names[1..], expected);
+        let (settings, front) = (&create["HostConfig"], &create["NetworkingConfig"]["EndpointsConfig"]["front"]);
+        assert_eq!(
+            (&front["Aliases"], &front["IPAMConfig"]),
+            (&json!(["extra", "www"]), &networks["front"]["IPAMConfig"])
+        );
+        assert_eq!(settings["CapAdd"], json!(["NET_ADMIN"]));
+        assert_eq!(settings["ExtraHosts"], json!(["b:10.0.0.3", "a:10.0.0.1"]));
+        assert_eq!(settings["LogConfig"]["Config"], json!({ "max-file": "2", "max-size": "1m" }));
     }
 }

@@ -19,8 +19,8 @@ use super::shell::has;
 use docker::{Container, ask, docker};
 use images::Used;
 use inherit::Blueprint;
-use sidecars::Sidecar;
-use swap::{LABEL, Old};
+use sidecars::{Sidecar, Tied};
+use swap::{COPIED, LABEL, Old, REPLACED};
 
 pub(super) struct Containers;
 
@@ -68,8 +68,9 @@ impl Kind for Containers {
         if let Some(old) = old.as_ref().filter(|_| !is_identical) {
             let (blueprint, lacking) = trial::compare(at, ticket, new, [old, &trial])?;
             details.blueprint = (new.inherit && !lacking.is_empty()).then_some(blueprint);
-            details.sidecars = sidecars::find(at, old)?;
-            explain(at, ticket, new, old, &lacking, &details.sidecars);
+            let tied = sidecars::find(at, old)?;
+            explain(at, ticket, new, old, &lacking, &tied);
+            details.sidecars = tied.running;
         }
         Ok(findings(previous, is_identical, &details))
     }
@@ -79,7 +80,8 @@ impl Kind for Containers {
         let found = Container::find(&mut at.shell, &record.release.name)?;
         let ids = |sidecars: &[Sidecar]| Vec::from_iter(sidecars.iter().map(|it| it.old.id.clone()));
         let replaced = found.as_ref().filter(|_| !record.findings.is_identical);
-        let is_unchanged = ids(&replaced.map_or(Ok(Vec::new()), |it| sidecars::find(at, it))?) == ids(&sidecars)
+        let tied = replaced.map(|it| sidecars::find(at, it)).transpose()?.unwrap_or_default();
+        let is_unchanged = ids(&tied.running) == ids(&sidecars)
             && found.map(|found| found.id) == old.map(|old| old.id)
             && images::id(at, images::name(&record.release)).is_ok_and(|id| id == image);
         if is_unchanged { Ok(()) } else { Err(changed(record)) }
@@ -87,8 +89,8 @@ impl Kind for Containers {
 
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let (Details { old, blueprint, sidecars, .. }, name) = (details(record)?, &record.release.name);
-        sidecars.iter().try_for_each(|sidecar| sidecar.old.set_aside(at, &sidecar.name, &record.ticket))?;
-        old.iter().try_for_each(|old| old.set_aside(at, name, &record.ticket))?;
+        sidecars.iter().rev().try_for_each(|it| it.old.set_aside(at, &it.name, COPIED, &record.ticket))?;
+        old.iter().try_for_each(|old| old.set_aside(at, name, REPLACED, &record.ticket))?;
         at.shell.say(&format!("starting the container {name}"));
         let id = match &blueprint {
             Some(blueprint) => swap::build(at, blueprint, name, &record.ticket)?,
@@ -116,17 +118,16 @@ impl Kind for Containers {
     }
 
     fn confirm_harmless(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (Details { sidecars, .. }, name) = (details(record)?, &record.release.name);
+        let (Details { old, sidecars, .. }, name) = (details(record)?, &record.release.name);
+        old.iter().try_for_each(|old| old.find(at).and_then(|old| sidecars::confirm_free(at, &old)))?;
         let (Some(main), own) = (Container::find(&mut at.shell, name)?, labelled(at, &record.ticket)?) else {
             return Ok(());
         };
         let is_copy = |it: &Sidecar| own.contains(&it.old.id) && sidecars.iter().any(|known| known.name == it.name);
-        match sidecars::find(at, &main)?.iter().find(|sidecar| !is_copy(sidecar)) {
-            Some(Sidecar { name: other, .. }) => {
-                Err(format!("{other} has joined the namespaces of {name} since: remove it, and roll back again"))
-            }
-            None => Ok(()),
-        }
+        let tied = sidecars::find(at, &main)?;
+        let Some(Sidecar { name: other, .. }) = tied.running.iter().find(|it| !is_copy(it)) else { return Ok(()) };
+        let remedy = "roll back its update or remove it, and then repeat this rollback";
+        Err(format!("{other} has been tied to {name} since: {remedy}"))
     }
 
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
@@ -163,12 +164,13 @@ impl Kind for Containers {
 
     fn prune(&self, at: &mut Bench, kept: &[&Record]) -> Result<(), String> {
         let names = ask(&mut at.shell, &mut docker(&["ps", "--all", "--format={{.Names}}"]))?;
-        let aside = Vec::from_iter(names.lines().filter_map(|name| Some((name, name.rsplit_once("-before-")?))));
-        let own = aside.iter().filter(|(_, (name, _))| *name == at.component.name());
-        let tickets = own.filter_map(|(_, (_, ticket))| Ticket::try_from((*ticket).to_owned()).ok());
+        let own = names.lines().filter_map(|name| swap::aside(name, REPLACED));
+        let tickets = own.filter(|(name, _)| *name == at.component.name()).map(|(_, ticket)| ticket);
         let obsolete = Vec::from_iter(tickets.filter(|ticket| kept.iter().all(|record| record.ticket != *ticket)));
-        // Sidecars were set aside under the same ticket.
-        for (name, _) in aside.iter().filter(|(_, (_, ticket))| obsolete.iter().any(|it| it.as_str() == *ticket)) {
+        let is_obsolete = |name, infix| swap::aside(name, infix).is_some_and(|(_, ticket)| obsolete.contains(&ticket));
+        // Sidecars go first, since only the name of the component's container says whose their ticket is.
+        let of = |infix| names.lines().filter(move |name| is_obsolete(name, infix));
+        for name in of(COPIED).chain(of(REPLACED)) {
             if let Some(old) = Container::find(&mut at.shell, name)? {
                 images::note(at, Used { name: old.image_name().to_owned(), id: old.image })?;
             }
@@ -179,7 +181,7 @@ impl Kind for Containers {
 }
 
 /// Says what the replacement of a container does beside changing its image.
-fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lacking: &[String], sidecars: &[Sidecar]) {
+fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lacking: &[String], tied: &Tied) {
     let name = &new.name;
     let (variables, others): (Vec<_>, Vec<_>) = lacking.iter().partition(|it| it.starts_with("the variable "));
     // A container may have dozens of variables, and a report has few lines.
@@ -189,12 +191,16 @@ fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lack
     let (labels, others): (Vec<_>, Vec<_>) = others.into_iter().cloned().partition(|it| it.starts_with("the label "));
     if let Some(project) = old.whole["Config"]["Labels"]["com.docker.compose.project"].as_str() {
         at.warn(&format!(
-            "{name} belongs to the Compose project {project}, whose `up` would start {name}-before-{ticket} beside the new \
-             container: remove the service from its file, or change the image there instead"
+            "{name} belongs to the Compose project {project}, whose `up` would start {name}-before-{ticket} beside \
+             the new container: remove the service from its file, or change the image there instead"
         ));
     }
-    for Sidecar { name: other, .. } in sidecars {
-        at.warn(&format!("{other} shares the namespaces of {name}, and is replaced by a copy with the same volumes"));
+    for Sidecar { name: other, .. } in &tied.running {
+        at.warn(&format!("{other} is tied to {name}, and is replaced by a copy with the same volumes"));
+    }
+    if !tied.stopped.is_empty() {
+        let stopped = tied.stopped.join(", ");
+        at.warn(&format!("stopped containers are tied to the old {name}, and must be created again: {stopped}"));
     }
     for thing in others.into_iter().chain(variables).chain(labels) {
         if new.inherit {

@@ -107,7 +107,8 @@ mod tests {
 
     #[test]
     fn joined_flags_are_separated_and_further_networks_are_connected() {
-        let line = "-dp 80:8080 -itd -e -d -deA=b --detach --init --net a --network=name=b,alias=db --network c -- serve -d --";
+        let line = "-dp 80:8080 -itd -e -d -deA=b --detach --init --net a --network=name=b,alias=db \
+                    --network c -- serve -d --";
         let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(&arguments);
         assert_eq!(options.for_create(), ["-p=80:8080", "-i", "-t", "-e=-d", "-e=A=b", "--init", "--net=a"]);

@@ -14,6 +14,18 @@ use crate::steps::kind::Bench;
 /// The label whose value is the ticket of the update that created a container.
 pub(super) const LABEL: &str = "hearsay.update";
 
+/// Between the name and the ticket in the name of a component's old container.
+pub(super) const REPLACED: &str = "-before-";
+
+/// The same for a sidecar. It may be a component too, whose updates must not take this container for theirs.
+pub(super) const COPIED: &str = "-beside-";
+
+/// Returns the former name of a container that an update has set aside, and the ticket of that update.
+pub(super) fn aside<'a>(name: &'a str, infix: &str) -> Option<(&'a str, Ticket)> {
+    let (former, ticket) = name.rsplit_once(infix)?;
+    Some((former, Ticket::try_from(ticket.to_owned()).ok()?))
+}
+
 /// A container before an update.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Old {
@@ -32,12 +44,13 @@ impl Old {
         found.ok_or_else(|| "somebody has removed the old container: update to its version".to_owned())
     }
 
-    pub(super) fn set_aside(&self, at: &mut Bench, name: &str, ticket: &Ticket) -> Result<(), String> {
+    /// Stops it and frees its name. `infix` is [`REPLACED`] or [`COPIED`].
+    pub(super) fn set_aside(&self, at: &mut Bench, name: &str, infix: &str, ticket: &Ticket) -> Result<(), String> {
         at.shell.say(&format!("stopping the container {name}"));
         // The next start of the engine would otherwise run it beside the new one.
         ask(&mut at.shell, &mut docker(&["update", "--restart=no", &self.id]))?;
         ask(&mut at.shell, &mut docker(&["stop", &self.id]))?;
-        ask(&mut at.shell, &mut docker(&["rename", &self.id, &format!("{name}-before-{ticket}")])).map(drop)
+        ask(&mut at.shell, &mut docker(&["rename", &self.id, &format!("{name}{infix}{ticket}")])).map(drop)
     }
 
     pub(super) fn revive(&self, at: &mut Bench, name: &str) -> Result<(), String> {
@@ -82,7 +95,8 @@ pub(super) fn build(at: &mut Bench, blueprint: &Blueprint, name: &str, ticket: &
     connected.inspect_err(|_| discard(at, &id)).map(|()| id)
 }
 
-/// Removes a container that has never run, with the volumes that were made for it. Inherited ones have a name, and stay.
+/// Removes a container that has never run, with the volumes that were made for it. Inherited ones have a name, and
+/// stay.
 pub(super) fn discard(at: &mut Bench, id: &str) {
     if let Err(error) = ask(&mut at.shell, &mut docker(&["rm", "--volumes", id])) {
         at.shell.say(&format!("warning: {error}"));

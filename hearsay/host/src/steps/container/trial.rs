@@ -24,7 +24,10 @@ fn examine(at: &mut Bench, id: &str) -> Result<Container, String> {
 /// Returns the container that the options of a release make.
 pub(super) fn rehearse(at: &mut Bench, ticket: &Ticket, new: &Release, image: &str) -> Result<Container, String> {
     let name = name(new, ticket);
-    let id = swap::create(at, new, &name, ticket)?;
+    let id = swap::create(at, new, &name, ticket).map_err(|error| {
+        let lacks_network = new.inherit && error.replace('-', " ").contains("user defined networks");
+        if lacks_network { format!("{error}. Name the network with --network, also with --inherit") } else { error }
+    })?;
     let problem = match examine(at, &id)? {
         trial if trial.is_temporary() => "--rm would delete the container when the next update stops it",
         trial if trial.name() != name => "--name is not possible: the container has the component's name",

@@ -103,8 +103,8 @@ pub(super) trait Manager {
     /// Fails unless a transaction would now do exactly what it says.
     fn rehearse(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String>;
 
-    /// Runs a transaction without a repository. Edited configuration and the marks of installed packages stay, and added
-    /// packages are marked as dependencies.
+    /// Runs a transaction without a repository. Edited configuration and the marks of installed packages stay, and
+    /// added packages are marked as dependencies.
     fn run(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String>;
 
     /// Undoes changes, also from the middle of a run. `plan` returns the transaction that the present state needs, or

@@ -108,6 +108,9 @@ impl Packages {
             if known.and_then(|old| old.artifact.as_ref()).zip(new.artifact.as_ref()).is_some_and(|(a, b)| a != b) {
                 return Err("this version is installed from another file: raise the version, or use --force".to_owned());
             }
+            if self.was_dependency(at, new) {
+                at.warn(&format!("{} is marked as manually installed, which no rollback undoes", new.name));
+            }
             return Ok(findings(previous, true, &Details { module, ..Details::default() }));
         }
         refuse_held(&installed)?;
@@ -128,8 +131,12 @@ impl Packages {
         }
         self.complete(at, &mut changes)?;
         store.fill_old(at, new, current, &changes)?;
-        let was_dependency = previous.is_some() && self.0.requested(at).is_some_and(|names| !names.contains(&new.name));
+        let was_dependency = previous.is_some() && self.was_dependency(at, new);
         Ok(findings(previous, false, &Details { changes, module, was_dependency }))
+    }
+
+    fn was_dependency(&self, at: &mut Bench, new: &Release) -> bool {
+        self.0.requested(at).is_some_and(|names| !names.contains(&new.name))
     }
 
     /// Marks the release's own package. A patch has none.

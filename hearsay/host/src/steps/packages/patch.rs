@@ -113,7 +113,8 @@ impl Packages {
     }
 
     fn choose(&self, at: &mut Bench, choice: &Choice, pending: &[Upgrade]) -> Result<Wanted, String> {
-        let installed = if choice.packages.is_empty() { Vec::new() } else { self.0.installed(at, &[])? };
+        let has_names = !choice.packages.is_empty() || !choice.exclude.is_empty();
+        let installed = if has_names { self.0.installed(at, &[])? } else { Vec::new() };
         for name in choice.unmatched(&Vec::from_iter(installed.iter().map(|found| &*found.package.name))) {
             at.warn(&format!("{name} is not installed"));
         }
