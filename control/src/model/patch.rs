@@ -269,7 +269,10 @@ mod tests {
         assert_eq!(chosen(choice(&[], false)), "libc6 libfoo tzdata");
         assert_eq!(chosen(choice(&[], true)), "libc6");
         assert_eq!(chosen(choice(&["lib*", "libc6=2"], false)), "libfoo");
-        assert_eq!(choice(&["lib*", "ngnix", "vim=2"], false).unmatched(&["libc6", "nginx", "vim"]), ["ngnix"]);
+        assert_eq!(
+            choice(&["lib*", "ngnix", "vim=2"], false).unmatched(&["libc6", "nginx", "vim"]),
+            ["ngnix", "*-doc"]
+        );
     }
 
     #[test]

@@ -146,7 +146,7 @@ pub(super) fn environment() -> [(&'static str, OsString); 3] {
     ]
 }
 
-/// Returns the agent's own variables that point apt and dpkg at another root. Its steps get them too.
+/// Returns the agent's own variables that point apt and dpkg at another root. Its runners and steps get them too.
 pub(super) fn package_root() -> impl Iterator<Item = (&'static str, OsString)> {
     ["APT_CONFIG", "DPKG_ROOT"].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)))
 }

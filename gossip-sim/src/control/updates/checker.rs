@@ -143,7 +143,7 @@ impl Checker {
                 require("all_or_none", is_truthful, || format!("update {id} has changed the unchanged {}", row.host))?;
                 match row.state {
                     // Other updates decide the version of such a host.
-                    HostState::Restored if row.unchanged || is_kept => Ok(()),
+                    HostState::Restored if !has_begun || is_kept => Ok(()),
                     // A reopened update saves its earlier restores again, although the hosts may have moved on.
                     HostState::Restored if before != Some(HostState::Restored) => {
                         self.promise(hosts, *id, &row.host, old.unwrap_or_default())

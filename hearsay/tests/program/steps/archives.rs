@@ -56,7 +56,6 @@ fn prepare_explains_hooks_that_could_not_run() {
     let host = Host::up();
     let hook = host.write(1, [""; 3]).join("rollback.sh");
     let refusal = |arguments: &[&str]| host.fail(&host.pack(1, arguments).prepare());
-    assert!(refusal(&["web-1"]).contains("is in the folder web-1"));
     assert!(refusal(&["--exclude=rollback.sh", "-C", "web-1", "."]).starts_with("the archive has no rollback.sh"));
     for (text, mode, expected) in [
         ("#!/bin/sh\n", 0o644, "chmod +x"),

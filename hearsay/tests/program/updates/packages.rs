@@ -26,6 +26,14 @@ impl Host {
             .env("APT_CONFIG", root.join("apt.conf"))
             .env("DPKG_ROOT", root);
         assert!(up.output().unwrap().status.success());
+        // No test may go on with an agent that sees this machine's packages. A search changes nothing.
+        host.publish("stable", "probe=1", &[]);
+        host.shell("apt-get install --yes probe");
+        host.publish("stable", "probe=2", &[]);
+        host.shell("apt-get update");
+        let listed = host.ends("patch ls --no-refresh", 0, "pending packages: 1,");
+        assert!(listed.contains("probe"), "{listed}");
+        host.shell("apt-get purge --yes probe");
         host
     }
 
@@ -76,12 +84,12 @@ fn apt_orders_marks_and_runs_its_hooks_and_siblings_follow_a_downgrade() {
     host.0.0.write("root/etc/apt/apt.conf.d/hook", &hook);
     host.ends("update web=2 --apt --on h1 --soak 0s", 0, "SUCCESSFUL");
     assert_eq!(host.state(), "web=2 web-common=2 ; web-common");
-    host.ends("update web=1 --apt --on h1 --soak 0s", 0, "update 2 SUCCESSFUL");
+    host.ends("update web=1 --apt --on h1 --soak 0s", 0, "update 3 SUCCESSFUL");
     assert_eq!(host.state(), "web=1 web-common=1 ; web-common");
-    host.ends("update rollback 2", 0, "1 restored");
-    host.ends("update web-common=2 --apt --on h1 --soak 0s --force", 0, "update 4 SUCCESSFUL");
+    host.ends("update rollback 3", 0, "1 restored");
+    host.ends("update web-common=2 --apt --on h1 --soak 0s --force", 0, "update 5 SUCCESSFUL");
     assert_eq!(host.state(), "web=2 web-common=2 ;");
-    host.ends("update rollback 4", 0, "1 restored");
+    host.ends("update rollback 5", 0, "1 restored");
     assert_eq!(host.state(), "web=2 web-common=2 ; web-common");
     assert_eq!(fs::read_to_string(host.0.0.path("hook")).unwrap().lines().count(), 5);
 
@@ -105,35 +113,35 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
     host.publish("stable-security", "web=2", &["Depends: extra"]);
     host.publish("stable-security", "held=2", &[]);
     host.publish("stable", "tool=2", &[]);
-    assert!(host.run("patch ls --cached").out.contains("h1  has not searched yet"));
+    assert!(host.run("patch ls --cached").out.contains("packages have changed"));
     let listed = host.ends("patch ls --on all", 0, "pending packages: 3, for security: 2, on 1 of 1 hosts");
     let rows = ["held     1     2   security, kept back  h1", "web      1     2   security             h1"];
     assert!(listed.contains(&rows.join("\n")), "{listed}");
 
     let before = host.state();
-    host.ends("patch apply --on h1 --ready 0s --check false", 1, "patch 3 ROLLED_BACK");
+    host.ends("patch apply --on h1 --ready 0s --check false", 1, "patch 4 ROLLED_BACK");
     assert_eq!(host.state(), before);
-    let patched = host.ends("patch apply --security --on h1 --soak 1s", 0, "patch 5 SUCCESSFUL: 1 updated");
+    let patched = host.ends("patch apply --security --on h1 --soak 1s", 0, "patch 6 SUCCESSFUL: 1 updated");
     assert!(patched.contains("held does not get the security update 2"), "{patched}");
     assert_eq!(host.state(), "extra=1 held=1 tool=1 web=2 ; extra tool");
     until("the patched version", || host.run("health").out.contains("h1    web   2        healthy"));
     let synced = host.ends("update sync web --on h1", 0, "no host is lagging");
-    assert!(synced.starts_with("the latest release is web 2, from update 1 and a patch"), "{synced}");
+    assert!(synced.starts_with("the latest release is web 2, from update 2 and a patch"), "{synced}");
     let mistyped = host.ends("patch apply web nothing --exclude too --on h1 --soak 0s", 0, "1 unchanged");
     assert!(mistyped.contains("nothing is not installed") && mistyped.contains("too is not installed"), "{mistyped}");
     assert!(host.run("patch ls --cached").out.contains("packages have changed"));
-    assert!(host.run("update rollback 1").error.contains("was followed by patch 5 on h1"));
+    assert!(host.run("update rollback 2").error.contains("was followed by patch 6 on h1"));
 
     // Released clients must not meet the new kind.
     assert_eq!(host.run("update ls --json").out.lines().count(), 1);
-    assert!(host.run("update show 5").error.contains("hearsay patch show 5"));
-    let shown: Value = serde_json::from_str(&host.run("patch show 5 --json").out).unwrap();
+    assert!(host.run("update show 6").error.contains("hearsay patch show 6"));
+    let shown: Value = serde_json::from_str(&host.run("patch show 6 --json").out).unwrap();
     assert_eq!((&shown["packages"][1]["name"], &shown["packages"][1]["hosts"][0]), (&"web".into(), &"h1".into()));
 
-    host.ends("patch rollback 5", 0, "patch 5 ROLLED_BACK: 1 restored");
+    host.ends("patch rollback 6", 0, "patch 6 ROLLED_BACK: 1 restored");
     assert_eq!(host.state(), before);
     until("the old version", || host.run("health").out.contains("h1    web   1        healthy"));
-    host.ends("update rollback 1", 0, "ROLLED_BACK");
+    host.ends("update rollback 2", 0, "ROLLED_BACK");
 }
 
 #[test]
@@ -159,7 +167,7 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
     host.ends(apply, 0, "1 unchanged");
     host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
     ["a=3", "a=4"].into_iter().for_each(|package| host.publish("stable", package, &[]));
-    host.ends(&format!("{apply} a=3"), 0, "patch 5 SUCCESSFUL");
+    host.ends(&format!("{apply} a=3"), 0, "patch 6 SUCCESSFUL");
     assert_eq!(host.state(), "a=3 b=2 ;");
 
     host.0.0.write("root/etc/apt/sources.list.d/gone.list", "deb [trusted=yes] copy:/nonexistent ./\n");

@@ -89,5 +89,7 @@ fn change(at: &mut Bench, name: &str, command: &mut Command) -> Result<(), Strin
     command.env("DPKG_FRONTEND_LOCKED", "1").env("DEBIAN_FRONTEND", "noninteractive").env("UCF_FORCE_CONFFOLD", "1");
     // apt-listbugs needs the network. Scripts of packages may create databases in the locale of a tool.
     command.env("APT_LISTBUGS_FRONTEND", "none").env_remove("LC_ALL");
+    // Only the rollback of its first installation removes sudo, which refuses that where root has no password.
+    command.env("SUDO_FORCE_REMOVE", "yes");
     output::success(at.shell.execute(name, command, Mode::Shown)?).map(drop)
 }
