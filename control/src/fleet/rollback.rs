@@ -26,7 +26,7 @@ impl Fleet {
             }
             _ if saved.update.unchanged => Some(format!("changed no host: roll back the {noun} that installed it")),
             State::Failed => Some("changed no host, so there is nothing to roll back".to_owned()),
-            _ => later.iter().find_map(|later| saved.obstacle(later)),
+            _ => later.iter().find_map(|later| saved.obstacle(later)).or_else(|| self.rival(&saved)),
         };
         if let Some(obstacle) = obstacle {
             return Err(refuse(Problem::Conflict, format!("{noun} {id} {obstacle}")));
@@ -48,6 +48,18 @@ impl Fleet {
         (saved.update.state, saved.update.ended_at) = (State::RollingBack, None);
         self.save_and_add(saved);
         Ok(id)
+    }
+
+    /// Names an open patch or update that may be changing the same packages, under another component's name.
+    fn rival(&self, saved: &SavedUpdate) -> Option<String> {
+        self.rollouts.iter().find_map(|(id, rollout)| {
+            let (own, other) = (saved.update.release.kind, &rollout.row.release);
+            let is_pair = |a, b| a == Kind::Patch && matches!(b, Kind::Patch | Kind::Apt | Kind::Dnf);
+            let is_rival = is_pair(own, other.kind) || is_pair(other.kind, own);
+            let restored = saved.hosts.iter().filter(|row| is_rival && can_be_restored(row)).map(|row| &row.host);
+            let hosts = list_hosts(restored.filter(|host| rollout.occupies(host)))?;
+            Some(format!("shares packages with the open {} {id} on {hosts}: wait for its end", other.noun()))
+        })
     }
 }
 

@@ -65,7 +65,8 @@ export const Job = {
       <h1>{{ clean(job?.name || 'Job ' + id) }}</h1>
       <template v-if="job">
         <a v-if="job.update" class="button second" :href="'#/updates/' + job.update">Show update {{ job.update }}</a>
-        <a v-if="job.patch" class="button second" :href="'#/patches/' + job.patch">Show patch {{ job.patch }}</a>
+        <a v-else-if="job.patch" class="button second"
+          :href="'#/patches/' + job.patch">Show patch {{ job.patch }}</a>
         <button v-else-if="isOpen(job)" class="danger" :disabled="!!job.cancelled_at" @click="order('cancel')">
           {{ job.cancelled_at ? 'Ending' : 'Cancel' }}</button>
         <button v-else-if="job.state !== 'SUCCESSFUL'" :disabled="isBusy" @click="order('retry')">Retry</button>

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use control::installer::{Phase, Record};
 use test_support::until;
 
 use super::Host;
@@ -33,6 +34,14 @@ fn a_failure_without_rollback_is_unhealthy_at_once() {
     host.run(&update.prepare());
     assert_eq!(host.fail(&update.install()), "installation failed: install_update.sh exited with code 1");
     assert!(host.state().starts_with("1 unhealthy"));
+}
+
+#[test]
+fn a_stored_record_of_a_patch_is_read_whole() {
+    let stored = include_str!("../../samples/record-2.json");
+    let record: Record = serde_json::from_str(stored).unwrap();
+    assert_eq!((record.format, record.phase, record.release.is_patch()), (2, Phase::Installed, true));
+    assert_eq!(serde_json::to_string(&record).unwrap(), stored.trim_end());
 }
 
 #[test]
