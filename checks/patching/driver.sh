@@ -227,6 +227,6 @@ all_run 1
 checks \
     versions '1 to 2 succeeds, 3 fails on h2 and all return to 2, a reboot loads 2, rollback brings back 1' \
     vermagic 'a driver for another kernel is refused before anything is unloaded, unless its symbols fit' \
-    rules 'the rules `install` and `softdep` of modprobe apply to the new driver' \
+    rules 'the install and softdep rules of modprobe apply to the new driver' \
     in_use 'a driver that is in use stays, and all hosts are old' \
     power_cut 'a host that loses power during the soak boots the old driver, and all hosts return to it'

@@ -222,6 +222,7 @@ start_equipped() {
 }
 update_h1() { succeeds "$app=$1" --container --image "$(image "$1")" --on h1 --soak 0s "${@:2}"; }
 
+# shellcheck disable=SC2016 # Docker and the container expand these.
 check_inherit() {
     local before thing format='{{.HostConfig.RestartPolicy}} {{.HostConfig.PortBindings}} {{.HostConfig.CapAdd}}
         {{.Config.Labels.team}} {{range $name, $it := .NetworkSettings.Networks}}{{$name}} {{end}}'
@@ -249,6 +250,7 @@ check_inherit() {
     is kept engine h1 exec "$app" busybox cat /data/file
 }
 
+# shellcheck disable=SC2016 # Docker expands these.
 check_flags() {
     start_equipped
     update_h1 2 -- -dp 127.0.0.1:8098:80 -de GREETING=joined -v /run/config:/config --network front \

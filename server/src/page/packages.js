@@ -48,7 +48,9 @@ export const Notes = {
   setup(props) {
     const groups = computed(() => {
       const found = new Map()
-      for (const row of props.hosts) lines(row).forEach(line => found.set(line, [...found.get(line) ?? [], row.host]))
+      for (const row of props.hosts) {
+        for (const line of lines(row)) found.set(line, [...found.get(line) ?? [], row.host])
+      }
       return [...found]
     })
     return { groups, clean }

@@ -9,7 +9,7 @@ import { UpdateList } from './updates.js'
 // Returns why the list of a host cannot be relied on. `failure` is that of its task in the last search.
 function doubt({ checked_at, outdated, problem }, failure) {
   if (failure ?? problem) return `failed: ${failure ?? problem}`
-  if (!checked_at) return 'has not searched yet'
+  if (!checked_at) return 'not searched yet'
   return outdated && 'packages have changed since its search'
 }
 

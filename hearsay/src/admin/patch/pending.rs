@@ -105,7 +105,7 @@ impl Host {
     fn doubt(&self) -> Option<String> {
         match (&self.problem, self.checked_at) {
             (Some(problem), _) => Some(format!("failed: {problem}")),
-            (None, None) => Some("has not searched yet".to_owned()),
+            (None, None) => Some("not searched yet".to_owned()),
             (None, Some(time)) => self.outdated.then(|| format!("packages have changed since its search of {time}")),
         }
     }
