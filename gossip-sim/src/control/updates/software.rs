@@ -217,8 +217,8 @@ impl Surroundings for Process {
             findings.previous.clone_from(&it.files[0]);
             findings.is_identical = it.version() == Some(&new.version);
             it.synced = it.files.clone();
-            // A patch upgrades only what is installed.
-            let planned = it.files[0].as_ref().map(|_| it.offered.clone());
+            // A patch upgrades only what is installed, also by half.
+            let planned = it.files.iter().any(Option::is_some).then(|| it.offered.clone());
             if new.is_patch() {
                 findings.previous = Some("packages".to_owned());
                 findings.is_identical = it.files == [planned.clone(), planned.clone()];
