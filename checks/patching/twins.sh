@@ -44,10 +44,13 @@ check_install() { compare h1 h2 "${packages[@]}"; }
 
 check_upgrade() {
     local package newer=()
-    run h2 "$apt_get install ${packages[*]}"
-    run h3 "$apt_get install ${packages[*]}"
-    # h2 may have got them one by one, which apt marks in another way.
-    run h3 "apt-mark manual \$(apt-mark showauto) && apt-mark auto $(on h2 'apt-mark showauto' | xargs)"
+    # The order decides marks and running units, and h2 may have got them one by one already.
+    local twin install="for package in ${packages[*]}; do $apt_get install \$package || exit; done"
+    run h3 "$install" &
+    twin=$!
+    run h2 "$install"
+    wait "$twin"
+    within 20 are_alike h2 h3
     for host in h2 h3; do
         run "$host" "for file in ${edited//$'\n'/}; do echo '# edited' >>\$file; done"
         add_security "$host"
