@@ -57,7 +57,7 @@ pub struct Start {
     pub former: Option<(JobId, String)>,
     /// The update whose release it brings to further hosts.
     pub sync_of: Option<JobId>,
-    /// What its release [inherits](super::sync::inheritance).
+    /// The options that its release [inherits](super::sync::inheritance).
     pub inherited: Option<Inherited>,
 }
 

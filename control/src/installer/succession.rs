@@ -1,4 +1,4 @@
-//! How a release follows the one that a host has.
+//! The relation of a new release to the one that a host has.
 
 use std::path::Path;
 

@@ -157,7 +157,7 @@ pub struct Pending {
     pub problem: Option<String>,
     /// The upgrades.
     pub packages: Vec<Upgrade>,
-    /// What still runs replaced files.
+    /// The processes that still use replaced files.
     #[serde(flatten)]
     pub staleness: Staleness,
 }

@@ -1,4 +1,4 @@
-//! What a host has to say about an update, beside the result of its steps.
+//! The report of a host about an update, beside the result of its steps.
 
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +37,7 @@ pub struct Notes {
     /// The units that were restarted on request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restarted: Vec<String>,
-    /// What still runs replaced files.
+    /// The processes that still use replaced files.
     #[serde(flatten)]
     pub staleness: Staleness,
 }

@@ -284,7 +284,7 @@ pub struct UpdateHost {
     /// Patches: the positions of its changes in [`Update::packages`], once it has prepared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub packages: Option<Vec<usize>>,
-    /// What it has reported beside the results of its steps.
+    /// Its warnings and findings, beside the results of its steps.
     #[serde(flatten)]
     pub notes: Notes,
 }

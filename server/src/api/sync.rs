@@ -80,7 +80,7 @@ pub(super) async fn start(
 }
 
 impl App {
-    /// Requires the file of a release, and drops those of old versions that are gone. Whoever operates a host with the
+    /// Requires the file of a release, and drops those of old versions that are gone. An operator of a host with the
     /// release may use them.
     async fn keep_stored_files(&self, release: &mut Release) -> Result<(), Problem> {
         let is_stored = async |sha256| tokio::fs::try_exists(self.artifacts.path(sha256)).await.unwrap_or(false);

@@ -1,4 +1,4 @@
-//! What hosts report beside their state, as lines that name each thing once.
+//! The warnings and findings of hosts, as lines that name each thing once.
 
 use control::model::report::{Notes, Staleness};
 
