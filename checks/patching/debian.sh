@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Updates and patches of Debian's nginx, Redis and PostgreSQL, among the units that depend on them.
+# Updates and patches of Debian's nginx, Redis, PostgreSQL and Exim, among the units that depend on them.
 # programs: hearsay
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static
 # minutes: 10
@@ -63,6 +63,29 @@ check_parts() {
     await_text 'postgresql@15-main.service is failed' hearsay health postgresql-15
     run h3 'systemctl restart postgresql'
     roll_back "$id"
+}
+
+check_init_script() {
+    local update
+    run h1 "$apt_get install --no-install-recommends exim4-daemon-light"
+    run h1 "touch /run/armed && echo 'DPkg::Post-Invoke { \"! rm /run/armed || touch /run/new\"; };' \
+        >/etc/apt/apt.conf.d/once"
+    renew h1 libgnutls30 --check '! rm /run/new || pkill -x exim4'
+    ends 1 ROLLED_BACK
+    says 'the daemon of exim4.service has exited'
+    is running on h1 'systemctl show --property SubState --value exim4'
+
+    run h1 'rm /etc/apt/apt.conf.d/once && systemctl stop exim4'
+    renew h1 exim4-daemon-light --service exim4 --every 1s
+    ends 0 SUCCESSFUL
+    update=$id
+    run h1 'pkill -x exim4'
+    await_text 'the daemon of exim4.service has exited' hearsay health exim4-daemon-light
+    begin "exim4-daemon-light=$(version h1 exim4-daemon-light)" --apt --service exim4 --on h1 --ready 2s
+    ends 1 'FAILED|ROLLED_BACK'
+    says 'the daemon of exim4.service has exited'
+    roll_back "$update"
+    run h1 "$apt_get purge 'exim4*'"
 }
 
 check_bookkeeping() {
@@ -152,6 +175,7 @@ each add_security
 checks \
     dependents 'a dependent unit runs after an update and its rollback, or fails the update; others do not count' \
     parts 'a failed cluster of PostgreSQL fails the update, and later the health check' \
+    init_script "Exim's unit stays active without its daemon, which fails an update and the health check" \
     bookkeeping "apt's hooks run, its history has the update, and nginx is named with its deleted library" \
     downgrade 'nginx goes back to an older version, and takes nginx-common along' \
     fleet 'three different hosts get their security updates, all return if the last fails, and a rollback works' \

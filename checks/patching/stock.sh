@@ -31,6 +31,8 @@ dpkg-query --show --showformat '${db:Status-Abbrev}\n${Conffiles}\n' |
 systemctl list-units --type service --state running,failed --plain --no-legend | awk '{ print $1, $4 }'
 END
     each enrol
+    # Without IPv6, Exim tries to listen on ::1 for some minutes, and then exits.
+    each run 'echo exim4-config exim4/dc_local_interfaces string 127.0.0.1 | debconf-set-selections'
     each run 'apt-get update --error-on=any'
     all_connected
 }

@@ -33,7 +33,7 @@ pub(super) fn check(at: &mut Bench, record: &Record, side: Side, is_routine: boo
     let names = if is_foreign { &running } else { &release.services };
     at.shell.allow(CHECK_TIME);
     services::check(&mut at.shell, names, &Restarts::of(&at.component))?;
-    Neighbours::load(at, record).check(at, names, is_routine)?;
+    Neighbours::load(at, record).check(at, names, side, is_routine)?;
     at.shell.allow(CHECK_TIME);
     kind::of(release)?.check(at, record, side)?;
     for name in healthy {
@@ -77,7 +77,7 @@ pub(super) fn await_neighbours(at: &mut Bench, record: &Record) -> Result<(), St
     let (neighbours, end) = (Neighbours::load(at, record), Instant::now() + record.release.ready);
     loop {
         at.shell.allow(CHECK_TIME);
-        let health = neighbours.check(at, &[], false);
+        let health = neighbours.check(at, &[], Side::Old, false);
         if health.is_ok() || Instant::now() >= end {
             return health;
         }

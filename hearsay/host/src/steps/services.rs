@@ -9,7 +9,8 @@ use super::shell::{Shell, has, tool};
 
 /// systemd leaves out those that it does not know: before 235 `NRestarts`, and before 249 `PropagatesStopTo`.
 const PROPERTIES: &str = "--property=Id,Names,LoadState,ActiveState,SubState,NRestarts,InvocationID,Type,Transient,\
-                          TriggeredBy,WantedBy,PartOf,RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo";
+                          RemainAfterExit,TriggeredBy,WantedBy,PartOf,RequiredBy,RequisiteOf,BoundBy,ConsistsOf,\
+                          PropagatesStopTo";
 
 /// The state of a unit.
 #[derive(Debug)]
@@ -59,6 +60,16 @@ impl Unit {
 
     pub(super) fn has_crashed(&self) -> bool {
         self.state == "failed" || self.is("SubState", "auto-restart")
+    }
+
+    /// Returns whether it has processes, and would stay active without them. Units of init scripts are like that.
+    pub(super) fn has_unwatched_daemon(&self) -> bool {
+        self.is("RemainAfterExit", "yes") && self.is("SubState", "running")
+    }
+
+    /// Returns whether it is active without a process, and not because it only groups units or sets something up.
+    pub(super) fn has_exited(&self) -> bool {
+        self.is("SubState", "exited") && !self.is("Type", "oneshot")
     }
 
     /// Returns whether it serves one occasion, so that starting it again would repeat work or make no sense.
@@ -216,5 +227,17 @@ mod tests {
         assert_eq!(units[1].judge(false).unwrap_err(), "there is no unit b");
         assert_eq!(units[2].judge(false).unwrap_err(), "c is failed");
         assert!(parse(&names, text).unwrap_err().contains("nothing about d"));
+    }
+
+    #[test]
+    fn the_daemon_of_an_init_script_is_told_from_its_unit() {
+        let judge = |properties: &str| {
+            let unit = Unit::parse(&format!("Id=a ActiveState=active {properties}").replace(' ', "\n")).unwrap();
+            (unit.has_unwatched_daemon(), unit.has_exited())
+        };
+        assert_eq!(judge("Type=forking RemainAfterExit=yes SubState=running"), (true, false));
+        assert_eq!(judge("Type=forking RemainAfterExit=yes SubState=exited"), (false, true));
+        assert_eq!(judge("Type=oneshot RemainAfterExit=yes SubState=exited"), (false, false));
+        assert_eq!(judge("Type=forking RemainAfterExit=no SubState=running"), (false, false));
     }
 }

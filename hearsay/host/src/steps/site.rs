@@ -68,6 +68,7 @@ impl Site {
         let mut neighbours = Neighbours::load(&self.at, record);
         neighbours.revive(&mut self.at);
         neighbours.note_woken(&mut self.at)?;
+        neighbours.note_unwatched(&mut self.at, record)?;
         restarts::carry_out(&mut self.at, record, neighbours)
     }
 

@@ -1,7 +1,7 @@
 //! The units and containers around a component. Those that ran before a change must run after it.
 //!
 //! systemd passes a stop on to dependent units, but not the start that follows. And a unit that only groups others is
-//! active although they have failed.
+//! active although they have failed, as is that of an init script whose daemon has exited.
 
 mod engine;
 mod relations;
@@ -9,7 +9,7 @@ mod relations;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use control::installer::Record;
+use control::installer::{Record, Side, current};
 use serde::{Deserialize, Serialize};
 
 use super::kind::{Bench, Footprint};
@@ -32,6 +32,10 @@ pub(super) struct Neighbours {
     idle: Vec<String>,
     /// Those of them that the installation has started.
     woken: Vec<String>,
+    /// The concerned units and the release's services that had a daemon which systemd does not watch.
+    unwatched: Vec<String>,
+    /// The release's services that had such a daemon after the installation.
+    newly_unwatched: Vec<String>,
     engine: Option<Engine>,
 }
 
@@ -55,16 +59,23 @@ impl Neighbours {
         for unit in all.iter().filter(|unit| units.contains_key(&unit.name)) {
             restarts.note(unit);
         }
+        let is_named = |unit: &Unit| seeds.named.iter().any(|name| unit.is_called(name));
+        let must_run = |unit: &&Unit| is_named(unit) || units.get(&unit.name).is_some_and(|it| *it != Bond::Loose);
+        let unwatched = all.iter().filter(must_run).filter(|unit| unit.has_unwatched_daemon());
+        let unwatched = unwatched.map(|unit| unit.name.clone()).collect();
         let is_docker = |unit: &Unit| unit.is_active() && unit.name == engine::UNIT;
-        let has_engine = units.contains_key(engine::UNIT)
-            || all.iter().any(|unit| is_docker(unit) && seeds.named.iter().any(|name| unit.is_called(name)));
+        let has_engine = units.contains_key(engine::UNIT) || all.iter().any(|unit| is_docker(unit) && is_named(unit));
         let engine = has_engine.then(|| Engine::note(&mut at.shell).ok()).flatten();
         let shipped =
             Vec::from_iter(seeds.shipped.into_iter().filter(|it| it.ends_with(".service") && !it.contains('@')));
         let idle = services::show(&mut at.shell, &shipped)?.into_iter();
         let idle = idle.filter(|it| !it.is_wanted() && !it.is_job() && !it.is_on_demand() && !it.is("Type", "oneshot"));
-        let idle = idle.filter(|unit| !seeds.named.iter().any(|name| unit.is_called(name))).map(|it| it.name).collect();
-        Ok(Self { units, broken: failed_parts(at, &seeds.named)?, idle, engine, ..Self::default() })
+        let idle = idle.filter(|unit| !is_named(unit)).map(|it| it.name).collect();
+        let broken = failed_parts(at, &seeds.named)?;
+        // A repetition starts nothing, so a daemon that has exited must not pass as one that was never there.
+        let records = if record.findings.is_identical { at.component.records()? } else { Vec::new() };
+        let newly_unwatched = current(&records).map(|it| Self::load(at, it).daemons(Side::New)).unwrap_or_default();
+        Ok(Self { units, broken, idle, unwatched, newly_unwatched, engine, ..Self::default() })
     }
 
     /// Returns what was noted for an update. Those of the release `a4a1164` have nothing.
@@ -74,7 +85,8 @@ impl Neighbours {
 
     pub(super) fn save(&self, at: &Bench, record: &Record) -> Result<(), String> {
         let path = at.component.neighbours(record);
-        let is_empty = self.units.is_empty() && self.broken.is_empty() && self.idle.is_empty() && self.engine.is_none();
+        let lists = [&self.broken, &self.idle, &self.unwatched, &self.newly_unwatched];
+        let is_empty = self.units.is_empty() && lists.iter().all(|list| list.is_empty()) && self.engine.is_none();
         if is_empty && !path.exists() { Ok(()) } else { reserved::write(&path, self).map_err(cannot("write", &path)) }
     }
 
@@ -88,7 +100,8 @@ impl Neighbours {
     pub(super) fn for_rollback(self, at: &mut Bench, record: &Record, now: Self) -> Result<Self, String> {
         let names = Vec::from_iter(self.units.keys().chain(&record.release.services).cloned());
         // Without a failure, somebody has stopped those that do not run.
-        let has_failure = services::show(&mut at.shell, &names)?.iter().any(Unit::has_crashed);
+        let has_failure = services::show(&mut at.shell, &names)?.iter().any(Unit::has_crashed)
+            || !exited(at, &self.unwatched)?.is_empty();
         let is_own = |name: &String| self.units.contains_key(name) || self.woken.contains(name);
         let newcomers = now.units.iter().filter(|(name, bond)| **bond != Bond::Loose && !is_own(name));
         let newcomers = newcomers.map(|(name, _)| name.clone()).collect();
@@ -106,6 +119,9 @@ impl Neighbours {
                 .entry(unit.name.clone())
                 .and_modify(|it| *it = if *it == Bond::Part { *it } else { bond })
                 .or_insert(bond);
+            if unit.has_unwatched_daemon() && !self.unwatched.contains(&unit.name) {
+                self.unwatched.push(unit.name.clone());
+            }
         }
     }
 
@@ -114,9 +130,13 @@ impl Neighbours {
         let wanted = self.units.iter().filter(|(_, bond)| **bond != Bond::Loose).map(|(name, _)| name.clone());
         // Containers do not bring up an engine that waits for its socket.
         let wanted = Vec::from_iter(wanted.chain(self.engine.iter().map(|_| engine::UNIT.to_owned())));
+        // Starting a unit that is active does nothing.
+        let unwatched = Vec::from_iter(self.unwatched.iter().filter(|name| wanted.contains(name)).cloned());
+        let exited = exited(at, &unwatched).map(|units| Vec::from_iter(units.into_iter().map(|unit| unit.name)));
+        let stopped = exited.and_then(|names| services::stop(&mut at.shell, &names));
         let started = services::start_stopped(&mut at.shell, &wanted);
         let revived = self.engine.as_ref().map_or(Ok(()), |engine| engine.revive(&mut at.shell));
-        [started, revived].into_iter().filter_map(Result::err).for_each(|error| at.shell.say(&error));
+        [stopped, started, revived].into_iter().filter_map(Result::err).for_each(|error| at.shell.say(&error));
     }
 
     pub(super) fn revive_newcomers(&self, at: &mut Bench) {
@@ -135,12 +155,31 @@ impl Neighbours {
         Ok(())
     }
 
+    /// Notes the services whose new version has a daemon that systemd does not watch.
+    pub(super) fn note_unwatched(&mut self, at: &mut Bench, record: &Record) -> Result<(), String> {
+        let units = services::show(&mut at.shell, &record.release.services)?.into_iter();
+        self.newly_unwatched = units.filter(Unit::has_unwatched_daemon).map(|unit| unit.name).collect();
+        if self.newly_unwatched.is_empty() { Ok(()) } else { self.save(at, record) }
+    }
+
+    /// Returns the units whose daemon is unwatched with one version.
+    fn daemons(&self, side: Side) -> Vec<String> {
+        let newly = self.newly_unwatched.iter().filter(|name| side == Side::New && !self.unwatched.contains(name));
+        self.unwatched.iter().chain(newly).cloned().collect()
+    }
+
     pub(super) fn stop_idle(&self, at: &mut Bench) -> Result<(), String> {
         services::stop(&mut at.shell, &self.idle)
     }
 
     /// Fails with the names of those that do not run. Between updates only the parts of the `services` count.
-    pub(super) fn check(&self, at: &mut Bench, services: &[String], only_parts: bool) -> Result<(), String> {
+    pub(super) fn check(
+        &self,
+        at: &mut Bench,
+        services: &[String],
+        side: Side,
+        only_parts: bool,
+    ) -> Result<(), String> {
         let watched = self.units.iter().filter(|(_, bond)| !only_parts || **bond == Bond::Part);
         let (names, bonds): (Vec<String>, Vec<Bond>) = watched.map(|(name, bond)| (name.clone(), *bond)).unzip();
         let restarts = Restarts::of(&at.component);
@@ -155,12 +194,20 @@ impl Neighbours {
         let failed =
             failed_parts(at, services)?.into_iter().filter(|it| !self.broken.contains(it) && !names.contains(it));
         problems.extend(failed.map(|part| format!("{part} is failed")));
+        let is_watched = |unit: &Unit| names.contains(&unit.name) || services.iter().any(|name| unit.is_called(name));
+        let exited = exited(at, &self.daemons(side))?;
+        problems
+            .extend(exited.into_iter().filter(is_watched).map(|it| format!("the daemon of {} has exited", it.name)));
         if let Some(engine) = self.engine.as_ref().filter(|_| !only_parts) {
             problems
                 .extend(engine.missing(&mut at.shell)?.iter().map(|name| format!("the container {name} does not run")));
         }
         if problems.is_empty() { Ok(()) } else { Err(problems.join(", and ")) }
     }
+}
+
+fn exited(at: &mut Bench, names: &[String]) -> Result<Vec<Unit>, String> {
+    Ok(services::show(&mut at.shell, names)?.into_iter().filter(Unit::has_exited).collect())
 }
 
 fn failed_parts(at: &mut Bench, names: &[String]) -> Result<Vec<String>, String> {
