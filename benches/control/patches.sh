@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Times `hearsay patch apply` beside `apt-get upgrade`, on twin hosts with Debian's pending updates.
-# Both take turns, and all files come from a mirror on this machine. RUNS is 5 unless the variable is set.
+# Both start at once, so that a busy disk or hypervisor slows them alike. All files come from a mirror on this machine.
+# RUNS is 5 unless the variable is set.
 # programs: hearsay
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static
 # minutes: 8
@@ -23,15 +24,19 @@ each run "rm /etc/dpkg/dpkg.cfg.d/quick && $apt_get install --no-install-recomme
 each add_security
 old=$(on h2 'apt-get --simulate upgrade' | awk '$1 == "Inst" { gsub(/[][]/, "", $3); print $2 "=" $3 }' | xargs)
 for ((turn = 0; turn <= ${RUNS:-5}; turn++)); do
-    measure ours hearsay patch apply --on h1 --soak 0s --no-refresh
+    measure ours hearsay patch apply --on h1 --soak 0s --no-refresh &
+    patch=$!
     measure theirs on h2 "$apt_get upgrade"
+    wait "$patch"
     is "$(on h2 'dpkg-query --show')" on h1 'dpkg-query --show'
     # Neither keeps a file for its next run.
     each run "$apt_get --allow-downgrades install $old && apt-get clean && rm -rf /var/lib/hearsay/agent/components"
 done
+paste ours theirs | awk '{ printf "%.2f\n", $1 / $2 }' >ratios
+read -r ratio ratio_min ratio_max < <(summary ratios)
 read -r ours ours_min ours_max < <(summary ours)
 read -r theirs theirs_min theirs_max < <(summary theirs)
 printf '%s\n' "| $(wc -w <<<"$old") packages | median of ${RUNS:-5} (range), s |" '|---|---|' \
     "| hearsay patch apply | $ours ($ours_min to $ours_max) |" \
     "| apt-get upgrade | $theirs ($theirs_min to $theirs_max) |"
-awk -v ours="$ours" -v theirs="$theirs" 'BEGIN { printf "ratio: %.2f\n", ours / theirs }'
+echo "ratio within a run: $ratio ($ratio_min to $ratio_max)"
