@@ -8,6 +8,7 @@ import os
 import shutil
 import signal
 import socket
+import subprocess
 from pathlib import Path
 
 from lib.harness import Scene, equal, expect, main, run, until
@@ -138,7 +139,11 @@ def death(scene: Scene) -> None:
     for host in ("h2", "h3"):
         service.redis(host)("CONFIG", "SET", "masterauth", PASSWORD)
     service.run("promote", "h3", state="ROLLED_BACK", says="the replica on h2 has")
+    guard = [scene.program, "step", "guard-member", service.storage("h1").parent]
+    run(*guard)
     service.run("promote", "h2", says="writes that h1 acknowledged after offset")
+    refused = subprocess.run(guard, capture_output=True, text=True)
+    expect("h2 has become a primary" in refused.stdout + refused.stderr, "systemd would restart the former primary")
     fill(service, "new", 1)
     service.revive()
     have(service, 3000)

@@ -2,7 +2,7 @@
 # ZooKeeper and Redis on three containers with systemd and apt.
 # programs: hearsay
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:apt-ftparchive=apt-utils
-# minutes: 6
+# minutes: 9
 # shellcheck source=checks/services/members.sh
 . "$(dirname "${BASH_SOURCE[0]}")/members.sh"
 # shellcheck source=checks/lib/containers.sh
@@ -27,6 +27,11 @@ check_zookeeper() {
     docker restart "$name-h2" >/dev/null
     await zookeeper user_of h2 zk-server
     all_connected
+    await "$quorum" details zk
+
+    operate SUCCESSFUL shrink zk --on h3
+    is '' on h3 'pgrep java; ls /etc/systemd/system | grep zk'
+    operate SUCCESSFUL grow zk --role server=h3 --soak 0s
     await "$quorum" details zk
 
     operate SUCCESSFUL stop zk
@@ -83,6 +88,47 @@ check_restart() {
     everywhere '' on 'ls /etc/systemd/system | grep kept'
 }
 
+role() { keys "$1" role | sed -n 1p; }
+
+check_promotion() {
+    local guard='systemctl show -P ExecStartPre hearsay-service-pair-primary | grep -c status=1'
+    each run 'echo REDIS_PASSWORD=old >/etc/hearsay/pair.env'
+    operate SUCCESSFUL add pair --stack redis --on all --set port=16379 --env-file /etc/hearsay/pair.env --soak 0s
+    # A member that crashes returns with the password that it had.
+    each run 'echo REDIS_PASSWORD=secret >/etc/hearsay/pair.env'
+    run h2 'systemctl kill --signal KILL hearsay-service-pair-replica'
+    await 1 on h2 'systemctl show -P NRestarts hearsay-service-pair-replica'
+    await 'healthy primary of 2, healthy replica, healthy replica' details pair
+    operate SUCCESSFUL restart pair --soak 0s
+    is OK keys h1 'set a 1'
+
+    operate SUCCESSFUL promote pair h2 --soak 0s
+    docker restart "$name-h2" >/dev/null
+    await master role h2
+    all_connected
+    await 'healthy primary of 2, healthy replica, healthy replica' details pair
+    is 1 keys h2
+    hearsay service logs pair --on h2 -n 200 | grep -q 'MASTER MODE enabled' || fail 'the log lacks the promotion'
+    operate SUCCESSFUL promote pair h1 --soak 0s
+
+    run h1 'systemctl disable hearsay-host'
+    docker kill "$name-h1" >/dev/null
+    await 2 connected
+    operate SUCCESSFUL promote pair h3 --soak 0s
+    is OK keys h3 'set b 2'
+    docker start "$name-h1" >/dev/null
+    await 1 on h1 "$guard"
+    is '' on h1 'pgrep redis'
+    run h1 'systemctl enable --now hearsay-host'
+    await 'healthy primary of 2, healthy replica, healthy replica' details pair
+    everywhere 2 keys
+
+    operate SUCCESSFUL shrink pair --on h1
+    is '' on h1 'pgrep redis; ls /etc/systemd/system | grep pair'
+    operate SUCCESSFUL rm pair
+    everywhere '' on 'pgrep redis; ls /etc/systemd/system | grep pair'
+}
+
 start procps
 cached services-packages download
 cp -a "$cache/services-packages/." public
@@ -92,4 +138,5 @@ each enrol
 all_connected
 checks zookeeper 'a client loses no write; members run as their user, and return after a crash and a reboot' \
     redis 'a primary and its replicas, with a password from a file, lose no write' \
-    restart 'systemd restarts a crashed primary, but none that is empty or older'
+    restart 'systemd restarts a crashed primary, but none that is empty or older' \
+    promotion 'roles and passwords outlast crashes and reboots, and a deposed primary does not start'

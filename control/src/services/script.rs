@@ -21,12 +21,14 @@ pub enum Script {
     Reload,
     /// Makes a running member take over this role.
     Promote,
+    /// Succeeds if the member may start by itself, as after a crash or a reboot.
+    Guard,
 }
 
 impl Script {
     /// All of them.
     pub const ALL: &[Self] =
-        &[Self::Leader, Self::Rotate, Self::Join, Self::Admit, Self::Leave, Self::Reload, Self::Promote];
+        &[Self::Leader, Self::Rotate, Self::Join, Self::Admit, Self::Leave, Self::Reload, Self::Promote, Self::Guard];
 
     /// Returns the name of its file.
     #[must_use]
@@ -39,6 +41,7 @@ impl Script {
             Self::Leave => "leave.sh",
             Self::Reload => "reload.sh",
             Self::Promote => "promote.sh",
+            Self::Guard => "guard.sh",
         }
     }
 }

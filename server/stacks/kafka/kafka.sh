@@ -40,7 +40,7 @@ tool() {
     local status=0
     output=$(KAFKA_JVM_PERFORMANCE_OPTS=-XX:TieredStopAtLevel=1 timeout "$1" "$home/bin/kafka-$2.sh" "${@:3}") ||
         status=$?
-    [ "$status" != 124 ] || time_out "kafka-$2.sh did not finish within $1 s"
+    [ "$status" != 124 ] || timed_out "kafka-$2.sh did not finish within $1 s"
     [ "$status" = 0 ] || fail "kafka-$2.sh exited with code $status${output:+: ${output%%$'\n'*}}"
 }
 

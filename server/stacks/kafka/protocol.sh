@@ -2,11 +2,6 @@
 # Requests in Kafka's protocol, which cost far less than the JVM of a tool. protocol.awk describes what they print.
 # Each returns 1 if the response is not understood, 7 if there is no connection, and 124 if no response comes in time.
 
-time_out() {
-    echo "$*" >&2
-    exit 124
-}
-
 # Prints a number as escapes for printf: int32 NUMBER
 int32() { printf '\\x%02x' $(($1 >> 24 & 255)) $(($1 >> 16 & 255)) $(($1 >> 8 & 255)) $(($1 & 255)); }
 
@@ -51,7 +46,7 @@ describe_quorum() {
 ask_member() {
     response=$("$1" "$ADDRESS" "$PORT") || case $? in
     7) fail "cannot connect to $ENDPOINT" ;;
-    124) time_out "no response from $ENDPOINT in time" ;;
+    124) timed_out "no response from $ENDPOINT in time" ;;
     *) return 1 ;;
     esac
     [ "$response" != starting ] || fail 'not part of a quorum since its start'

@@ -29,7 +29,8 @@ async fn start_model() -> (Options, Arc<Mutex<Vec<Value>>>) {
         if host == "quota" {
             return (StatusCode::TOO_MANY_REQUESTS, Json(json!({ "error": { "message": "no quota for the-key" } })));
         }
-        let content = json!({ "answer": "look\u{1b}[2J", "job": job(&host) }).to_string();
+        let job = if host == "malformed" { json!({ "stage": [{ "on": 7 }] }) } else { job(&host) };
+        let content = json!({ "answer": "look\u{1b}[2J", "job": job }).to_string();
         (StatusCode::OK, Json(json!({ "choices": [{ "message": { "content": content } }] })))
     };
     tokio::spawn(axum::serve(listener, Router::new().route("/v1/chat/completions", post(complete))).into_future());
@@ -62,7 +63,7 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
 
     let advice = ask(&ci, "", json!({ "question": "h1" })).await;
     assert_eq!(advice, (200, json!({ "answer": "look[2J", "job": job("h1") })));
-    for (host, reason) in [("d1", "it fails a dry run: "), ("nobody", "nobody")] {
+    for (host, reason) in [("d1", "it fails a dry run: "), ("nobody", "nobody"), ("malformed", "no valid job: stage")] {
         let (status, advice) = ask(&ci, "", json!({ "question": host })).await;
         assert_eq!((status, &advice["answer"], &advice["job"]), (200, &json!("look[2J"), &Value::Null));
         assert!(advice["job_dropped"].as_str().unwrap().contains(reason), "{advice}");

@@ -18,10 +18,13 @@ use std::time::Duration;
 
 use crate::installer::Failure;
 use crate::model::step::service::{ServiceStep, Verb};
+use crate::services::Script;
 
 /// Time between two checks. While a member starts, it begins at `FIRST_INTERVAL` and doubles.
 const INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_INTERVAL: Duration = Duration::from_millis(50);
+
+const GUARD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a step. The caller holds the member's lock, and has the files for [`Verb::Prepare`] and [`Verb::Remove`].
 /// [`Verb::Survey`] and [`Verb::Compare`] are its work too.
@@ -60,6 +63,17 @@ pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: 
         return Err(format!("a promotion may have changed its role: see `hearsay service status {service}`"));
     }
     if record.has_data && site.storage(release)?.1 { Err(lost(service)) } else { site.guard(release) }
+}
+
+/// Like [`guard`], for a start by systemd. `guard.sh` may refuse it too, unless a step has asked for it.
+#[doc(hidden)]
+pub fn guard_restart(site: &mut impl Site, record: &Record, service: &str, is_asked: bool) -> Result<(), String> {
+    let Some(release) = &record.current else { return Ok(()) };
+    guard(site, record, release, service)?;
+    if is_asked || !release.has(Script::Guard) {
+        return Ok(());
+    }
+    site.script(Script::Guard, release, GUARD_TIMEOUT).map(drop)
 }
 
 fn lost(service: &str) -> String {

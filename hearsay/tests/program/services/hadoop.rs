@@ -145,6 +145,12 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
     let remedy = "`hearsay service stop fs`, then `set` with the package and upgrade_layout=-67, then `start`";
     refused(&["set", "fs", "--package", &new], remedy);
     refused(&["set", "fs", "--package", &new, "upgrade_layout=-67", "--force"], remedy);
+    // A change would restart a namenode that has crashed.
+    let pid = fs::read_to_string(hadoop.variable("namenode", "HADOOP_PID_DIR") + "/namenode.pid").unwrap();
+    cluster.0.0.write("namenode.pid", &pid);
+    cluster.kill("namenode");
+    test_support::until("the crash", || !super::runs(pid.trim()));
+    refused(&["set", "fs", "--package", &new, "upgrade_layout=-67", "--force"], remedy);
     succeeds(&["stop", "fs"]);
     refused(&["set", "fs", "--package", &new, "upgrade_layout=-68"], remedy);
     succeeds(&["set", "fs", "--package", &new, "upgrade_layout=-67"]);

@@ -15,7 +15,7 @@ const TEMPLATE: &str = "WORD={{ settings.word }}{{ conf | length or '' }}\nOFFSE
     HEAD={{ roles.head[0].name }}\nHANDS='{{ roles.hand | map(attribute='name') | join(' ') }}'\n";
 
 /// Each script appends to the file `calls`, and fails while a file `HOST.NAME` exists.
-const SCRIPTS: [(&str, &str); 11] = [
+const SCRIPTS: [(&str, &str); 12] = [
     (
         "run.sh",
         r#"rm -f "$at/$HEARSAY_HOST.hangs"; called "$WORD$SECRET"; echo "$SECRET" >"$HEARSAY_STORAGE/secret"
@@ -36,6 +36,7 @@ const SCRIPTS: [(&str, &str); 11] = [
     ("leave.sh", r#"called "$HEARSAY_MEMBER_HOST" "$HEARSAY_MEMBER_ID""#),
     ("reload.sh", r#"called "$HEAD" $HANDS"#),
     ("promote.sh", r#"called "$HEARSAY_MEMBER_HOST"; echo "took over from $HEARSAY_MEMBER_HOST""#),
+    ("guard.sh", "called"),
     ("init.sh", r#"touch "$HEARSAY_STORAGE/data""#),
 ];
 
@@ -156,6 +157,10 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
         cluster.0.run(&["step", "guard-member", &cluster.path(&format!("demo/{host}/services/q/{role}"))])
     };
     assert_eq!((guard("h1", "head").code, guard("h2", "hand").code), (Some(0), Some(0)));
+    // Outside of an agent, scripts get no host name.
+    cluster.0.0.write(".guard", "");
+    let refused = guard("h1", "head");
+    assert!(refused.code == Some(1) && format!("{refused:?}").contains("no guard"), "{refused:?}");
 
     let ended = cluster.ends(&["promote", "q", "h3"], 0, "promote q SUCCESSFUL");
     assert!(ended.error.contains("took over from h1"), "{ended:?}");
@@ -189,8 +194,13 @@ fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
         .0
         .write("copy/stack.toml", &cluster.read("copy/stack.toml").replace("\"redis\"\nversion", "\"own\"\nversion"));
     assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack own 2\n");
+    cluster.0.0.write("copy/stack.toml", &cluster.read("copy/stack.toml").replace("\"own\"", "\"redis\""));
+    assert!(cluster.0.run(&["stack", "add", &copy]).error.contains("hides the built-in redis 2"));
+    assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack redis 2\n");
+    cluster.0.0.write("copy/notes", "");
     for (arguments, expected) in [
         (&["stack", "export", "pair", &copy][..], "is no empty folder"),
+        (&["stack", "add", &copy], "exists with other content"),
         (&["stack", "export", "pair=7", &cluster.path("none")], "there is no stack"),
         (&["service", "logs", "q", "--on", "h4"], "does not fit the hosts of q"),
         (&["service", "restart", "q", "--on", "h4"], "does not fit the members of q"),

@@ -34,7 +34,7 @@ pub(super) struct View {
     builtin: bool,
     /// True if its name without a version means this one.
     latest: bool,
-    /// In the response to adding it: the files that are ignored, although they look like scripts.
+    /// In the response to adding it: what its author may not have meant, such as scripts that are ignored.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
 }
@@ -133,16 +133,22 @@ pub(super) async fn add(
     account.need(Role::Admin, ALL)?;
     app.check_artifact(&account, &artifact, "artifact").await?;
     let (folder, _) = app.open_stack(&artifact, "artifact").await?;
-    let (warnings, manifest) = (folder.warnings(), folder.manifest);
+    let (mut warnings, manifest) = (folder.warnings(), folder.manifest);
     let find = async || {
         Ok::<_, Problem>(app.stacks().await?.into_iter().find(|view| is_same_version(&view.manifest, &manifest)))
     };
-    let is_new = find().await?.is_none();
+    let Manifest { name, version, .. } = &manifest;
+    let known = find().await?;
+    // Users have given their adaptations the versions after 1 before the built-in stacks got those.
+    let hides = known.as_ref().is_some_and(|it| it.builtin && it.artifact != artifact && version != "1");
+    if hides {
+        warnings.push(format!("this hides the built-in {name} {version}, but its services keep their files"));
+    }
+    let is_new = known.is_none() || hides;
     if is_new {
         let stack = Box::new(Stack::new(manifest.clone(), artifact.clone()));
         app.ask(|reply| Message::Service(Request::AddStack(stack), reply)).await?;
     }
-    let Manifest { name, version, .. } = &manifest;
     // Another request may have come first.
     let Some(view) = find().await?.filter(|view| view.artifact == artifact) else {
         let detail = format!("{name} {version} exists with other content: raise `version` in stack.toml");

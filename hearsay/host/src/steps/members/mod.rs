@@ -79,9 +79,11 @@ fn compare(site: &mut Site, folder: &Folder, step: &ServiceStep, result: &Path) 
 /// Runs before each start by systemd, and refuses one that could erase data.
 pub(super) fn guard(path: &Path) -> Result<(), Failure> {
     let folder = Folder::at(path.to_owned());
-    let record = folder.record().unwrap_or_default();
-    let Some(release) = &record.current else { return Ok(()) };
-    Ok(member::guard(&mut Site::new(folder.clone(), None)?, &record, release, folder.service())?)
+    let (record, is_asked) = (folder.record().unwrap_or_default(), lock::is_held(&folder.lock()));
+    if record.current.is_none() {
+        return Ok(());
+    }
+    Ok(member::guard_restart(&mut Site::new(folder.clone(), None)?, &record, folder.service(), is_asked)?)
 }
 
 /// Takes a member's lock. A step that the server has given up may still have it.

@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use control::services::Script;
 use control::services::member::Release;
 use rustix::process::geteuid;
 
@@ -74,7 +75,8 @@ fn drop_ins(folder: &Folder) -> PathBuf {
 fn needs_guard(folder: &Folder, release: &Release) -> bool {
     let stack = folder.archive(&release.stack);
     let promotes = list(&stack).unwrap_or_default().iter().any(|role| stack.join(role).join("promote.sh").exists());
-    promotes || redis::is_redis(folder, release) || folder.config(release).join("zoo.cfg").exists()
+    let is_known = redis::is_redis(folder, release) || folder.config(release).join("zoo.cfg").exists();
+    promotes || is_known || release.scripts.contains(&Script::Guard)
 }
 
 /// Lets this program refuse a start. The member still starts if the program is gone, or too old to know the step.
@@ -85,7 +87,8 @@ fn write_guard(folder: &Folder) -> Result<(), String> {
         path.trim_end_matches(" (deleted)").replace('%', "%%").replace('$', "$$")
     });
     // The role's variables are not for a process of root.
-    let script = format!(r#"/usr/bin/env -i PATH=/usr/bin:/bin "$$0" step {GUARD} "$$1"; [ $$? != 1 ]"#);
+    let variables = r#"PATH=/usr/local/bin:/usr/bin:/bin HEARSAY_HOST="$$HEARSAY_HOST""#;
+    let script = format!(r#"/usr/bin/env -i {variables} "$$0" step {GUARD} "$$1"; [ $$? != 1 ]"#);
     let content = format!("[Service]\nExecStartPre=+/bin/sh -c '{script}' \"{program}\" \"{member}\"\n");
     create_folder(&drop_ins(folder), 0o755)?;
     write(&drop_ins(folder).join(GUARD_FILE), 0o644, &content)
