@@ -40,7 +40,7 @@ contains "$out" 'No such file or directory'
 
 step 'the form of a reply'
 hearsay ask --json 'Is h1 connected?' | tee "$work/advice"
-jq -e 'keys == ["answer", "job"] and (.answer | length > 0 and (startswith("{") | not))
+jq -e 'keys - ["job_dropped"] == ["answer", "job"] and (.answer | length > 0 and (startswith("{") | not))
     and (.job == null or (.job.stage | length > 0))' "$work/advice" >/dev/null
 [ "$(hearsay job ls --json | wc -l)" = 1 ] || fail 'the adviser has started a job'
 

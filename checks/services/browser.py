@@ -4,7 +4,7 @@
 Runs on a demo of six hosts, with a stand-in for the model.
 """
 # programs: hearsay
-# needs: apt:chromedriver=chromium-driver apt:redis-cli=redis-tools
+# needs: apt:chromedriver=chromium-driver apt:redis-cli=redis-tools isolated
 # minutes: 4
 
 import http.server
@@ -15,7 +15,7 @@ from pathlib import Path
 from lib.browser import NARROW, WIDE
 from lib.control_page import HOSTS, Page, main, proxy
 from lib.demo import Demo
-from lib.harness import Scene, equal, free_port, run, serve
+from lib.harness import Scene, equal, run, serve
 from services.service import write_secrets
 
 STACK = Path(__file__).resolve().parents[2] / "examples/stacks/greeter"
@@ -105,7 +105,7 @@ def members(page: Page, demo: Demo) -> None:
         demo.run("service", "follow", "cache")
 
     secrets = write_secrets(demo.folder)
-    add = ["cache", "--stack", "redis", "--on", "h1,h2,h3", "--set", f"port={free_port()}", "--env-file", secrets]
+    add = ["cache", "--stack", "redis", "--on", "h1,h2,h3", "--set", "port=16379", "--env-file", secrets]
     demo.run("service", "add", *add, "--soak", "0s")
     page.click("Services")
     page.click("cache")
@@ -138,6 +138,7 @@ def ask(page: Page, demo: Demo) -> None:
     page.write(question="And h9?")
     page.click(None, "form button")
     page.see("The proposed job was dropped: it fails a dry run")
+    page.look("dropped")
     page.write(question="Why is hello down?")
     page.click("Show what is sent")
     page.see("Not sent")

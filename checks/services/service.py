@@ -107,9 +107,9 @@ class Service:
 
         until(newest, [f"service catch up {self.name}", "SUCCESSFUL"], "the job of the host that has returned", 60)
 
-    def upgrade(self, program: Path) -> None:
+    def upgrade(self, program: Path, agents: bool = True) -> None:
         """Gives the server and all agents another program."""
-        for pid in [self.demo.pid(name) for name in ["server", *(f"h{n}" for n in range(1, HOSTS + 1))]]:
+        for pid in [self.demo.pid(name) for name in ["server", *(f"h{n}" for n in range(1, HOSTS + 1) if agents)]]:
             self.kill(pid)
         self.demo.program = program
         self.revive()

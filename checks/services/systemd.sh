@@ -108,7 +108,7 @@ check_promotion() {
     all_connected
     await 'healthy primary of 2, healthy replica, healthy replica' details pair
     is 1 keys h2
-    hearsay service logs pair --on h2 -n 200 | grep -q 'MASTER MODE enabled' || fail 'the log lacks the promotion'
+    grep -q 'MASTER MODE enabled' <<<"$(hearsay service logs pair --on h2)" || fail 'the log lacks the promotion'
     operate SUCCESSFUL promote pair h1 --soak 0s
 
     run h1 'systemctl disable hearsay-host'

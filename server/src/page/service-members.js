@@ -1,5 +1,5 @@
 // The members of a service, and what can be done to each of them.
-import { computed, reactive } from './vendor/vue.js'
+import { computed, reactive, watch } from './vendor/vue.js'
 import { TONES } from './service-parts.js'
 import { clean } from './terminal.js'
 
@@ -8,7 +8,11 @@ export const Members = {
   props: { service: Object, stack: Object, mayAct: Boolean, isIdle: Boolean },
   emits: ['plan', 'logs'],
   setup(props) {
-    const form = reactive({ roles: {}, old: '', new: '' })
+    const empty = () => ({ roles: {}, old: '', new: '' })
+    const form = reactive(empty())
+    // After a failure the fields keep their hosts, for another try.
+    const last = computed(() => props.service.operation)
+    watch(() => last.value?.state === 'SUCCESSFUL' && last.value.id, done => done && Object.assign(form, empty()))
     const roles = computed(() => props.stack?.role ?? [])
     const isRunning = computed(() => props.service.wanted === 'running')
     const may = ({ role, joining }) => ({

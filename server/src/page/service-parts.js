@@ -69,9 +69,9 @@ export const SettingFields = {
         <input v-model="values[name]" :name="name" autocapitalize="off" autocomplete="off" spellcheck="false">
         <small><button type="button" class="link" @click="drop(name)">Unset</button></small>
       </label>
-      <label v-if="isOpen">Another setting of the software
-        <input v-model.trim="other" name="other" placeholder="its name" autocapitalize="off" autocomplete="off"
-          spellcheck="false" @keydown.enter.prevent="add">
+      <label v-if="isOpen">Another setting
+        <input v-model.trim="other" name="other" placeholder="its name" autocapitalize="off"
+          autocomplete="off" spellcheck="false" @keydown.enter.prevent="add">
         <small><button type="button" class="link" @click="add">Add this setting</button></small>
       </label>
     </div>`,
