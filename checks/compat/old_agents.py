@@ -46,6 +46,7 @@ def zookeeper(scene: Scene) -> None:
         service.run("grow", "--role", "server=h4", state="", says="is too old for this")
         service.upgrade(scene.program)
         service.run("replace", "h1", "h4")
+        service.run("restart")
         service.settle()
         writer.take_pause()
         writer.verify([1, 2, 3])

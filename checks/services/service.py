@@ -126,7 +126,9 @@ class Service:
         write_secrets(self.demo.folder, **secrets)
 
     def redis(self, host: str, *login: str) -> Connection:
-        return Connection(self.port + self.members("offset")[host], *(login or [PASSWORD]))
+        member = next(it for it in self.status()["members"] if it["host"] == host)
+        # The server of a4a1164 names no offsets.
+        return Connection(self.port + member.get("offset", member["id"] - 1), *(login or [PASSWORD]))
 
 
 def redis(scene: Scene, *flags: str, program: Path | None = None) -> Service:
