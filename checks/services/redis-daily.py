@@ -139,7 +139,7 @@ def death(scene: Scene) -> None:
     for host in ("h2", "h3"):
         service.redis(host)("CONFIG", "SET", "masterauth", PASSWORD)
     service.run("promote", "h3", state="ROLLED_BACK", says="the replica on h2 has")
-    guard = [scene.program, "step", "guard-member", service.storage("h1").parent]
+    guard = [str(scene.program), "step", "guard-member", str(service.storage("h1").parent)]
     run(*guard)
     service.run("promote", "h2", says="writes that h1 acknowledged after offset")
     refused = subprocess.run(guard, capture_output=True, text=True)
