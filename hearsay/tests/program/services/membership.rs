@@ -36,7 +36,7 @@ const SCRIPTS: [(&str, &str); 12] = [
     ("leave.sh", r#"called "$HEARSAY_MEMBER_HOST" "$HEARSAY_MEMBER_ID""#),
     ("reload.sh", r#"called "$HEAD" $HANDS"#),
     ("promote.sh", r#"called "$HEARSAY_MEMBER_HOST"; echo "took over from $HEARSAY_MEMBER_HOST""#),
-    ("guard.sh", "called"),
+    ("guard.sh", r#"[ ! -e "$at/deposed" ] || { echo "$HEARSAY_ROLE is deposed"; exit 1; }"#),
     ("init.sh", r#"touch "$HEARSAY_STORAGE/data""#),
 ];
 
@@ -157,10 +157,9 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
         cluster.0.run(&["step", "guard-member", &cluster.path(&format!("demo/{host}/services/q/{role}"))])
     };
     assert_eq!((guard("h1", "head").code, guard("h2", "hand").code), (Some(0), Some(0)));
-    // Outside of an agent, scripts get no host name.
-    cluster.0.0.write(".guard", "");
+    cluster.0.0.write("deposed", "");
     let refused = guard("h1", "head");
-    assert!(refused.code == Some(1) && format!("{refused:?}").contains("no guard"), "{refused:?}");
+    assert!(refused.code == Some(1) && format!("{refused:?}").contains("head is deposed"), "{refused:?}");
 
     let ended = cluster.ends(&["promote", "q", "h3"], 0, "promote q SUCCESSFUL");
     assert!(ended.error.contains("took over from h1"), "{ended:?}");
