@@ -8,11 +8,7 @@ export const Members = {
   props: { service: Object, stack: Object, mayAct: Boolean, isIdle: Boolean },
   emits: ['plan', 'logs'],
   setup(props) {
-    const empty = () => ({ roles: {}, old: '', new: '' })
-    const form = reactive(empty())
-    // After a failure the fields keep their hosts, for another try.
-    const last = computed(() => props.service.operation)
-    watch(() => last.value?.state === 'SUCCESSFUL' && last.value.id, done => done && Object.assign(form, empty()))
+    const form = reactive({ roles: {}, old: '', new: '' })
     const roles = computed(() => props.stack?.role ?? [])
     const isRunning = computed(() => props.service.wanted === 'running')
     const may = ({ role, joining }) => ({
@@ -23,6 +19,9 @@ export const Members = {
     const movable = computed(() => {
       const isMovable = ({ role }) => roles.value.some(it => it.name === role && it.grow && it.shrink)
       return [...new Set(props.service.members.filter(isMovable).map(it => it.host))]
+    })
+    watch(movable, hosts => {
+      if (form.old && !hosts.includes(form.old)) [form.old, form.new] = ['', '']
     })
     return { form, roles, isRunning, may, movable, clean, TONES }
   },
