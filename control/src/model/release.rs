@@ -148,7 +148,7 @@ impl Release {
         self.name == "hearsay" && matches!(self.kind, Kind::Apt | Kind::Dnf)
     }
 
-    /// Returns whether it is a [patch](super::patch).
+    /// Returns whether it is a [patch].
     #[must_use]
     pub fn is_patch(&self) -> bool {
         self.kind == Kind::Patch
