@@ -78,7 +78,7 @@ impl Feed {
                     it.tasks.insert((task.stage, task.host.clone()), task.clone());
                 }),
                 Write::Change(Change::Event(_)) | Write::Fleet(fleet::Change::Event(_)) => has_events = true,
-                Write::Change(Change::RemoveHost(_)) | Write::Access(_) => access = true,
+                Write::Change(Change::RemoveHost(_)) | Write::Access(_) | Write::RemoveJob(_) => access = true,
                 Write::Change(Change::Host(_)) => self.hosts.send_replace(()),
                 _ => {}
             }

@@ -23,6 +23,7 @@ mod follower;
 #[cfg_attr(not(feature = "kafka"), allow(unreachable_pub))]
 mod integrations;
 mod logs;
+mod opening;
 mod page;
 mod presence;
 mod relay;
@@ -42,7 +43,7 @@ use std::time::Duration;
 
 use gossip_node::Agent;
 use server_base::certificate::Certificate;
-use server_base::folder::{lock, write_secret};
+use server_base::folder::lock;
 use server_base::identity::Identity;
 use server_base::listener::{self, bind};
 use tokio::sync::{mpsc, watch};
@@ -56,12 +57,12 @@ use integrations::Sources;
 pub use integrations::kafka;
 pub use integrations::{Model, Source};
 use sessions::Sessions;
+use store::Place;
 use store::readers::Readers;
-use store::{Loaded, Place, Store};
 use transfers::Transfers;
 
-/// File in the data folder with the password of the first account.
-const FIRST_PASSWORD: &str = "first-password";
+/// File in the data folder with the certificate that agents trust, and its key.
+const IDENTITY: &str = "identity.pem";
 
 /// Reason why the server cannot start, with the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -112,6 +113,8 @@ pub struct Options {
     pub inbox_max_age: Option<Duration>,
     /// The model of the adviser. It needs the feature `advice`.
     pub llm: Option<Model>,
+    /// Erases the rows whose encryption key is missing from the data folder.
+    pub erase_unreadable: bool,
 }
 
 /// Checks the files of a certificate and its key, as [`Server::reload`] does. Returns the fingerprint.
@@ -159,12 +162,14 @@ impl Server {
         let adviser = options.llm.as_ref().map(integrations::advice::Adviser::new).transpose()?;
         let lock = lock(&data)?;
         let host = advertised.as_ref().map(|it| it.host.as_str());
-        let identity = Identity::open(&data.join("identity.pem"), host, "enrol all hosts again")?;
+        let is_new_identity = base::stored::is_missing(&data.join(IDENTITY));
+        let identity = Identity::open(&data.join(IDENTITY), host, "enrol all hosts again")?;
         let tls = Certificate::choose(http, files.as_ref(), options.plain_http, &identity.certificate)?;
         let (fingerprint, tls) = (tls.as_ref().map(Certificate::fingerprint), tls.map(watch::Sender::new));
         let place = Place::new(database, &data)?;
-        let (folder, same) = (data.clone(), place.clone());
-        let opened = spawn_blocking(move || open(&folder, &same)).await;
+        let start = opening::Start { is_new_identity, erase_unreadable: options.erase_unreadable };
+        let same = place.clone();
+        let opened = spawn_blocking(move || opening::open(&same, start)).await;
         let (store, saved, reader) = opened.map_err(|error| Error(format!("cannot open the database: {error}")))??;
 
         let (http_listener, http) = bind(http).await?;
@@ -268,27 +273,4 @@ fn start_threads(driver: Driver, lock: File, save: impl FnOnce() + Send + 'stati
         drop(lock);
     };
     thread::Builder::new().name("driver".to_owned()).spawn(work).map_err(no_thread)
-}
-
-/// Opens the database for the driver, with what the engine needs, and for readers. It waits, so a task must not call it.
-fn open(data: &Path, place: &Place) -> Result<(Store, Loaded, Store), Error> {
-    // All of these are written after the tables.
-    let was_used = [FIRST_PASSWORD, "keyring", "logs", "snapshot"].iter().any(|name| data.join(name).exists());
-    store::preflight::check(place, was_used)?;
-    let mut store = Store::open(place)?;
-    let unreadable = |error| Error(format!("cannot read the database {place}: {error}"));
-    let saved = store.load().map_err(|error| Error(format!("{}. Restore it from a backup", unreadable(error))))?;
-    add_first_account(data, &mut store)?;
-    Ok((store, saved, Store::open_reader(place).map_err(unreadable)?))
-}
-
-/// Makes the account `admin` at the first start. Its password is in a file.
-fn add_first_account(data: &Path, store: &mut Store) -> Result<(), Error> {
-    let failed = |error| Error(format!("cannot make the first account: {error}"));
-    if !store.has_accounts().map_err(failed)? {
-        let password = secret::text(&secret::draw()?);
-        write_secret(&data.join(FIRST_PASSWORD), &format!("{password}\n"))?;
-        store.add_admin("admin", &secret::hash_password(&password)?, driver::wall()).map_err(failed)?;
-    }
-    Ok(())
 }

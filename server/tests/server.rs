@@ -5,6 +5,7 @@ mod artifacts;
 mod batches;
 mod inbox;
 mod released;
+mod secrets;
 mod services;
 mod stream;
 mod support;

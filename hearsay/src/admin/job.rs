@@ -49,6 +49,11 @@ pub(crate) enum Command {
     },
     /// Cancel a job. Its commands end within some seconds.
     Cancel { id: JobId },
+    /// Erase ended jobs with their commands, secrets and output. The history keeps who ran them where.
+    Rm {
+        #[arg(required = true, value_name = "ID")]
+        ids: Vec<JobId>,
+    },
     /// Start a new job for what an ended one did not do.
     #[command(mut_arg("group", |it| it.requires("follow")), mut_arg("quiet", |it| it.requires("follow")))]
     Retry {
@@ -79,6 +84,15 @@ impl Command {
             Self::Log(arguments) => arguments.run(client, json).await,
             Self::Follow { id, style } => follow::run(client, &Job::read(client, id).await?, style, json, None).await,
             Self::Cancel { id } => client.send("POST", &format!("/api/jobs/{id}/cancel"), "").await.map(drop),
+            Self::Rm { ids } => {
+                for id in ids {
+                    client.send("DELETE", &format!("/api/jobs/{id}"), "").await?;
+                    if !json {
+                        output::print(format_args!("removed job {id}"))?;
+                    }
+                }
+                Ok(())
+            }
             Self::Retry { id, follow, style } => {
                 if follow {
                     submit::check_can_follow(client).await?;

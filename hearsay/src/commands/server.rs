@@ -54,6 +54,9 @@ pub(crate) struct Arguments {
     /// File with the keys of that network, if it has keys.
     #[arg(long, value_name = "FILE", env = "HEARSAY_KEYRING")]
     keyring: Option<PathBuf>,
+    /// Erase the jobs and other rows whose encryption key is missing from the data folder. Only for a key that is lost.
+    #[arg(long, env = "HEARSAY_ERASE_UNREADABLE", value_parser = BoolishValueParser::new())]
+    erase_unreadable: bool,
     #[command(flatten)]
     integrations: Integrations,
 }
@@ -126,6 +129,7 @@ impl Arguments {
         let config = Config { data, database, http, listen, certificate, join, keyring };
         let mut options = self.integrations.options();
         (options.advertise, options.plain_http) = (self.advertise, self.plain_http);
+        options.erase_unreadable = self.erase_unreadable;
         let mut server = Server::start_with(config, options).await.map_err(Error::failed)?;
         let (http, agents) = (server.http(), server.agents());
         match server.fingerprint() {

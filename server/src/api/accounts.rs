@@ -17,9 +17,10 @@ use super::access::Account;
 use super::login::NewToken;
 use super::{App, Shares, broken, limit};
 use crate::driver::{Message, wall};
+use crate::opening::FIRST_PASSWORD;
+use crate::secret;
 use crate::store::Purpose;
 use crate::store::accounts::{self, Change, TokenRow};
-use crate::{FIRST_PASSWORD, secret};
 
 /// Length of a password in bytes.
 const PASSWORD_MIN: usize = 8;

@@ -45,7 +45,12 @@ impl App {
             let (options, update) = (store.options(id)?, store.update_of(&saved)?);
             Ok(Some((saved, options, update)))
         };
-        let (saved, options, update) = self.read(read).await?.ok_or_else(|| problem(no_job(id)))?;
+        let Some((saved, options, update)) = self.read(read).await? else {
+            // Only the key of its request still leads here.
+            let is_removed = self.read(move |store| store.is_removed(id)).await?;
+            let detail = format!("this request has run as job {id}, which was removed: use a new key to run it again");
+            return Err(if is_removed { Problem::new(409, "conflict", detail) } else { problem(no_job(id)) });
+        };
         Ok(Json(View::new(saved, &options, update.as_ref(), sight)))
     }
 
@@ -163,6 +168,25 @@ pub(super) async fn retry(
 ) -> Accepted {
     let job = job_id(&id)?;
     app.check_job(&account, job, Role::Operator).await?;
+    // This names a missing key.
+    app.read(move |store| store.job(job).and(store.options(job))).await?;
     let answer = app.ask(|reply| Message::Retry(account.name, job, reply)).await?;
     app.accepted(answer, job).await
+}
+
+/// `DELETE /api/jobs/{id}`
+pub(super) async fn remove(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+) -> Result<StatusCode, Problem> {
+    let job = job_id(&id)?;
+    app.check_job(&account, job, Role::Operator).await?;
+    if let Some(refusal) = app.read(move |store| store.refuse_removal(job)).await? {
+        return Err(problem(refusal));
+    }
+    // The files go first, so that the request can be repeated after a failure, and again for output that came since.
+    app.remove_job_files(job).await?;
+    app.ask(|reply| Message::RemoveJob(account.name, job, reply)).await?;
+    app.remove_job_files(job).await.map(|()| StatusCode::NO_CONTENT)
 }

@@ -87,7 +87,7 @@ fn table() -> Routes {
         ("/api/hosts", get(hosts::list)),
         ("/api/hosts/{name}", get(hosts::show).patch(hosts::label).delete(hosts::remove)),
         ("/api/jobs", get(jobs::list).post(jobs::submit)),
-        ("/api/jobs/{id}", get(jobs::show)),
+        ("/api/jobs/{id}", get(jobs::show).delete(jobs::remove)),
         ("/api/jobs/{id}/cancel", post(jobs::cancel)),
         ("/api/jobs/{id}/file", get(fetched::download).delete(fetched::remove)),
         ("/api/jobs/{id}/log", get(output::log)),
@@ -138,7 +138,9 @@ impl App {
         lane: Lane,
         question: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.readers.read(lane, question).await.map_err(broken)
+        self.readers.read(lane, question).await.map_err(|error| {
+            if error.is_missing_key() { Problem::new(409, "no key", error.to_string()) } else { broken(error) }
+        })
     }
 
     /// Lets the driver do something.

@@ -29,6 +29,8 @@ pub(crate) enum Message {
     Call(Call, Reply<Answer>),
     /// Retries a job for an account.
     Retry(String, JobId, Reply<Answer>),
+    /// Removes a job for an account.
+    RemoveJob(String, JobId, Reply<Answer>),
     /// A request about an update.
     Update(fleet::Request, Reply<Answer>),
     /// A request about a stack or a service.

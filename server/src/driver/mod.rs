@@ -4,6 +4,7 @@ pub(crate) mod batches;
 mod enrolment;
 pub(crate) mod inbox;
 mod message;
+mod removal;
 mod retention;
 pub(crate) mod services;
 mod sessions;
@@ -134,8 +135,11 @@ impl Driver {
                 }
             });
             for message in batch {
-                if let Err(error) = self.take(message) {
-                    self.recover(&error);
+                match self.take(message) {
+                    // It is no fault of the database. The dropped reply refuses the request.
+                    Err(error) if error.is_missing_key() => warn!("a request was refused: {error}"),
+                    Err(error) => self.recover(&error),
+                    Ok(()) => {}
                 }
             }
             self.fleet.handle_input(self.now(), Input::Timeout);
@@ -155,6 +159,7 @@ impl Driver {
                 self.call(call, reply);
             }
             Message::Retry(who, id, reply) => self.retry(who, id, reply)?,
+            Message::RemoveJob(who, id, reply) => self.remove_job(&who, id, reply)?,
             Message::Update(request, reply) => self.request_update(request, reply)?,
             Message::Service(request, reply) => self.request_service(request, reply)?,
             Message::RollBack(who, id, reply) => self.roll_back(who, id, reply)?,

@@ -86,7 +86,7 @@ async fn names<T: FromStr>(folder: PathBuf) -> Result<Vec<T>, Problem> {
 }
 
 /// Returns the paths in a folder, which may be missing.
-pub(super) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries?.map(|entry| Ok(entry?.path())).collect(),

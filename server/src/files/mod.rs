@@ -19,6 +19,7 @@ use std::sync::Arc;
 use base::atomic::{Draft, sync_folder};
 use control::engine::Answer;
 use control::model::digest::Digest;
+use control::model::job::JobId;
 use gossip_node::http::Problem;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
@@ -27,7 +28,7 @@ use tracing::warn;
 use crate::api::App;
 use crate::driver::{Message, wall};
 use crate::store::artifacts::Change;
-pub(crate) use clean::clean;
+pub(crate) use clean::{clean, entries};
 use parts::{Part, Parts};
 
 /// Most bytes that are read at once.
@@ -53,6 +54,15 @@ impl Artifacts {
 }
 
 impl App {
+    /// Deletes the logs and the fetched files of a job.
+    pub(crate) async fn remove_job_files(&self, job: JobId) -> Result<(), Problem> {
+        let data = self.data.clone();
+        let work = move || {
+            crate::logs::remove(&data, job).and_then(|()| remove(&data.join(fetched::FOLDER).join(job.to_string())))
+        };
+        blocking(work).await.map_err(|error| disk_problem(&error))
+    }
+
     /// Makes a verified part an artifact. The file comes before its row, so a crash leaves no row without a file.
     pub(crate) async fn add_artifact(
         self: &Arc<Self>,

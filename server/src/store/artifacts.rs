@@ -9,7 +9,7 @@ use control::model::time::Time;
 use serde::Serialize;
 
 use super::database::{Database, Row, params};
-use super::rows::{self, TASK, from_json, from_name, number, some_number, word};
+use super::rows::{self, TASK, from_name, number, some_number, word};
 use super::{Result, Store};
 
 /// Columns for [`artifact`].
@@ -128,7 +128,8 @@ impl Store {
     /// Returns whether a task is that of a `get`.
     pub(crate) fn is_get(&self, task: &Task) -> Result<bool> {
         let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = ?2";
-        let action: Option<Action> = self.one(sql, params![word(task.job), task.stage], |row| from_json(row, 0))?;
+        let action: Option<Action> =
+            self.one(sql, params![word(task.job), task.stage], |row| self.0.decrypt_json(row, 0))?;
         Ok(action.is_some_and(|action| matches!(action.view(), ActionView::Step(Step::Get(_), _))))
     }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use super::keys::Keys;
 #[cfg(feature = "postgres")]
 use super::postgres::Postgres;
 use super::sqlite;
@@ -17,7 +18,10 @@ pub(crate) struct Failure(pub(super) String);
 pub(crate) type Result<T> = std::result::Result<T, Failure>;
 
 /// A connection to a database.
-pub(super) struct Database(Box<dyn Connection>);
+pub(super) struct Database {
+    connection: Box<dyn Connection>,
+    pub(super) keys: Keys,
+}
 
 /// The part of a connection that each kind of database has in its own way.
 pub(super) trait Connection: Send {
@@ -54,11 +58,24 @@ pub(super) trait Connection: Send {
     fn copy(&self, _version: usize) -> Result<()> {
         Ok(())
     }
+
+    /// Writes at least these tables anew, so that their files keep no former value.
+    fn compact(&self, tables: &[&str]) -> Result<()>;
+
+    /// Removes deleted values from the files, as far as that is possible without delay.
+    fn forget_deleted(&self) {}
 }
 
 /// Place of a database.
 #[derive(Clone)]
-pub(crate) enum Place {
+pub(crate) struct Place {
+    /// The data folder, which has its keys.
+    pub(crate) data: PathBuf,
+    pub(super) tables: Tables,
+}
+
+#[derive(Clone)]
+pub(super) enum Tables {
     /// File of SQLite.
     File(PathBuf),
     /// URL of PostgreSQL.
@@ -69,12 +86,13 @@ pub(crate) enum Place {
 impl Place {
     /// Returns the place with this URL, or that in a data folder.
     pub(crate) fn new(url: Option<String>, data: &Path) -> std::result::Result<Self, Error> {
-        let Some(url) = url else { return Ok(Self::File(data.join("hearsay.db"))) };
+        let place = |tables| Ok(Self { data: data.to_owned(), tables });
+        let Some(url) = url else { return place(Tables::File(data.join("hearsay.db"))) };
         if !url.starts_with("postgres://") && !url.starts_with("postgresql://") {
             return Err(Error("the database needs a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned()));
         }
         #[cfg(feature = "postgres")]
-        return Ok(Self::Url(url));
+        return place(Tables::Url(url));
         #[cfg(not(feature = "postgres"))]
         Err(Error("this program cannot use PostgreSQL: build it with the feature `postgres`".to_owned()))
     }
@@ -82,10 +100,10 @@ impl Place {
 
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path) => path.display().fmt(f),
+        match &self.tables {
+            Tables::File(path) => path.display().fmt(f),
             #[cfg(feature = "postgres")]
-            Self::Url(url) => {
+            Tables::Url(url) => {
                 // Without the password, which may be before the last @ or in the parameters.
                 let place = url.rsplit_once('@').map_or(&**url, |(_, place)| place);
                 f.write_str(place.split('?').next().unwrap_or(place))
@@ -107,58 +125,76 @@ pub(super) struct Row(pub(super) Vec<Value>);
 impl Database {
     /// Opens a database for its only server, and makes it if it is a missing file.
     pub(super) fn open(place: &Place) -> Result<Self> {
-        Ok(match place {
-            Place::File(path) => Self(Box::new(sqlite::open(path)?)),
+        let keys = Keys::read(&place.data)?;
+        let connection: Box<dyn Connection> = match &place.tables {
+            Tables::File(path) => Box::new(sqlite::open(path)?),
             #[cfg(feature = "postgres")]
-            Place::Url(url) => Self(Box::new(Postgres::open(url)?)),
-        })
+            Tables::Url(url) => Box::new(Postgres::open(url)?),
+        };
+        Ok(Self { connection, keys })
     }
 
     /// Opens a database for reading only.
     pub(super) fn open_reader(place: &Place) -> Result<Self> {
-        Ok(match place {
-            Place::File(path) => Self(Box::new(sqlite::open_reader(path)?)),
+        let connection: Box<dyn Connection> = match &place.tables {
+            Tables::File(path) => Box::new(sqlite::open_reader(path)?),
             #[cfg(feature = "postgres")]
-            Place::Url(url) => Self(Box::new(Postgres::open_reader(url)?)),
-        })
+            Tables::Url(url) => Box::new(Postgres::open_reader(url)?),
+        };
+        Ok(Self { connection, keys: Keys::read(&place.data)? })
     }
 
     /// Carries out statements without values.
     pub(super) fn batch(&self, sql: &str) -> Result<()> {
-        self.0.batch(sql)
+        self.connection.batch(sql)
     }
 
     /// Carries out a statement of a transaction, at its end at the latest.
     pub(super) fn execute(&self, sql: &str, params: &[Value]) -> Result<()> {
-        self.0.execute(sql, params)
+        self.connection.execute(sql, params)
     }
 
     /// Reads all rows that a statement finds.
     pub(super) fn all<T>(&self, sql: &str, params: &[Value], read: impl Fn(&Row) -> Result<T>) -> Result<Vec<T>> {
-        self.0.query(sql, params)?.iter().map(read).collect()
+        self.connection.query(sql, params)?.iter().map(read).collect()
     }
 
     /// Reads the first row that a statement finds.
     pub(super) fn one<T>(&self, sql: &str, params: &[Value], read: impl Fn(&Row) -> Result<T>) -> Result<Option<T>> {
-        self.0.query(sql, params)?.first().map(read).transpose()
+        self.connection.query(sql, params)?.first().map(read).transpose()
     }
 
     /// Fails if the connection is lost. Then it stays lost.
     pub(super) fn check(&self) -> Result<()> {
-        self.0.check()
+        self.connection.check()
     }
 
     /// Copies a file whose tables are about to get another version.
     pub(super) fn copy(&self, version: usize) -> Result<()> {
-        self.0.copy(version)
+        self.connection.copy(version)
+    }
+
+    /// Writes at least these tables anew, so that their files keep no former value.
+    pub(super) fn compact(&self, tables: &[&str]) -> Result<()> {
+        self.connection.compact(tables)
+    }
+
+    /// Removes deleted values from the files, as far as that is possible without delay.
+    pub(super) fn forget_deleted(&self) {
+        self.connection.forget_deleted();
+    }
+
+    /// Returns a value of the table `meta`.
+    pub(super) fn meta(&self, name: &str) -> Result<Option<String>> {
+        self.one("SELECT value FROM meta WHERE name = ?1", params![name], |row| row.get(0))
     }
 
     /// Does some work completely or not at all.
     pub(super) fn transaction<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.0.begin()?;
-        let done = work().and_then(|value| self.0.commit().map(|()| value));
+        self.connection.begin()?;
+        let done = work().and_then(|value| self.connection.commit().map(|()| value));
         if done.is_err() {
-            self.0.roll_back();
+            self.connection.roll_back();
         }
         done
     }

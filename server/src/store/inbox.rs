@@ -65,7 +65,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             let sql = "INSERT INTO inbox_position (source, name, value)
                        SELECT ?1, ?2, ?3 FROM job WHERE author = ?4 AND request_key = ?5 AND request_hash = ?6
                        ON CONFLICT (source, name) DO UPDATE SET value = excluded.value";
-            database.execute(sql, params![source, name, value, author, key, hash])
+            database.execute(sql, params![source, name, value, author, key, database.encrypt_hash(hash)?])
         }
         Change::Answer(event, Answer { source, message, key, status, detail, job: _ }, position) => {
             let values = params![word(*event), source, message, key, u32::from(*status), detail];

@@ -4,11 +4,14 @@ pub(crate) mod accounts;
 pub(crate) mod artifacts;
 pub(crate) mod batches;
 mod database;
+pub(crate) mod encryption;
 pub(crate) mod inbox;
+pub(crate) mod keys;
 #[cfg(feature = "postgres")]
 mod postgres;
 pub(crate) mod preflight;
 pub(crate) mod readers;
+mod removal;
 mod rows;
 pub(crate) mod services;
 mod sqlite;
@@ -19,6 +22,7 @@ use std::collections::BTreeMap;
 
 use control::engine::{Change, Engine, Former, Saved, SavedJob};
 use control::fleet::{self, Event, Fleet};
+use control::model::action::Action;
 use control::model::batch::BatchId;
 use control::model::host::Host;
 use control::model::job::{Job, JobId, State, Task};
@@ -32,12 +36,16 @@ pub(crate) use database::{Failure, Place, Result};
 use rows::{EVENT, HOST, JOB, STAGE, TASK, number, some_number, word};
 
 /// Changes of the tables since version 0, in order.
-const MIGRATIONS: [&str; 4] = [
+const MIGRATIONS: [&str; 5] = [
     include_str!("0001.sql"),
     include_str!("0002.sql"),
     concat!(include_str!("0003-artifacts.sql"), include_str!("0003-updates.sql")),
     concat!(include_str!("0004-batches.sql"), include_str!("0004-inbox.sql"), include_str!("0004-services.sql")),
+    concat!(include_str!("0005-secrets.sql")),
 ];
+
+/// The first version that encrypts secrets.
+pub(crate) const FIRST_ENCRYPTED: usize = 5;
 
 /// Finds the schema version. There is no such row before the first migration.
 const VERSION_QUERY: &str = "SELECT value FROM meta WHERE name = 'schema'";
@@ -65,6 +73,8 @@ pub(crate) enum Write {
     Service(services::Change),
     /// The options of a new job.
     Options(JobId, JobOptions),
+    /// Erases an ended job.
+    RemoveJob(JobId),
     /// One of accounts or tokens.
     Access(accounts::Change),
     /// One of artifacts.
@@ -188,9 +198,10 @@ impl Store {
     /// Opens the database of the server, and brings its tables to the present version.
     pub(crate) fn open(place: &Place) -> std::result::Result<Self, Error> {
         let wrong = |error: Failure| Error(format!("cannot use the database {place}: {error}"));
-        let store = Self(Database::open(place).map_err(wrong)?);
+        let mut store = Self(Database::open(place).map_err(wrong)?);
         let version = store.version().map_err(wrong)?;
         store.migrate(version, pending_migrations(place, version)?).map_err(wrong)?;
+        store.0.start_encrypting().map_err(wrong)?;
         Ok(store)
     }
 
@@ -202,6 +213,11 @@ impl Store {
     /// Fails if the connection is lost. Then it stays lost.
     pub(crate) fn check(&self) -> Result<()> {
         self.0.check()
+    }
+
+    /// Removes deleted values from the database's files, as far as that is possible without delay.
+    pub(crate) fn forget_deleted(&self) {
+        self.0.forget_deleted();
     }
 
     /// Returns the version of the tables.
@@ -240,6 +256,7 @@ impl Store {
                 Write::Fleet(change) => updates::write(&self.0, change),
                 Write::Service(change) => services::write(&self.0, change),
                 Write::Options(job, options) => rows::write_options(&self.0, *job, options),
+                Write::RemoveJob(job) => removal::write(&self.0, *job),
                 Write::Access(change) => accounts::write(&self.0, change),
                 Write::Artifact(change) => artifacts::write(&self.0, change),
                 Write::Inbox(change) => inbox::write(&self.0, change),
@@ -298,26 +315,36 @@ impl Store {
 
     /// Returns a job with its stages and tasks.
     pub(crate) fn job(&self, id: JobId) -> Result<Option<SavedJob>> {
-        let Some(job) = self.one(&format!("SELECT {JOB} FROM job WHERE id = ?1"), params![word(id)], rows::job)? else {
-            return Ok(None);
-        };
+        let Some(job) = self.job_row(id)? else { return Ok(None) };
         let stages = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 ORDER BY number");
         let tasks = format!("SELECT {TASK} FROM task WHERE job_id = ?1 ORDER BY stage, host");
-        let (stages, tasks) =
-            (self.all(&stages, params![word(id)], rows::stage)?, self.all(&tasks, params![word(id)], rows::task)?);
-        Ok(Some(SavedJob { job, stages, tasks }))
+        let stages = self.all(&stages, params![word(id)], |row| rows::stage(&self.0, row))?;
+        Ok(Some(SavedJob { job, stages, tasks: self.all(&tasks, params![word(id)], rows::task)? }))
+    }
+
+    /// Returns a job without its stages.
+    pub(crate) fn job_row(&self, id: JobId) -> Result<Option<Job>> {
+        let sql = format!("SELECT {JOB} FROM job WHERE id = ?1 AND is_removed = 0");
+        let Some(job) = self.one(&sql, params![word(id)], rows::job)? else { return Ok(None) };
+        Ok(Some(Job { request_hash: job.request_hash.map(|hash| self.0.decrypt_hash(hash)).transpose()?, ..job }))
+    }
+
+    /// Returns the action of a job's first stage, unless its key is missing.
+    pub(crate) fn first_action(&self, id: JobId) -> Result<Option<Action>> {
+        let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = 1";
+        Ok(self.one(sql, params![word(id)], |row| self.0.readable_json(row, 0))?.flatten())
     }
 
     pub(crate) fn options(&self, id: JobId) -> Result<JobOptions> {
         let sql = "SELECT options FROM job_options WHERE job_id = ?1";
-        Ok(self.one(sql, params![word(id)], |row| rows::from_json(row, 0))?.unwrap_or_default())
+        Ok(self.one(sql, params![word(id)], |row| self.0.decrypt_json(row, 0))?.unwrap_or_default())
     }
 
     /// Returns one task with its job and its stage.
     pub(crate) fn job_around(&self, task: Task) -> Result<Option<SavedJob>> {
-        let job = self.one(&format!("SELECT {JOB} FROM job WHERE id = ?1"), params![word(task.job)], rows::job)?;
+        let job = self.job_row(task.job)?;
         let sql = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 AND number = ?2");
-        let stages = self.all(&sql, params![word(task.job), task.stage], rows::stage)?;
+        let stages = self.all(&sql, params![word(task.job), task.stage], |row| rows::stage(&self.0, row))?;
         Ok(job.map(|job| SavedJob { job, stages, tasks: vec![task] }))
     }
 
@@ -339,7 +366,7 @@ impl Store {
         let sql = format!(
             "SELECT {JOB} FROM job WHERE id < ?1 AND (?2 IS NULL OR state = ?2) AND (?3 IS NULL OR author = ?3)
              AND (?4 IS NULL OR EXISTS (SELECT 1 FROM task WHERE task.host = ?4 AND task.job_id = job.id))
-             AND {of_batch} AND {} ORDER BY id DESC LIMIT ?5",
+             AND {of_batch} AND is_removed = 0 AND {} ORDER BY id DESC LIMIT ?5",
             accounts::sees_job("?6", "job.id")
         );
         let JobFilter { state, host, author, batch, after, limit: _ } = filter;
@@ -350,7 +377,7 @@ impl Store {
     /// Returns the job of a request, with the hash of its body.
     pub(crate) fn request(&self, author: &str, key: &str) -> Result<Option<(JobId, String)>> {
         let sql = "SELECT id, request_hash FROM job WHERE author = ?1 AND request_key = ?2";
-        self.one(sql, params![author, key], |row| Ok((number(row, 0)?, row.get(1)?)))
+        self.one(sql, params![author, key], |row| Ok((number(row, 0)?, self.0.decrypt_hash(row.get(1)?)?)))
     }
 
     /// Returns the task of an order.

@@ -10,7 +10,7 @@ use std::path::Path;
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
-use super::database::Connection as _;
+use super::database::{Connection as _, Tables};
 use super::{Failure, Place, Result, VERSION_QUERY, parse_version, pending_migrations, sqlite};
 use crate::Error;
 
@@ -28,10 +28,10 @@ const WAL_MAGIC: [u32; 2] = [0x377f_0682, 0x377f_0683];
 /// `was_used` tells whether the data folder has had a complete database. If not, an empty file is the remainder of
 /// an interrupted first start.
 pub(crate) fn check(place: &Place, was_used: bool) -> std::result::Result<(), Error> {
-    let version = match place {
-        Place::File(path) => inspect(path, was_used),
+    let version = match &place.tables {
+        Tables::File(path) => inspect(path, was_used),
         #[cfg(feature = "postgres")]
-        Place::Url(_) => return Ok(()),
+        Tables::Url(_) => return Ok(()),
     };
     let version = version.map_err(|error| {
         Error(format!(

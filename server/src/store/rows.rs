@@ -59,7 +59,8 @@ fn remove_host(database: &Database, name: &str) -> Result<()> {
 }
 
 fn write_job(database: &Database, row: &Job) -> Result<()> {
-    let Job { name, reason, author, request_key, request_hash, exclusive, .. } = row;
+    let Job { name, reason, author, request_key, exclusive, .. } = row;
+    let request_hash = row.request_hash.as_deref().map(|hash| database.encrypt_hash(hash)).transpose()?;
     let values = params![
         word(row.id),
         name,
@@ -79,7 +80,7 @@ fn write_job(database: &Database, row: &Job) -> Result<()> {
 }
 
 pub(super) fn write_options(database: &Database, job: JobId, options: &JobOptions) -> Result<()> {
-    put(database, "job_options", 1, "job_id, options", params![word(job), json(options)])
+    put(database, "job_options", 1, "job_id, options", params![word(job), database.protect(options)?])
 }
 
 fn write_stage(database: &Database, row: &Stage) -> Result<()> {
@@ -88,13 +89,14 @@ fn write_stage(database: &Database, row: &Stage) -> Result<()> {
         word(row.job),
         row.number,
         row.state.name(),
-        row.action.to_json(),
+        database.protect(&row.action)?,
         row.parallel,
         row.tolerate,
         row.wait.map(millis),
-        millis(row.timeout)
+        millis(row.timeout),
+        row.action.name()
     ];
-    put(database, "stage", 2, STAGE, values)?;
+    put(database, "stage", 2, &format!("{STAGE}, kind"), values)?;
     artifacts::write_uses(database, row)
 }
 
@@ -185,12 +187,12 @@ pub(super) fn job(row: &Row) -> Result<Job> {
     })
 }
 
-pub(super) fn stage(row: &Row) -> Result<Stage> {
+pub(super) fn stage(database: &Database, row: &Row) -> Result<Stage> {
     Ok(Stage {
         job: number(row, 0)?,
         number: row.get(1)?,
         state: from_name(row, 2)?,
-        action: from_json(row, 3)?,
+        action: database.decrypt_json(row, 3)?,
         parallel: row.get(4)?,
         tolerate: row.get(5)?,
         wait: some_number(row, 6)?.map(Duration::from_millis),
@@ -258,7 +260,11 @@ pub(super) fn from_name<T: DeserializeOwned>(row: &Row, column: usize) -> Result
 }
 
 pub(super) fn from_json<T: DeserializeOwned>(row: &Row, column: usize) -> Result<T> {
-    serde_json::from_str(&row.get::<String>(column)?).map_err(|error| wrong(column, &error))
+    parse(&row.get::<String>(column)?, column)
+}
+
+pub(super) fn parse<T: DeserializeOwned>(json: &str, column: usize) -> Result<T> {
+    serde_json::from_str(json).map_err(|error| wrong(column, &error))
 }
 
 fn wrong(column: usize, error: &serde_json::Error) -> Failure {

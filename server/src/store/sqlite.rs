@@ -13,11 +13,18 @@ use super::database::{self, Failure, Result, Row, Value, params};
 /// Time for which a statement waits for other connections.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 
+/// Time for which work that is not essential waits for other connections.
+const BRIEFLY: Duration = Duration::from_millis(200);
+
+/// Moves the write-ahead log into the file, and empties it. Its first column is 1 if a reader has prevented that.
+const CHECKPOINT: &str = "PRAGMA wal_checkpoint(TRUNCATE)";
+
 /// Opens a file, and makes it if it is missing.
 pub(super) fn open(path: &Path) -> Result<Connection> {
     let connection = Connection::open(path)?;
     connection.busy_timeout(PATIENCE)?;
     connection.execute_batch("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA foreign_keys = ON;")?;
+    connection.pragma_update(None, "secure_delete", true)?;
     Ok(connection)
 }
 
@@ -58,6 +65,23 @@ impl database::Connection for Connection {
             found.push(Row((0..columns).map(value).collect::<Result<_>>()?));
         }
         Ok(found)
+    }
+
+    fn compact(&self, _tables: &[&str]) -> Result<()> {
+        self.batch("VACUUM")?;
+        if self.query(CHECKPOINT, &[])?.first().map_or(Ok(0), |row| row.get::<i64>(0))? != 0 {
+            return Err(Failure(
+                "another program keeps reading it, so its clear text cannot be erased: end that".into(),
+            ));
+        }
+        Ok(())
+    }
+
+    fn forget_deleted(&self) {
+        // Beside a long read, such as a backup, later checkpoints overwrite the log.
+        let _ = self.busy_timeout(BRIEFLY);
+        let _ = self.query(CHECKPOINT, &[]);
+        let _ = self.busy_timeout(PATIENCE);
     }
 
     fn copy(&self, version: usize) -> Result<()> {

@@ -8,9 +8,6 @@ use super::database::{Row, params};
 use super::rows::{number, some_number, word};
 use super::{Result, Store};
 
-/// Names of the actions, as the JSON of a stage begins with them.
-const ACTIONS: [&str; 3] = ["exec", "file", "reboot"];
-
 /// What the tasks of a row have in common.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -34,12 +31,9 @@ impl Store {
     /// Counts the tasks that ended after a time, in the jobs that an account sees.
     pub(crate) fn statistics(&self, by: By, since: Time, account: &str) -> Result<Vec<Statistic>> {
         let name = match by {
-            By::Host => "task.host".to_owned(),
-            By::Author => "job.author".to_owned(),
-            By::Action => {
-                let cases = ACTIONS.map(|name| format!("WHEN stage.action LIKE '{{\"{name}\"%' THEN '{name}'"));
-                format!("CASE {} ELSE 'other' END", cases.join(" "))
-            }
+            By::Host => "task.host",
+            By::Author => "job.author",
+            By::Action => "stage.kind",
         };
         // Not every database has a function for the median. Tasks that never started come last, and do not count for it.
         let sql = format!(
@@ -62,7 +56,11 @@ impl Store {
 
     /// Returns the number of jobs by state, without those of batches.
     pub(crate) fn jobs_by_state(&self) -> Result<Vec<(String, u64)>> {
-        self.all("SELECT state, count(*) FROM job WHERE batch_id IS NULL GROUP BY state", &[], by_state)
+        self.all(
+            "SELECT state, count(*) FROM job WHERE batch_id IS NULL AND is_removed = 0 GROUP BY state",
+            &[],
+            by_state,
+        )
     }
 
     /// Returns the number of tasks of open jobs by state.

@@ -2,15 +2,16 @@
 
 use control::engine::SavedJob;
 use control::fleet::{Change, Event, HostComponent};
+use control::model::action::Action;
 use control::model::job::JobId;
 use control::model::patch;
 use control::model::step::Step;
 use control::model::time::Time;
-use control::model::update::{SavedUpdate, Update};
+use control::model::update::{SavedUpdate, State, Update};
 
 use super::Store;
 use super::accounts::{cluster, sees_all, sees_host};
-use super::database::{Database, Failure, Result, params};
+use super::database::{Database, Failure, Result, Row, params};
 use super::rows::{EVENT, from_json, json, number, put, word};
 
 /// Choice of updates.
@@ -38,7 +39,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     match change {
         Change::Update(row) => {
             let ended_at = row.ended_at.map(|time| word(time.0));
-            let values = params![word(row.id), row.release.name, row.state.name(), ended_at, json(row)];
+            let values = params![word(row.id), row.release.name, row.state.name(), ended_at, database.protect(&**row)?];
             put(database, "rollout", 1, "id, name, state, ended_at, content", values)
         }
         Change::UpdateHost(id, row) => {
@@ -72,22 +73,41 @@ impl Store {
         let Some((update, hosts)) = rows.split_first() else { return Ok(None) };
         let damaged = |error| Failure(format!("update {id} has an unexpected value: {error}"));
         let hosts = hosts.iter().map(|host| serde_json::from_str(host).map_err(damaged)).collect::<Result<_>>()?;
-        let mut saved = SavedUpdate::new(serde_json::from_str(update).map_err(damaged)?, hosts);
+        let update = self.0.keys.decrypt(update.clone())?;
+        let mut saved = SavedUpdate::new(serde_json::from_str(&update).map_err(damaged)?, hosts);
         saved.hosts.sort_by(|a, b| a.host.cmp(&b.host));
         Ok(Some(saved))
     }
 
     /// Returns the update that a job installs or restores. The first step of such a job has the update's ticket.
     pub(crate) fn update_of(&self, saved: &SavedJob) -> Result<Option<Update>> {
-        let id = saved.job.id;
-        let (name, ticket, earliest) = match saved.stages.first().and_then(|stage| stage.action.view().into_step()) {
+        self.update_of_action(saved.job.id, saved.stages.first().map(|stage| &stage.action))
+    }
+
+    /// Like [`update_of`](Self::update_of), from the first action of a job.
+    pub(crate) fn update_of_action(&self, id: JobId, action: Option<&Action>) -> Result<Option<Update>> {
+        let (name, ticket, earliest) = match action.and_then(|action| action.view().into_step()) {
             Some(Step::Prepare(ticket, release)) => (release.name, ticket, id),
             Some(Step::Restore(target)) => (target.name, target.ticket, 0),
             _ => return Ok(None),
         };
         let sql = "SELECT content FROM rollout WHERE name = ?1 AND id BETWEEN ?2 AND ?3";
-        let updates: Vec<Update> = self.all(sql, params![name, word(earliest), word(id)], |row| from_json(row, 0))?;
-        Ok(updates.into_iter().find(|update| update.ticket == ticket))
+        let updates = self.all(sql, params![name, word(earliest), word(id)], |row| self.0.readable_json(row, 0))?;
+        Ok(updates.into_iter().flatten().find(|update: &Update| update.ticket == ticket))
+    }
+
+    /// Returns whether an update that has ended may still be rolled back on some host.
+    pub(super) fn can_roll_back(&self, update: &Update) -> Result<bool> {
+        if update.release.no_rollback || update.unchanged {
+            return Ok(false);
+        }
+        let is_standing = format!("SELECT id FROM rollout WHERE id = ?1 AND {IS_STANDING}");
+        let replaces = |later: &SavedUpdate| later.update.release.is_patch() && later.update.state == State::Successful;
+        Ok(match update.state {
+            State::Inconsistent => self.components()?.iter().any(|row| row.update == Some(update.id)),
+            State::Successful if update.release.is_patch() => !self.later_updates(update)?.iter().any(replaces),
+            _ => self.one(&is_standing, params![word(update.id)], |_| Ok(()))?.is_some(),
+        })
     }
 
     pub(super) fn open_updates(&self) -> Result<Vec<SavedUpdate>> {
@@ -99,12 +119,14 @@ impl Store {
     pub(crate) fn updates(&self, filter: &UpdateFilter, limit: u64, account: &str) -> Result<Vec<SavedUpdate>> {
         let (sees_all, sees_host) = (sees_all("?4"), sees_host("?4", "rollout_host.host"));
         let sql = format!(
-            "SELECT id FROM rollout WHERE id < ?1 AND (?2 IS NULL AND name <> ?5 OR name = ?2) AND ({sees_all}
+            "SELECT id, substr(content, 1, 64) FROM rollout WHERE id < ?1 AND (?2 IS NULL AND name <> ?5 OR name = ?2) AND ({sees_all}
                OR NOT EXISTS (SELECT 1 FROM rollout_host WHERE rollout_id = rollout.id AND NOT {sees_host}))
              ORDER BY id DESC LIMIT ?3"
         );
         let params = params![filter.after.map_or(i64::MAX, word), filter.name, word(limit), account, patch::NAME];
-        self.updates_by_id(self.all(&sql, params, |row| number(row, 0))?)
+        let found = self.all(&sql, params, |row| Ok((number(row, 0)?, row.get::<String>(1)?)))?;
+        let readable = found.into_iter().filter(|(_, content)| self.0.keys.can_read(content));
+        self.updates_by_id(readable.map(|(id, _)| id).collect())
     }
 
     /// Returns the standing updates of a component of which an account sees all hosts, the newest first.
@@ -122,7 +144,11 @@ impl Store {
     pub(crate) fn releases(&self, only_standing: bool) -> Result<Vec<Update>> {
         let condition = if only_standing { IS_STANDING } else { "1 = 1" };
         let sql = format!("SELECT content FROM rollout WHERE name <> ?1 AND {condition} ORDER BY id");
-        self.all(&sql, params![patch::NAME], |row| from_json(row, 0))
+        // The artifact of a standing update must not be taken for unused.
+        let read = |row: &Row| {
+            if only_standing { self.0.decrypt_json(row, 0).map(Some) } else { self.0.readable_json(row, 0) }
+        };
+        Ok(self.all(&sql, params![patch::NAME], read)?.into_iter().flatten().collect())
     }
 
     fn updates_by_id(&self, ids: Vec<JobId>) -> Result<Vec<SavedUpdate>> {

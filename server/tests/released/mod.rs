@@ -25,7 +25,7 @@ const LOGS: [(u64, &str, &str); 5] =
 /// Creates the database from a dump, with all its times moved so that its last event is now.
 ///
 /// The server ends overdue tasks and deletes old jobs, so a test with the stored times would depend on the date.
-fn load(data: &Path, dump: &str) -> Connection {
+pub(crate) fn load(data: &Path, dump: &str) -> Connection {
     let stored = Connection::open_in_memory().unwrap();
     stored.execute_batch(dump).unwrap();
     let last_event: i64 = stored.query_row("SELECT max(at) FROM event", [], |row| row.get(0)).unwrap();

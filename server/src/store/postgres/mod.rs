@@ -209,6 +209,10 @@ impl Connection for Postgres {
         if self.waiting.borrow().len() < BATCH { Ok(()) } else { self.flush() }
     }
 
+    fn compact(&self, tables: &[&str]) -> Result<()> {
+        self.batch(&format!("VACUUM FULL {}", tables.join(", ")))
+    }
+
     fn check(&self) -> Result<()> {
         let asked = self.with(async |client| Ok(timeout(PATIENCE, client.simple_query("")).await));
         let checked = match asked {

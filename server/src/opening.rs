@@ -1,0 +1,100 @@
+//! Opens the database at a start, and warns of what does not fit the data folder.
+
+use std::path::Path;
+
+use server_base::folder::write_secret;
+use tracing::warn;
+
+use crate::store::encryption::Unreadable;
+use crate::store::{self, Loaded, Place, Store};
+use crate::{Error, driver, files, secret};
+
+/// File in the data folder with the password of the first account.
+pub(crate) const FIRST_PASSWORD: &str = "first-password";
+
+/// Most rows of a kind that a message names.
+const NAMED_MAX: usize = 20;
+
+/// What is known about a start before the database is open.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Start {
+    /// True if the data folder had no identity.
+    pub(crate) is_new_identity: bool,
+    pub(crate) erase_unreadable: bool,
+}
+
+/// Opens the database for the driver, with what the engine needs, and for readers. It waits, so a task must not call it.
+pub(crate) fn open(place: &Place, start: Start) -> Result<(Store, Loaded, Store), Error> {
+    let data = &place.data;
+    // All of these are written after the tables.
+    let was_used = [FIRST_PASSWORD, "keyring", "logs", "snapshot"].iter().any(|name| data.join(name).exists());
+    store::preflight::check(place, was_used)?;
+    let mut store = Store::open(place)?;
+    let failed = |error| Error(format!("cannot read the database {place}: {error}"));
+    let hosts = store.hosts().map_err(|error| Error(format!("{}. Restore it from a backup", failed(error))))?.len();
+    if start.is_new_identity && hosts > 0 {
+        warn!(
+            "the database {place} has hosts ({hosts}), but {} had no identity.pem, so they will not trust this server. \
+             Stop it and copy the files of the former data folder into this one, or use `hearsay server restore`. \
+             Otherwise enrol each host again with `hearsay host add NAME`",
+            data.display()
+        );
+    }
+    let mut unreadable = store.unreadable().map_err(failed)?;
+    if let Some(erased) = unreadable.take_if(|_| start.erase_unreadable) {
+        store.erase_unreadable().map_err(failed)?;
+        warn!("erased what could not be decrypted: {}", name_rows(&erased));
+    }
+    let saved = store.load().map_err(|error| match &unreadable {
+        Some(unreadable) => Error(format!("some open work cannot go on: {}", describe(unreadable))),
+        None => Error(format!("{}. Restore it from a backup", failed(error))),
+    })?;
+    unreadable.iter().for_each(|unreadable| warn!("{}", describe(unreadable)));
+    warn_of_copies(data);
+    add_first_account(data, &mut store)?;
+    Ok((store, saved, Store::open_reader(place).map_err(failed)?))
+}
+
+fn name_rows(unreadable: &Unreadable) -> String {
+    let list = |(noun, names): (&&str, &Vec<String>)| match names.split_at_checked(NAMED_MAX) {
+        Some((named, more @ [_, ..])) => format!("{noun} {} and {} more", named.join(", "), more.len()),
+        _ => format!("{noun} {}", names.join(", ")),
+    };
+    unreadable.rows.iter().map(list).collect::<Vec<_>>().join("; ")
+}
+
+fn describe(unreadable: &Unreadable) -> String {
+    let keys: Vec<String> = unreadable.keys.iter().map(|path| path.display().to_string()).collect();
+    format!(
+        "the key {} is missing, so these cannot be decrypted and stay as they are: {}. Copy the key from the former \
+         data folder or from a backup, and restart. If it is lost, start once with --erase-unreadable",
+        keys.join(" or "),
+        name_rows(unreadable)
+    )
+}
+
+/// Names the copies that migrations have made of databases without encryption.
+fn warn_of_copies(data: &Path) {
+    for path in files::entries(data).unwrap_or_default() {
+        let name = path.file_name().and_then(|name| name.to_str()?.strip_prefix("hearsay.db."));
+        let version = name.and_then(|name| name.split('.').next()?.parse::<usize>().ok());
+        if version.is_some_and(|version| version < store::FIRST_ENCRYPTED) {
+            warn!(
+                "{} is the database from before an upgrade, and has the secrets of its jobs in clear text. Delete it \
+                 when you no longer need to roll back",
+                path.display()
+            );
+        }
+    }
+}
+
+/// Makes the account `admin` at the first start. Its password is in a file.
+fn add_first_account(data: &Path, store: &mut Store) -> Result<(), Error> {
+    let failed = |error| Error(format!("cannot make the first account: {error}"));
+    if !store.has_accounts().map_err(failed)? {
+        let password = secret::text(&secret::draw()?);
+        write_secret(&data.join(FIRST_PASSWORD), &format!("{password}\n"))?;
+        store.add_admin("admin", &secret::hash_password(&password)?, driver::wall()).map_err(failed)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,212 @@
+//! The columns that hold secrets. Only rows with a secret are encrypted, so a lost key costs no more than those.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use control::model::action::{Action, ActionView};
+use control::model::options::{HostOptions, JobOptions};
+use control::model::step::Step;
+use control::model::update::Update;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Store;
+use super::database::{Database, Result, Row, Value, params};
+use super::keys::PREFIX;
+use super::rows::{self, json, put};
+
+/// Most jobs or updates that the migration rewrites in one transaction.
+const PAGE: u32 = 200;
+
+/// A column whose values may be encrypted.
+struct Column {
+    table: &'static str,
+    name: &'static str,
+    /// The column by which users know a row, and their word for it.
+    id: &'static str,
+    noun: &'static str,
+    /// Statements that erase the row `?1` together with what depends on it.
+    erase: &'static [&'static str],
+}
+
+const ENCRYPTED: &[Column] = &[
+    Column { table: "stage", name: "action", id: "job_id", noun: "job", erase: super::removal::ERASE },
+    Column { table: "job_options", name: "options", id: "job_id", noun: "job", erase: super::removal::ERASE },
+    Column {
+        table: "rollout",
+        name: "content",
+        id: "id",
+        noun: "update",
+        erase: &["DELETE FROM rollout WHERE id = ?1"],
+    },
+];
+
+/// A type of which some values have secrets.
+pub(super) trait Secrets: Serialize + DeserializeOwned {
+    fn has_secrets(&self) -> bool;
+}
+
+impl Secrets for Action {
+    /// A command is no secret: every viewer sees it.
+    fn has_secrets(&self) -> bool {
+        match self.view() {
+            ActionView::File(_) => true,
+            ActionView::Step(Step::Prepare(_, release), _) => !release.arguments.is_empty(),
+            ActionView::Command(_) | ActionView::Reboot | ActionView::Step(..) => false,
+        }
+    }
+}
+
+impl Secrets for HostOptions {
+    /// The item of a batch is no secret either.
+    fn has_secrets(&self) -> bool {
+        self.env.keys().any(|name| name != "HEARSAY_ITEM") || self.stdin.is_some() || self.script.is_some()
+    }
+}
+
+impl Secrets for JobOptions {
+    fn has_secrets(&self) -> bool {
+        self.stages.iter().any(|stage| stage.host.has_secrets())
+    }
+}
+
+impl Secrets for Update {
+    /// The options of a container have its variables.
+    fn has_secrets(&self) -> bool {
+        !self.release.arguments.is_empty()
+    }
+}
+
+/// What the server cannot read for lack of a key.
+#[derive(Debug, Default)]
+pub(crate) struct Unreadable {
+    pub(crate) keys: BTreeSet<PathBuf>,
+    /// Numbers or names, by the word for their kind.
+    pub(crate) rows: BTreeMap<&'static str, Vec<String>>,
+}
+
+impl Database {
+    pub(super) fn encrypt_json(&self, value: &impl Serialize) -> Result<String> {
+        self.keys.encrypt(&json(value))
+    }
+
+    /// Returns the JSON of a value, encrypted if it has secrets.
+    pub(super) fn protect(&self, value: &impl Secrets) -> Result<String> {
+        if value.has_secrets() { self.encrypt_json(value) } else { Ok(json(value)) }
+    }
+
+    /// Reads a column of JSON that may be encrypted.
+    pub(super) fn decrypt_json<T: DeserializeOwned>(&self, row: &Row, column: usize) -> Result<T> {
+        rows::parse(&self.keys.decrypt(row.get(column)?)?, column)
+    }
+
+    /// Like [`decrypt_json`](Self::decrypt_json) for lists, which leave out the rows whose key is missing.
+    pub(super) fn readable_json<T: DeserializeOwned>(&self, row: &Row, column: usize) -> Result<Option<T>> {
+        self.keys.can_read(&row.get::<String>(column)?).then(|| self.decrypt_json(row, column)).transpose()
+    }
+
+    /// Encrypts the hash of a request, against which a thief could otherwise test guesses of its secrets.
+    pub(super) fn encrypt_hash(&self, hash: &str) -> Result<String> {
+        if hash.starts_with(PREFIX) { Ok(hash.to_owned()) } else { self.keys.encrypt_comparably(hash) }
+    }
+
+    /// Without its key a hash equals no other, so a repeated request is refused and starts nothing.
+    pub(super) fn decrypt_hash(&self, hash: String) -> Result<String> {
+        if self.keys.can_read(&hash) { self.keys.decrypt(hash) } else { Ok(hash) }
+    }
+
+    /// Returns the IDs of all keys that this database has used, the oldest first.
+    fn key_ids(&self) -> Result<Vec<String>> {
+        Ok(self.meta("keys")?.iter().flat_map(|ids| ids.split(' ')).map(str::to_owned).collect())
+    }
+
+    /// Chooses the key for new values, and completes the migration of old rows.
+    pub(super) fn start_encrypting(&mut self) -> Result<()> {
+        let mut ids = self.key_ids()?;
+        self.keys.current = ids.iter().rfind(|id| self.keys.has(id)).cloned();
+        if self.keys.current.is_none() {
+            ids.push(self.keys.create()?);
+            self.transaction(|| put(self, "meta", 1, "name, value", params!["keys", ids.join(" ")]))?;
+            self.keys.current = ids.pop();
+        }
+        if self.meta("clear_text")?.is_none() {
+            return Ok(());
+        }
+        self.rewrite("stage", "job_id", "action", |text| self.protect_text::<Action>(text))?;
+        self.rewrite("job_options", "job_id", "options", |text| self.protect_text::<JobOptions>(text))?;
+        self.rewrite("rollout", "id", "content", |text| self.protect_text::<Update>(text))?;
+        self.rewrite("job", "id", "request_hash", |hash| self.encrypt_hash(hash))?;
+        // Free pages still have the clear text, also that of jobs that were deleted long ago.
+        self.compact(&["stage", "job_options", "rollout", "job"])?;
+        self.transaction(|| self.execute("DELETE FROM meta WHERE name = 'clear_text'", &[]))
+    }
+
+    fn protect_text<T: Secrets>(&self, text: &str) -> Result<String> {
+        let has_secrets = serde_json::from_str::<T>(text).ok().is_none_or(|value| value.has_secrets());
+        if has_secrets { self.keys.encrypt(text) } else { Ok(text.to_owned()) }
+    }
+
+    /// Changes the values of a column that are in clear text.
+    fn rewrite(&self, table: &str, id: &str, name: &str, change: impl Fn(&str) -> Result<String>) -> Result<()> {
+        let select = format!(
+            "SELECT {id}, {name} FROM {table}
+             WHERE {id} IN (SELECT {id} FROM {table} WHERE {id} > ?1 ORDER BY {id} LIMIT {PAGE}) ORDER BY {id}"
+        );
+        let update = format!("UPDATE {table} SET {name} = ?3 WHERE {id} = ?1 AND {name} = ?2");
+        let mut after = 0;
+        loop {
+            let read = |row: &Row| Ok((row.get::<i64>(0)?, row.get::<Option<String>>(1)?));
+            let page = self.all(&select, params![after], read)?;
+            let Some(&(last, _)) = page.last() else { return Ok(()) };
+            let values = page.iter().filter_map(|(id, text)| Some((id, text.as_ref()?)));
+            self.transaction(|| {
+                values.filter(|(_, text)| !text.starts_with(PREFIX)).try_for_each(|(id, old)| match change(old)? {
+                    new if new == *old => Ok(()),
+                    new => self.execute(&update, params![id, old, new]),
+                })
+            })?;
+            after = last;
+        }
+    }
+
+    /// Returns the rows whose key is missing, each with its column and the ID of that key.
+    fn unreadable_rows(&self) -> Result<Vec<(&'static Column, Value, String)>> {
+        let mut found = Vec::new();
+        for key in self.key_ids()?.into_iter().filter(|id| !self.keys.has(id)) {
+            for column @ Column { table, name, id, .. } in ENCRYPTED {
+                let sql = format!("SELECT DISTINCT {id} FROM {table} WHERE {name} LIKE ?1 ORDER BY {id}");
+                let pattern = format!("{PREFIX}{key}:%");
+                found.extend(self.all(&sql, params![pattern], |row| Ok((column, row.0[0].clone(), key.clone())))?);
+            }
+        }
+        Ok(found)
+    }
+}
+
+impl Store {
+    /// Returns what cannot be read for lack of a key, if there is any such row.
+    pub(crate) fn unreadable(&self) -> Result<Option<Unreadable>> {
+        let (mut found, mut seen) = (Unreadable::default(), BTreeSet::new());
+        for (column, id, key) in self.0.unreadable_rows()? {
+            let name = match id {
+                Value::Text(name) => name.unwrap_or_default(),
+                Value::Number(number) => number.unwrap_or_default().to_string(),
+            };
+            found.keys.insert(self.0.keys.path(&key));
+            if seen.insert((column.noun, name.clone())) {
+                found.rows.entry(column.noun).or_default().push(name);
+            }
+        }
+        Ok((!found.rows.is_empty()).then_some(found))
+    }
+
+    /// Erases what [`unreadable`](Self::unreadable) returns.
+    pub(crate) fn erase_unreadable(&mut self) -> Result<()> {
+        let rows = self.0.unreadable_rows()?;
+        self.0.transaction(|| {
+            rows.iter().try_for_each(|(column, id, _)| {
+                column.erase.iter().try_for_each(|sql| self.0.execute(sql, std::slice::from_ref(id)))
+            })
+        })
+    }
+}

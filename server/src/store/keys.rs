@@ -1,0 +1,194 @@
+//! The keys that encrypt secrets in the database. Each is a file in the data folder, named by its ID, so the files of
+//! two folders can be combined.
+//!
+//! An encrypted value is `encrypted:1:ID:BASE64`, with the nonce, ciphertext and tag of ChaCha20-Poly1305.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac::{self, HMAC_SHA256};
+use ring::rand::{SystemRandom, generate};
+
+use super::{Failure, Result};
+
+/// The folder of the keys, below the data folder.
+pub(crate) const FOLDER: &str = "database-keys";
+
+/// The beginning of an encrypted value. No value in clear text has it: those are JSON or hashes.
+pub(super) const PREFIX: &str = "encrypted:1:";
+
+/// The beginning of the failure to decrypt without the key.
+const MISSING: &str = "the secrets of this work are encrypted with the key";
+
+/// Number of hexadecimal digits in the ID of a key.
+const ID_DIGITS: usize = 16;
+
+pub(super) struct Keys {
+    folder: PathBuf,
+    keys: BTreeMap<String, Key>,
+    /// ID of the key for new values. A reader has none.
+    pub(super) current: Option<String>,
+}
+
+struct Key {
+    cipher: LessSafeKey,
+    /// Derives a nonce from a text.
+    nonces: hmac::Key,
+}
+
+impl Failure {
+    /// Returns whether a row is sound, and only its key is missing.
+    pub(crate) fn is_missing_key(&self) -> bool {
+        self.0.starts_with(MISSING)
+    }
+}
+
+impl Key {
+    /// Returns a key with its ID.
+    fn derive(secret: &[u8; 32]) -> (String, Self) {
+        let root = hmac::Key::new(HMAC_SHA256, secret);
+        let [id, cipher, nonces] = ["id", "cipher", "nonces"].map(|label| hmac::sign(&root, label.as_bytes()));
+        let id = id.as_ref()[..ID_DIGITS / 2].iter().map(|byte| format!("{byte:02x}")).collect();
+        let cipher = UnboundKey::new(&CHACHA20_POLY1305, cipher.as_ref()).expect("SHA-256 has the length of a key");
+        (id, Self { cipher: LessSafeKey::new(cipher), nonces: hmac::Key::new(HMAC_SHA256, nonces.as_ref()) })
+    }
+
+    fn read(path: &Path, id: &str) -> io::Result<Self> {
+        let text = fs::read_to_string(path)?;
+        let secret = STANDARD.decode(text.trim_start_matches('\u{feff}').trim()).ok();
+        let key = secret.and_then(|bytes| bytes.try_into().ok()).map(|secret| Self::derive(&secret));
+        key.filter(|(own, _)| own == id).map(|(_, key)| key).ok_or_else(|| io::Error::other("it is damaged"))
+    }
+}
+
+fn draw<T: ring::rand::RandomlyConstructable>() -> Result<T> {
+    let drawn = generate(&SystemRandom::new()).map_err(|_| Failure("the system gives no random bytes".to_owned()));
+    drawn.map(ring::rand::Random::expose)
+}
+
+impl Keys {
+    /// Reads the keys in a data folder, which may have none.
+    pub(super) fn read(data: &Path) -> Result<Self> {
+        let folder = data.join(FOLDER);
+        let unreadable = |path: &Path, error| {
+            Failure(format!("cannot read {}: {error}. Restore it from a backup, or move it away", path.display()))
+        };
+        let mut keys = BTreeMap::new();
+        for path in crate::files::entries(&folder).map_err(|error| unreadable(&folder, error))? {
+            let is_id = |name: &&str| name.len() == ID_DIGITS && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+            if let Some(id) = path.file_name().and_then(|name| name.to_str()).filter(is_id) {
+                keys.insert(id.to_owned(), Key::read(&path, id).map_err(|error| unreadable(&path, error))?);
+            }
+        }
+        Ok(Self { folder, keys, current: None })
+    }
+
+    /// Creates a key durably, and returns its ID.
+    pub(super) fn create(&mut self) -> Result<String> {
+        let secret = draw()?;
+        let (id, key) = Key::derive(&secret);
+        let save = || {
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
+            base::atomic::sync_folder(base::atomic::folder_of(&self.folder))?;
+            base::atomic::write(&self.path(&id), format!("{}\n", STANDARD.encode(secret)).as_bytes())
+        };
+        save().map_err(|error| Failure(format!("cannot write {}: {error}", self.path(&id).display())))?;
+        self.keys.insert(id.clone(), key);
+        Ok(id)
+    }
+
+    pub(super) fn has(&self, id: &str) -> bool {
+        self.keys.contains_key(id)
+    }
+
+    pub(super) fn path(&self, id: &str) -> PathBuf {
+        self.folder.join(id)
+    }
+
+    /// Returns whether a value is in clear text, or its key is there.
+    pub(super) fn can_read(&self, value: &str) -> bool {
+        split(value).is_none_or(|(id, _)| self.has(id))
+    }
+
+    pub(super) fn encrypt(&self, text: &str) -> Result<String> {
+        self.seal(text, |_| draw())
+    }
+
+    /// Encrypts so that equal texts give equal values, which a statement can compare.
+    pub(super) fn encrypt_comparably(&self, text: &str) -> Result<String> {
+        self.seal(text, |key| {
+            let tag = hmac::sign(&key.nonces, text.as_bytes());
+            Ok(*tag.as_ref().first_chunk().expect("SHA-256 is longer than a nonce"))
+        })
+    }
+
+    fn seal(&self, text: &str, nonce: impl FnOnce(&Key) -> Result<[u8; NONCE_LEN]>) -> Result<String> {
+        let current = self.current.as_ref().and_then(|id| self.keys.get_key_value(id));
+        let (id, key) = current.ok_or_else(|| Failure("this connection has no key to encrypt with".to_owned()))?;
+        let (nonce, mut bytes) = (nonce(key)?, text.as_bytes().to_vec());
+        let sealed = key.cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes);
+        sealed.map_err(|_| Failure("a value is too long to encrypt".to_owned()))?;
+        Ok(format!("{PREFIX}{id}:{}", STANDARD.encode([&nonce[..], &bytes].concat())))
+    }
+
+    /// Returns the text of a value, which may be in clear text already.
+    pub(super) fn decrypt(&self, value: String) -> Result<String> {
+        let Some((id, encoded)) = split(&value) else { return Ok(value) };
+        let Some(key) = self.keys.get(id) else {
+            return Err(Failure(format!(
+                "{MISSING} {}, which is missing. Copy it from the former data folder or from a backup, and restart the \
+                 server",
+                self.path(id).display()
+            )));
+        };
+        let open = || {
+            let mut bytes = STANDARD.decode(encoded).ok()?;
+            let (nonce, sealed) = bytes.split_first_chunk_mut()?;
+            let text = key.cipher.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed).ok()?;
+            String::from_utf8(text.to_vec()).ok()
+        };
+        open().ok_or_else(|| Failure("an encrypted value is damaged".to_owned()))
+    }
+}
+
+/// Returns the ID of an encrypted value's key, and the rest.
+fn split(value: &str) -> Option<(&str, &str)> {
+    value.strip_prefix(PREFIX)?.split_once(':')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_key_opens_an_unchanged_value() {
+        let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let mut keys = Keys::read(data.path()).unwrap();
+        let id = keys.create().unwrap();
+        keys.current = Some(id.clone());
+        let value = keys.encrypt("größe").unwrap();
+        assert_ne!(value, keys.encrypt("größe").unwrap());
+        assert_eq!(keys.encrypt_comparably("a").unwrap(), keys.encrypt_comparably("a").unwrap());
+        assert_eq!(Keys::read(data.path()).unwrap().decrypt(value.clone()).unwrap(), "größe");
+        let missing = Keys::read(other.path()).unwrap().decrypt(value.clone()).unwrap_err();
+        assert!(missing.0.contains(&format!("database-keys/{id}, which is missing")), "{missing}");
+        let start = PREFIX.len() + ID_DIGITS + 1;
+        for at in start..value.len() {
+            let mut changed = value.clone();
+            changed.replace_range(at..=at, if &value[at..=at] == "A" { "B" } else { "A" });
+            assert!(keys.decrypt(changed).is_err() && keys.decrypt(value[..at].to_owned()).is_err(), "{at}");
+        }
+
+        let text = fs::read_to_string(keys.path(&id)).unwrap();
+        fs::write(keys.path(&id), format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
+        assert!(Keys::read(data.path()).unwrap().has(&id));
+        fs::write(keys.path(&id), STANDARD.encode([7; 32])).unwrap();
+        assert!(Keys::read(data.path()).err().unwrap().0.contains("it is damaged"));
+    }
+}

@@ -1,0 +1,64 @@
+//! Erases single jobs. Their rows stay, hidden and without content, so that a repeated request starts nothing.
+
+use control::engine::{Problem, Refusal};
+use control::model::job::JobId;
+
+use super::Store;
+use super::database::{Database, Result, params};
+use super::rows::word;
+use crate::driver::no_job;
+
+/// Statements that erase the job `?1`. Its events keep who did what where, and the state.
+pub(super) const ERASE: &[&str] = &[
+    "DELETE FROM stage WHERE job_id = ?1",
+    "DELETE FROM job_options WHERE job_id = ?1",
+    "UPDATE job SET is_removed = 1, name = '', reason = NULL, ended_at = coalesce(ended_at, created_at),
+       state = CASE WHEN ended_at IS NULL THEN 'FAILED' ELSE state END WHERE id = ?1",
+    "UPDATE event SET detail = CASE WHEN detail LIKE 'SUCCESSFUL%' THEN 'SUCCESSFUL'
+       WHEN detail LIKE 'FAILED%' THEN 'FAILED' WHEN detail LIKE 'CANCELED%' THEN 'CANCELED' ELSE '' END
+     WHERE job_id = ?1 AND (what LIKE 'job.%' OR what LIKE 'task.%')",
+];
+
+pub(super) fn write(database: &Database, job: JobId) -> Result<()> {
+    ERASE.iter().try_for_each(|sql| database.execute(sql, params![word(job)]))
+}
+
+impl Store {
+    /// Returns why a job cannot be removed now, if it cannot.
+    pub(crate) fn refuse_removal(&self, id: JobId) -> Result<Option<Refusal>> {
+        let conflict = |detail| Ok(Some(Refusal { problem: Problem::Conflict, detail }));
+        let sql = "SELECT ended_at FROM job WHERE id = ?1 AND is_removed = 0";
+        match self.one(sql, params![word(id)], |row| row.get::<Option<i64>>(0))? {
+            None => return Ok(Some(no_job(id))),
+            Some(None) => return conflict(format!("job {id} is still open: wait for its end, or cancel it")),
+            Some(Some(_)) => {}
+        }
+        if let Some(batch) = self.batch_of_job(id)? {
+            return conflict(format!("job {id} ran an item of batch {batch}: `hearsay batch rm {batch}` removes all"));
+        }
+        if let Some(operation) =
+            self.open_operations()?.into_iter().find(|it| it.id == id || it.rollbacks.contains(&id))
+        {
+            let service = operation.service;
+            return conflict(format!("job {id} belongs to an open change of the service {service}: wait for its end"));
+        }
+        let update = self.update_of_action(id, self.first_action(id)?.as_ref())?;
+        let Some(update) = update else { return Ok(None) };
+        let (noun, number) = (update.release.noun(), update.id);
+        if update.ended_at.is_none() {
+            return conflict(format!("job {id} belongs to {noun} {number}, which is still open: wait for its end"));
+        }
+        if self.can_roll_back(&update)? {
+            return conflict(format!(
+                "job {id} belongs to {noun} {number}, which can still be rolled back: remove it once that is rolled \
+                 back or replaced"
+            ));
+        }
+        Ok(None)
+    }
+
+    /// Returns whether somebody has removed this job.
+    pub(crate) fn is_removed(&self, id: JobId) -> Result<bool> {
+        Ok(self.one("SELECT id FROM job WHERE id = ?1 AND is_removed = 1", params![word(id)], |_| Ok(()))?.is_some())
+    }
+}
