@@ -304,3 +304,45 @@ fn a_lost_list_fails_its_batch_and_open_batches_are_limited() {
     (0..100).for_each(|_| server.start('b', 1, 0));
     assert_eq!(server.request(Request::Start(Box::new(start('c', 1, 0)))).unwrap_err().problem, Problem::Full);
 }
+
+#[test]
+fn the_failure_limit_cancels_what_waits_and_counts_anew_in_a_retry() {
+    let mut server = Server::new(&[2]);
+    let mut start = start('a', 9, 1);
+    start.batch.max_failures = Some(1);
+    server.request(Request::Start(Box::new(start))).unwrap();
+    server.fail("h1");
+    server.succeed("h1");
+    assert_eq!(server.running(), "h1:a0 h1:a2", "an item with an attempt left has not failed");
+    server.fail("h1");
+    assert_eq!((server.running().as_str(), server.cancelled), ("h1:a2", 0));
+    server.fail("h1");
+    assert_eq!((server.running().as_str(), server.outcome()), ("", (State::Failed, [1, 2, 6])));
+    assert_eq!(server.progress().reason.as_deref(), Some("stopped after 1 failed item"));
+    let batch = Box::new(server.batches[&1].clone());
+    server.request(Request::Retry { who: "olga".into(), batch }).unwrap();
+    server.succeed("h1");
+    assert_eq!(server.orders.len(), 2);
+}
+
+#[test]
+fn no_two_running_items_share_a_slot() {
+    let mut server = Server::new(&[2, 1]);
+    let mut start = start('a', 9, 0);
+    (start.batch.command[1], start.batch.expand) = ("{#}@{%}".to_owned(), true);
+    server.request(Request::Start(Box::new(start))).unwrap();
+    assert_eq!(server.running(), "h1:1@1 h1:3@3 h2:2@2");
+    ["h2", "h1", "h1"].into_iter().for_each(|host| server.succeed(host));
+    assert_eq!(server.running(), "h1:5@1 h1:6@3 h2:4@2");
+}
+
+#[test]
+fn options_that_an_agent_lacks_are_refused_at_the_start() {
+    let mut server = Server::new(&[1]);
+    for options in [json!({"user": "olga"}), json!({"stdout_only": true})] {
+        let mut start = start('a', 1, 0);
+        start.batch.options = serde_json::from_value(options).unwrap();
+        assert!(server.request(Request::Start(Box::new(start))).unwrap_err().detail.contains("too old"));
+    }
+    assert!(server.batches.is_empty());
+}

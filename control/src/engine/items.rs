@@ -1,15 +1,28 @@
 //! The jobs of a batch's items. They leave no events, and their tasks end only when the server has their output.
 
+use super::submit::new_job;
 use super::{Answer, Engine, Place, Refusal};
 use crate::model::job::{self, JobId, Task};
+use crate::model::options::{HostOptions, JobOptions, StageOptions};
 use crate::model::time::Now;
 use crate::session::TaskResult;
 
 impl Engine {
     /// Starts the job of an item on a host that has a session.
-    pub(crate) fn submit_item(&mut self, now: Now, author: &str, name: String, stage: job::Stage, host: &str) -> JobId {
+    pub(crate) fn submit_item(
+        &mut self,
+        now: Now,
+        author: &str,
+        name: String,
+        (stage, options): (job::Stage, HostOptions),
+        host: &str,
+    ) -> JobId {
         self.items.insert(self.last_job + 1);
-        self.submit_steps(now, author, name, None, false, vec![(stage, vec![host.to_owned()])])
+        let stages = vec![StageOptions { host: options, ..StageOptions::default() }];
+        let row = new_job(now, author.to_owned(), name, None, false);
+        self.create(now, row, vec![(stage, vec![host.to_owned()])], JobOptions { stages, ..JobOptions::default() });
+        self.settle(now);
+        self.last_job
     }
 
     /// Marks a job that was loaded as that of an item.

@@ -122,7 +122,7 @@ impl Engine {
     }
 
     /// Refuses what the agent of a host does not implement. One that has not sent its facts refuses the order.
-    fn check_agents(&self, hosts: &[String], action: &Action, options: &HostOptions) -> Result<(), Refusal> {
+    pub(crate) fn check_agents(&self, hosts: &[String], action: &Action, options: &HostOptions) -> Result<(), Refusal> {
         let is_one_file = matches!(action.view(), ActionView::Step(Step::Put(put), _) if !put.folder);
         let (fact, level, what) = match action.view() {
             ActionView::Step(step, _) => {
@@ -131,6 +131,10 @@ impl Engine {
                 }
                 let (fact, level) = step.level();
                 (fact, level, step.to_string())
+            }
+            ActionView::Command(_) if options.stdout_only => {
+                self.check_own_agents(hosts, "`stdout_only`")?;
+                ("stdout_only", 1, "stdout_only".to_owned())
             }
             ActionView::Command(_) | ActionView::File(_) | ActionView::Reboot => match options.names() {
                 names if names.is_empty() => return Ok(()),
@@ -239,7 +243,13 @@ impl Engine {
     }
 
     /// Adds a job with the hosts of each stage. This function sets all numbers.
-    fn create(&mut self, now: Now, mut row: job::Job, stages: Vec<StageHosts>, options: JobOptions) -> Answer {
+    pub(super) fn create(
+        &mut self,
+        now: Now,
+        mut row: job::Job,
+        stages: Vec<StageHosts>,
+        options: JobOptions,
+    ) -> Answer {
         self.open_tasks += stages.iter().map(|(_, hosts)| hosts.len()).sum::<usize>();
         self.last_job += 1;
         let id = self.last_job;
@@ -285,7 +295,13 @@ pub(crate) fn list_hosts<T: AsRef<str>>(mut hosts: impl Iterator<Item = T>) -> O
     }
 }
 
-fn new_job(now: Now, author: String, name: String, key: Option<(String, String)>, exclusive: bool) -> job::Job {
+pub(super) fn new_job(
+    now: Now,
+    author: String,
+    name: String,
+    key: Option<(String, String)>,
+    exclusive: bool,
+) -> job::Job {
     let (request_key, request_hash) = key.unzip();
     job::Job {
         id: 0,

@@ -1,5 +1,7 @@
 //! Batches: one command for each of many items, on whichever host is free.
 
+mod template;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -8,9 +10,13 @@ use serde::{Deserialize, Serialize};
 use super::action::{Action, Exec};
 use super::digest::Digest;
 use super::job::{JobId, NewStage, State};
+use super::options::{HostOptions, is_default};
 use super::select::Select;
 use super::text;
 use super::time::Time;
+use template::Field;
+#[doc(hidden)]
+pub use template::Template;
 
 /// Number of a batch. Batches are counted apart from jobs.
 pub type BatchId = u64;
@@ -29,6 +35,12 @@ pub const RETRIES_MAX: u32 = 100;
 
 /// The text in an argument that stands for the item.
 pub const PLACEHOLDER: &str = "{}";
+
+/// Longest text in place of that, in bytes.
+const PLACEHOLDER_MAX: usize = 64;
+
+/// The variable that has the item.
+const VARIABLE: &str = "HEARSAY_ITEM";
 
 /// Programs that run the word after `-c` as shell code.
 const SHELLS: [&str; 12] = ["ash", "bash", "csh", "dash", "fish", "flock", "ksh", "runuser", "sh", "su", "tcsh", "zsh"];
@@ -57,6 +69,21 @@ pub struct NewBatch {
     /// Time that one attempt may take. Without a value: [`NewStage::TIMEOUT`].
     #[serde(default, with = "super::duration::option", skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Duration>,
+    /// The options of each item's command. The values of variables, standard input and the script are secret.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub options: HostOptions,
+    /// File at the hosts with variables for the command.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub env_file: Option<String>,
+    /// The text that stands for the item, in place of [`PLACEHOLDER`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub placeholder: Option<String>,
+    /// True if GNU parallel's other replacement strings, such as `{.}`, are replaced too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub expand: bool,
+    /// Number of failed items at which the waiting ones are cancelled.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub max_failures: Option<u32>,
 }
 
 /// The part of a batch that never changes.
@@ -82,6 +109,21 @@ pub struct Batch {
     pub timeout: Duration,
     /// Time at which it was submitted.
     pub created_at: Time,
+    /// The options of each item's command. The values of variables, standard input and the script are secret.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub options: HostOptions,
+    /// File at the hosts with variables for the command.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub env_file: Option<String>,
+    /// The text that stands for the item, in place of [`PLACEHOLDER`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub placeholder: Option<String>,
+    /// True if GNU parallel's other replacement strings, such as `{.}`, are replaced too.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub expand: bool,
+    /// Number of failed items at which the waiting ones are cancelled.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub max_failures: Option<u32>,
 }
 
 /// The state of a batch, and the number of its items in each state.
@@ -130,13 +172,40 @@ pub struct Item {
     pub host: String,
     /// Hosts of its earlier attempts since the batch was started or retried, in order.
     pub earlier_hosts: Vec<String>,
+    /// The value of `{%}` in its last attempt, if the command has that.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub slot: Option<u32>,
 }
 
 impl NewBatch {
     /// Returns a batch that has no items yet.
     #[must_use]
     pub fn new(on: Select, command: Vec<String>) -> Self {
-        Self { on, command, count: None, items: None, artifact: None, retries: 0, timeout: None }
+        Self {
+            on,
+            command,
+            count: None,
+            items: None,
+            artifact: None,
+            retries: 0,
+            timeout: None,
+            options: HostOptions::default(),
+            env_file: None,
+            placeholder: None,
+            expand: false,
+            max_failures: None,
+        }
+    }
+
+    /// Returns the command of a batch that has passed its check.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn template(&self) -> Template<'_> {
+        Template {
+            command: &self.command,
+            placeholder: self.placeholder.as_deref().unwrap_or(PLACEHOLDER),
+            expand: self.expand,
+        }
     }
 
     /// Checks a batch that somebody sent.
@@ -159,32 +228,80 @@ impl NewBatch {
 
     /// Checks all but the items. `has_list` is false if they are numbers.
     pub(crate) fn check_command(&self, has_list: bool) -> Result<(), String> {
-        Action::Exec(Exec { command: self.command.clone(), env_file: None }).check()?;
-        if self.command[0].contains(PLACEHOLDER) || self.command[0].contains('=') {
-            return Err("`command` must begin with the name of a program, without `{}` or `=`. To set variables, \
-                        begin with: env NAME=VALUE"
-                .to_owned());
+        let action = self.action();
+        action.check()?;
+        if self.options.env.contains_key(VARIABLE) {
+            return Err(format!("`env` has {VARIABLE}, which the batch sets itself: choose another name"));
         }
-        if has_list && shell_code(&self.command).any(|code| code.contains(PLACEHOLDER)) {
-            return Err("`command` has `{}` in shell code, where an item could run as a command: write \
-                        \"$HEARSAY_ITEM\" there"
-                .to_owned());
-        }
-        let uses = 1 + self.command.iter().map(|word| word.matches(PLACEHOLDER).count()).sum::<usize>();
-        let length: usize = words(&self.command, "").iter().map(String::len).sum();
-        if length + uses * ITEM_BYTES_MAX > Action::BYTES_MAX {
-            return Err(format!(
-                "`command` could exceed {} bytes with an item: shorten it, or use `{{}}` less often",
-                Action::BYTES_MAX
-            ));
-        }
+        let mut options = self.options.clone();
+        options.env.insert(VARIABLE.to_owned(), "x".repeat(ITEM_BYTES_MAX));
+        options.check(&action)?;
+        self.check_template(has_list)?;
+        self.check_length()?;
         if self.retries > RETRIES_MAX {
             return Err(format!("`retries` is {}, and may be at most {RETRIES_MAX}", self.retries));
+        }
+        if self.max_failures == Some(0) {
+            return Err("`max_failures` is 0: leave it out, or write 1 to stop at the first failure".to_owned());
         }
         if self.timeout.is_some_and(|timeout| timeout.is_zero()) {
             return Err("`timeout` is 0: leave it out, or give an item some time".to_owned());
         }
         Ok(())
+    }
+
+    fn check_template(&self, has_list: bool) -> Result<(), String> {
+        let template = self.template();
+        if template.placeholder.is_empty() {
+            return Err("`placeholder` is empty: write a text that the command has nowhere else, such as @".to_owned());
+        }
+        text::check("`placeholder`", template.placeholder, PLACEHOLDER_MAX)?;
+        let program = &self.command[0];
+        let in_program = template.fields(program).next().map(|(text, _)| text);
+        if in_program.is_some() || program.contains('=') && self.options.script.is_none() {
+            return Err(format!(
+                "`command` must begin with the name of a program, without `{}` or `=`. To set variables, begin with: \
+                 env NAME=VALUE",
+                text::clean(in_program.unwrap_or(template.placeholder), PLACEHOLDER_MAX)
+            ));
+        }
+        if let Some((found, _)) = template.all_fields().find(|&(_, field)| field == Field::Unsupported) {
+            return Err(format!(
+                "`command` has `{}`, which cannot be expanded: an item is one column, and no Perl code runs. Use \
+                 {{}}, {{.}}, {{/}}, {{//}}, {{/.}}, {{#}} or {{%}}",
+                text::clean(found, PLACEHOLDER_MAX)
+            ));
+        }
+        let mut in_code = shell_code(&self.command).flat_map(|code| template.fields(code));
+        match in_code.find(|(_, field)| has_list && field.is_of_item()) {
+            None => Ok(()),
+            Some((found, field)) => {
+                let remedy = match field {
+                    Field::Item => format!("write \"${VARIABLE}\" there"),
+                    _ => format!("pass it as an argument, as in sh -c 'echo \"$1\"' sh {found}"),
+                };
+                Err(format!("`command` has `{found}` in shell code, where an item could run as a command: {remedy}"))
+            }
+        }
+    }
+
+    /// Refuses a command that the longest item would make too long.
+    fn check_length(&self) -> Result<(), String> {
+        let (template, prefix) = (self.template(), "env".len() + VARIABLE.len() + 1);
+        let uses = 1 + template.all_fields().count();
+        let length: usize = template.fill("", 0, 0).iter().map(String::len).sum();
+        if prefix + length + uses * ITEM_BYTES_MAX > Action::BYTES_MAX {
+            return Err(format!(
+                "`command` could exceed {} bytes with an item: shorten it, or use `{{}}` less often",
+                Action::BYTES_MAX
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the action without an item.
+    pub(crate) fn action(&self) -> Action {
+        Action::Exec(Exec { command: self.command.clone(), env_file: self.env_file.clone() })
     }
 
     pub(crate) fn timeout(&self) -> Duration {
@@ -232,10 +349,27 @@ fn shell_code(command: &[String]) -> impl Iterator<Item = &String> {
     })
 }
 
-/// Returns the command of an item. `env` sets the variable, so agents of every version can run it.
-pub(crate) fn words(command: &[String], item: &str) -> Vec<String> {
-    let prefix = ["env".to_owned(), format!("HEARSAY_ITEM={item}")];
-    prefix.into_iter().chain(command.iter().map(|word| word.replace(PLACEHOLDER, item))).collect()
+impl Batch {
+    pub(crate) fn template(&self) -> Template<'_> {
+        Template {
+            command: &self.command,
+            placeholder: self.placeholder.as_deref().unwrap_or(PLACEHOLDER),
+            expand: self.expand,
+        }
+    }
+
+    /// Returns the action of an item, with its options.
+    pub(crate) fn work(&self, item: &str, number: u32, slot: u32) -> (Action, HostOptions) {
+        let (mut command, mut options) = (self.template().fill(item, number, slot), self.options.clone());
+        if options.script.is_some() {
+            // The first word is the script's name.
+            options.env.insert(VARIABLE.to_owned(), item.to_owned());
+        } else {
+            // Agents of every version can run this.
+            command.splice(..0, ["env".to_owned(), format!("{VARIABLE}={item}")]);
+        }
+        (Action::Exec(Exec { command, env_file: self.env_file.clone() }), options)
+    }
 }
 
 impl Progress {
@@ -263,10 +397,45 @@ mod tests {
         serde_json::from_value::<NewBatch>(batch).unwrap().check()
     }
 
+    /// Returns a row as release a4a1164 stored it, with further keys.
+    fn stored(fields: &Value) -> Batch {
+        let mut row = json!({
+            "id": 1, "author": "olga", "command": ["mv", "{}", "{.}"], "hosts": {"h1": "default"}, "count": 1,
+            "list": null, "retries": 0, "timeout": "1h", "created_at": 5,
+        });
+        row.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        let batch: Batch = serde_json::from_value(row.clone()).unwrap();
+        assert_eq!(json!(batch), row);
+        batch
+    }
+
     #[test]
     fn an_item_is_put_in_once_and_stays_one_argument() {
-        let command = ["cp", "{}", "out/{}.{}"].map(str::to_owned);
-        assert_eq!(words(&command, "a {};"), ["env", "HEARSAY_ITEM=a {};", "cp", "a {};", "out/a {};.a {};"]);
+        let (action, _) = stored(&json!({"command": ["cp", "{}", "out/{}.{}"]})).work("a {};", 0, 1);
+        let expected = ["env", "HEARSAY_ITEM=a {};", "cp", "a {};", "out/a {};.a {};"];
+        assert_eq!(json!(action), json!({"exec": {"command": expected}}));
+    }
+
+    #[test]
+    fn stored_batches_keep_their_meaning() {
+        let (action, options) = stored(&json!({})).work("a.b", 0, 1);
+        assert_eq!(json!(action)["exec"], json!({"command": ["env", "HEARSAY_ITEM=a.b", "mv", "a.b", "{.}"]}));
+        assert_eq!(options, HostOptions::default());
+
+        let (action, options) = stored(&json!({
+            "options": {"user": "olga", "env": {"A": "1"}, "script": "id", "stdout_only": true},
+            "env_file": "/etc/a.env", "placeholder": "@", "expand": true, "max_failures": 3,
+        }))
+        .work("a.b", 0, 1);
+        assert_eq!(json!(action)["exec"], json!({"command": ["mv", "{}", "a"], "env_file": "/etc/a.env"}));
+        assert_eq!(json!(options)["env"], json!({"A": "1", "HEARSAY_ITEM": "a.b"}));
+    }
+
+    /// The server hashes this text for `Idempotency-Key`, and has hashes of earlier releases.
+    #[test]
+    fn a_request_without_options_keeps_its_json() {
+        let text = r#"{"on":"all","command":["id"],"count":1,"retries":0}"#;
+        assert_eq!(serde_json::to_string(&serde_json::from_str::<NewBatch>(text).unwrap()).unwrap(), text);
     }
 
     #[test]
@@ -300,6 +469,13 @@ mod tests {
             (json!({"count": 1, "command": ["echo", "{}".repeat(40)]}), "could exceed"),
             (json!({"count": 1, "retries": 101}), "at most 100"),
             (json!({"count": 1, "timeout": "0s"}), "`timeout` is 0"),
+            (json!({"count": 1, "max_failures": 0}), "`max_failures` is 0"),
+            (json!({"count": 1, "placeholder": ""}), "`placeholder` is empty"),
+            (json!({"count": 1, "placeholder": "z"}), "without `z`"),
+            (json!({"count": 1, "options": {"cwd": "srv"}}), "write an absolute path"),
+            (json!({"count": 1, "options": {"env": {"HEARSAY_ITEM": ""}}}), "the batch sets itself"),
+            (json!({"count": 1, "expand": true, "command": ["echo", "{2}"]}), "`{2}`, which cannot be expanded"),
+            (json!({"items": ["a"], "expand": true, "command": ["sh", "-c", "echo {#} {/}"]}), "`{/}` in shell code"),
         ] {
             let error = check(&fields).unwrap_err();
             assert!(error.contains(expected), "{error}");

@@ -69,6 +69,9 @@ pub struct HostOptions {
     /// `file`: `USER`, `USER:GROUP` or `:GROUP`.
     #[serde(skip_serializing_if = "is_default")]
     pub owner: Option<String>,
+    /// `exec`, in a batch: the log of a command that succeeds has nothing but its standard output.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stdout_only: bool,
 }
 
 /// An action with its options: the content of an order.
@@ -81,7 +84,7 @@ pub struct Work {
     pub options: HostOptions,
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -98,7 +101,15 @@ impl JobOptions {
         static NONE: StageOptions = StageOptions {
             name: None,
             parallel_percent: None,
-            host: HostOptions { user: None, cwd: None, env: BTreeMap::new(), stdin: None, script: None, owner: None },
+            host: HostOptions {
+                user: None,
+                cwd: None,
+                env: BTreeMap::new(),
+                stdin: None,
+                script: None,
+                owner: None,
+                stdout_only: false,
+            },
         };
         self.stages.get(index).unwrap_or(&NONE)
     }
@@ -116,12 +127,12 @@ impl StageOptions {
 
 impl HostOptions {
     /// The keys that these options add to the JSON of an action.
-    const KEYS: [&str; 6] = ["user", "cwd", "env", "stdin_base64", "script", "owner"];
+    const KEYS: [&str; 7] = ["user", "cwd", "env", "stdin_base64", "script", "owner", "stdout_only"];
 
     /// Returns the names of the options that are set.
     #[must_use]
     pub fn names(&self) -> Vec<&'static str> {
-        let Self { user, cwd, env, stdin, script, owner } = self;
+        let Self { user, cwd, env, stdin, script, owner, stdout_only } = self;
         let options = [
             ("user", user.is_some()),
             ("cwd", cwd.is_some()),
@@ -129,11 +140,12 @@ impl HostOptions {
             ("stdin", stdin.is_some()),
             ("script", script.is_some()),
             ("owner", owner.is_some()),
+            ("stdout_only", *stdout_only),
         ];
         options.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
     }
 
-    fn check(&self, action: &Action) -> Result<(), String> {
+    pub(super) fn check(&self, action: &Action) -> Result<(), String> {
         let belongs = |name: &&str| action.name() == if *name == "owner" { "file" } else { "exec" };
         if let Some(name) = self.names().into_iter().find(|name| !belongs(name)) {
             return Err(format!("`{}` has no option `{name}`: remove it", action.name()));
@@ -259,6 +271,7 @@ mod tests {
             stdin: Some(vec![0, 255]),
             script: Some("id\n".to_owned()),
             owner: Some(":adm".to_owned()),
+            stdout_only: true,
         };
         let json = Work::json(&exec(), &options);
         assert!(serde_json::from_str::<Action>(&json).is_err());

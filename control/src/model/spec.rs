@@ -188,7 +188,10 @@ impl ExecFields {
             _ => return Err("`exec` needs exactly one of `command`, `shell` and `script`"),
         };
         let stdin = stdin.map(String::into_bytes).or(stdin_base64);
-        Ok((Action::Exec(Exec { command, env_file }), HostOptions { user, cwd, env, stdin, script, owner: None }))
+        Ok((
+            Action::Exec(Exec { command, env_file }),
+            HostOptions { user, cwd, env, stdin, script, ..HostOptions::default() },
+        ))
     }
 }
 

@@ -43,9 +43,12 @@ pub(super) struct Launch<'a> {
     pub(super) step: Option<Step>,
 }
 
+type Pipes = [Option<PipeReader>; 2];
+
 /// A command at work.
 struct Running {
-    pipe: Option<PipeReader>,
+    /// The output, and standard error if that is apart.
+    pipes: Pipes,
     pid: Pid,
     /// Becomes readable when the command exits.
     exit: Option<OwnedFd>,
@@ -102,14 +105,15 @@ impl Launch<'_> {
             .current_dir(self.cwd.unwrap_or("/"));
         let spawn = || {
             self.check_cwd()?;
-            self.spawn(command).map_err(|error| format!("cannot run `{}`: {error}", program.display()))
+            self.spawn(command, task.holds_errors())
+                .map_err(|error| format!("cannot run `{}`: {error}", program.display()))
         };
-        let (pipe, pid) = match self.user {
+        let (pipes, pid) = match self.user {
             Some(user) => user.act(spawn)?,
             None => spawn()?,
         };
         processes::note(pid, task.folder.path());
-        Ok(Running { pipe: Some(pipe), pid, exit: processes::watch_exit(pid).ok(), status: None, has_children: true })
+        Ok(Running { pipes, pid, exit: processes::watch_exit(pid).ok(), status: None, has_children: true })
     }
 
     /// A failed start does not say whether the program or the directory is to blame.
@@ -128,12 +132,14 @@ impl Launch<'_> {
     }
 
     /// Runs as the command's user, who thus owns the pipe and may open `/dev/stdout`. Drops the pipe's writing ends.
-    fn spawn(&self, mut command: Command) -> io::Result<(PipeReader, Pid)> {
+    fn spawn(&self, mut command: Command, has_errors_apart: bool) -> io::Result<(Pipes, Pid)> {
         set_child_subreaper(Some(getpid()))?;
         let input = self.stdin.map(in_memory).transpose()?.map_or_else(Stdio::null, Stdio::from);
         let (pipe, output) = io::pipe()?;
-        let child = command.stdin(input).stdout(output.try_clone()?).stderr(output).spawn()?;
-        Ok((pipe, Pid::from_child(&child)))
+        let (error_pipe, errors) = has_errors_apart.then(io::pipe).transpose()?.unzip();
+        let errors = errors.map_or_else(|| output.try_clone(), Ok)?;
+        let child = command.stdin(input).stdout(output).stderr(errors).spawn()?;
+        Ok(([Some(pipe), error_pipe], Pid::from_child(&child)))
     }
 }
 
@@ -163,27 +169,31 @@ impl Running {
     /// Waits for output, a cancellation or the end of the command, but no longer than `time`.
     fn wait(&mut self, time: Duration, task: &mut Task<'_>) {
         let exit = self.exit.as_ref().filter(|_| self.status.is_none());
-        let [has_output, _] = task.wait(time, [self.pipe.as_ref().map(AsFd::as_fd), exit.map(AsFd::as_fd)]);
-        if has_output {
-            self.read(READ_MAX, task);
+        let [output, errors] = self.pipes.each_ref().map(|pipe| pipe.as_ref().map(AsFd::as_fd));
+        let is_ready = task.wait(time, [output, errors, exit.map(AsFd::as_fd)]);
+        for index in (0..self.pipes.len()).filter(|&index| is_ready[index]) {
+            self.read(index, READ_MAX, task);
         }
         self.reap();
     }
 
     /// Reads output that is there.
-    fn read(&mut self, max: usize, task: &mut Task<'_>) {
+    fn read(&mut self, index: usize, max: usize, task: &mut Task<'_>) {
         let mut bytes = vec![0; max];
-        match self.pipe.as_mut().map_or(Ok(0), |pipe| pipe.read(&mut bytes)) {
-            Ok(0) | Err(_) => self.pipe = None,
-            Ok(length) => task.write(&bytes[..length]),
+        match self.pipes[index].as_mut().map_or(Ok(0), |pipe| pipe.read(&mut bytes)) {
+            Ok(0) | Err(_) => self.pipes[index] = None,
+            Ok(length) if index == 0 => task.write(&bytes[..length]),
+            Ok(length) => task.write_error(&bytes[..length]),
         }
     }
 
-    /// Reads what the pipe still has. Daemons may hold it open, so there may never be an end.
+    /// Reads what the pipes still have. Daemons may hold them open, so there may never be an end.
     fn read_rest(&mut self, task: &mut Task<'_>) {
-        let left = self.pipe.as_ref().and_then(|pipe| ioctl_fionread(pipe).ok()).unwrap_or(0);
-        if left > 0 {
-            self.read(usize::try_from(left).unwrap_or(0), task);
+        for index in 0..self.pipes.len() {
+            let left = self.pipes[index].as_ref().and_then(|pipe| ioctl_fionread(pipe).ok()).unwrap_or(0);
+            if left > 0 {
+                self.read(index, usize::try_from(left).unwrap_or(0), task);
+            }
         }
     }
 

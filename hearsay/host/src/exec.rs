@@ -35,7 +35,14 @@ pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mu
 
 /// Returns the exit code.
 pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
-    launch(exec, None, options, task)
+    if options.stdout_only {
+        task.hold_errors();
+    }
+    let end = launch(exec, None, options, task);
+    if !matches!(end, Ok(0)) {
+        task.release_errors();
+    }
+    end
 }
 
 fn launch(exec: &Exec, step: Option<Step>, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {

@@ -30,6 +30,8 @@ pub(super) struct Task<'a> {
     log: Writer,
     /// The end of the log, which a full disk cannot take.
     tail: Vec<u8>,
+    /// The end of standard error and the warnings, while they are kept out of the log.
+    errors: Option<Vec<u8>>,
     /// Length of the log that the agent was woken for.
     announced: u64,
     next_announcement: Instant,
@@ -54,7 +56,7 @@ impl<'a> Task<'a> {
     pub(super) fn new(order: &'a Order, folder: &'a Folder<'a>) -> Self {
         let (begin, bell) = (Instant::now(), wake::create_for_runner(folder.path()).ok());
         let log = Writer::new(folder.path());
-        Self { order, folder, begin, log, tail: Vec::new(), announced: 0, next_announcement: begin, bell }
+        Self { order, folder, begin, log, tail: Vec::new(), errors: None, announced: 0, next_announcement: begin, bell }
     }
 
     /// Appends output to the log.
@@ -78,7 +80,34 @@ impl<'a> Task<'a> {
     }
 
     pub(super) fn warn(&mut self, warning: &str) {
-        self.say(&format!("hearsay: warning: {warning}"));
+        let line = format!("hearsay: warning: {warning}");
+        if self.holds_errors() { self.write_error(format!("{line}\n").as_bytes()) } else { self.say(&line) }
+    }
+
+    /// Keeps standard error and warnings out of the log from now on.
+    pub(super) fn hold_errors(&mut self) {
+        self.errors = Some(Vec::new());
+    }
+
+    pub(super) fn holds_errors(&self) -> bool {
+        self.errors.is_some()
+    }
+
+    /// Takes standard error while that is held. Only its end stays, from the start of a line if it has several.
+    pub(super) fn write_error(&mut self, bytes: &[u8]) {
+        let Some(errors) = &mut self.errors else { return };
+        errors.extend(bytes);
+        if let Some(excess) = errors.len().checked_sub(TAIL_MAX) {
+            let line = errors[excess..errors.len() - 1].iter().position(|byte| b"\r\n".contains(byte));
+            errors.drain(..excess + line.map_or(0, |end| end + 1));
+        }
+    }
+
+    /// Appends what was held to the log.
+    pub(super) fn release_errors(&mut self) {
+        if let Some(errors) = self.errors.take().filter(|errors| !errors.is_empty()) {
+            self.say(String::from_utf8_lossy(&errors).trim_end_matches('\n'));
+        }
     }
 
     /// Returns the rest of the order's time.

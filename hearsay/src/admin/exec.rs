@@ -26,6 +26,26 @@ pub(crate) struct Arguments {
     /// Program and its arguments. No shell reads them, unless --shell is given.
     #[arg(last = true, required_unless_present_any = ["shell", "script"])]
     command: Vec<String>,
+    #[command(flatten)]
+    launch: Launch,
+    /// Wait for earlier exclusive jobs on the same hosts, and let later ones wait.
+    #[arg(long)]
+    exclusive: bool,
+    /// Only print the hosts, and what the job would wait for.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    submit: Submit,
+    #[cfg(feature = "kafka")]
+    #[command(flatten)]
+    via: super::follow::via::Via,
+}
+
+/// Flags that say how a command runs. `batch run` has them too.
+#[derive(Debug, clap::Args)]
+pub(super) struct Launch {
     /// Run a line with sh: --shell 'df -h | tail -1'. Without LINE it is the words after --.
     #[arg(long, value_name = "LINE", conflicts_with = "script")]
     #[allow(clippy::option_option, reason = "clap's form of a flag whose value is optional")]
@@ -48,19 +68,6 @@ pub(crate) struct Arguments {
     /// File at the hosts with secrets for the command's environment: a line NAME=value for each.
     #[arg(long, value_name = "PATH")]
     env_file: Option<String>,
-    /// Wait for earlier exclusive jobs on the same hosts, and let later ones wait.
-    #[arg(long)]
-    exclusive: bool,
-    /// Only print the hosts, and what the job would wait for.
-    #[arg(long)]
-    dry_run: bool,
-    #[command(flatten)]
-    target: Target,
-    #[command(flatten)]
-    submit: Submit,
-    #[cfg(feature = "kafka")]
-    #[command(flatten)]
-    via: super::follow::via::Via,
 }
 
 /// The job of the arguments.
@@ -103,15 +110,29 @@ impl Arguments {
     }
 
     fn prepare(self) -> Result<Prepared, Error> {
-        let Self {
-            command, shell, script, stdin, user, cwd, env, env_file, exclusive, dry_run, target, submit, ..
-        } = self;
+        let Self { command, launch, exclusive, dry_run, target, submit, .. } = self;
+        let reads_input = launch.reads_input();
+        let (name, exec, options) = launch.read(command)?;
+        let mut spec = target.job(&name, Action::Exec(exec), options)?;
+        spec.job.exclusive = exclusive.then_some(true);
+        Ok(Prepared { spec, submit, dry_run, has_warned: reads_input || warn_of_input() })
+    }
+}
+
+impl Launch {
+    pub(super) fn reads_input(&self) -> bool {
+        self.stdin || self.script.as_deref().is_some_and(is_standard_input)
+    }
+
+    /// Returns a name for the job, its action and the options of that. It may execute this program again, so call it
+    /// before anything is read or printed.
+    pub(super) fn read(self, command: Vec<String>) -> Result<(String, Exec, HostOptions), Error> {
+        let Self { shell, script, stdin, user, cwd, env, env_file } = self;
         if env.iter().any(|variable| variable.contains('=')) {
             hide_values();
         }
         let mut options = HostOptions::default();
         (options.user, options.cwd, options.env) = (user, cwd, variables(&env)?);
-        let reads_input = stdin || script.as_deref().is_some_and(is_standard_input);
         if let Some(path) = &script {
             if stdin && is_standard_input(path) {
                 return Err(Error::Usage("--script and --stdin cannot both read standard input".to_owned()));
@@ -125,13 +146,11 @@ impl Arguments {
             }
         }
         let (name, command) = words(command, shell, script.as_deref())?;
-        let mut spec = target.job(&name, Action::Exec(Exec { command, env_file }), options)?;
-        spec.job.exclusive = exclusive.then_some(true);
-        Ok(Prepared { spec, submit, dry_run, has_warned: reads_input || warn_of_input() })
+        Ok((name, Exec { command, env_file }, options))
     }
 }
 
-fn is_standard_input(path: &Path) -> bool {
+pub(super) fn is_standard_input(path: &Path) -> bool {
     path == "-" || path == "/dev/stdin"
 }
 

@@ -150,7 +150,7 @@ pub(super) async fn check(client: &Client, spec: &JobSpec) -> Result<(), Error> 
     ask_for_plan(client, spec).await.map(drop)
 }
 
-async fn ask_for_plan(client: &Client, spec: &JobSpec) -> Result<String, Error> {
+pub(super) async fn ask_for_plan(client: &Client, spec: &JobSpec) -> Result<String, Error> {
     client.send("POST", "/api/jobs?dry_run=true", &serde_json::to_string(spec).map_err(Error::failed)?).await
 }
 

@@ -56,7 +56,7 @@ pub(super) struct StageView {
 }
 
 #[derive(Serialize)]
-struct OptionsView {
+pub(super) struct OptionsView {
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,6 +71,8 @@ struct OptionsView {
     script_bytes: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     script: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stdout_only: bool,
 }
 
 impl View {
@@ -94,14 +96,10 @@ impl From<Task> for TaskView {
     }
 }
 
-impl StageView {
-    pub(super) fn new(mut stage: Stage, options: &JobOptions, sight: Sight) -> Self {
-        if let Action::File(file) = &mut stage.action {
-            file.content = None;
-        }
-        let options = options.stage((stage.number as usize).saturating_sub(1));
-        let HostOptions { user, cwd, env, stdin, script, owner, .. } = &options.host;
-        let shown = OptionsView {
+impl OptionsView {
+    pub(super) fn new(options: &HostOptions, sight: Sight) -> Self {
+        let HostOptions { user, cwd, env, stdin, script, owner, .. } = options;
+        Self {
             user: user.clone(),
             cwd: cwd.clone(),
             owner: owner.clone(),
@@ -109,12 +107,22 @@ impl StageView {
             stdin_bytes: stdin.as_ref().map(Vec::len),
             script_bytes: script.as_ref().map(String::len),
             script: script.clone().filter(|_| sight == Sight::Operator),
-        };
+            stdout_only: options.stdout_only,
+        }
+    }
+}
+
+impl StageView {
+    pub(super) fn new(mut stage: Stage, options: &JobOptions, sight: Sight) -> Self {
+        if let Action::File(file) = &mut stage.action {
+            file.content = None;
+        }
+        let options = options.stage((stage.number as usize).saturating_sub(1));
         let step = stage.action.view().into_step().map(|step| step.to_string());
         Self {
             name: options.name.clone(),
             step,
-            options: shown,
+            options: OptionsView::new(&options.host, sight),
             output_hidden: sight.hides_output(&stage.action),
             stage,
         }

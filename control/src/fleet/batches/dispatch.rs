@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use serde::Deserialize;
 
 use super::{Change, Fleet, Run};
-use crate::model::action::{Action, Exec};
-use crate::model::batch::{self, BatchId, Item};
+use crate::model::batch::{BatchId, Item};
 use crate::model::job::{self, State};
 use crate::model::time::Now;
 
@@ -118,6 +117,8 @@ impl Fleet {
         let Some(run) = self.batches.change(id) else { return false };
         let was_blocked = run.again.len() == AGAIN_MAX;
         let (number, item, earlier_hosts) = run.take(choice);
+        let slot = run.row.template().has_slot().then(|| run.free_slot());
+        let (action, options) = run.row.work(&item, number, slot.unwrap_or(0));
         let (progress, row) = (&mut run.progress, &run.row);
         (progress.pending, progress.running) = (progress.pending - 1, progress.running + 1);
         (progress.state, progress.reason) = (State::Running, None);
@@ -125,14 +126,16 @@ impl Fleet {
             job: 0,
             number: 0,
             state: State::Pending,
-            action: Action::Exec(Exec { command: batch::words(&row.command, &item), env_file: None }),
+            action,
             parallel: 0,
             tolerate: 0,
             wait: None,
             timeout: row.timeout,
         };
-        let job = self.engine.submit_item(now, &row.author, format!("batch {id} item {number}"), stage, host);
-        let item = Item { number, item, state: State::Running, reason: None, job, host: host.into(), earlier_hosts };
+        let job =
+            self.engine.submit_item(now, &row.author, format!("batch {id} item {number}"), (stage, options), host);
+        let item =
+            Item { number, item, state: State::Running, reason: None, job, host: host.into(), earlier_hosts, slot };
         self.save_batch(Change::Item(id, item.clone()));
         self.batches.add_running(id, item);
         was_blocked
@@ -140,6 +143,14 @@ impl Fleet {
 }
 
 impl Run {
+    /// Returns the lowest value of `{%}` that no running item has.
+    fn free_slot(&self) -> u32 {
+        let count = self.slots.len() as u32;
+        let has_gap = self.slots.last().is_some_and(|&last| last > count);
+        let gap = || (1..).zip(&self.slots).find(|(free, taken)| free != *taken).map(|(free, _)| free);
+        has_gap.then(gap).flatten().unwrap_or(count + 1)
+    }
+
     /// Takes an item. Returns its number, its text, and the hosts of its attempts so far.
     fn take(&mut self, choice: Choice) -> (u32, String, Vec<String>) {
         if let Choice::Again(index) = choice

@@ -17,7 +17,13 @@ const ABSENCE: Duration = Duration::from_secs(60);
 
 impl Run {
     fn may_repeat(&self, item: &Item) -> bool {
-        item.earlier_hosts.len() < self.row.retries as usize && self.progress.cancelled_at.is_none()
+        item.earlier_hosts.len() < self.row.retries as usize
+            && self.progress.cancelled_at.is_none()
+            && !self.has_failed_enough()
+    }
+
+    fn has_failed_enough(&self) -> bool {
+        self.row.max_failures.is_some_and(|max| self.progress.failed >= max)
     }
 }
 
@@ -33,17 +39,25 @@ impl Fleet {
         let is_repeated = task.state == State::Failed && run.may_repeat(&item);
         (item.state, item.reason) = (if is_repeated { State::Pending } else { task.state }, task.reason.clone());
         run.progress.running -= 1;
+        if let Some(slot) = &item.slot {
+            run.slots.remove(slot);
+        }
         *match item.state {
             State::Successful => &mut run.progress.successful,
             State::Failed => &mut run.progress.failed,
             State::Canceled => &mut run.progress.canceled,
             State::Pending | State::Running => &mut run.progress.pending,
         } += 1;
+        let failures = (run.has_failed_enough() && run.progress.pending > 0).then_some(run.progress.failed);
         if is_repeated {
             run.again.push_back(item.clone());
             batches.is_stirred = true;
         }
         self.save_batch(Change::Item(id, item));
+        if let Some(failures) = failures {
+            let plural = if failures == 1 { "" } else { "s" };
+            self.drop_pending(id, &format!("stopped after {failures} failed item{plural}"));
+        }
         // A lost attempt says nothing about the command on that host.
         if task.reported_at.is_some() && task.state != State::Canceled {
             self.judge_host(now, id, &task.host, task.state == State::Successful);

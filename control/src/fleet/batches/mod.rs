@@ -63,6 +63,8 @@ struct Run {
     again: VecDeque<Item>,
     /// Recent results of its hosts. A restart forgets them.
     records: BTreeMap<String, Record>,
+    /// The values of `{%}` that its running items have.
+    slots: BTreeSet<u32>,
 }
 
 #[derive(Debug, Default)]
@@ -106,12 +108,15 @@ impl Batches {
     }
 
     fn add(&mut self, row: Batch, progress: Progress) {
-        let (ahead, again, records) = Default::default();
-        self.open.insert(row.id, Run { read: progress.next, row, progress, ahead, again, records });
+        let (ahead, again, records, slots) = Default::default();
+        self.open.insert(row.id, Run { read: progress.next, row, progress, ahead, again, records, slots });
         self.is_stirred = true;
     }
 
     fn add_running(&mut self, batch: BatchId, item: Item) {
+        if let Some(run) = self.open.get_mut(&batch) {
+            run.slots.extend(item.slot);
+        }
         self.busy.entry(item.host.clone()).or_default().insert(item.job);
         self.running.insert(item.job, (batch, item));
     }

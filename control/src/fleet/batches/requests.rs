@@ -2,7 +2,7 @@
 
 use super::{Change, Fleet, Request, SavedBatch, Start};
 use crate::engine::{Answer, Problem, Refusal, refuse};
-use crate::model::batch::{self, Batch, BatchId, Progress};
+use crate::model::batch::{self, Batch, BatchId, NewBatch, Progress};
 use crate::model::job::{JobId, State};
 use crate::model::text;
 use crate::model::time::Now;
@@ -45,13 +45,29 @@ impl Fleet {
         let chosen = new.on.choose(self.engine.host_rows()).map_err(|detail| invalid(format!("`on`: {detail}")))?;
         let rows = chosen.iter().filter_map(|host| self.engine.host_row(host));
         let hosts = rows.map(|row| (row.name.clone(), row.cluster.clone())).collect();
+        self.engine.check_agents(&chosen, &new.action(), &new.options)?;
         self.check_batch_room()?;
         self.batches.last += 1;
         let (id, timeout, retries) = (self.batches.last, new.timeout(), new.retries);
         let detail = format!("{count} × {}", text::clean(&new.command.join(" "), TEXT_MAX));
         self.record_batch(now, &author, "batch.started", id, None, &detail);
-        let row =
-            Batch { id, author, command: new.command, hosts, count, list, retries, timeout, created_at: now.wall };
+        let NewBatch { command, options, env_file, placeholder, expand, max_failures, .. } = new;
+        let row = Batch {
+            id,
+            author,
+            command,
+            hosts,
+            count,
+            list,
+            retries,
+            timeout,
+            created_at: now.wall,
+            options,
+            env_file,
+            placeholder,
+            expand,
+            max_failures,
+        };
         let progress = round(count, 0, 0);
         self.save_batch(Change::Add(Box::new(SavedBatch::new(row.clone(), progress.clone())), key));
         self.batches.add(row, progress);

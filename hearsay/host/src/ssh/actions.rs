@@ -23,6 +23,9 @@ const RESTART_PAUSE: Duration = Duration::from_secs(2);
 /// Runs the order of the agent with this folder. Returns the exit code of its action.
 pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, Stop> {
     match work.action.view() {
+        ActionView::Command(_) if work.options.stdout_only => {
+            Err("`stdout_only` needs an agent on the host itself, and this one is reached by SSH".to_owned().into())
+        }
         ActionView::Command(exec) => run_command(&Remote::read(data)?, exec, &work.options, task),
         ActionView::File(file) => put(&Remote::read(data)?, file, None, work.options.owner.as_deref(), task),
         ActionView::Step(step @ Step::Put(_), _) if !work.options.names().is_empty() => {

@@ -147,7 +147,7 @@ async fn print(
     loop {
         let path = format!("/api/batches/{id}/output?number={}&offset={}", at.number, at.offset);
         let Page { batch, parts, next } = parse(&persist(client, "GET", &path).await?)?;
-        printer.parts(&parts)?;
+        printer.parts(&batch, &parts)?;
         let Some(next) = next else { return Ok((batch, None)) };
         let ended = batch.count - batch.pending - batch.running;
         // A few more items may have ended, but asking for each one would keep the server busy.

@@ -1,5 +1,6 @@
 //! `hearsay batch`
 
+mod dry_run;
 mod follow;
 mod print;
 mod show;
@@ -15,7 +16,7 @@ use follow::Follow;
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Run a command once for each item, and print the output in their order. Ctrl-C cancels it.
-    Run(start::Arguments),
+    Run(Box<start::Arguments>),
     /// List the batches, the newest first.
     Ls {
         /// Most batches. 0: all.

@@ -14,6 +14,10 @@ use crate::client::parse;
 use crate::error::Error;
 use crate::output::{self, escape};
 
+/// Most bytes and lines that are shown of a failed item whose batch has only standard output.
+const END_BYTES_MAX: usize = 1024;
+const END_LINES_MAX: usize = 5;
+
 /// Consecutive bytes of an item's output.
 #[derive(Deserialize)]
 struct Part {
@@ -40,6 +44,8 @@ pub(super) struct Printer {
     pub(super) has_gaps: bool,
     /// The last thing that the batch was said to wait for.
     obstacle: Option<String>,
+    /// The last bytes of an item that are kept from standard output.
+    withheld: Vec<u8>,
 }
 
 impl Printer {
@@ -49,7 +55,7 @@ impl Printer {
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr_with_hz(10));
         let (bar, is_terminal) =
             (bar.with_style(style).with_finish(ProgressFinish::AndClear), io::stdout().is_terminal());
-        Self { bar, is_json, is_terminal, is_in_line: false, has_gaps: false, obstacle: None }
+        Self { bar, is_json, is_terminal, is_in_line: false, has_gaps: false, obstacle: None, withheld: Vec::new() }
     }
 
     pub(super) fn progress(&mut self, batch: &Batch) {
@@ -77,14 +83,14 @@ impl Printer {
     }
 
     /// Writes parts to standard output, and says on standard error which items did not succeed.
-    pub(super) fn parts(&mut self, parts: &[Box<RawValue>]) -> Result<(), Error> {
+    pub(super) fn parts(&mut self, batch: &Batch, parts: &[Box<RawValue>]) -> Result<(), Error> {
         if parts.is_empty() {
             return Ok(());
         }
-        self.bar.clone().suspend(|| parts.iter().try_for_each(|json| self.part(json.get())))
+        self.bar.clone().suspend(|| parts.iter().try_for_each(|json| self.part(json.get(), batch.options.stdout_only)))
     }
 
-    fn part(&mut self, json: &str) -> Result<(), Error> {
+    fn part(&mut self, json: &str, stdout_only: bool) -> Result<(), Error> {
         let Part { number, item, state, reason, job, host, lost, text, base64, last } = parse(json)?;
         self.has_gaps |= lost > 0;
         if self.is_json {
@@ -97,13 +103,22 @@ impl Printer {
             Some(encoded) => STANDARD.decode(encoded).map_err(Error::failed)?,
             None => text.unwrap_or_default().into_bytes(),
         };
-        if self.is_terminal {
+        if stdout_only && state != State::Successful {
+            // The host has appended standard error.
+            self.withheld.extend(bytes);
+            self.withheld.drain(..self.withheld.len().saturating_sub(END_BYTES_MAX));
+        } else if self.is_terminal {
             self.show(&bytes, last)?;
         } else {
             output::write(&bytes)?;
         }
         if last && state == State::Failed {
             output::complain(failure(number, &item, &host, job, reason.as_deref()));
+        }
+        if last {
+            let end = String::from_utf8_lossy(&std::mem::take(&mut self.withheld)).into_owned();
+            let lines: Vec<&str> = end.lines().rev().take(END_LINES_MAX).filter(|_| state == State::Failed).collect();
+            lines.into_iter().rev().for_each(|line| output::ask(format_args!("  {}\n", escape(line))));
         }
         Ok(())
     }

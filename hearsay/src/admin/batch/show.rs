@@ -1,6 +1,6 @@
 //! Batches and items for people: `hearsay batch ls` and `show`.
 
-use control::model::batch::{BatchId, Item};
+use control::model::batch::{BatchId, Item, PLACEHOLDER};
 use control::model::job::State;
 use control::model::time::Time;
 use serde::Deserialize;
@@ -38,12 +38,49 @@ pub(super) struct Batch {
     ended_at: Option<Time>,
     #[serde(default)]
     pub(super) replayed: bool,
+    #[serde(default)]
+    pub(super) options: Options,
+    env_file: Option<String>,
+    placeholder: Option<String>,
+    #[serde(default)]
+    expand: bool,
+    max_failures: Option<u32>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Options {
+    user: Option<String>,
+    cwd: Option<String>,
+    env_names: Vec<String>,
+    stdin_bytes: Option<u64>,
+    script_bytes: Option<u64>,
+    pub(super) stdout_only: bool,
 }
 
 impl Batch {
     fn command(&self) -> String {
         let word = |word: &String| if word == "{}" { word.clone() } else { quote(word) };
         escape(&self.command.iter().map(word).collect::<Vec<_>>().join(" "))
+    }
+
+    /// Returns a line with the options that are set, if there are any.
+    fn settings(&self) -> String {
+        let Options { user, cwd, env_names, stdin_bytes, script_bytes, stdout_only } = &self.options;
+        let settings = [
+            user.as_ref().map(|user| format!("user {user}")),
+            cwd.as_ref().map(|cwd| format!("cwd {cwd}")),
+            (!env_names.is_empty()).then(|| format!("env {}", env_names.join(" "))),
+            self.env_file.as_ref().map(|path| format!("env file {path}")),
+            stdin_bytes.map(|bytes| format!("stdin of {bytes} bytes")),
+            script_bytes.map(|bytes| format!("script of {bytes} bytes")),
+            self.placeholder.as_ref().filter(|text| *text != PLACEHOLDER).map(|text| format!("placeholder {text}")),
+            self.expand.then(|| "expand".to_owned()),
+            stdout_only.then(|| "stdout only".to_owned()),
+            self.max_failures.map(|max| format!("max failures {max}")),
+        ];
+        let line = escape(&settings.into_iter().flatten().collect::<Vec<_>>().join(" · "));
+        if line.is_empty() { line } else { format!("\n{line}") }
     }
 
     fn took(&self) -> Option<String> {
@@ -61,6 +98,10 @@ impl Batch {
         let reason = reason.map(|reason| format!(" ({})", escape(reason))).unwrap_or_default();
         format!("batch {id} {}: {successful} successful{}{took}{reason}", self.state.name(), others.collect::<String>())
     }
+}
+
+pub(super) fn name_hosts(hosts: &[String]) -> String {
+    if hosts.len() > 10 { format!("{} hosts", hosts.len()) } else { hosts.join(" ") }
 }
 
 /// Returns the beginning of a text, fit for a terminal.
@@ -117,11 +158,12 @@ pub(super) async fn one(client: &Client, id: BatchId, limit: usize, json: bool) 
     }
     let batch: Batch = parse(&text)?;
     let Batch { count, author, created_at, retries, timeout, hosts, .. } = &batch;
-    let hosts = if hosts.len() > 10 { format!("{} hosts", hosts.len()) } else { hosts.join(" ") };
+    let hosts = name_hosts(hosts);
     output::print(format_args!(
-        "{}\n{}\n{count} items on {hosts} · retries {retries} · timeout {timeout} · by {author} at {created_at}",
+        "{}\n{}\n{count} items on {hosts} · retries {retries} · timeout {timeout} · by {author} at {created_at}{}",
         batch.summary(),
-        batch.command()
+        batch.command(),
+        batch.settings()
     ))?;
     let limit = if limit == 0 { usize::MAX } else { limit };
     let mut rows = vec![["NUMBER", "STATE", "HOST", "JOB", "ATTEMPTS", "ITEM", "REASON"].map(str::to_owned)];

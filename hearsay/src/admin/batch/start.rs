@@ -10,7 +10,10 @@ use control::model::digest::Digest;
 use control::model::duration;
 use control::model::select::Select;
 
+use super::dry_run;
 use super::follow::Follow;
+use super::show::shorten;
+use crate::admin::exec::{Launch, is_standard_input};
 use crate::admin::{artifact, input, submit, target};
 use crate::client::Client;
 use crate::error::Error;
@@ -23,13 +26,14 @@ const EXAMPLES: &str = "\
 Examples:
   hearsay batch run --on all --count 1000 -- factor {}
   hearsay batch run --on role=worker --each inputs.txt --retries 2 --detach -- gzip {}
+  hearsay batch run --on all --each videos.txt --expand --dry-run -- ffmpeg -i {} {.}.mp3
   ls /shared/*.wav | hearsay batch run --on all --each - -- sh -c 'flac \"$HEARSAY_ITEM\"'";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, group(clap::ArgGroup::new("items").required(true)))]
 pub(crate) struct Arguments {
     /// Program and its arguments, in which {} stands for the item. It is also in the variable HEARSAY_ITEM.
-    #[arg(last = true, required = true)]
+    #[arg(last = true, required_unless_present_any = ["shell", "script"])]
     command: Vec<String>,
     /// Choice of hosts, as for `hearsay exec`. Each runs one item per processor, or as many as its label `slots` says.
     #[arg(long, value_name = "HOSTS")]
@@ -47,6 +51,22 @@ pub(crate) struct Arguments {
     /// Time that one attempt may take. Default: 1h.
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     timeout: Option<Duration>,
+    /// Start no further item when this many have failed, after their retries. Running ones go on.
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    max_failures: Option<u32>,
+    /// Also replace GNU parallel's {.} (without extension), {/} (name), {//} (folder), {/.}, {#} (number from 1) and
+    /// {%} (slot).
+    #[arg(long)]
+    expand: bool,
+    /// Text that stands for the item in place of {}, which then stays as it is.
+    #[arg(long, short = 'I', value_name = "TEXT")]
+    placeholder: Option<String>,
+    /// Keep standard error out of the output. For an item that fails, its last lines are shown on standard error.
+    #[arg(long)]
+    stdout_only: bool,
+    /// Only print the command of each item, and the hosts.
+    #[arg(long)]
+    dry_run: bool,
     /// Key of the request. The same key means the same batch, so a repeated command starts nothing twice.
     #[arg(long, value_parser = submit::key)]
     key: Option<String>,
@@ -56,27 +76,40 @@ pub(crate) struct Arguments {
     /// Print only the result, without the output of the items.
     #[arg(long, short, conflicts_with = "detach")]
     quiet: bool,
+    #[command(flatten, next_help_heading = "Command")]
+    launch: Launch,
 }
 
 impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { command, on, count, each, retries, timeout, key, detach, quiet } = self;
+        let Self { command, on, count, each, key, detach, quiet, launch, .. } = self;
+        if launch.reads_input() && each.as_deref().is_some_and(is_standard_input) {
+            let remedy = "write the items into a file";
+            return Err(Error::Usage(format!("--each cannot share standard input with --stdin or --script: {remedy}")));
+        }
+        let (_, exec, options) = launch.read(command)?;
         let on = Select::try_from(target::read_lists(&on, Path::new(""))?).map_err(Error::Usage)?;
-        let mut batch = NewBatch::new(on, command);
-        (batch.count, batch.retries, batch.timeout) = (count, retries, timeout);
+        let mut batch = NewBatch::new(on, exec.command);
+        (batch.count, batch.retries, batch.timeout) = (count, self.retries, self.timeout);
+        (batch.options, batch.env_file, batch.max_failures) = (options, exec.env_file, self.max_failures);
+        (batch.options.stdout_only, batch.placeholder, batch.expand) =
+            (self.stdout_only, self.placeholder, self.expand);
         // Before a long list is read and uploaded.
         batch.items = each.is_some().then(|| vec![String::new()]);
         batch.check().map_err(Error::Usage)?;
-        if let [program] = &batch.command[..]
-            && program.contains([' ', '|', ';', '&', '>'])
-        {
-            output::complain("warning: the whole command is taken as the name of a program. For a shell: sh -c 'LINE'");
+        warn_of_unexpanded(&batch);
+        let has_variable = batch.command.iter().chain(&batch.options.script).any(|it| it.contains("HEARSAY_ITEM"));
+        if each.is_some() && !has_variable && !batch.template().has_item() {
+            let placeholder = batch.placeholder.as_deref().unwrap_or(batch::PLACEHOLDER);
+            output::complain(format_args!(
+                "warning: the command has no {placeholder}, so it gets the item only in HEARSAY_ITEM"
+            ));
         }
-        if let Some(path) = each {
-            if !batch.command.iter().any(|word| word.contains("{}") || word.contains("HEARSAY_ITEM")) {
-                output::complain("warning: the command has no {}, so it gets the item only in HEARSAY_ITEM");
-            }
-            let text = read_list(&path)?;
+        let list = each.as_deref().map(read_list).transpose()?;
+        if self.dry_run {
+            return dry_run::print(client, &batch, list.as_deref(), json).await;
+        }
+        if let Some(text) = list {
             let items = text.lines().filter_map(batch::item_of_line);
             (batch.items, batch.artifact) = match text.len() {
                 ..=INLINE_MAX => (Some(items.map(str::to_owned).collect()), None),
@@ -86,6 +119,19 @@ impl Arguments {
         let follow = Follow::new(detach, !quiet, json)?;
         let body = serde_json::to_string(&batch).map_err(Error::failed)?;
         follow.run(client, &submit::send(client, "/api/batches", &body, key).await?).await
+    }
+}
+
+/// Warns of GNU parallel's replacement strings. An explicit placeholder says that the rest is meant as it is.
+fn warn_of_unexpanded(batch: &NewBatch) {
+    let quoted: Vec<String> =
+        batch.template().unexpanded().into_iter().map(|it| format!("`{}`", shorten(it))).collect();
+    if !quoted.is_empty() && batch.placeholder.is_none() {
+        output::complain(format_args!(
+            "warning: the command gets {} unchanged. Add --expand to replace as GNU parallel does, or -I '{{}}' to \
+             mute this",
+            quoted.join(", ")
+        ));
     }
 }
 

@@ -1,5 +1,7 @@
 //! Batches from the command line, on the hosts of `hearsay demo`.
 
+mod options;
+
 use std::fs;
 use std::io::Write as _;
 use std::process::Stdio;

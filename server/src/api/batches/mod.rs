@@ -13,13 +13,14 @@ use axum::{Extension, Json};
 use control::engine::Answer;
 use control::fleet::batches::{Request, SavedBatch, Start};
 use control::model::account::Role;
-use control::model::batch::{Batch, BatchId, Item, NewBatch, Progress};
+use control::model::batch::{Batch, BatchId, Item, NewBatch, PLACEHOLDER, Progress};
 use control::model::job;
 use control::model::time::Time;
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
-use super::access::Account;
+use super::access::{Account, Sight};
+use super::job_view::OptionsView;
 use super::jobs::request_key;
 use super::{App, Routes, Shares, broken, limit, problem};
 use crate::driver::Message;
@@ -49,6 +50,11 @@ struct View {
     retries: u32,
     #[serde(with = "control::model::duration")]
     timeout: Duration,
+    options: OptionsView,
+    env_file: Option<String>,
+    placeholder: String,
+    expand: bool,
+    max_failures: Option<u32>,
     created_at: Time,
     ended_at: Option<Time>,
     /// True in the response to a request whose key had this batch already.
@@ -78,7 +84,22 @@ pub(super) fn routes() -> Routes {
 
 impl From<SavedBatch> for View {
     fn from(saved: SavedBatch) -> Self {
-        let Batch { id, author, command, hosts, count, retries, timeout, created_at, .. } = saved.batch;
+        let Batch {
+            id,
+            author,
+            command,
+            hosts,
+            count,
+            retries,
+            timeout,
+            created_at,
+            options,
+            env_file,
+            placeholder,
+            expand,
+            max_failures,
+            ..
+        } = saved.batch;
         let Progress { state, reason, pending, running, successful, failed, canceled, ended_at, .. } = saved.progress;
         Self {
             id,
@@ -95,6 +116,12 @@ impl From<SavedBatch> for View {
             hosts: hosts.into_keys().collect(),
             retries,
             timeout,
+            // An operator finds the script in the job of an item.
+            options: OptionsView::new(&options, Sight::Viewer),
+            env_file,
+            placeholder: placeholder.unwrap_or_else(|| PLACEHOLDER.to_owned()),
+            expand,
+            max_failures,
             created_at,
             ended_at,
             replayed: false,

@@ -1,0 +1,187 @@
+//! The texts in a batch's command that stand for the item: the placeholder, and GNU parallel's replacement strings.
+
+use super::PLACEHOLDER;
+
+/// A command, and the way in which items are put into it.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct Template<'a> {
+    pub(super) command: &'a [String],
+    /// Not empty.
+    pub(super) placeholder: &'a str,
+    pub(super) expand: bool,
+}
+
+/// The meaning of a replacement string.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Field {
+    Item,
+    WithoutExtension,
+    Name,
+    Folder,
+    NameWithoutExtension,
+    Sequence,
+    Slot,
+    /// Perl code, or another column than the only one.
+    Unsupported,
+}
+
+/// The ends of replacement strings. They follow `{` and the number of a column, if there is one.
+const ENDS: [(&str, Field); 7] = [
+    ("}", Field::Item),
+    (".}", Field::WithoutExtension),
+    ("/}", Field::Name),
+    ("//}", Field::Folder),
+    ("/.}", Field::NameWithoutExtension),
+    ("#}", Field::Sequence),
+    ("%}", Field::Slot),
+];
+
+impl<'a> Template<'a> {
+    /// Returns program and arguments for an item. `number` counts from 0, and `slot` from 1.
+    #[must_use]
+    pub fn fill(&self, item: &str, number: u32, slot: u32) -> Vec<String> {
+        let (sequence, slot) = ((u64::from(number) + 1).to_string(), slot.to_string());
+        let name = item.rsplit('/').next().unwrap_or(item);
+        let value = |(text, field)| match field {
+            None | Some(Field::Unsupported) => text,
+            Some(Field::Item) => item,
+            Some(Field::WithoutExtension) => without_extension(item),
+            Some(Field::Name) => name,
+            Some(Field::Folder) => folder(item),
+            Some(Field::NameWithoutExtension) => without_extension(name),
+            Some(Field::Sequence) => &sequence,
+            Some(Field::Slot) => &slot,
+        };
+        self.command.iter().map(|word| self.pieces(word).into_iter().map(value).collect()).collect()
+    }
+
+    /// Returns whether some part of the item is put into the command.
+    #[must_use]
+    pub fn has_item(&self) -> bool {
+        self.all_fields().any(|(_, field)| field.is_of_item())
+    }
+
+    /// Returns the texts that GNU parallel would replace and this template does not, each once.
+    #[must_use]
+    pub fn unexpanded(&self) -> Vec<&'a str> {
+        let expanding = Self { expand: true, ..*self };
+        let texts = expanding.all_fields().map(|(text, _)| text);
+        let mut seen = std::collections::BTreeSet::from([self.placeholder]);
+        texts.filter(|text| !self.expand && seen.insert(text)).collect()
+    }
+
+    pub(crate) fn has_slot(&self) -> bool {
+        self.expand && self.all_fields().any(|(_, field)| field == Field::Slot)
+    }
+
+    pub(super) fn all_fields(self) -> impl Iterator<Item = (&'a str, Field)> {
+        self.command.iter().flat_map(move |word| self.fields(word))
+    }
+
+    pub(super) fn fields(self, word: &'a str) -> impl Iterator<Item = (&'a str, Field)> {
+        self.pieces(word).into_iter().filter_map(|(text, field)| Some((text, field?)))
+    }
+
+    /// Splits a word into plain texts and those that are replaced.
+    fn pieces(self, word: &'a str) -> Vec<(&'a str, Option<Field>)> {
+        let (mut pieces, mut done, code_end) = (Vec::new(), 0, word.rfind("=}"));
+        for (at, _) in word.char_indices() {
+            let rest = &word[at..];
+            let found = match rest {
+                _ if at < done => None,
+                _ if rest.starts_with(self.placeholder) => Some((self.placeholder.len(), Field::Item)),
+                _ if self.expand => replacement(rest, code_end > Some(at))
+                    .filter(|&(_, field)| field != Field::Item || self.placeholder == PLACEHOLDER),
+                _ => None,
+            };
+            if let Some((length, field)) = found {
+                pieces.extend([(&word[done..at], None), (&rest[..length], Some(field))]);
+                done = at + length;
+            }
+        }
+        pieces.push((&word[done..], None));
+        pieces
+    }
+}
+
+impl Field {
+    pub(super) fn is_of_item(self) -> bool {
+        !matches!(self, Self::Sequence | Self::Slot)
+    }
+}
+
+/// Returns the length and the meaning of the replacement string with which a text begins.
+fn replacement(text: &str, may_have_code: bool) -> Option<(usize, Field)> {
+    let inside = text.strip_prefix('{')?;
+    let digits = inside.strip_prefix('-').unwrap_or(inside);
+    let after = digits.trim_start_matches(|character: char| character.is_ascii_digit());
+    let column = Some(&digits[..digits.len() - after.len()]).filter(|column| !column.is_empty());
+    let rest = if column.is_some() { after.trim_start_matches([' ', '\t']) } else { inside };
+    let start = text.len() - rest.len();
+    if let Some(code) = rest.strip_prefix('=').filter(|_| may_have_code) {
+        return code.find("=}").map(|length| (start + length + "==}".len(), Field::Unsupported));
+    }
+    let (end, field) = ENDS.into_iter().find(|(end, _)| rest.starts_with(end))?;
+    let is_item = |column: &str| matches!(column.trim_start_matches('0'), "" | "1") && field.is_of_item();
+    Some((start + end.len(), if column.is_none_or(is_item) { field } else { Field::Unsupported }))
+}
+
+fn without_extension(path: &str) -> &str {
+    path.rsplit_once('.').filter(|(_, extension)| !extension.contains('/')).map_or(path, |(stem, _)| stem)
+}
+
+/// As `dirname`.
+fn folder(path: &str) -> &str {
+    match path.trim_end_matches('/').rsplit_once('/').map(|(folder, _)| folder.trim_end_matches('/')) {
+        Some(folder) if !folder.is_empty() => folder,
+        _ if path.starts_with('/') => "/",
+        _ => ".",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fill(word: &str, placeholder: &str, expand: bool, item: &str) -> String {
+        Template { command: &[word.to_owned()], placeholder, expand }.fill(item, 6, 2).concat()
+    }
+
+    #[test]
+    fn paths_are_taken_apart_as_gnu_parallel_does() {
+        for (item, expected) in [
+            ("d/a.tar.gz", "d/a.tar|a.tar.gz|d|a.tar"),
+            ("a.b/c", "a.b/c|c|a.b|c"),
+            (".bashrc", "|.bashrc|.|"),
+            ("a/b/", "a/b/||a|"),
+            ("a//", "a//||.|"),
+            ("//a", "//a|a|/|a"),
+            ("/", "/||/|"),
+            ("{/}.x", "{/}|}.x|{|}"),
+        ] {
+            assert_eq!(fill("{.}|{/}|{//}|{/.}", "{}", true, item), expected);
+            assert_eq!(fill("{1.}|{-1/}|{01 //}|{0/.}", "{}", true, item), expected);
+        }
+        assert_eq!(fill("{#} {%} {{}} { } {-} {..} {=", "{}", true, "a"), "7 2 {a} { } {-} {..} {=");
+    }
+
+    #[test]
+    fn only_the_placeholder_is_replaced_by_default() {
+        assert_eq!(fill("{} {.} {#}", "{}", false, "a.b {}"), "a.b {} {.} {#}");
+        assert_eq!(fill("{} @ {1} {.}", "@", true, "a.b"), "{} a.b {1} a");
+        let command = ["{} {.} {2} {.}", "{= s/a/b/ =} {a}"].map(str::to_owned);
+        let template = Template { command: &command, placeholder: "{}", expand: false };
+        assert_eq!(template.unexpanded(), ["{.}", "{2}", "{= s/a/b/ =}"]);
+    }
+
+    #[test]
+    fn the_pieces_of_any_short_word_give_that_word() {
+        let alphabet = ['{', '}', '=', '1', '-', '/', ' ', 'ä'];
+        let template = Template { command: &[], placeholder: "{}", expand: true };
+        for code in 0..8_usize.pow(6) {
+            let word: String = (0..6).map(|place| alphabet[(code >> (3 * place)) & 7]).collect();
+            assert_eq!(template.pieces(&word).into_iter().map(|(text, _)| text).collect::<String>(), word);
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! `hearsay batch run --dry-run`
+
+use std::io::{self, IsTerminal as _};
+
+use control::model::action::{Action, Exec};
+use control::model::batch::{self, NewBatch};
+use control::model::job::{NewJob, NewStage};
+use control::model::options::{JobOptions, StageOptions};
+use control::model::spec::JobSpec;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::show;
+use crate::admin::submit;
+use crate::admin::view::quote;
+use crate::client::{Client, parse};
+use crate::error::Error;
+use crate::output;
+
+#[derive(Deserialize)]
+struct Plan {
+    hosts: Vec<Vec<String>>,
+}
+
+/// Prints the command of each item. `list` is the text of the file with the items, unless they are numbers.
+pub(super) async fn print(client: &Client, batch: &NewBatch, list: Option<&str>, json: bool) -> Result<(), Error> {
+    let Plan { hosts } = parse(&submit::ask_for_plan(client, &as_job(batch)).await?)?;
+    let listed = list.unwrap_or_default().lines().filter_map(batch::item_of_line).map(str::to_owned);
+    let items = listed.chain((0..batch.count.unwrap_or(0)).map(|number| number.to_string()));
+    let (template, is_terminal, mut count) = (batch.template(), io::stdout().is_terminal(), 0);
+    for item in items {
+        let command = template.fill(&item, count, 1);
+        if json {
+            output::print(json!({ "number": count, "item": item, "command": command }))?;
+        } else {
+            let line = command.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ");
+            output::print(if is_terminal { output::escape(&line) } else { line })?;
+        }
+        count += 1;
+    }
+    output::ask(format_args!("dry run: {count} items on {}\n", show::name_hosts(&hosts.concat())));
+    Ok(())
+}
+
+/// Returns a job that needs the same hosts, rights and options. An older server would take a batch for a real one.
+fn as_job(batch: &NewBatch) -> JobSpec {
+    let exec = Exec { command: batch.command.clone(), env_file: batch.env_file.clone() };
+    let stage = vec![NewStage::new(batch.on.clone(), Action::Exec(exec))];
+    let (mut options, mut stage_options) = (JobOptions::default(), StageOptions::default());
+    stage_options.host = batch.options.clone();
+    // Only batches have it.
+    stage_options.host.stdout_only = false;
+    options.stages = vec![stage_options];
+    JobSpec::new(NewJob { name: String::new(), exclusive: None, stage }, options)
+}
