@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{Answer, Change, Effect, Engine, Enrolment, Host, Place, Problem, Refusal, Timer, refuse};
 use crate::model::action::Action;
 use crate::model::event::What;
+use crate::model::host::LABELS_MAX;
 use crate::model::time::Now;
 use crate::model::{host, text};
 
@@ -17,9 +18,6 @@ pub(super) const ORDER_MAX: u64 = 1 << 62;
 
 /// Longest facts, in bytes. Longer ones are ignored. Only lists of packages make them longer than 64 KiB.
 const FACTS_MAX: usize = 768 * 1024;
-
-/// Most labels of a host.
-const LABELS_MAX: usize = 64;
 
 impl Engine {
     pub(super) fn enrol(&mut self, now: Now, new: Enrolment) -> Result<Answer, Refusal> {

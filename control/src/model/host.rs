@@ -6,6 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::time::Time;
 
+/// Most labels of a host.
+#[doc(hidden)]
+pub const LABELS_MAX: usize = 64;
+
 /// A machine with an agent: one row of the table `host`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {

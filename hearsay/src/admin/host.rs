@@ -7,7 +7,7 @@ use control::model::time::Time;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{label, target};
+use super::{import, label, target};
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output;
@@ -39,8 +39,10 @@ pub(crate) enum Command {
         #[arg(value_parser = crate::destination::check)]
         ssh: Option<String>,
     },
-    /// Add, remove or replace the labels of a host.
+    /// Add, remove or replace the labels of hosts.
     Label(label::Arguments),
+    /// Turn the groups of an Ansible inventory into labels GROUP=true.
+    Import(import::Arguments),
     /// Remove a host. Its tasks fail, and its agent ends their commands.
     Rm { name: String },
 }
@@ -93,6 +95,7 @@ impl Command {
                 ))
             }
             Self::Label(arguments) => arguments.run(client).await,
+            Self::Import(arguments) => arguments.run(client, json).await,
             Self::Rm { name } => {
                 client.send("DELETE", &format!("/api/hosts/{}", encode(&name)), "").await?;
                 super::service::warn_of_members(client, &name).await;

@@ -1,10 +1,13 @@
 //! `hearsay host label`
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
+use control::model::text;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::target;
 use crate::client::{Client, encode};
 use crate::error::Error;
 use crate::output;
@@ -13,6 +16,8 @@ type Labels = BTreeMap<String, String>;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
+    /// A host. With --add or --remove also several: a choice as for `hearsay exec`, such as 'web-*' or role=db.
+    #[arg(value_name = "HOSTS")]
     name: String,
     /// All its labels: any others are dropped. Beside --add or --remove, they are added.
     #[arg(value_name = "KEY=VALUE")]
@@ -26,7 +31,8 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Deserialize)]
-struct Host {
+pub(super) struct Host {
+    pub(super) name: String,
     labels: Labels,
 }
 
@@ -39,8 +45,15 @@ impl Arguments {
         };
         let new: Labels = labels.iter().chain(&add).map(pair).collect::<Result<_, _>>()?;
         let path = format!("/api/hosts/{}", encode(&name));
-        let Host { labels: old } = client.read(&path).await?;
+        let is_choice = name == "all" || text::check_name("", &name).is_err();
         if add.is_empty() && remove.is_empty() {
+            // `host label role=web`, with its host forgotten, must not drop the labels of all web servers.
+            if is_choice {
+                return Err(Error::Usage(format!(
+                    "{name:?} is not the name of a host. To change several hosts, use --add or --remove"
+                )));
+            }
+            let Host { labels: old, .. } = client.read(&path).await?;
             client.send("PATCH", &path, &json!({ "labels": new }).to_string()).await?;
             let dropped = old.iter().filter(|(key, _)| !new.contains_key(*key));
             let dropped: Vec<String> = dropped.map(|(key, value)| format!("{key}={value}")).collect();
@@ -52,16 +65,44 @@ impl Arguments {
             }
             return Ok(());
         }
-        let mut changes: BTreeMap<&str, Option<&str>> = BTreeMap::new();
-        for label in &remove {
-            let (key, value) = label.split_once('=').map_or((&**label, None), |(key, value)| (key, Some(value)));
-            if old.get(key).is_some_and(|own| value.is_none_or(|value| value == own)) {
-                changes.insert(key, None);
-            } else {
-                output::complain(format_args!("warning: {name} has no label {}", output::escape(label)));
+        let hosts = if is_choice { choose(client, &name).await? } else { vec![client.read(&path).await?] };
+        for label in remove.iter().filter(|label| hosts.iter().all(|host| host.key_of(label).is_none())) {
+            output::complain(output::escape(&format!("warning: {name} has no label {label}")));
+        }
+        let mut failed = 0;
+        for host in &hosts {
+            let removed = remove.iter().filter_map(|label| Some((host.key_of(label)?, None)));
+            let changes = removed.chain(new.iter().map(|(key, value)| (key.as_str(), Some(value.as_str())))).collect();
+            match merge(client, &host.name, &changes).await {
+                Err(error) if is_choice => {
+                    failed += 1;
+                    output::complain(format_args!("{}: {error}", host.name));
+                }
+                result => result?,
             }
         }
-        changes.extend(new.iter().map(|(key, value)| (key.as_str(), Some(value.as_str()))));
-        client.send("PATCH", &path, &json!({ "merge": changes }).to_string()).await.map(drop)
+        match failed {
+            0 => Ok(()),
+            _ => Err(Error::Failed(format!("labelled {} of {} hosts", hosts.len() - failed, hosts.len()))),
+        }
     }
+}
+
+impl Host {
+    /// Returns the key of `KEY` or `KEY=VALUE`, if it has that label.
+    fn key_of<'a>(&self, label: &'a str) -> Option<&'a str> {
+        let (key, value) = label.split_once('=').map_or((label, None), |(key, value)| (key, Some(value)));
+        self.labels.get(key).is_some_and(|own| value.is_none_or(|value| value == own)).then_some(key)
+    }
+}
+
+/// Returns the hosts of a choice.
+pub(super) async fn choose(client: &Client, on: &str) -> Result<Vec<Host>, Error> {
+    client.read(&format!("/api/hosts?on={}", encode(&target::read_lists(on, Path::new(""))?))).await
+}
+
+/// Sets the labels that have a value, removes those that have none, and keeps the others.
+pub(super) async fn merge(client: &Client, host: &str, changes: &BTreeMap<&str, Option<&str>>) -> Result<(), Error> {
+    let body = json!({ "merge": changes }).to_string();
+    client.send("PATCH", &format!("/api/hosts/{}", encode(host)), &body).await.map(drop)
 }

@@ -12,6 +12,7 @@ mod get;
 mod health;
 mod history;
 mod host;
+mod import;
 mod input;
 mod job;
 mod job_file;

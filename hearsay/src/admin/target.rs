@@ -10,8 +10,10 @@ use control::model::options::{HostOptions, JobOptions, StageOptions};
 use control::model::select::Select;
 use control::model::spec::{JobSpec, Parallel};
 
+use super::import::inventory::is_yaml;
 use super::input;
 use crate::error::Error;
+use crate::output;
 
 /// Longest name that a job gets from its command, in characters.
 const NAME_MAX: usize = 60;
@@ -87,8 +89,15 @@ pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
 
 /// Reads terms that line ends, spaces, commas or semicolons separate. `#` begins a comment.
 fn read_list(path: &Path) -> Result<Vec<String>, Error> {
-    let mut terms = Vec::new();
-    for (line, number) in input::text(path, input::FILE_MAX)?.lines().zip(1..) {
+    let (text, mut terms, mut commented) = (input::text(path, input::FILE_MAX)?, Vec::new(), None);
+    if is_yaml(&text) || text.lines().any(is_of_inventory) {
+        let path = path.display();
+        return Err(Error::Usage(format!(
+            "{path} is an Ansible inventory, not a list of hosts: run `hearsay host import {path}`, and choose a group \
+             with --on GROUP=true"
+        )));
+    }
+    for (line, number) in text.lines().zip(1..) {
         let line = line.split('#').next().unwrap_or_default();
         let mut is_in_range = false;
         let is_separator = |character: char| {
@@ -99,9 +108,26 @@ fn read_list(path: &Path) -> Result<Vec<String>, Error> {
         for term in line.split(is_separator).map(|term| term.trim_matches('"')).filter(|term| !term.is_empty()) {
             Select::try_from(term.to_owned()).map_err(invalid)?;
             terms.push(term.to_owned());
+            if commented.is_none() && line.trim_start().starts_with(';') {
+                commented = Some(format!("{}:{number}: `;` separates hosts, so `{term}` counts", path.display()));
+            }
         }
     }
+    if let Some(warning) = commented {
+        output::complain(format_args!("warning: {}. A comment begins with `#`", output::escape(&warning)));
+    }
     Ok(terms)
+}
+
+/// Returns whether a line is a section of an INI inventory, or a host with Ansible's variables.
+fn is_of_inventory(line: &str) -> bool {
+    let line = line.split('#').next().unwrap_or_default().trim();
+    // `[1-3]` is a range.
+    let is_section = |name: &str| name.starts_with(char::is_alphabetic) && Select::try_from(line.to_owned()).is_err();
+    let is_variable =
+        |word: &str| ["ansible_host=", "ansible_port=", "ansible_user="].iter().any(|it| word.starts_with(it));
+    line.strip_prefix('[').and_then(|line| line.strip_suffix(']')).is_some_and(is_section)
+        || line.split_whitespace().skip(1).any(is_variable)
 }
 
 #[cfg(test)]

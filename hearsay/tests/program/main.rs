@@ -15,6 +15,8 @@ mod following;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod integrations;
 #[cfg(all(feature = "server", feature = "tasks"))]
+mod inventory;
+#[cfg(all(feature = "server", feature = "tasks"))]
 mod jobs;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod network;

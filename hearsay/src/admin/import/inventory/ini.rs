@@ -1,0 +1,112 @@
+//! Inventories in Ansible's INI format. It is no real INI: a line of a host is split as a shell would.
+
+use super::{Inventory, Note};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Section {
+    Hosts,
+    Children,
+    Variables,
+}
+
+pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Note> {
+    let (mut group, mut section) = ("ungrouped", Section::Hosts);
+    // Groups may be named before their own section.
+    let (mut children, mut named) = (Vec::new(), Vec::new());
+    for (line, number) in text.lines().map(str::trim).zip(1..) {
+        let at = |detail| (number, detail);
+        if line.is_empty() || line.starts_with(['#', ';']) {
+            continue;
+        }
+        if let Some(heading) = heading(line).map_err(at)? {
+            (group, section) = heading;
+            match section {
+                Section::Variables => named.push((number, group)),
+                Section::Hosts | Section::Children => inventory.add_group(group).map_err(at)?,
+            }
+            continue;
+        }
+        match section {
+            Section::Hosts => read_host(line, group, inventory).map_err(at)?,
+            Section::Variables if line.contains('=') => {}
+            Section::Variables => return Err(at(format!("[{group}:vars] needs NAME=VALUE on each line"))),
+            Section::Children => {
+                let (child, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+                if !is_end(rest) {
+                    return Err(at(format!("[{group}:children] needs one group on each line. {COMMENT}")));
+                }
+                named.push((number, child));
+                children.push((group, child));
+            }
+        }
+    }
+    if let Some((number, name)) = named.into_iter().find(|(_, name)| !inventory.groups.contains_key(*name)) {
+        return Err((number, format!("there is no group `{name}`: correct the name, or add the section [{name}]")));
+    }
+    children.into_iter().for_each(|(parent, child)| inventory.add_child(parent, child));
+    Ok(())
+}
+
+const COMMENT: &str = "A comment within a line begins with `#`";
+
+fn is_end(rest: &str) -> bool {
+    rest.trim_start().chars().next().is_none_or(|first| first == '#')
+}
+
+/// Reads `[GROUP]` or `[GROUP:KIND]`. The line of a host may begin with `[` too.
+fn heading(line: &str) -> Result<Option<(&str, Section)>, String> {
+    let Some((inside, rest)) = line.strip_prefix('[').and_then(|line| line.split_once(']')) else { return Ok(None) };
+    if rest.trim_start().starts_with(';') {
+        return Err(format!("[{inside}] is followed by `;`. {COMMENT}"));
+    }
+    if !is_end(rest) {
+        return Ok(None);
+    }
+    let (group, section) = match inside.split_once(':') {
+        None => (inside, Section::Hosts),
+        Some((group, "hosts")) => (group, Section::Hosts),
+        Some((group, "children")) => (group, Section::Children),
+        Some((group, "vars")) => (group, Section::Variables),
+        Some(_) => {
+            return Err(format!("[{inside}] is no section: after `:` write `children` or `vars`, in lower case"));
+        }
+    };
+    if group.is_empty() || group.contains(char::is_whitespace) {
+        return Err(format!("[{inside}] is no section: write the name of a group, without spaces"));
+    }
+    Ok(Some((group, section)))
+}
+
+fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<(), String> {
+    let words = words(line).ok_or("a quote is not closed, or a backslash ends the line")?;
+    let Some((pattern, variables)) = words.split_first() else { return Ok(()) };
+    if pattern == "---" {
+        return Err("`---` belongs to YAML, but the lines before it do not".to_owned());
+    }
+    let mut address = None;
+    for variable in variables {
+        match variable.split_once('=') {
+            Some(("ansible_host", value)) => address = Some(value.trim_matches(['"', '\''])),
+            Some(_) => {}
+            None => return Err(format!("only NAME=VALUE may follow the host `{pattern}`. {COMMENT}")),
+        }
+    }
+    inventory.add_hosts(group, pattern, address)
+}
+
+/// Splits a line at spaces, up to a `#`. Quotes and backslashes protect both. Returns nothing if the line is cut off.
+fn words(line: &str) -> Option<Vec<String>> {
+    let (mut words, mut word, mut quote, mut characters) = (Vec::new(), None::<String>, None, line.chars());
+    while let Some(character) = characters.next() {
+        match (quote, character) {
+            (None, '#') => break,
+            (None, ' ' | '\t') => words.extend(word.take()),
+            (None, '"' | '\'') => (quote, word) = (Some(character), word.or(Some(String::new()))),
+            (Some(open), _) if open == character => quote = None,
+            (None | Some('"'), '\\') => word.get_or_insert_default().push(characters.next()?),
+            _ => word.get_or_insert_default().push(character),
+        }
+    }
+    words.extend(word);
+    quote.is_none().then_some(words)
+}

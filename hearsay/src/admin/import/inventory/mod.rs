@@ -1,0 +1,161 @@
+//! Ansible's static inventories, as far as they say which host is in which group.
+//!
+//! Variables may be passwords, so only `ansible_host` is kept, and no error quotes a value.
+
+mod ini;
+mod pattern;
+#[cfg(test)]
+mod tests;
+mod yaml;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use control::model::text;
+
+/// The groups that every inventory has. They become no labels.
+const IMPLICIT: [&str; 2] = ["all", "ungrouped"];
+
+/// Most hosts.
+const HOSTS_MAX: usize = 100_000;
+
+/// Most entries and memberships. Ranges, aliases and children let a short file stand for very many.
+const STEPS_MAX: usize = 2_000_000;
+
+/// Longest name of a host or group, in bytes.
+const NAME_MAX: usize = 255;
+
+/// The remedy for what only Ansible can read.
+const CONVERT: &str = "pipe `ansible-inventory -i FILE --list --yaml` into `hearsay host import -`";
+
+/// A problem, and its line from 1.
+pub(super) type Note = (usize, String);
+
+/// The content of one or more files.
+#[derive(Debug, Default)]
+pub(super) struct Inventory {
+    hosts: BTreeMap<String, Host>,
+    /// Each group, with its children.
+    groups: BTreeMap<String, BTreeSet<String>>,
+    steps: usize,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Host {
+    /// Its variable `ansible_host`.
+    pub(super) address: Option<String>,
+    pub(super) groups: BTreeSet<String>,
+}
+
+/// An inventory in which each host is also in the ancestors of its groups, and the implicit groups are gone.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Resolved {
+    pub(super) hosts: BTreeMap<String, Host>,
+    pub(super) groups: BTreeSet<String>,
+}
+
+impl Inventory {
+    /// Adds a file, whose lines end with LF. Returns the warnings.
+    pub(super) fn read(&mut self, text: &str, is_named_yaml: bool) -> Result<Vec<Note>, Note> {
+        for (start, what) in [("#!", "a program"), ("$ANSIBLE_VAULT", "encrypted")] {
+            if text.starts_with(start) {
+                return Err((1, format!("this inventory is {what}: {CONVERT}")));
+            }
+        }
+        IMPLICIT.iter().try_for_each(|name| self.add_group(name)).map_err(|detail| (1, detail))?;
+        if is_named_yaml || is_yaml(text) { yaml::read(text, self) } else { ini::read(text, self).map(|()| Vec::new()) }
+    }
+
+    pub(super) fn resolve(mut self) -> Result<Resolved, String> {
+        if self.hosts.is_empty() {
+            return Err("the inventory has no host".to_owned());
+        }
+        let ancestors = self.ancestors()?;
+        let mut hosts = std::mem::take(&mut self.hosts);
+        for host in hosts.values_mut() {
+            self.spend(host.groups.iter().map(|group| ancestors[group].len()).sum())?;
+            let inherited: Vec<String> = host.groups.iter().flat_map(|group| &ancestors[group]).cloned().collect();
+            host.groups.extend(inherited);
+            host.groups.retain(|group| !IMPLICIT.contains(&group.as_str()));
+        }
+        Ok(Resolved { hosts, groups: self.groups.into_keys().filter(|it| !IMPLICIT.contains(&it.as_str())).collect() })
+    }
+
+    /// Returns the ancestors of each group. A group is visited after all its parents, so one in a cycle never is.
+    fn ancestors(&mut self) -> Result<BTreeMap<String, BTreeSet<String>>, String> {
+        let groups = self.groups.clone();
+        let mut parents: BTreeMap<&str, BTreeSet<&str>> = groups.keys().map(|it| (&**it, BTreeSet::new())).collect();
+        for (parent, children) in &groups {
+            for child in children {
+                parents.entry(child).or_default().insert(parent);
+            }
+        }
+        if let Some(parent) = parents["all"].first() {
+            return Err(format!("`all` has every group, so it cannot be a child of `{parent}`: remove it there"));
+        }
+        let mut ready: Vec<&str> = parents.extract_if(.., |_, left| left.is_empty()).map(|(name, _)| name).collect();
+        let mut ancestors = BTreeMap::<String, BTreeSet<String>>::new();
+        while let Some(group) = ready.pop() {
+            let above = ancestors.entry(group.to_owned()).or_default().clone();
+            for child in &groups[group] {
+                self.spend(above.len() + 1)?;
+                ancestors.entry(child.clone()).or_default().extend(above.iter().cloned().chain([group.to_owned()]));
+                if parents.get_mut(child.as_str()).is_some_and(|left| left.remove(group) && left.is_empty()) {
+                    parents.remove(child.as_str());
+                    ready.push(child);
+                }
+            }
+        }
+        let Some(mut group) = parents.keys().next().copied() else { return Ok(ancestors) };
+        // Each group that is left has a parent that is left, so the way up ends in a cycle.
+        let mut seen = BTreeSet::new();
+        while seen.insert(group) {
+            group = parents[group].first().copied().unwrap_or(group);
+        }
+        let parent = parents[group].first().copied().unwrap_or(group);
+        Err(format!("the groups form a cycle: `{group}` is a child of `{parent}`, and also has it. Remove one of them"))
+    }
+
+    fn add_group(&mut self, name: &str) -> Result<(), String> {
+        text::check("the name of the group", name, NAME_MAX)?;
+        self.groups.entry(name.to_owned()).or_default();
+        self.spend(1)
+    }
+
+    /// The child must be added as a group too, before or afterwards.
+    fn add_child(&mut self, parent: &str, child: &str) {
+        self.groups.entry(parent.to_owned()).or_default().insert(child.to_owned());
+    }
+
+    /// Adds the hosts of a pattern to a group that was added.
+    fn add_hosts(&mut self, group: &str, pattern: &str, address: Option<&str>) -> Result<(), String> {
+        text::check("the name of the host", pattern, NAME_MAX)?;
+        address.iter().try_for_each(|address| text::check("`ansible_host`", address, NAME_MAX))?;
+        let names = pattern::expand(pattern)?;
+        self.spend(names.len())?;
+        for name in names {
+            let host = self.hosts.entry(name).or_default();
+            host.groups.insert(group.to_owned());
+            host.address = address.map(str::to_owned).or(host.address.take());
+        }
+        if self.hosts.len() > HOSTS_MAX {
+            return Err(format!("the inventory has more than {HOSTS_MAX} hosts: split it"));
+        }
+        Ok(())
+    }
+
+    fn spend(&mut self, steps: usize) -> Result<(), String> {
+        self.steps += steps;
+        if self.steps > STEPS_MAX {
+            return Err(format!("the inventory stands for more than {STEPS_MAX} entries and memberships: split it"));
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether the first line with content is one that an INI inventory cannot have.
+pub(in crate::admin) fn is_yaml(text: &str) -> bool {
+    let mut lines = text.lines().filter_map(|line| line.split_whitespace().next());
+    lines.find(|word| !word.starts_with('#')).is_some_and(|word| {
+        word == "---" || word == "-" || word.starts_with(['{', '%']) || word.ends_with(':') && !word.starts_with(';')
+    })
+}

@@ -1,0 +1,116 @@
+use rand::rngs::SmallRng;
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::*;
+
+const INI: &str = "\
+lone:2222
+[prod:children]
+web  # before its section
+db
+[web]
+;h2
+w[08:10:2].eu ansible_host='10.0.0.1' note=\"a # b\"# it's a comment
+[db] # two of them
+d-[a:b]:22
+[fe80::1]:22
+[prod:vars]
+a = b
+[empty]
+";
+
+const YAML: &str = "\
+all:
+  hosts: lone:2222
+  children:
+    prod:
+      vars: {password: !vault x}
+      children: {web: , db: }
+web:
+  hosts:
+    w[08:10:2].eu: &w
+      ansible_host: 10.0.0.1
+db:
+  hosts:
+    <<: {'d-[a:b]:22': ~}
+    '[fe80::1]:22':
+empty:
+";
+
+fn read(text: &str) -> Result<Resolved, String> {
+    let mut inventory = Inventory::default();
+    inventory.read(text, false).map_err(|(line, detail)| format!("{line}: {detail}"))?;
+    inventory.resolve()
+}
+
+#[test]
+fn both_formats_give_the_same_groups() {
+    let resolved = read(INI).unwrap();
+    let line = |(name, host): (&String, &Host)| format!("{name}={}", Vec::from_iter(host.groups.clone()).join("+"));
+    assert_eq!(
+        resolved.hosts.iter().map(line).collect::<Vec<_>>().join(" "),
+        "d-a=db+prod d-b=db+prod fe80::1=db+prod lone= w08.eu=prod+web w10.eu=prod+web"
+    );
+    assert_eq!(resolved.hosts["w08.eu"].address.as_deref(), Some("10.0.0.1"));
+    assert_eq!(Vec::from_iter(&resolved.groups), ["db", "empty", "prod", "web"]);
+    assert_eq!(read(YAML).unwrap(), resolved);
+}
+
+#[test]
+fn mistakes_have_a_line_and_a_remedy_and_no_value() {
+    for (text, expected) in [
+        ("", "has no host"),
+        ("[a]\nh1 password=my secret", "2: only NAME=VALUE may follow the host `h1`"),
+        ("h1 a='secret", "1: a quote is not closed"),
+        ("[a] ; b", "begins with `#`"),
+        ("[a b]", "without spaces"),
+        ("[a:Children]", "in lower case"),
+        ("h1\n[a:children]\nb", "3: there is no group `b`"),
+        ("h1\n[a:vars]\nb=1", "2: there is no group `a`"),
+        ("h1\n[a:children]\nb\n[b:children]\nc\n[c:children]\nb", "cycle: `b` is a child of `c`"),
+        ("h1\n[a:children]\nall", "cannot be a child"),
+        ("h[1-3]", "invalid range"),
+        ("h[3:1]", "invalid range"),
+        ("h[01:100]", "invalid range"),
+        ("h[1:18446744073709551615]", "more than 100000 hosts"),
+        ("a[1:60000]\nb[1:60000]", "2: the inventory has more than 100000 hosts"),
+        ("#!/bin/sh", "is a program"),
+        ("plugin: aws_ec2", "configures a plugin"),
+        ("a:\n  hosts:\n    - h1", "2: `hosts` is a list"),
+        ("a:\n  hosts:\n    h1: secret", "3: only variables"),
+        ("a: &a\n  children: *a", "own anchor"),
+        ("a:\n---\nb:", "3: this is a second"),
+        ("a: {", "invalid YAML"),
+        (&format!("a:\n{}", "- ".repeat(5000)), "levels deep"),
+    ] {
+        let error = read(text).unwrap_err();
+        assert!(error.contains(expected) && !error.contains("secret"), "{text:.100}: {error}");
+    }
+}
+
+#[test]
+fn aliases_cannot_multiply_without_limit() {
+    let level = |n: usize| format!("g{n}: &g{n} {{children: {{a: *g{0}, b: *g{0}, c: *g{0}}}}}\n", n - 1);
+    let text = format!("g0: &g0 {{}}\n{}", (1..40).map(level).collect::<String>());
+    let mut inventory = Inventory { steps: STEPS_MAX - 10_000, ..Inventory::default() };
+    assert!(inventory.read(&text, true).unwrap_err().1.contains("more than 2000000"));
+}
+
+#[test]
+fn a_damaged_inventory_is_refused_or_consistent() {
+    let (mut random, alphabet) = (SmallRng::seed_from_u64(1), Vec::from_iter("[]:#;'\"\\ \n-&*{}0aä".chars()));
+    let mut accepted = 0;
+    for round in 0..4000 {
+        let mut text: Vec<char> = [INI, YAML][round % 2].chars().collect();
+        for _ in 0..random.random_range(1..4) {
+            let at = random.random_range(0..text.len());
+            text[at] = alphabet[random.random_range(0..alphabet.len())];
+        }
+        let text = String::from_iter(text);
+        if let Ok(Resolved { hosts, groups }) = read(&text) {
+            assert!(hosts.values().all(|host| host.groups.is_subset(&groups)), "{text}");
+            accepted += 1;
+        }
+    }
+    assert!((400..3600).contains(&accepted), "{accepted}");
+}

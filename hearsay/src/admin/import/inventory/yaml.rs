@@ -1,0 +1,197 @@
+//! Inventories in YAML, of which JSON is a part.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use yaml_rust2::parser::{Event, Parser};
+use yaml_rust2::scanner::TScalarStyle;
+
+use super::{CONVERT, Inventory, Note};
+
+/// Most mappings and lists within each other, also through aliases.
+const DEPTH_MAX: usize = 100;
+
+/// A value with its line. An alias shares the content of its anchor.
+#[derive(Clone)]
+struct Node {
+    line: usize,
+    depth: usize,
+    value: Value,
+}
+
+#[derive(Clone)]
+enum Value {
+    Null,
+    Text(Rc<str>),
+    List(Rc<[Node]>),
+    Map(Rc<Entries>),
+}
+
+/// The values of a mapping, each with the line of its key.
+type Entries = BTreeMap<Rc<str>, Node>;
+
+/// Builds nodes from the parser's events. The library's own tree has no lines, and copies what an alias stands for.
+struct Loader<'a> {
+    parser: Parser<std::str::Chars<'a>>,
+    anchors: BTreeMap<usize, Node>,
+    inventory: &'a mut Inventory,
+    warnings: Vec<Note>,
+}
+
+pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Note>, Note> {
+    let mut loader =
+        Loader { parser: Parser::new_from_str(text), anchors: BTreeMap::new(), inventory, warnings: Vec::new() };
+    let Some(root) = loader.node(0)? else { return Ok(Vec::new()) };
+    if let Some(second) = loader.node(0)? {
+        return Err((second.line, "this is a second YAML document: an inventory has one".to_owned()));
+    }
+    let groups = match root.value {
+        Value::Null => return Ok(Vec::new()),
+        Value::Map(groups) => groups,
+        Value::Text(_) | Value::List(_) => {
+            return Err((root.line, "an inventory in YAML begins with a group, such as `all:`".to_owned()));
+        }
+    };
+    if let Some(Node { line, value: Value::Text(_), .. }) = groups.get("plugin") {
+        return Err((*line, format!("this configures a plugin: {CONVERT}")));
+    }
+    if let Some(meta) = groups.get("_meta") {
+        return Err((meta.line, "this is the JSON of `ansible-inventory --list`: add --yaml to that".to_owned()));
+    }
+    groups.iter().try_for_each(|(name, group)| loader.group(name, group))?;
+    Ok(loader.warnings)
+}
+
+impl Loader<'_> {
+    /// Returns the next value, or nothing at the end of a mapping, of a list or of the file.
+    fn node(&mut self, level: usize) -> Result<Option<Node>, Note> {
+        let (event, line) = loop {
+            let invalid =
+                |error: yaml_rust2::ScanError| (error.marker().line(), format!("invalid YAML: {}", error.info()));
+            match self.parser.next_token().map_err(invalid)? {
+                (Event::StreamStart | Event::DocumentStart | Event::DocumentEnd | Event::Nothing, _) => {}
+                (event, marker) => break (event, marker.line()),
+            }
+        };
+        let too_deep = || (line, format!("the YAML is nested more than {DEPTH_MAX} levels deep: flatten it"));
+        let (anchor, depth, value) = match event {
+            Event::Scalar(text, TScalarStyle::Plain, anchor, _)
+                if ["", "~", "null", "Null", "NULL"].contains(&&*text) =>
+            {
+                (anchor, 0, Value::Null)
+            }
+            Event::Scalar(text, _, anchor, _) => (anchor, 0, Value::Text(text.into())),
+            Event::Alias(anchor) => {
+                let node = self.anchors.get(&anchor).ok_or((line, "this alias is within its own anchor".to_owned()))?;
+                return Ok(Some(Node { line, ..node.clone() }));
+            }
+            Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
+                if level >= DEPTH_MAX {
+                    return Err(too_deep());
+                }
+                let nodes: Vec<Node> =
+                    std::iter::from_fn(|| self.node(level + 1).transpose()).collect::<Result<_, _>>()?;
+                let depth = 1 + nodes.iter().map(|node| node.depth).max().unwrap_or(0);
+                let is_list = matches!(event, Event::SequenceStart(..));
+                (
+                    anchor,
+                    depth,
+                    if is_list { Value::List(nodes.into()) } else { Value::Map(self.entries(&nodes)?.into()) },
+                )
+            }
+            _ => return Ok(None),
+        };
+        if depth > DEPTH_MAX {
+            return Err(too_deep());
+        }
+        let node = Node { line, depth, value };
+        if anchor > 0 {
+            self.anchors.insert(anchor, node.clone());
+        }
+        Ok(Some(node))
+    }
+
+    /// Pairs keys and values. As in Ansible, the last of equal keys counts, and `<<` merges other mappings.
+    fn entries(&mut self, nodes: &[Node]) -> Result<Entries, Note> {
+        let (mut entries, mut merged) = (Entries::new(), Entries::new());
+        for [key, node] in nodes.as_chunks().0 {
+            // Variables may have any keys. The caller refuses an empty name.
+            let name = if let Value::Text(name) = &key.value { Rc::clone(name) } else { "".into() };
+            if &*name == "<<" {
+                let sources = if let Value::List(sources) = &node.value { sources } else { std::slice::from_ref(node) };
+                for source in sources.iter().rev() {
+                    let Value::Map(source) = &source.value else {
+                        return Err((key.line, "`<<` needs a mapping".into()));
+                    };
+                    self.inventory.spend(source.len() + 1).map_err(|detail| (key.line, detail))?;
+                    merged.extend(Entries::clone(source));
+                }
+            } else if let Some(first) = entries.insert(name, Node { line: key.line, ..node.clone() }) {
+                self.warnings.push((first.line, format!("this key is ignored, since line {} repeats it", key.line)));
+            }
+        }
+        merged.extend(entries);
+        Ok(merged)
+    }
+
+    fn group(&mut self, name: &str, group: &Node) -> Result<(), Note> {
+        self.inventory.add_group(name).map_err(|detail| (group.line, detail))?;
+        let sections = match &group.value {
+            Value::Null => return Ok(()),
+            Value::Map(sections) => sections,
+            Value::Text(_) | Value::List(_) => {
+                return Err((group.line, format!("`{name}` is no group: below it write `hosts:` or `children:`")));
+            }
+        };
+        for (key, section) in sections.iter() {
+            self.inventory.spend(1).map_err(|detail| (section.line, detail))?;
+            match &**key {
+                "hosts" => {
+                    for (pattern, host) in members(key, section)?.iter() {
+                        let address = address(pattern, host)?;
+                        self.inventory.add_hosts(name, pattern, address).map_err(|detail| (host.line, detail))?;
+                    }
+                }
+                "children" => {
+                    for (child, content) in members(key, section)?.iter() {
+                        self.group(child, content)?;
+                        self.inventory.add_child(name, child);
+                    }
+                }
+                "vars" => {}
+                _ => {
+                    let detail = "this key is ignored: a group has `hosts`, `children` and `vars`";
+                    self.warnings.push((section.line, detail.to_owned()));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the hosts or children of a group. A text stands for a single one.
+fn members(key: &str, section: &Node) -> Result<Rc<Entries>, Note> {
+    match &section.value {
+        Value::Null => Ok(Rc::default()),
+        Value::Text(name) => Ok(Entries::from([(Rc::clone(name), Node { value: Value::Null, ..*section })]).into()),
+        Value::Map(entries) => Ok(Rc::clone(entries)),
+        Value::List(_) => Err((section.line, format!("`{key}` is a list: write `NAME:` on each line, without `-`"))),
+    }
+}
+
+/// Returns the variable `ansible_host`.
+fn address<'a>(pattern: &str, host: &'a Node) -> Result<Option<&'a str>, Note> {
+    match &host.value {
+        Value::Null => Ok(None),
+        Value::Map(variables) => Ok(match variables.get("ansible_host") {
+            // A longer text is encrypted, or a template.
+            Some(Node { value: Value::Text(address), .. }) if !address.contains(char::is_whitespace) => Some(address),
+            _ => None,
+        }),
+        Value::Text(text) if text.is_empty() => Ok(None),
+        Value::List(list) if list.is_empty() => Ok(None),
+        Value::Text(_) | Value::List(_) => {
+            Err((host.line, format!("only variables may follow the host `{pattern}`, each as `NAME: VALUE`")))
+        }
+    }
+}

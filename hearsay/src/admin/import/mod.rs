@@ -1,0 +1,142 @@
+//! `hearsay host import`: the groups of an Ansible inventory become labels.
+
+pub(super) mod inventory;
+mod plan;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+
+use super::{input, label};
+use crate::client::Client;
+use crate::error::Error;
+use crate::output::{self, escape};
+use inventory::{Inventory, Resolved};
+use plan::{Change, Enrolled, Plan, Rules, VALUE};
+
+/// Longest inventory, in bytes.
+const BYTES_MAX: usize = 16 << 20;
+
+/// Most names in a warning, and most warnings of a file.
+const NAMED_MAX: usize = 100;
+
+const EXAMPLES: &str = "\
+Examples:
+  hearsay host import hosts.ini --dry-run
+  ansible-inventory -i aws_ec2.yml --list --yaml | hearsay host import - --prefix aws. --prune";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Arguments {
+    /// Inventories in INI or YAML, which count as one. - is standard input.
+    #[arg(required = true, value_name = "INVENTORY")]
+    files: Vec<PathBuf>,
+    /// Change only these hosts: a choice as for `hearsay exec`.
+    #[arg(long, value_name = "HOSTS")]
+    on: Option<String>,
+    #[command(flatten)]
+    rules: Rules,
+    /// Only print the changes.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Arguments {
+    pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let Self { files, on, rules, dry_run } = self;
+        let inventory = read(&files)?;
+        let enrolled: Vec<Enrolled> = client.read("/api/hosts").await?;
+        let chosen: Option<BTreeSet<String>> = match on {
+            Some(on) => Some(label::choose(client, &on).await?.into_iter().map(|host| host.name).collect()),
+            None => None,
+        };
+        let is_chosen = |name: &str| chosen.as_ref().is_none_or(|chosen| chosen.contains(name));
+        let plan = Plan::new(&inventory, &enrolled, is_chosen, &rules);
+        let mut plan = plan.map_err(|detail| Error::Failed(format!("{detail}. Nothing was changed")))?;
+        // Pruning would otherwise strip all hosts because of a wrong file, or of names in another form.
+        let is_foreign = plan.hosts.iter().all(|change| change.alias.is_none());
+        if is_foreign {
+            plan.hosts.clear();
+        }
+        for change in plan.hosts.iter_mut().filter(|change| !dry_run && !change.is_empty()) {
+            let removed = change.removed.iter().map(|label| (label.as_str(), None));
+            let merge: BTreeMap<_, _> = removed.chain(change.added.iter().map(|it| (&**it, Some(VALUE)))).collect();
+            change.error = label::merge(client, &change.host, &merge).await.err().map(|error| error.to_string());
+        }
+        warn(&plan);
+        let printed = if json { output::print(json!(plan)) } else { print(&plan, dry_run) };
+        match plan.hosts.iter().filter(|change| change.error.is_some()).count() {
+            0 if is_foreign => Err(Error::Failed(
+                "no host of the inventory is enrolled and chosen: compare with `hearsay host ls`. --short-names ignores domains"
+                    .to_owned(),
+            )),
+            0 => printed,
+            failed => Err(Error::Failed(format!("the import failed for {failed} hosts: it is safe to repeat"))),
+        }
+    }
+}
+
+fn read(files: &[PathBuf]) -> Result<Resolved, Error> {
+    let mut inventory = Inventory::default();
+    for path in files {
+        if path.is_dir() {
+            return Err(Error::Usage(format!("{} is a folder: name the inventories in it", path.display())));
+        }
+        let name = if path == "-" { Path::new("standard input") } else { path };
+        let bytes = match path == "-" {
+            true => input::read(Ok(io::stdin()), name, BYTES_MAX, "split it")?,
+            false => input::read(File::open(path), name, BYTES_MAX, "split it")?,
+        };
+        let is_yaml = path.extension().is_some_and(|end| ["yml", "yaml", "json"].iter().any(|it| end == *it));
+        let locate = |(line, detail): (usize, String)| escape(&format!("{}:{line}: {detail}", name.display()));
+        let warnings = inventory.read(&input::decode(&bytes, name)?, is_yaml).map_err(|it| Error::Usage(locate(it)))?;
+        for warning in BTreeSet::from_iter(warnings).into_iter().take(NAMED_MAX) {
+            output::complain(format_args!("warning: {}", locate(warning)));
+        }
+    }
+    inventory.resolve().map_err(|detail| Error::Usage(escape(&detail)))
+}
+
+fn warn(plan: &Plan) {
+    for (group, reason) in plan.skipped_groups.iter().take(NAMED_MAX) {
+        output::complain(escape(&format!("warning: the group `{group}` is skipped: {reason}")));
+    }
+    if let Some(names) = list(plan.not_enrolled.keys().cloned().collect()) {
+        output::complain(format_args!("warning: not enrolled: {names}. After `hearsay host add`, import again"));
+    }
+    let kept = plan.hosts.iter().flat_map(|it| it.kept.iter().map(move |label| format!("{label} on {}", it.host)));
+    if let Some(labels) = list(kept.collect()) {
+        output::complain(format_args!("these labels are not from the inventory, and stay without --prune: {labels}"));
+    }
+}
+
+fn list(mut names: Vec<String>) -> Option<String> {
+    let more = names.len().saturating_sub(NAMED_MAX);
+    names.truncate(NAMED_MAX);
+    let more = if more > 0 { format!(" and {more} more, which --json lists") } else { String::new() };
+    (!names.is_empty()).then(|| escape(&names.join(", ")) + &more)
+}
+
+fn print(plan: &Plan, is_dry_run: bool) -> Result<(), Error> {
+    let row = |change: &Change| {
+        let alias = change.alias.as_ref().filter(|alias| **alias != change.host).map(|it| format!(" ({})", escape(it)));
+        let signed = |sign, labels: &[String]| labels.iter().map(|label| format!("{sign}{label}")).collect::<Vec<_>>();
+        let labels = [signed('+', &change.added), signed('-', &change.removed)].concat().join(" ");
+        let result = change.error.as_ref().map_or(labels, |error| format!("FAILED  {}", escape(error)));
+        [change.host.clone() + &alias.unwrap_or_default(), result]
+    };
+    let rows: Vec<_> = plan.hosts.iter().filter(|change| !change.is_empty()).map(row).collect();
+    if !rows.is_empty() {
+        output::print(output::table(&rows))?;
+    }
+    let changed = plan.hosts.iter().filter(|change| !change.is_empty() && change.error.is_none()).count();
+    let unchanged = plan.hosts.iter().filter(|change| change.is_empty() && change.alias.is_some()).count();
+    let verb = if is_dry_run { "would change" } else { "changed" };
+    output::print(format_args!(
+        "hosts: {changed} {verb}, {unchanged} unchanged, {} not enrolled",
+        plan.not_enrolled.len()
+    ))
+}

@@ -1,0 +1,234 @@
+//! The changes of labels that an inventory asks for.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+use control::model::host::LABELS_MAX;
+use control::model::text;
+use serde::{Deserialize, Serialize};
+
+use super::inventory::{Host, Resolved};
+
+/// The value of a group's label.
+pub(super) const VALUE: &str = "true";
+
+/// Labels that have a meaning to the server.
+const RESERVED: [&str; 3] = ["address", "cluster", "slots"];
+
+/// A host as the server lists it.
+#[derive(Debug, Deserialize)]
+pub(super) struct Enrolled {
+    pub(super) name: String,
+    labels: BTreeMap<String, String>,
+    gossip_address: String,
+}
+
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct Rules {
+    /// Text before the name of each group, such as ansible. for the label ansible.web=true.
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+    prefix: String,
+    /// Also remove every other label with the value true and that prefix, even from hosts that the inventory lacks.
+    #[arg(long)]
+    prune: bool,
+    /// Let web1.example.org stand for the host web1, and the reverse.
+    #[arg(long)]
+    short_names: bool,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Plan {
+    /// The chosen hosts that the inventory has, or that have a label of a group.
+    pub(super) hosts: Vec<Change>,
+    /// The hosts of the inventory that match no enrolled one, with their groups.
+    pub(super) not_enrolled: BTreeMap<String, BTreeSet<String>>,
+    /// The groups that become no label, with the reason.
+    pub(super) skipped_groups: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Change {
+    pub(super) host: String,
+    /// Its name in the inventory.
+    pub(super) alias: Option<String>,
+    pub(super) added: Vec<String>,
+    pub(super) removed: Vec<String>,
+    /// The labels that only `--prune` removes.
+    pub(super) kept: Vec<String>,
+    /// The reason why the server did not make the change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) error: Option<String>,
+}
+
+impl Plan {
+    /// Only the hosts that are `chosen` change.
+    pub(super) fn new(
+        inventory: &Resolved,
+        enrolled: &[Enrolled],
+        chosen: impl Fn(&str) -> bool,
+        rules: &Rules,
+    ) -> Result<Self, String> {
+        text::check_name("--prefix", &format!("{}a", rules.prefix))
+            .map_err(|_| "--prefix may have letters, digits, `-`, `_` and `.`, with a letter or digit first")?;
+        let (mut plan, mut labels) = (Self::default(), BTreeMap::new());
+        for group in &inventory.groups {
+            match rules.label(group) {
+                Ok(label) => labels.insert(group, label),
+                Err(reason) => plan.skipped_groups.insert(group.clone(), reason),
+            };
+        }
+        let known: BTreeSet<&String> = labels.values().collect();
+        let aliases = pair(&inventory.hosts, enrolled, rules.short_names);
+        for host in enrolled.iter().filter(|host| chosen(&host.name)) {
+            let alias = aliases.get(host.name.as_str()).copied();
+            let groups = alias.into_iter().flat_map(|alias| &inventory.hosts[alias].groups);
+            let wanted: BTreeSet<&String> = groups.filter_map(|group| labels.get(group)).collect();
+            let others = host.labels.iter().filter(|&(label, value)| {
+                value == VALUE && label.starts_with(&rules.prefix) && !wanted.contains(label)
+            });
+            let (removed, kept) = others
+                .map(|(label, _)| label.clone())
+                .partition(|label| rules.prune || alias.is_some() && known.contains(label));
+            let (added, alias) = (host.lacking(&wanted)?, alias.map(str::to_owned));
+            let change = Change { host: host.name.clone(), alias, added, removed, kept, error: None };
+            let count = host.labels.len() + change.added.len() - change.removed.len();
+            if count > LABELS_MAX {
+                return Err(format!("{} would have {count} labels, and may have {LABELS_MAX}: drop groups", host.name));
+            }
+            if change.alias.is_some() || !change.is_empty() || !change.kept.is_empty() {
+                plan.hosts.push(change);
+            }
+        }
+        let paired: BTreeSet<&str> = aliases.into_values().collect();
+        let missing = inventory.hosts.iter().filter(|(name, _)| !paired.contains(name.as_str()));
+        plan.not_enrolled = missing.map(|(name, host)| (name.clone(), host.groups.clone())).collect();
+        Ok(plan)
+    }
+}
+
+impl Change {
+    pub(super) fn is_empty(&self) -> bool {
+        self.added.is_empty() && self.removed.is_empty()
+    }
+}
+
+impl Rules {
+    fn label(&self, group: &str) -> Result<String, String> {
+        let label = format!("{}{group}", self.prefix);
+        if RESERVED.contains(&label.as_str()) {
+            return Err(format!("the label `{label}` has a meaning of its own: add --prefix"));
+        }
+        text::check_name("the label", &label).map(|()| label)
+    }
+}
+
+impl Enrolled {
+    /// Returns the labels that it does not have yet. One with another value is an error.
+    fn lacking(&self, wanted: &BTreeSet<&String>) -> Result<Vec<String>, String> {
+        let mut own = wanted.iter().filter_map(|&label| self.labels.get_key_value(label));
+        if let Some((label, value)) = own.find(|(_, value)| *value != VALUE) {
+            let name = &self.name;
+            return Err(format!(
+                "{name} has the label {label}={value}, which its group would replace: add --prefix, or run \
+                 `hearsay host label {name} --remove {label}`"
+            ));
+        }
+        Ok(wanted.iter().copied().filter(|&label| !self.labels.contains_key(label)).cloned().collect())
+    }
+
+    fn ip(&self) -> Option<String> {
+        self.gossip_address.parse().ok().and_then(|address: SocketAddr| remote(address.ip()))
+    }
+}
+
+/// Returns the name in the inventory for each enrolled host that has one.
+///
+/// The ways to compare are tried in order. One counts where exactly one host on each side has the same text.
+fn pair<'a>(
+    hosts: &'a BTreeMap<String, Host>,
+    enrolled: &'a [Enrolled],
+    short_names: bool,
+) -> BTreeMap<&'a str, &'a str> {
+    type Way = (fn(&str, &Host) -> Option<String>, fn(&Enrolled) -> Option<String>);
+    let ways: [Way; 5] = [
+        (|name, _| Some(name.to_owned()), |host| Some(host.name.clone())),
+        (|name, _| Some(name.to_lowercase()), |host| Some(host.name.to_lowercase())),
+        (|_, host| host.address.as_deref().map(str::to_lowercase), |host| Some(host.name.to_lowercase())),
+        (|name, host| remote(host.address.as_deref().unwrap_or(name).parse().ok()?), Enrolled::ip),
+        (|name, _| short(name), |host| short(&host.name)),
+    ];
+    let (mut pairs, mut taken) = (BTreeMap::new(), BTreeSet::new());
+    for (listed_key, enrolled_key) in &ways[..ways.len() - usize::from(!short_names)] {
+        let mut sides = BTreeMap::<String, (Vec<&str>, Vec<&str>)>::new();
+        for (name, key) in hosts.iter().filter_map(|(name, host)| Some((name, listed_key(name, host)?))) {
+            sides.entry(key).or_default().0.push(name);
+        }
+        for (name, key) in enrolled.iter().filter_map(|host| Some((&host.name, enrolled_key(host)?))) {
+            sides.entry(key).or_default().1.push(name);
+        }
+        for (listed, enrolled) in sides.into_values() {
+            if let ([alias], [name]) = (&listed[..], &enrolled[..])
+                && !pairs.contains_key(name)
+                && taken.insert(*alias)
+            {
+                pairs.insert(*name, *alias);
+            }
+        }
+    }
+    pairs
+}
+
+/// Returns an address, unless every machine has it.
+fn remote(address: IpAddr) -> Option<String> {
+    (!address.is_loopback() && !address.is_unspecified()).then(|| address.to_string())
+}
+
+fn short(name: &str) -> Option<String> {
+    name.split('.').next().filter(|_| name.parse::<IpAddr>().is_err()).map(str::to_lowercase)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::inventory::Inventory;
+    use super::*;
+
+    /// Each host is `NAME ADDRESS LABEL...`.
+    fn plan(text: &str, hosts: &[&str], rules: &Rules) -> Result<Plan, String> {
+        let mut inventory = Inventory::default();
+        inventory.read(text, false).unwrap();
+        let host = |line: &&str| {
+            let words: Vec<&str> = line.split(' ').collect();
+            let labels = words[2..].iter().map(|label| label.split_once('=').unwrap());
+            let labels = labels.map(|(label, value)| (label.to_owned(), value.to_owned())).collect();
+            Enrolled { name: words[0].to_owned(), labels, gossip_address: format!("{}:7946", words[1]) }
+        };
+        Plan::new(&inventory.resolve().unwrap(), &hosts.iter().map(host).collect::<Vec<_>>(), |_| true, rules)
+    }
+
+    #[test]
+    fn hosts_are_paired_only_where_that_is_unambiguous() {
+        let text = "A\nb ansible_host=h2\n10.0.0.3\nd.eu\ne.eu\ne.us\nvm ansible_host=127.0.0.1\nf\ng ansible_host=f";
+        let hosts = ["a -", "h2 -", "h3 10.0.0.3", "d -", "e -", "local 127.0.0.1", "f -"];
+        let pairs = |short_names| {
+            let plan = plan(text, &hosts, &Rules { short_names, ..Rules::default() }).unwrap();
+            plan.hosts.into_iter().map(|it| format!("{}={}", it.host, it.alias.unwrap())).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(pairs(false), "a=A h2=b h3=10.0.0.3 f=f");
+        assert_eq!(pairs(true), "a=A h2=b h3=10.0.0.3 d=d.eu f=f");
+    }
+
+    #[test]
+    fn labels_that_would_be_lost_or_too_many_stop_the_import() {
+        assert!(plan("[web]\nh1", &["h1 - web=eu"], &Rules::default()).unwrap_err().contains("web=eu"));
+        let many: String = (0..65).map(|number| format!("[g{number}]\nh1\n")).collect();
+        assert!(plan(&many, &["h1 -"], &Rules::default()).unwrap_err().contains("65 labels"));
+    }
+
+    #[test]
+    fn a_prefix_admits_more_groups_and_limits_pruning() {
+        let (text, hosts) = ("[cluster]\nh1\n[_a]\nh1\n[a+b]\nh1", ["h1 - gpu=true g.old=true"]);
+        assert_eq!(plan(text, &hosts, &Rules::default()).unwrap().skipped_groups.len(), 3);
+        let plan = plan(text, &hosts, &Rules { prefix: "g.".to_owned(), prune: true, short_names: false }).unwrap();
+        assert_eq!([plan.hosts[0].added.join(" "), plan.hosts[0].removed.join(" ")], ["g._a g.cluster", "g.old"]);
+    }
+}
