@@ -12,7 +12,7 @@ pub(crate) const WIDTH_MAX: usize = 100;
 
 /// The topics and their commands. Descriptions come from the commands, and a build may lack some of them.
 const TOPICS: [(&str, &[&str]); 8] = [
-    ("Run jobs on hosts", &["exec", "batch", "put", "get", "reboot", "job", "history", "stats", "ask"]),
+    ("Run jobs on hosts", &["exec", "batch", "put", "get", "reboot", "job", "schedule", "history", "stats", "ask"]),
     ("Update software on hosts", &["update", "patch", "health", "artifact"]),
     ("Run services on hosts", &["service", "stack"]),
     ("Set up a server and its hosts", &["demo", "server", "login", "host", "account", "token"]),

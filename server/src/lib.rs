@@ -27,6 +27,7 @@ mod opening;
 mod page;
 mod presence;
 mod relay;
+mod schedules;
 mod secret;
 mod sessions;
 mod stacks;
@@ -190,6 +191,7 @@ impl Server {
             gossip_port: gossip.address().port(),
             certificate: identity.certificate.der.to_vec(),
             failures: Mutex::new(HashMap::new()),
+            scheduler: schedules::Scheduler::default(),
             sources: integrations::health::Health::default(),
             #[cfg(feature = "advice")]
             adviser,
@@ -204,6 +206,7 @@ impl Server {
         let mut servers = JoinSet::new();
         servers.spawn(sessions);
         servers.spawn(files::clean(Arc::clone(&app)));
+        servers.spawn(schedules::run(Arc::clone(&app)));
         let router = api::router(Arc::clone(&app));
         servers.spawn(listener::serve(http_listener, tls.as_ref().map(watch::Sender::subscribe), router));
         servers.spawn(presence::watch(gossip.clone(), driver.clone(), shared));

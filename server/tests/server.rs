@@ -5,6 +5,7 @@ mod artifacts;
 mod batches;
 mod inbox;
 mod released;
+mod schedules;
 mod secrets;
 mod services;
 mod stream;

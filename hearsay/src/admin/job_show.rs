@@ -26,7 +26,7 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
     job.stages.iter().try_for_each(print_stage)
 }
 
-fn print_stage(stage: &Stage) -> Result<(), Error> {
+pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
     let Options { user, cwd, owner, env_names, stdin_bytes, script_bytes, script } = &stage.options;
     let view = stage.action.view();
     let (env_file, put) = match &view {

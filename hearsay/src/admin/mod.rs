@@ -25,6 +25,7 @@ mod pages;
 mod patch;
 mod put;
 mod reboot;
+mod schedule;
 mod service;
 mod stack;
 mod stats;
@@ -72,6 +73,9 @@ pub(crate) enum Command {
     /// Submit, list, follow, cancel and repeat jobs.
     #[command(subcommand)]
     Job(job::Command),
+    /// Save jobs, patches and syncs, and run them on request or at set times.
+    #[command(subcommand, after_help = schedule::EXAMPLES)]
+    Schedule(schedule::Command),
     /// Upload, list and remove the files that jobs and updates use.
     #[command(subcommand)]
     Artifact(artifact::Command),
@@ -106,6 +110,7 @@ impl Command {
             Self::Service(command) => command.run(&login::client()?, json).await,
             Self::Stack(command) => command.run(&login::client()?, json).await,
             Self::Job(command) => command.run(&login::client()?, json).await,
+            Self::Schedule(command) => command.run(&login::client()?, json).await,
             Self::Artifact(command) => command.run(&login::client()?, json).await,
             Self::Account(command) => command.run(&login::client()?, json).await,
             Self::Token(command) => command.run(&login::client()?, json).await,

@@ -29,6 +29,8 @@ mod released;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod released_fleet;
 mod requests;
+#[cfg(all(feature = "server", feature = "tasks"))]
+mod schedules;
 mod serf_config;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod services;

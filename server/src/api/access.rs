@@ -160,7 +160,7 @@ impl App {
     }
 
     /// Lets the choices of a new job or update have only hosts that the account may operate.
-    pub(super) async fn narrow(self: &Arc<Self>, account: &Account, choices: Vec<&mut Select>) -> Result<(), Problem> {
+    pub(crate) async fn narrow(self: &Arc<Self>, account: &Account, choices: Vec<&mut Select>) -> Result<(), Problem> {
         let Some(clusters) = account.roles.clusters(Role::Operator) else { return Ok(()) };
         let hosts = self.read(Store::hosts).await?;
         let seen = hosts.iter().filter(|host| account.sees(host));

@@ -37,7 +37,7 @@ pub(super) async fn list(
 }
 
 /// Returns the names of the selected hosts that an account sees, or of all that it sees.
-pub(super) fn choose(account: &Account, hosts: &[Host], on: Option<&Select>) -> Result<BTreeSet<String>, Problem> {
+pub(crate) fn choose(account: &Account, hosts: &[Host], on: Option<&Select>) -> Result<BTreeSet<String>, Problem> {
     let seen = hosts.iter().filter(|host| account.sees(host));
     let Some(on) = on else { return Ok(seen.map(|host| host.name.clone()).collect()) };
     Ok(on.choose(seen).map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?.into_iter().collect())

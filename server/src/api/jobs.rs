@@ -60,6 +60,29 @@ impl App {
         self.check_artifacts(account, job).await
     }
 
+    /// Submits a job of an account, or tells what it would do. Also returns whether its key had a job already.
+    pub(crate) async fn submit_job(
+        self: &Arc<Self>,
+        account: Account,
+        spec: JobSpec,
+        key: Option<&str>,
+        dry_run: bool,
+    ) -> Result<(Answer, bool), Problem> {
+        let key = key.map(|key| (key.to_owned(), secret::hash_request(&spec)));
+        let JobSpec { mut job, options, .. } = spec;
+        self.narrow(&account, job.stage.iter_mut().map(|stage| &mut stage.on).collect()).await?;
+        let earlier = self.earlier(&account, key.as_ref()).await?;
+        if earlier.is_none() {
+            self.check_artifacts(&account, &job).await?;
+        }
+        let call = if dry_run {
+            Call::Plan(job, options)
+        } else {
+            Call::Submit(Submission { author: account.name, job, key, former: None }, options)
+        };
+        Ok((self.ask(|reply| Message::Call(call, reply)).await?, earlier.is_some()))
+    }
+
     /// Returns the job of an answer.
     async fn accepted(self: &Arc<Self>, answer: Answer, asked: JobId) -> Accepted {
         let id = if let Answer::Job(id) = answer { id } else { asked };
@@ -125,24 +148,11 @@ pub(super) async fn submit(
     headers: HeaderMap,
     Body(spec): Body<JobSpec>,
 ) -> Result<Response, Problem> {
-    let key = request_key(&headers)?.map(|key| (key.to_owned(), secret::hash_request(&spec)));
-    let JobSpec { mut job, options, .. } = spec;
-    app.narrow(&account, job.stage.iter_mut().map(|stage| &mut stage.on).collect()).await?;
-    let request = key.clone().map(|(key, _)| (account.name.clone(), key));
-    let earlier = app.read(move |store| request.map_or(Ok(None), |(author, key)| store.request(&author, &key))).await?;
-    if earlier.is_none() {
-        app.check_artifacts(&account, &job).await?;
-    }
-    let call = if dry_run {
-        Call::Plan(job, options)
-    } else {
-        Call::Submit(Submission { author: account.name, job, key, former: None }, options)
-    };
-    match app.ask(|reply| Message::Call(call, reply)).await? {
-        Answer::Plan(plan) => Ok(Json(plan).into_response()),
-        answer => {
+    match app.submit_job(account, spec, request_key(&headers)?, dry_run).await? {
+        (Answer::Plan(plan), _) => Ok(Json(plan).into_response()),
+        (answer, replayed) => {
             let (status, mut job) = app.accepted(answer, 0).await?;
-            job.replayed = earlier.is_some();
+            job.replayed = replayed;
             Ok((status, job).into_response())
         }
     }

@@ -5,7 +5,7 @@ mod accounts;
 mod advice;
 mod artifacts;
 mod batches;
-mod components;
+pub(crate) mod components;
 mod events;
 mod fetched;
 pub(crate) mod hosts;
@@ -15,11 +15,12 @@ mod login;
 mod openapi;
 mod output;
 mod patches;
+mod schedules;
 mod services;
 mod sources;
 mod statistics;
 mod streams;
-mod sync;
+pub(crate) mod sync;
 pub(crate) mod updates;
 mod upload;
 
@@ -63,6 +64,7 @@ pub(crate) struct App {
     pub(crate) certificate: Vec<u8>,
     /// Times of wrong passwords by account. All unknown names share one.
     pub(crate) failures: Mutex<HashMap<String, Vec<Instant>>>,
+    pub(crate) scheduler: crate::schedules::Scheduler,
     pub(crate) sources: crate::integrations::health::Health,
     #[cfg(feature = "advice")]
     pub(crate) adviser: Option<crate::integrations::advice::Adviser>,
@@ -104,7 +106,14 @@ fn table() -> Routes {
         ("/api/updates/{id}/rollback", post(updates::roll_back)),
         ("/metrics", get(statistics::metrics)),
     ];
-    let more = [advice::routes(), batches::routes(), patches::routes(), services::routes(), sources::routes()];
+    let more = [
+        advice::routes(),
+        batches::routes(),
+        patches::routes(),
+        schedules::routes(),
+        services::routes(),
+        sources::routes(),
+    ];
     routes.into_iter().chain(more.into_iter().flatten()).collect()
 }
 

@@ -7,6 +7,7 @@ const PARTS: &[&str] = &[
     include_str!("openapi/advice.json"),
     include_str!("openapi/batches.json"),
     include_str!("openapi/patches.json"),
+    include_str!("openapi/schedules.json"),
     include_str!("openapi/services.json"),
     include_str!("openapi/sources.json"),
 ];

@@ -106,7 +106,7 @@ async fn start(
     headers: HeaderMap,
     Body(patch): Body<NewPatch>,
 ) -> Accepted {
-    let started = app.start_update(account, patch.into(), &headers, dry_run).await?;
+    let started = app.start_update(account, patch.into(), jobs::request_key(&headers)?, dry_run).await?;
     Ok((started.status(), Json(if let Started::Update(view) = started { shown(*view) } else { json!(started) })))
 }
 

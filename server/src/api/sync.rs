@@ -24,21 +24,21 @@ use crate::store::readers::Lane;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Request {
-    on: Select,
-    canary: Option<u32>,
-    parallel: Option<Parallel>,
+pub(crate) struct Request {
+    pub(crate) on: Select,
+    pub(crate) canary: Option<u32>,
+    pub(crate) parallel: Option<Parallel>,
     #[serde(default)]
-    skip_absent: bool,
+    pub(crate) skip_absent: bool,
 }
 
 #[derive(Serialize)]
-pub(super) struct Synced {
+pub(crate) struct Synced {
     /// A repeated request has none.
     #[serde(flatten)]
     plan: Option<Plan>,
     /// There is none if no host is lagging.
-    update: Option<Started>,
+    pub(crate) update: Option<Started>,
 }
 
 /// `POST /api/components/{name}/sync`
@@ -48,38 +48,53 @@ pub(super) async fn start(
     Segment(name): Segment,
     Parameters(Options { dry_run }): Parameters<Options>,
     headers: HeaderMap,
-    Body(mut request): Body<Request>,
+    Body(request): Body<Request>,
 ) -> Result<(StatusCode, Json<Synced>), Problem> {
-    let hash = || secret::hash(&serde_json::to_string(&(&name, &request)).unwrap_or_default());
-    let key = request_key(&headers)?.map(|key| (key.to_owned(), hash()));
-    app.narrow(&account, vec![&mut request.on]).await?;
-    // Once that update has run, the plan is another one.
-    if let Some((id, hash)) = app.earlier(&account, key.as_ref()).await?.filter(|_| !dry_run) {
-        if key.is_some_and(|(_, own)| own != hash) {
-            return Err(Problem::new(409, "conflict", format!("the key belongs to job {id}: use a new key")));
-        }
-        let mut view = app.update(id).await?;
-        view.replayed = true;
-        return Ok((StatusCode::ACCEPTED, Json(Synced { plan: None, update: Some(Started::Update(Box::new(view))) })));
-    }
-    let (component, reader) = (name.clone(), account.name.clone());
-    let read =
-        move |store: &Store| Ok((store.hosts()?, store.standing_updates(&component, &reader)?, store.components()?));
-    let (hosts, updates, mut components) = app.read_in(Lane::List, read).await?;
-    components.retain(|row| row.component.name == name);
-    let hosts = Vec::from_iter(choose(&account, &hosts, Some(&request.on))?);
-    let planned = sync::plan(&name, &hosts, &updates, &components, (account.name, draw_ticket()?));
-    let (plan, start) = planned.map_err(problem)?;
-    let Some(mut start) = start else { return Ok((StatusCode::OK, Json(Synced { plan: Some(plan), update: None }))) };
-    let update = &mut start.update;
-    app.keep_stored_files(&mut update.release).await?;
-    (update.canary, update.parallel) = (request.canary.unwrap_or(update.canary), request.parallel.or(update.parallel));
-    (update.skip_absent, start.key) = (request.skip_absent, key);
-    let started = app.submit_update(start, dry_run, false).await?;
-    Ok((started.status(), Json(Synced { plan: Some(plan), update: Some(started) })))
+    let synced = app.sync(account, name, request, request_key(&headers)?, dry_run).await?;
+    Ok((synced.update.as_ref().map_or(StatusCode::OK, Started::status), Json(synced)))
 }
 
 impl App {
+    /// Brings the lagging hosts of a component to its latest release for an account, or tells what that would do.
+    pub(crate) async fn sync(
+        self: &Arc<Self>,
+        account: Account,
+        name: String,
+        mut request: Request,
+        key: Option<&str>,
+        dry_run: bool,
+    ) -> Result<Synced, Problem> {
+        let hash = || secret::hash(&serde_json::to_string(&(&name, &request)).unwrap_or_default());
+        let key = key.map(|key| (key.to_owned(), hash()));
+        self.narrow(&account, vec![&mut request.on]).await?;
+        // Once that update has run, the plan is another one.
+        if let Some((id, hash)) = self.earlier(&account, key.as_ref()).await?.filter(|_| !dry_run) {
+            if key.is_some_and(|(_, own)| own != hash) {
+                return Err(Problem::new(409, "conflict", format!("the key belongs to job {id}: use a new key")));
+            }
+            let mut view = self.update(id).await?;
+            view.replayed = true;
+            return Ok(Synced { plan: None, update: Some(Started::Update(Box::new(view))) });
+        }
+        let (component, reader) = (name.clone(), account.name.clone());
+        let read = move |store: &Store| {
+            Ok((store.hosts()?, store.standing_updates(&component, &reader)?, store.components()?))
+        };
+        let (hosts, updates, mut components) = self.read_in(Lane::List, read).await?;
+        components.retain(|row| row.component.name == name);
+        let hosts = Vec::from_iter(choose(&account, &hosts, Some(&request.on))?);
+        let planned = sync::plan(&name, &hosts, &updates, &components, (account.name, draw_ticket()?));
+        let (plan, start) = planned.map_err(problem)?;
+        let Some(mut start) = start else { return Ok(Synced { plan: Some(plan), update: None }) };
+        let update = &mut start.update;
+        self.keep_stored_files(&mut update.release).await?;
+        (update.canary, update.parallel) =
+            (request.canary.unwrap_or(update.canary), request.parallel.or(update.parallel));
+        (update.skip_absent, start.key) = (request.skip_absent, key);
+        let started = self.submit_update(start, dry_run, false).await?;
+        Ok(Synced { plan: Some(plan), update: Some(started) })
+    }
+
     /// Requires the file of a release, and drops those of old versions that are gone. An operator of a host with the
     /// release may use them.
     async fn keep_stored_files(&self, release: &mut Release) -> Result<(), Problem> {

@@ -31,7 +31,7 @@ const LIST_MAX: u64 = 100;
 
 /// An update as the API shows it.
 #[derive(Serialize)]
-pub(super) struct View {
+pub(crate) struct View {
     #[serde(flatten)]
     pub(super) saved: SavedUpdate,
     /// Its own job, and the latest restore jobs of its hosts.
@@ -44,12 +44,16 @@ pub(super) struct View {
 /// The result of a request to start an update.
 #[derive(Serialize)]
 #[serde(untagged)]
-pub(super) enum Started {
+pub(crate) enum Started {
     Update(Box<View>),
     Preview(Box<Preview>),
 }
 
 impl Started {
+    pub(crate) fn id(&self) -> Option<JobId> {
+        if let Self::Update(view) = self { Some(view.saved.update.id) } else { None }
+    }
+
     pub(super) fn status(&self) -> StatusCode {
         if matches!(self, Self::Update(_)) { StatusCode::ACCEPTED } else { StatusCode::OK }
     }
@@ -119,15 +123,15 @@ impl App {
     }
 
     /// Starts an update or a patch that an account has sent, or tells what it would do.
-    pub(super) async fn start_update(
+    pub(crate) async fn start_update(
         self: &Arc<Self>,
         account: Account,
         mut update: NewUpdate,
-        headers: &HeaderMap,
+        key: Option<&str>,
         dry_run: bool,
     ) -> Result<Started, Problem> {
         let hash = || secret::hash(&serde_json::to_string(&update).unwrap_or_default());
-        let key = request_key(headers)?.map(|key| (key.to_owned(), hash()));
+        let key = key.map(|key| (key.to_owned(), hash()));
         self.narrow(&account, vec![&mut update.on]).await?;
         update.release.check().map_err(|detail| invalid(&detail))?;
         let (earlier, release) = (self.earlier(&account, key.as_ref()).await?, &update.release);
@@ -208,7 +212,7 @@ pub(super) async fn start(
     headers: HeaderMap,
     Body(update): Body<NewUpdate>,
 ) -> Result<Response, Problem> {
-    let started = app.start_update(account, update, &headers, dry_run).await?;
+    let started = app.start_update(account, update, request_key(&headers)?, dry_run).await?;
     Ok((started.status(), Json(started)).into_response())
 }
 

@@ -12,8 +12,9 @@ use control::session::{FromHost, Hello};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
+use crate::schedules::{Note, Schedule};
 use crate::store::accounts::Change;
-use crate::store::artifacts;
+use crate::store::{artifacts, schedules};
 
 /// Answer to a request. It is dropped if the request could not be saved.
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
@@ -45,6 +46,8 @@ pub(crate) enum Message {
     Access(String, Change, Reply<Answer>),
     /// Changes the rows of artifacts.
     Artifact(artifacts::Change, Reply<Answer>),
+    /// Changes a schedule, with events about it.
+    Schedule(Box<(Schedule, schedules::Change)>, Vec<Note>, Reply<Answer>),
     /// A message from an outside service, or a position in one.
     Inbox(super::inbox::Message),
     /// Makes a machine a host.

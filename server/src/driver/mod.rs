@@ -6,6 +6,7 @@ pub(crate) mod inbox;
 mod message;
 mod removal;
 mod retention;
+mod schedules;
 pub(crate) mod services;
 mod sessions;
 mod task_logs;
@@ -178,6 +179,7 @@ impl Driver {
                 self.writes.push((Write::Access(change), reply));
             }
             Message::Artifact(change, reply) => self.change_artifact(change, reply)?,
+            Message::Schedule(change, notes, reply) => self.change_schedule(change, notes, reply),
             Message::Inbox(message) => self.take_inbox(message)?,
             Message::Enrol(request, reply) => {
                 // Another machine may just have used the same token.

@@ -39,7 +39,7 @@ pub(crate) struct Artifacts {
     folder: PathBuf,
     pub(crate) parts: Arc<Parts>,
     /// Held while a file and its row appear or disappear.
-    catalogue: Mutex<()>,
+    pub(crate) catalogue: Mutex<()>,
 }
 
 impl Artifacts {

@@ -88,11 +88,12 @@ pub(super) fn sees_job(account: &str, job: &str) -> String {
     )
 }
 
-/// Returns a condition: the account sees the host of an event, or without a host its job or batch.
+/// Returns a condition: the account sees the host of an event, or without a host its job, batch or schedule.
 pub(super) fn sees_event(account: &str) -> String {
     let (sees_all, sees_host) = (sees_all(account), sees_host(account, "event.host"));
     let (job, batch) = (sees_job(account, "event.job_id"), super::batches::sees_batch_event(account));
-    format!("({sees_all} OR event.host IS NOT NULL AND {sees_host} OR event.host IS NULL AND ({job} OR {batch}))")
+    let subject = format!("{job} OR {batch} OR {}", super::schedules::sees_schedule_event(account));
+    format!("({sees_all} OR event.host IS NOT NULL AND {sees_host} OR event.host IS NULL AND ({subject}))")
 }
 
 impl Store {

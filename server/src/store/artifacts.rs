@@ -105,7 +105,7 @@ impl Store {
         self.all(&sql, params![account, after.map_or("", Digest::as_str), word(limit)], artifact)
     }
 
-    /// Refuses to remove an artifact that an open job, a stack or a service uses.
+    /// Refuses to remove an artifact that an open job, a stack, a service or a schedule uses.
     pub(crate) fn refuse_artifact(&self, change: &Change) -> Result<Option<Refusal>> {
         let (Change::Release(sha256, _) | Change::Remove(sha256)) = change else { return Ok(None) };
         if let Some(holder) = self.holder(sha256)? {

@@ -39,6 +39,13 @@ const ENCRYPTED: &[Column] = &[
         noun: "update",
         erase: &["DELETE FROM rollout WHERE id = ?1"],
     },
+    Column {
+        table: "schedule_work",
+        name: "work",
+        id: "name",
+        noun: "schedule",
+        erase: &["DELETE FROM schedule WHERE name = ?1"],
+    },
 ];
 
 /// A type of which some values have secrets.

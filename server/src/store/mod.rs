@@ -13,6 +13,7 @@ pub(crate) mod preflight;
 pub(crate) mod readers;
 mod removal;
 mod rows;
+pub(crate) mod schedules;
 pub(crate) mod services;
 mod sqlite;
 pub(crate) mod statistics;
@@ -41,7 +42,7 @@ const MIGRATIONS: [&str; 5] = [
     include_str!("0002.sql"),
     concat!(include_str!("0003-artifacts.sql"), include_str!("0003-updates.sql")),
     concat!(include_str!("0004-batches.sql"), include_str!("0004-inbox.sql"), include_str!("0004-services.sql")),
-    concat!(include_str!("0005-secrets.sql")),
+    concat!(include_str!("0005-secrets.sql"), include_str!("0005-schedules.sql")),
 ];
 
 /// The first version that encrypts secrets.
@@ -83,6 +84,8 @@ pub(crate) enum Write {
     List(Vec<batches::Chunk>, Time),
     /// One of the positions at which the server reads and writes outside services.
     Inbox(inbox::Change),
+    /// One of a schedule, with the numbers of its events.
+    Schedule(Box<(crate::schedules::Schedule, schedules::Change)>, Vec<u64>),
     /// Uses up the join token with this hash once.
     UseToken(String),
 }
@@ -260,6 +263,7 @@ impl Store {
                 Write::Access(change) => accounts::write(&self.0, change),
                 Write::Artifact(change) => artifacts::write(&self.0, change),
                 Write::Inbox(change) => inbox::write(&self.0, change),
+                Write::Schedule(change, events) => schedules::write(&self.0, &change.0, &change.1, events),
                 Write::UseToken(hash) => {
                     self.0.execute("UPDATE token SET uses_left = uses_left - 1 WHERE hash = ?1", params![hash])
                 }

@@ -96,7 +96,8 @@ impl Store {
     /// Names a stack or a service that needs an artifact.
     pub(super) fn holder(&self, sha256: &Digest) -> Result<Option<String>> {
         let sql = "SELECT 'the stack ' || name FROM stack WHERE sha256 = ?1
-                   UNION ALL SELECT 'the service ' || name FROM service_artifact WHERE sha256 = ?1 LIMIT 1";
+                   UNION ALL SELECT 'the service ' || name FROM service_artifact WHERE sha256 = ?1
+                   UNION ALL SELECT 'the schedule ' || name FROM schedule_artifact WHERE sha256 = ?1 LIMIT 1";
         self.one(sql, params![sha256.as_str()], |row| row.get(0))
     }
 }

@@ -16,14 +16,14 @@ use crate::support::{Agent, Client, start};
 const PASSWORD: &str = "correct horse";
 
 /// A server with the host h1 in the cluster web and the host h2 in the cluster db.
-struct World {
-    data: TempDir,
-    server: Server,
-    admin: Client,
+pub(crate) struct World {
+    pub(crate) data: TempDir,
+    pub(crate) server: Server,
+    pub(crate) admin: Client,
 }
 
 impl World {
-    async fn new() -> Self {
+    pub(crate) async fn new() -> Self {
         let data = tempfile::tempdir().unwrap();
         let server = start(data.path()).await;
         let admin = Client::login(&server, data.path()).await;
@@ -34,7 +34,7 @@ impl World {
     }
 
     /// Adds an account, and logs in to it.
-    async fn account(&self, name: &str, roles: Value) -> Client {
+    pub(crate) async fn account(&self, name: &str, roles: Value) -> Client {
         let account = json!({ "name": name, "password": PASSWORD, "roles": roles });
         let (status, answer) = self.admin.send("POST", "/api/accounts", &[], &account).await;
         assert_eq!((status, &answer["roles"]), (201, &roles), "{answer}");

@@ -20,7 +20,7 @@ fn job() -> Value {
 }
 
 /// Returns all that a thief of the database gets: its live files, or a dump.
-fn stolen(data: &Path, url: Option<String>) -> String {
+pub(crate) fn stolen(data: &Path, url: Option<String>) -> String {
     let bytes = match url {
         Some(url) => Command::new("pg_dump").arg(url).output().unwrap().stdout,
         // Another process reads them: closing a file here would release the locks of the server's connections.

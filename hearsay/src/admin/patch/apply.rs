@@ -6,7 +6,7 @@ use std::time::Duration;
 use control::model::duration;
 use control::model::patch::NewPatch;
 use control::model::update::NewUpdate;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Sources;
 use crate::admin::artifact;
@@ -47,14 +47,19 @@ pub(crate) struct Arguments {
     #[arg(long, value_parser = duration::parse, value_name = "TIME", help_heading = "Health")]
     soak: Option<Duration>,
     #[command(flatten)]
-    rollout: Rollout,
+    pub(in crate::admin) rollout: Rollout,
     #[command(flatten)]
     limits: Limits,
 }
 
 impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { rollout, limits, .. } = &self;
+        self.rollout.run(client, Family::Patches, &self.body(client).await?.to_string(), json).await
+    }
+
+    /// Uploads the files, and returns the request.
+    pub(in crate::admin) async fn body(&self, client: &Client) -> Result<Value, Error> {
+        let Self { rollout, limits, .. } = self;
         let mut body = json!({
             "packages": self.packages,
             "security": self.security,
@@ -73,6 +78,6 @@ impl Arguments {
         let patch: NewPatch = serde_json::from_value(body.clone()).map_err(|error| Error::Usage(error.to_string()))?;
         NewUpdate::from(patch).release.check().map_err(Error::Usage)?;
         body["previous"] = json!(artifact::upload_all(client, &self.previous).await?);
-        rollout.run(client, Family::Patches, &body.to_string(), json).await
+        Ok(body)
     }
 }

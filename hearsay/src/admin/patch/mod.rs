@@ -1,6 +1,6 @@
 //! `hearsay patch`
 
-mod apply;
+pub(super) mod apply;
 mod pending;
 
 use control::model::job::JobId;

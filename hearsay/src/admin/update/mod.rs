@@ -10,6 +10,7 @@ mod sync;
 use control::model::job::JobId;
 use control::model::release::Release;
 
+use super::follow::Interrupts;
 use crate::client::Client;
 use crate::error::Error;
 use follow::Goal;
@@ -100,6 +101,17 @@ impl Family {
     fn path(self) -> &'static str {
         if self == Self::Patches { "/api/patches" } else { "/api/updates" }
     }
+}
+
+/// Follows an update or a patch that this process has started.
+pub(super) async fn follow_new(
+    client: &Client,
+    family: Family,
+    id: JobId,
+    json: bool,
+    interrupts: Interrupts,
+) -> Result<(), Error> {
+    follow::run(client, client.get(&format!("{}/{id}", family.path())).await?, Goal::New, json, Some(interrupts)).await
 }
 
 impl Operation {

@@ -37,7 +37,7 @@ pub(in crate::admin) struct Rollout {
     key: Option<String>,
     /// Upload the files and print the plan, but ask no host, so their content is not checked.
     #[arg(long)]
-    dry_run: bool,
+    pub(in crate::admin) dry_run: bool,
     /// Print the number, and do not wait. `show --follow` waits later.
     #[arg(long)]
     detach: bool,

@@ -3,6 +3,7 @@
 mod api;
 mod packages;
 mod releases;
+mod schedules;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,0 +1,217 @@
+//! Decides which due times of a schedule start, and which are skipped.
+//!
+//! This knows neither cron nor the work. A run is an ordinary request of the schedule's owner.
+//!
+//! # How to drive it
+//! 1. If [`Progress::claim`] has a run, look its key up among the jobs, and call [`Progress::settle`].
+//! 2. Call [`Progress::poll`]. Save the progress together with an event for each [`Skip`].
+//! 3. If there is a claim now, submit the work under its key, call [`Progress::settle`], and save again.
+//! 4. Repeat after [`Progress::poll_timeout`].
+//!
+//! A due time is saved as taken before its work is submitted, so a crash can lose a run, and never repeats one.
+
+mod skip;
+mod spans;
+#[cfg(test)]
+mod tests;
+
+pub use skip::{Cause, Skip};
+
+use std::iter::successors;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::job::JobId;
+use crate::model::time::{Now, Time};
+use spans::Spans;
+
+/// Longest delay with which a run still starts.
+pub const DELAY_MAX: Duration = Duration::from_secs(60);
+
+/// Longest time between two looks at the wall clock, which may jump at any moment.
+pub const POLL_INTERVAL: Duration = Duration::from_secs(20);
+
+/// Most missed times that are counted. A clock may jump by decades.
+pub const COUNTED_MAX: u32 = 10_000;
+
+/// The due times of a schedule.
+pub trait Calendar {
+    /// Returns the first due time that is later than `time`.
+    fn after(&self, time: Time) -> Option<Time>;
+}
+
+/// All that a schedule remembers of its runs. Its JSON is a stored format.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The due times up to this one are dealt with. It follows a clock that goes back.
+    cursor: Time,
+    /// The due times that had their turn. Missed ones had none, so they still start if the clock returns to them.
+    taken: Spans,
+    claim: Option<Claim>,
+    last_run: Option<Run>,
+    last_skip: Option<Skip>,
+}
+
+/// A run whose work may have been submitted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    /// There is none if somebody asked for the run.
+    pub due: Option<Time>,
+    /// Account in whose name it is submitted.
+    pub author: String,
+    /// Key of that request.
+    pub key: String,
+}
+
+/// A run that was not skipped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Run {
+    /// Time of its start.
+    pub at: Time,
+    /// There is none if it found nothing to do.
+    pub job: Option<JobId>,
+}
+
+/// The facts about a schedule that a poll needs.
+#[derive(Debug, Clone, Copy)]
+pub struct Situation<'a> {
+    /// Tells the schedule from all others, also from earlier ones with its name.
+    pub id: &'a str,
+    /// Account in whose name it runs.
+    pub owner: &'a str,
+    /// The job of the last run, if that has not ended.
+    pub open: Option<JobId>,
+}
+
+/// The end of a claim.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    /// The work was accepted. It has no job if there was nothing to do.
+    Accepted(Option<JobId>),
+    /// The work was refused for this reason.
+    Refused(String),
+    /// The attempt was interrupted, and no job has its key.
+    Lost,
+}
+
+impl Progress {
+    /// Passes over the due times so far without reporting them: for a new or resumed schedule, or another calendar.
+    pub fn begin(&mut self, now: Time) {
+        self.cursor = now;
+    }
+
+    /// Deals with the due times up to now. Returns those that are skipped, and [claims](Self::claim) one that starts.
+    ///
+    /// `now.steady` counts from the start of the server. Nothing that was due before then starts, since the database
+    /// may come from a backup that lacks the run.
+    pub fn poll(&mut self, now: Now, calendar: &impl Calendar, situation: Situation<'_>) -> Vec<Skip> {
+        if self.claim.is_some() || !self.is_due(now.wall, calendar) {
+            return Vec::new();
+        }
+        if now.wall < self.cursor {
+            // The clock went back at some moment since the last poll.
+            self.cursor = before(now.wall, POLL_INTERVAL);
+        }
+        let earliest = self.cursor.max(before(now.wall, DELAY_MAX.min(now.steady)));
+        let due = times(calendar, earliest).take_while(|&time| time <= now.wall).last();
+        let mut skips = Vec::from_iter(self.missed(now.wall, due, calendar));
+        self.cursor = now.wall;
+        if let Some(due) = due {
+            let cause = if self.taken.insert(due, calendar) {
+                situation.open.map(Cause::Overlap)
+            } else {
+                Some(Cause::Repeated)
+            };
+            match cause {
+                Some(cause) => skips.push(Skip { at: now.wall, due, cause }),
+                None => {
+                    let key = format!("schedule-{}-{}", situation.id, due.0 / 1000);
+                    self.claim = Some(Claim { due: Some(due), author: situation.owner.to_owned(), key });
+                }
+            }
+        }
+        self.last_skip = skips.last().cloned().or(self.last_skip.take());
+        skips
+    }
+
+    /// Claims a run that somebody asks for. The same `key` means the same run. An earlier claim must be settled.
+    ///
+    /// # Errors
+    /// The job of the last run, which has not ended.
+    pub fn request(&mut self, situation: Situation<'_>, key: String) -> Result<(), JobId> {
+        situation.open.map_or(Ok(()), Err)?;
+        self.claim = Some(Claim { due: None, author: situation.owner.to_owned(), key });
+        Ok(())
+    }
+
+    /// Ends the claim. Returns a skip if a due time did not start. Who asked for a run gets the refusal instead.
+    pub fn settle(&mut self, at: Time, outcome: Outcome) -> Option<Skip> {
+        let due = self.claim.take()?.due;
+        let cause = match outcome {
+            Outcome::Accepted(job) => {
+                self.last_run = Some(Run { at, job });
+                return None;
+            }
+            Outcome::Refused(reason) => Cause::Refused(reason),
+            Outcome::Lost => Cause::Interrupted,
+        };
+        Some(self.last_skip.insert(Skip { at, due: due?, cause }).clone())
+    }
+
+    /// Returns whether a poll would change anything.
+    pub fn is_due(&self, now: Time, calendar: &impl Calendar) -> bool {
+        now < self.cursor || calendar.after(self.cursor).is_some_and(|due| due <= now)
+    }
+
+    /// Returns the time until the next poll.
+    pub fn poll_timeout(&self, now: Time, calendar: &impl Calendar) -> Duration {
+        calendar.after(self.cursor).map_or(POLL_INTERVAL, |due| due.since(now).min(POLL_INTERVAL))
+    }
+
+    /// Returns the times after `time` that have not had their turn.
+    pub fn upcoming(&self, time: Time, calendar: &impl Calendar) -> impl Iterator<Item = Time> {
+        let next = move |mut time| loop {
+            let due = calendar.after(time)?;
+            let Some(end) = self.taken.end_around(due) else { return Some(due) };
+            time = end;
+        };
+        successors(next(time), move |&time| next(time))
+    }
+
+    /// Returns the run whose outcome is not known yet.
+    #[must_use]
+    pub fn claim(&self) -> Option<&Claim> {
+        self.claim.as_ref()
+    }
+
+    /// Returns the last run that was not skipped.
+    #[must_use]
+    pub fn last_run(&self) -> Option<Run> {
+        self.last_run
+    }
+
+    /// Returns the last skip.
+    #[must_use]
+    pub fn last_skip(&self) -> Option<&Skip> {
+        self.last_skip.as_ref()
+    }
+
+    /// Counts the due times since the cursor, except the one that is still in time.
+    fn missed(&self, now: Time, in_time: Option<Time>, calendar: &impl Calendar) -> Option<Skip> {
+        let mut missed = self.upcoming(self.cursor, calendar).take_while(|&time| time <= now && Some(time) != in_time);
+        let due = missed.next()?;
+        let counted = missed.by_ref().take(COUNTED_MAX as usize - 1);
+        let (count, last) = counted.fold((1, due), |(count, _), time| (count + 1, time));
+        let has_more = count == COUNTED_MAX && missed.next().is_some();
+        Some(Skip { at: now, due, cause: Cause::Missed { count, last: (!has_more).then_some(last) } })
+    }
+}
+
+fn times(calendar: &impl Calendar, after: Time) -> impl Iterator<Item = Time> {
+    successors(calendar.after(after), |&time| calendar.after(time))
+}
+
+fn before(time: Time, duration: Duration) -> Time {
+    Time(time.0.saturating_sub(Time(0).after(duration).0))
+}

@@ -1,0 +1,104 @@
+//! A case for each rule. The server simulates whole years with its real calendar.
+
+use super::*;
+
+const HOUR: u64 = 3600;
+const YEAR: u64 = 8760 * HOUR;
+const IDLE: Situation<'_> = Situation { id: "a1", owner: "olga", open: None };
+
+struct Hourly;
+
+impl Calendar for Hourly {
+    fn after(&self, time: Time) -> Option<Time> {
+        Some(at((time.0 / 1000 / HOUR + 1) * HOUR))
+    }
+}
+
+fn at(seconds: u64) -> Time {
+    Time(seconds * 1000)
+}
+
+/// Polls on a server that has been running for long, and accepts the claim. Returns its second and the causes of skips.
+fn poll(progress: &mut Progress, second: u64) -> (Option<u64>, Vec<Cause>) {
+    let skips = progress.poll(Now { wall: at(second), steady: Duration::MAX }, &Hourly, IDLE);
+    let due = progress.claim().and_then(|claim| claim.due);
+    progress.settle(at(second), Outcome::Accepted(Some(1)));
+    (due.map(|due| due.0 / 1000), skips.into_iter().map(|skip| skip.cause).collect())
+}
+
+fn missed(count: u32, last: u64) -> Vec<Cause> {
+    vec![Cause::Missed { count, last: Some(at(last)) }]
+}
+
+#[test]
+fn a_time_starts_once_and_up_to_a_minute_late() {
+    let mut progress = Progress::default();
+    assert_eq!(progress.poll_timeout(at(HOUR - 1), &Hourly), Duration::from_secs(1));
+    assert_eq!(progress.poll_timeout(at(1), &Hourly), POLL_INTERVAL);
+    assert_eq!(poll(&mut progress, HOUR - 1), (None, vec![]));
+    assert_eq!(poll(&mut progress, HOUR), (Some(HOUR), vec![]));
+    assert_eq!(poll(&mut progress, HOUR), (None, vec![]));
+    assert_eq!(poll(&mut progress, 2 * HOUR + 59), (Some(2 * HOUR), vec![]));
+    assert_eq!(poll(&mut progress, 3 * HOUR + 60), (None, missed(1, 3 * HOUR)));
+    assert_eq!(poll(&mut progress, 7 * HOUR), (Some(7 * HOUR), missed(3, 6 * HOUR)));
+}
+
+#[test]
+fn nothing_starts_that_was_due_before_the_server_started() {
+    for (uptime, starts) in [(4, false), (6, true)] {
+        let mut progress = Progress::default();
+        let skips = progress.poll(Now { wall: at(HOUR + 5), steady: Duration::from_secs(uptime) }, &Hourly, IDLE);
+        assert_eq!((progress.claim().is_some(), skips.is_empty()), (starts, starts));
+    }
+}
+
+#[test]
+fn a_clock_that_was_years_ahead_costs_only_the_times_that_started_there() {
+    let mut progress = Progress::default();
+    poll(&mut progress, HOUR);
+    let uncounted = vec![Cause::Missed { count: COUNTED_MAX, last: None }];
+    assert_eq!(poll(&mut progress, 5 * YEAR), (Some(5 * YEAR), uncounted));
+    assert_eq!(poll(&mut progress, HOUR - 30), (None, vec![]));
+    assert_eq!(progress.upcoming(at(HOUR - 30), &Hourly).next(), Some(at(2 * HOUR)));
+    assert_eq!(poll(&mut progress, HOUR), (None, vec![Cause::Repeated]));
+    assert_eq!(poll(&mut progress, 2 * HOUR), (Some(2 * HOUR), vec![]));
+    progress.begin(at(5 * YEAR - 1));
+    assert_eq!(poll(&mut progress, 5 * YEAR), (None, vec![Cause::Repeated]));
+}
+
+#[test]
+fn a_time_between_a_step_back_and_the_next_poll_starts() {
+    let mut progress = Progress::default();
+    progress.begin(at(YEAR));
+    assert_eq!(poll(&mut progress, HOUR + 19), (Some(HOUR), vec![]));
+}
+
+#[test]
+fn many_outages_take_bounded_room_and_forget_no_run() {
+    let mut progress = Progress::default();
+    let hours = (1..500).map(|number| 2 * number * HOUR);
+    hours.clone().for_each(|hour| assert_eq!(poll(&mut progress, hour).0, Some(hour)));
+    assert!(serde_json::to_string(&progress).unwrap().len() < 2000);
+    hours.for_each(|hour| assert_eq!(poll(&mut progress, hour).0, None));
+}
+
+#[test]
+fn overlaps_refusals_and_interruptions_are_skips_unless_somebody_asked() {
+    let (mut progress, busy) = (Progress::default(), Situation { open: Some(7), ..IDLE });
+    let now = |hour| Now { wall: at(hour * HOUR), steady: Duration::MAX };
+    let overlap = "skipped the run of 1970-01-01 01:00:00 UTC: job 7 of an earlier run has not ended";
+    assert_eq!(progress.poll(now(1), &Hourly, busy)[0].to_string(), overlap);
+    assert_eq!((progress.request(busy, "k".into()), progress.claim()), (Err(7), None));
+
+    progress.poll(now(2), &Hourly, IDLE);
+    assert_eq!(progress.poll(now(3), &Hourly, IDLE), [], "the claim comes first");
+    assert_eq!(progress.claim().unwrap().key, "schedule-a1-7200");
+    assert_eq!(progress.settle(at(0), Outcome::Lost).unwrap().cause, Cause::Interrupted);
+    progress.poll(now(3), &Hourly, IDLE);
+    let refused = progress.settle(at(0), Outcome::Refused("no host".into())).unwrap();
+    assert_eq!((refused.due, &refused.cause), (at(3 * HOUR), &Cause::Refused("no host".into())));
+
+    progress.request(IDLE, "k".into()).unwrap();
+    assert_eq!(progress.settle(at(0), Outcome::Refused("other".into())), None);
+    assert_eq!((progress.last_skip(), progress.last_run(), progress.claim()), (Some(&refused), None, None));
+}

@@ -1,0 +1,81 @@
+//! `hearsay schedule add`
+
+use std::path::PathBuf;
+
+use clap::{Arg, ArgGroup};
+use serde_json::json;
+
+use super::{PATH, show};
+use crate::admin::exposure::PrivateFile;
+use crate::admin::job_file;
+use crate::admin::patch::apply;
+use crate::client::Client;
+use crate::error::Error;
+
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+#[command(group = ArgGroup::new("work").required(true).args(["job", "patch", "sync"]), mut_args = adapt)]
+pub(crate) struct Arguments {
+    /// Name of the schedule.
+    name: String,
+    /// When it runs: minute, hour, day, month and weekday, or a word such as @daily. Default: only on request.
+    #[arg(long, value_name = "EXPR", requires = "zone")]
+    cron: Option<String>,
+    /// Time zone of --cron, such as Europe/Berlin or UTC.
+    #[arg(long, requires = "cron")]
+    zone: Option<String>,
+    /// Replace the schedule of this name, if there is one, and become its owner.
+    #[arg(long)]
+    replace: bool,
+    /// Save the job of this file. It and the files that it names are read now.
+    #[arg(long, value_name = "FILE")]
+    job: Option<PathBuf>,
+    /// Value of a parameter that the job file declares. May be repeated.
+    #[arg(long, value_name = "NAME=VALUE", conflicts_with_all = ["patch", "sync"])]
+    param: Vec<String>,
+    /// Save an `update sync` of this component, with the flags under Rollout.
+    #[arg(long, value_name = "COMPONENT", requires = "on")]
+    sync: Option<String>,
+    /// Save a patch, with the packages and flags of `hearsay patch apply`.
+    #[arg(long, requires = "on")]
+    patch: bool,
+    #[command(flatten)]
+    apply: apply::Arguments,
+}
+
+/// Lets each flag of `patch apply` appear only with the work that has it.
+fn adapt(flag: Arg) -> Arg {
+    match flag.get_id().as_str() {
+        "name" | "cron" | "zone" | "replace" | "job" | "param" | "sync" | "patch" => flag,
+        "dry_run" => flag.help("Check the schedule and print its next runs, but do not save it").help_heading(None),
+        "key" | "detach" => flag.hide(true).conflicts_with_all(["job", "patch", "sync"]),
+        "on" | "canary" | "parallel" | "skip_absent" => flag.required(false).conflicts_with("job"),
+        _ if flag.is_positional() => flag.conflicts_with_all(["job", "sync"]),
+        _ => flag.conflicts_with_all(["job", "sync"]).help_heading("Patch"),
+    }
+}
+
+impl Arguments {
+    pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let Self { name, cron, zone, replace, job, param, sync, patch: _, apply } = self;
+        let (mut body, dry_run) = (json!({ "name": name, "cron": cron, "zone": zone }), apply.rollout.dry_run);
+        let path = |dry_run| format!("{PATH}?replace={replace}&dry_run={dry_run}");
+        if let Some(file) = job {
+            let (mut spec, mut contents) = job_file::read(&file, &param)?;
+            if !dry_run {
+                // A mistake in the name or the time should not cost an upload.
+                body["job"] = json!(spec);
+                client.send("POST", &path(true), &body.to_string()).await?;
+                contents.upload(client, &mut spec).await?;
+            }
+            contents.private.iter().for_each(PrivateFile::warn_in_advance);
+            body["job"] = json!(spec);
+        } else if let Some(component) = sync {
+            body["sync"] = json!({ "component": component });
+            apply.rollout.add_to(&mut body["sync"])?;
+        } else {
+            body["patch"] = apply.body(client).await?;
+        }
+        show::saved(&client.send("POST", &path(dry_run), &body.to_string()).await?, dry_run, json)
+    }
+}

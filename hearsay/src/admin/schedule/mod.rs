@@ -1,0 +1,123 @@
+//! `hearsay schedule`
+
+mod add;
+mod show;
+
+use control::model::job::JobId;
+use serde::Deserialize;
+
+use super::follow::{self, Interrupts, Style};
+use super::submit;
+use super::update::{self, Family};
+use super::view::Job;
+use crate::client::{Client, encode, parse};
+use crate::error::Error;
+use crate::output;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  hearsay schedule add backup --job backup.toml --cron '30 2 * * *' --zone Europe/Berlin
+  hearsay schedule add security --patch --security --on all --cron '0 4 * * sun' --zone UTC
+  hearsay schedule add new-hosts --sync web --on role=front --cron @hourly --zone UTC
+  hearsay schedule add flush --job flush.toml
+  hearsay schedule run flush";
+
+const PATH: &str = "/api/schedules";
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Save a job, a patch or an `update sync`. It runs with your rights, on the hosts that fit at each run.
+    Add(Box<add::Arguments>),
+    /// List the schedules with their next and last runs.
+    Ls,
+    /// Print a schedule with its work, its next runs and its last events.
+    Show {
+        /// Name of the schedule.
+        name: String,
+    },
+    /// Start a run now, and follow it to its end. Ctrl-C cancels it.
+    Run(Run),
+    /// Pass over the due times until `resume`. A run that has started continues.
+    Pause {
+        /// Name of the schedule.
+        name: String,
+    },
+    /// Continue with the next due time.
+    Resume {
+        /// Name of the schedule.
+        name: String,
+    },
+    /// Remove a schedule. A run that has started continues.
+    Rm {
+        /// Name of the schedule.
+        name: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Run {
+    /// Name of the schedule.
+    name: String,
+    /// Key of the request. The same key means the same run, so a repeated command starts nothing twice.
+    #[arg(long, value_parser = submit::key)]
+    key: Option<String>,
+    /// Print the number of the job, patch or update, and do not wait.
+    #[arg(long, conflicts_with_all = ["group", "quiet"])]
+    detach: bool,
+    #[command(flatten)]
+    style: Style,
+}
+
+#[derive(Deserialize)]
+struct Started {
+    kind: String,
+    job: Option<JobId>,
+    replayed: bool,
+}
+
+impl Command {
+    pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        match self {
+            Self::Add(arguments) => arguments.run(client, json).await,
+            Self::Ls => show::list(&client.get(PATH).await?, json),
+            Self::Show { name } => show::details(&client.get(&path(&name)?).await?, json),
+            Self::Run(run) => run.run(client, json).await,
+            Self::Pause { name } => show::state(&client.send("POST", &(path(&name)? + "/pause"), "").await?, json),
+            Self::Resume { name } => show::state(&client.send("POST", &(path(&name)? + "/resume"), "").await?, json),
+            Self::Rm { name } => client.send("DELETE", &path(&name)?, "").await.map(drop),
+        }
+    }
+}
+
+fn path(name: &str) -> Result<String, Error> {
+    control::model::text::check_name("the schedule", name).map_err(Error::Usage)?;
+    Ok(format!("{PATH}/{}", encode(name)))
+}
+
+impl Run {
+    async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let Self { name, key, detach, style } = self;
+        let (has_key, interrupts) = (key.is_some(), (!detach).then(Interrupts::catch).transpose()?);
+        let text = submit::send(client, &(path(&name)? + "/run"), "", key).await?;
+        let Started { kind, job, replayed } = parse(&text)?;
+        let (noun, family) = match kind.as_str() {
+            "patch" => ("patch", Some(Family::Patches)),
+            "sync" => ("update", Some(Family::Updates)),
+            _ => ("job", None),
+        };
+        if let Some(id) = job.filter(|_| has_key && replayed) {
+            output::complain(format_args!("the key belongs to {noun} {id}: nothing new starts"));
+        }
+        match (job, interrupts, family) {
+            (None, ..) | (_, None, _) if json => output::print_json(&text),
+            (None, ..) => output::print("no host is lagging"),
+            (Some(id), None, _) => output::print(format_args!("{noun} {id}")),
+            (Some(id), Some(interrupts), Some(family)) => {
+                update::follow_new(client, family, id, json, interrupts).await
+            }
+            (Some(id), interrupts, None) => {
+                follow::run(client, &Job::read(client, id).await?, style, json, interrupts).await
+            }
+        }
+    }
+}

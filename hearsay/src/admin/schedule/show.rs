@@ -1,0 +1,162 @@
+//! Prints schedules.
+
+use control::fleet::Event;
+use control::model::job::JobId;
+use control::model::time::Time;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use crate::admin::job_show::print_stage;
+use crate::client::parse;
+use crate::error::Error;
+use crate::output::{self, escape};
+
+/// Number of due times that are printed, except by a dry run.
+const NEXT: usize = 3;
+
+#[derive(Deserialize)]
+struct Schedule {
+    name: String,
+    kind: String,
+    owner: String,
+    cron: Option<String>,
+    zone: Option<String>,
+    paused: bool,
+    next: Vec<Due>,
+    last_run: Option<Run>,
+    last_skip: Option<Skip>,
+    job: Option<SavedJob>,
+    #[serde(alias = "sync")]
+    patch: Option<Map<String, Value>>,
+    #[serde(default)]
+    events: Vec<Event>,
+    warning: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Due {
+    local: String,
+}
+
+#[derive(Deserialize)]
+struct Run {
+    at: Time,
+    job: Option<JobId>,
+    state: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Skip {
+    at: Time,
+}
+
+#[derive(Deserialize)]
+struct SavedJob {
+    keep_going: bool,
+    stages: Vec<Value>,
+}
+
+impl Schedule {
+    fn when(&self) -> String {
+        self.cron
+            .as_ref()
+            .zip(self.zone.as_ref())
+            .map_or("on request".to_owned(), |(cron, zone)| format!("{cron} {zone}"))
+    }
+
+    fn last(&self) -> String {
+        match (&self.last_run, &self.last_skip) {
+            (run, Some(skip)) if run.as_ref().is_none_or(|run| run.at < skip.at) => "skipped".to_owned(),
+            (Some(Run { job: Some(job), state, .. }), _) => {
+                format!("job {job} {}", state.as_deref().unwrap_or("deleted"))
+            }
+            (Some(_), _) => "no host was lagging".to_owned(),
+            (None, _) => "-".to_owned(),
+        }
+    }
+
+    fn print_head(&self, next: usize) -> Result<(), Error> {
+        let Self { name, kind, owner, .. } = self;
+        let paused = if self.paused { ", paused" } else { "" };
+        output::print(escape(&format!("schedule {name}: {kind} as {owner}, {}{paused}", self.when())))?;
+        let mut times = self.next.iter().take(next).enumerate();
+        times.try_for_each(|(index, due)| field(if index == 0 { "next" } else { "" }, &due.local))
+    }
+}
+
+fn field(label: &str, value: &str) -> Result<(), Error> {
+    output::print(format_args!("  {label:9} {}", escape(value)))
+}
+
+pub(super) fn list(text: &str, json: bool) -> Result<(), Error> {
+    if json {
+        return output::print_json(text);
+    }
+    let row = |it: &Schedule| {
+        let next = it.next.first().map_or(if it.paused { "paused" } else { "-" }, |due| &due.local);
+        [&it.name, &it.kind, &it.owner, &it.when(), next, &it.last()].map(escape)
+    };
+    let head = ["NAME", "WORK", "OWNER", "WHEN", "NEXT", "LAST"].map(str::to_owned);
+    let schedules: Vec<Schedule> = parse(text)?;
+    output::print(output::table(&Vec::from_iter(std::iter::once(head).chain(schedules.iter().map(row)))))
+}
+
+/// Prints the response to pausing or resuming.
+pub(super) fn state(text: &str, json: bool) -> Result<(), Error> {
+    if json { output::print_json(text) } else { parse::<Schedule>(text)?.print_head(NEXT) }
+}
+
+/// Prints the response to saving.
+pub(super) fn saved(text: &str, dry_run: bool, json: bool) -> Result<(), Error> {
+    let schedule: Schedule = parse(text)?;
+    if let Some(warning) = &schedule.warning {
+        output::complain(format_args!("warning: a run would be refused now: {}", escape(warning)));
+    }
+    if json {
+        return output::print_json(text);
+    }
+    schedule.print_head(if dry_run { usize::MAX } else { NEXT })?;
+    if dry_run { output::print("dry run: nothing was saved") } else { Ok(()) }
+}
+
+pub(super) fn details(text: &str, json: bool) -> Result<(), Error> {
+    if json {
+        return output::print_json(text);
+    }
+    let schedule: Schedule = parse(text)?;
+    schedule.print_head(NEXT)?;
+    field("last", &schedule.last())?;
+    for (key, value) in schedule.patch.iter().flatten() {
+        let words = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        match value {
+            Value::Null | Value::Bool(false) => {}
+            Value::Array(list) if list.is_empty() => {}
+            Value::Array(list) => field(key, &Vec::from_iter(list.iter().map(words)).join(" "))?,
+            value => field(key, &words(value))?,
+        }
+    }
+    schedule.job.map_or(Ok(()), print_job)?;
+    let row = |event: &Event| {
+        let detail = event.detail.split_once(": ").map_or(&*event.detail, |(_, detail)| detail);
+        [&event.at.to_string(), &event.who, detail].map(escape)
+    };
+    let head = ["TIME", "WHO", "EVENT"].map(str::to_owned);
+    let rows = Vec::from_iter(std::iter::once(head).chain(schedule.events.iter().rev().map(row)));
+    output::print(format_args!("\n{}", output::table(&rows)))
+}
+
+fn print_job(job: SavedJob) -> Result<(), Error> {
+    if job.keep_going {
+        field("failures", "it keeps going")?;
+    }
+    for mut stage in job.stages {
+        // It is printed as the stage of a job that has not started.
+        stage["state"] = "PENDING".into();
+        print_stage(&parse(&stage.to_string())?)?;
+        if let Some(percent) = stage["parallel_percent"].as_u64() {
+            field("parallel", &format!("{percent}%"))?;
+        }
+        field("on", stage["on"].as_str().unwrap_or_default())?;
+    }
+    Ok(())
+}

@@ -1,0 +1,101 @@
+//! Schedules from the command line, on the hosts of `hearsay demo`.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use rustix::process::{Pid, kill_process};
+use serde_json::Value;
+use test_support::until;
+
+use crate::jobs::Demo;
+use crate::support::Signal;
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+#[test]
+fn saved_work_runs_on_request_and_keeps_its_files() {
+    let demo = Demo::up("2");
+    let (big, copy) = (demo.0.write("big", &"x".repeat(200_000)), demo.0.path("copy"));
+    let job = format!(
+        "parameters.word = {{}}\n[[stage]]\non = 'h1'\nfile = {{ from = 'big', to = '{}' }}\n\
+         [[stage]]\non = 'all'\nparallel = '50%'\nexec = {{ script = 'echo $A; cat', env.A = '{{{{word}}}}', stdin = 'in' }}",
+        copy.display()
+    );
+    let file = demo.0.write("job.toml", &job.replace('\n', "\r\n"));
+    let added = demo.print(&["schedule", "add", "patch", "--job", &file, "--param", "word=hidden"]);
+    assert_eq!(added, "schedule patch: job as admin, on request\n");
+    fs::remove_file(big).unwrap();
+    let artifact = demo.print(&words("artifact ls")).lines().nth(1).unwrap()[..64].to_owned();
+    let kept = demo.run(&["artifact", "rm", &artifact]);
+    assert!(kept.code == Some(1) && kept.error.contains("the schedule patch uses the artifact"), "{kept:?}");
+
+    let ran = demo.print(&words("schedule run patch"));
+    assert!(ran.contains("h2  hidden\nh2  in\n") && fs::metadata(copy).unwrap().len() == 200_000, "{ran}");
+    let shown = demo.print(&words("schedule show patch"));
+    let parts = ["last      job 1 SUCCESSFUL", "env       A", "parallel  50%", "on        all", "started job 1"];
+    assert!(parts.iter().all(|part| shown.contains(part)) && !shown.contains("env       A="), "{shown}");
+
+    let file = demo.0.write("job.toml", "[[stage]]\non = 'h1'\nexec.shell = 'exit 3'");
+    assert_eq!(demo.run(&["schedule", "add", "patch", "--job", &file]).code, Some(1));
+    demo.print(&["schedule", "add", "patch", "--job", &file, "--replace"]);
+    demo.print(&["artifact", "rm", &artifact]);
+    assert_ne!(demo.run(&words("schedule run patch")).code, Some(0));
+    assert!(demo.print(&words("schedule ls")).ends_with("job 2 FAILED\n"));
+    demo.print(&words("schedule rm patch"));
+    assert!(demo.run(&words("schedule run patch")).error.contains("there is no schedule patch"));
+}
+
+#[test]
+fn flags_that_the_work_would_ignore_are_refused() {
+    let demo = Demo::up("1");
+    for wrong in [
+        "",
+        " --job f --on all",
+        " --job f --security",
+        " --job f openssl",
+        " --job f --cron @daily",
+        " --job f --patch --on all",
+        " --sync web",
+        " --sync web --on all --force",
+        " --patch --on all --detach",
+        " --patch --on all --param a=b",
+    ] {
+        let ended = demo.run(&words(&format!("schedule add a{wrong}")));
+        assert!(ended.code == Some(2) && ended.error.contains("Usage:"), "{wrong}: {ended:?}");
+    }
+    let line = "schedule add a --patch lib* --security --on all --canary 0 --cron @yearly --zone asia/tokyo";
+    assert_eq!(demo.run(&words(&format!("{line} --dry-run"))).out.matches("-01-01 00:00:00 JST\n").count(), 10);
+    assert_eq!(demo.print(&words("schedule ls --json")), "");
+    assert_eq!(demo.run(&words(line)).code, Some(0));
+    let shown = demo.print(&words("schedule show a"));
+    assert!(
+        ["@yearly Asia/Tokyo", "packages  lib*", "security  true", "canary    0"].iter().all(|it| shown.contains(it)),
+        "{shown}"
+    );
+}
+
+#[test]
+fn each_due_time_runs_at_most_once_although_the_server_is_killed() {
+    let demo = Demo::up("1");
+    let runs = demo.0.write("runs", "");
+    let file = demo.0.write("job.toml", &format!("[[stage]]\non = 'h1'\nexec.shell = 'echo >>{runs}'"));
+    demo.print(&["schedule", "add", "tick", "--job", &file, "--cron", "* * * * * *", "--zone", "UTC"]);
+    let count = || fs::read_to_string(&runs).unwrap().len();
+    for _ in 0..2 {
+        let before = count();
+        until("a run", || count() > before);
+        let pid = fs::read_to_string(demo.0.path("demo/server/lock")).unwrap().trim().parse().unwrap();
+        kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
+        until("its exit", || fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty());
+        demo.print(&words("demo up 1"));
+    }
+    assert!(demo.print(&words("schedule pause tick")).ends_with(", paused\n"));
+    let jobs =
+        || demo.print(&words("job ls --json --limit 0")).lines().map(|it| it.parse().unwrap()).collect::<Vec<Value>>();
+    until("the last run", || jobs().iter().all(|job| job["state"] == "SUCCESSFUL"));
+    let due = |job: &Value| job["request_key"].as_str().unwrap().rsplit('-').next().unwrap().parse::<u64>().unwrap();
+    let times = BTreeSet::from_iter(jobs().iter().map(due));
+    assert_eq!((times.len(), jobs().len()), (count(), count()));
+}

@@ -1,0 +1,169 @@
+//! Adds and replaces schedules.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use control::model::account::Role;
+use control::model::patch::NewPatch;
+use control::model::spec::JobSpec;
+use control::model::text;
+use control::schedules::{Calendar as _, Progress};
+use gossip_node::http::{Body, Parameters, Problem};
+use serde::Deserialize;
+
+use super::need;
+use super::view::Details;
+use crate::api::access::Account;
+use crate::api::{App, Shares, broken};
+use crate::driver::wall;
+use crate::schedules::{CronCalendar, Note, Schedule, Sync, Timing, Work};
+use crate::secret;
+use crate::store::Store;
+use crate::store::schedules::Change;
+
+/// Most schedules of a server.
+const SCHEDULES_MAX: u64 = 1000;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewSchedule {
+    name: String,
+    cron: Option<String>,
+    zone: Option<String>,
+    job: Option<JobSpec>,
+    patch: Option<Box<NewPatch>>,
+    sync: Option<Sync>,
+}
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Options {
+    replace: bool,
+    dry_run: bool,
+}
+
+/// `POST /api/schedules`
+pub(super) async fn add(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Parameters(options): Parameters<Options>,
+    Body(new): Body<NewSchedule>,
+) -> Result<(StatusCode, Json<Details>), Problem> {
+    account.need_somewhere(Role::Operator)?;
+    let (name, timing, work) = new.check()?;
+    Arc::clone(&app).change_schedules(async move { app.add_schedule(account, name, timing, work, options).await }).await
+}
+
+fn invalid(field: &str, detail: impl Into<String>) -> Problem {
+    Problem::new(400, "not valid", detail.into()).at(field)
+}
+
+impl NewSchedule {
+    fn check(self) -> Result<(String, Option<Timing>, Work), Problem> {
+        let Self { name, cron, zone, job, patch, sync } = self;
+        text::check_name("the schedule", &name).map_err(|detail| invalid("name", detail))?;
+        let timing = match (cron, zone) {
+            (None, None) => None,
+            (Some(cron), Some(zone)) => Some(check_timing(&cron, &zone)?),
+            (Some(_), None) => return Err(invalid("zone", "`cron` needs `zone`, such as Europe/Berlin or UTC")),
+            (None, Some(_)) => return Err(invalid("cron", "`zone` belongs to `cron`, which is missing")),
+        };
+        let work = match (job, patch, sync) {
+            (Some(mut spec), None, None) => {
+                if spec.job.name.is_empty() {
+                    spec.job.name.clone_from(&name);
+                }
+                Work::Job(spec)
+            }
+            (None, Some(patch), None) => Work::Patch(patch),
+            (None, None, Some(sync)) => Work::Sync(sync),
+            _ => return Err(invalid("job", "a schedule needs exactly one of `job`, `patch` and `sync`")),
+        };
+        Ok((name, timing, work))
+    }
+}
+
+fn check_timing(cron: &str, zone: &str) -> Result<Timing, Problem> {
+    let calendar = CronCalendar::new(cron, zone)?;
+    if calendar.after(wall()).is_none() {
+        return Err(invalid("cron", format!("the cron expression {cron:?} is never due: check its day and month")));
+    }
+    Ok(Timing { cron: Vec::from_iter(cron.split_whitespace()).join(" "), zone: calendar.zone().to_owned() })
+}
+
+impl App {
+    async fn add_schedule(
+        self: &Arc<Self>,
+        account: Account,
+        name: String,
+        timing: Option<Timing>,
+        work: Work,
+        Options { replace, dry_run }: Options,
+    ) -> Result<(StatusCode, Json<Details>), Problem> {
+        let old = self.check_name(&account, &name, replace).await?;
+        // No artifact may go between its check and the row that keeps it.
+        let _catalogue = self.artifacts.catalogue.lock().await;
+        let clusters = work.clusters(self, &account).await?;
+        let warning = match work.clone().submit(self, account.clone(), None).await {
+            Ok(_) => None,
+            // An absent host or a full queue may be over by the first run.
+            Err(problem) if [409, 429].contains(&problem.status) => Some(problem.detail),
+            Err(problem) => return Err(problem),
+        };
+        let removed = || Problem::new(403, "not allowed", "the account was removed");
+        let (owner_since, now) = (self.account_since(&account.name).await?.ok_or_else(removed)?, wall());
+        let mut schedule = Schedule {
+            name,
+            id: old
+                .as_ref()
+                .map_or_else(|| secret::draw().map(|id| secret::text(&id)), |old| Ok(old.id.clone()))
+                .map_err(broken)?,
+            kind: work.kind(),
+            owner: account.name.clone(),
+            owner_since,
+            clusters,
+            paused: timing.is_some() && old.as_ref().is_some_and(|old| old.paused),
+            timing,
+            saved_at: now,
+            progress: old.as_ref().map_or_else(Progress::default, |old| old.progress.clone()),
+        };
+        if old.as_ref().is_none_or(|old| old.timing != schedule.timing) {
+            schedule.progress.begin(now);
+        }
+        if !dry_run {
+            let what = if old.is_some() { "schedule.changed" } else { "schedule.added" };
+            let when =
+                schedule.timing.as_ref().map_or("on request".to_owned(), |it| format!("at {} in {}", it.cron, it.zone));
+            let note = Note::new(&account.name, what, format!("runs {when} as {}", account.name));
+            self.save_schedule(&schedule, Change::Work(work.clone()), vec![note]).await?;
+        }
+        let mut details = Details::read(self, &account, schedule, work).await?;
+        details.warning = warning;
+        Ok((if dry_run || old.is_some() { StatusCode::OK } else { StatusCode::CREATED }, Json(details)))
+    }
+
+    /// Refuses a name that the account cannot have. Returns the schedule that it replaces.
+    async fn check_name(
+        self: &Arc<Self>,
+        account: &Account,
+        name: &str,
+        replace: bool,
+    ) -> Result<Option<Schedule>, Problem> {
+        let conflict = |detail| Err(Problem::new(409, "conflict", detail));
+        match self.schedule(name).await? {
+            None if self.read(Store::schedule_count).await? >= SCHEDULES_MAX => {
+                conflict(format!("the server has {SCHEDULES_MAX} schedules, which is the limit: remove one"))
+            }
+            None => Ok(None),
+            Some(old) if need(account, Role::Viewer, &old).is_err() => {
+                conflict(format!("the name {name} is taken: choose another"))
+            }
+            Some(old) if replace => need(account, Role::Operator, &old).map(|()| Some(old)),
+            Some(_) => conflict(format!(
+                "there is a schedule {name} already: choose another name, or add --replace (`replace`)"
+            )),
+        }
+    }
+}

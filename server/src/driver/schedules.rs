@@ -1,0 +1,18 @@
+//! Changes of schedules, each in one transaction with its events.
+
+use control::engine::Answer;
+
+use super::{Driver, Reply};
+use crate::schedules::{Note, Schedule};
+use crate::store::Write;
+use crate::store::schedules::Change;
+
+impl Driver {
+    pub(super) fn change_schedule(&mut self, change: Box<(Schedule, Change)>, notes: Vec<Note>, reply: Reply<Answer>) {
+        let (now, name) = (self.now(), &change.0.name);
+        let record =
+            |Note { who, what, job, detail }| self.fleet.note(now, &who, what, job, format!("{name}: {detail}"));
+        let events = notes.into_iter().map(record).collect();
+        self.writes.push((Write::Schedule(change, events), reply));
+    }
+}

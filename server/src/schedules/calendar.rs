@@ -1,0 +1,149 @@
+//! A cron expression in a time zone, with the rules of Debian's cron.
+
+use control::model::text;
+use control::model::time::Time;
+use control::schedules::Calendar;
+use croner::Cron;
+use croner::parser::{CronParser, FixedTimeRule, Year};
+use gossip_node::http::Problem;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use jiff::{Timestamp, ZonedDateTime};
+
+/// Longest expression, in bytes.
+const CRON_MAX: usize = 512;
+
+const FORM: &str = "write minute, hour, day, month and weekday, such as \"30 2 * * mon-fri\", or a word such as @daily";
+
+pub(crate) struct CronCalendar {
+    cron: Cron,
+    zone: TimeZone,
+}
+
+impl CronCalendar {
+    pub(crate) fn new(cron: &str, zone: &str) -> Result<Self, Problem> {
+        let invalid = |field, detail| Problem::new(400, "not valid", detail).at(field);
+        let cron = parse(cron).map_err(|detail| invalid("cron", detail))?;
+        Ok(Self { cron, zone: find_zone(zone).map_err(|detail| invalid("zone", detail))? })
+    }
+
+    /// Returns the name of the zone in its usual letter case.
+    pub(crate) fn zone(&self) -> &str {
+        self.zone.iana_name().unwrap_or("UTC")
+    }
+
+    /// Returns a time as the clocks of the zone show it: `Sun 2027-03-28 03:00:00 CEST`.
+    pub(crate) fn local(&self, time: Time) -> String {
+        let Some(local) = self.zoned(time) else { return time.to_string() };
+        let weekday =
+            ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"][local.weekday().to_monday_zero_offset() as usize];
+        let offset = self.zone.to_offset_info(local.timestamp());
+        format!("{weekday} {} {} {}", local.date(), local.time(), offset.abbreviation())
+    }
+
+    fn zoned(&self, time: Time) -> Option<ZonedDateTime> {
+        Some(Timestamp::from_second(i64::try_from(time.0 / 1000).ok()?).ok()?.to_zoned_datetime(self.zone.clone()))
+    }
+}
+
+impl Calendar for CronCalendar {
+    fn after(&self, time: Time) -> Option<Time> {
+        let next = self.cron.find_next_occurrence(&self.zoned(time)?, false).ok()?;
+        u64::try_from(next.timestamp().as_millisecond()).ok().map(Time)
+    }
+}
+
+fn parse(expression: &str) -> Result<Cron, String> {
+    text::check("`cron`", expression, CRON_MAX)?;
+    let wrong = |reason: &dyn std::fmt::Display| format!("the cron expression {expression:?} {reason}: {FORM}");
+    let fields = Vec::from_iter(expression.split_whitespace());
+    let (is_fixed, needs_both_days) = match fields[..] {
+        [word] if word.starts_with('@') => (false, false),
+        [minute, hour, day, _, weekday] | [_, minute, hour, day, _, weekday] => {
+            let has_star = |fields: [&str; 2]| fields.iter().any(|field| field.starts_with('*'));
+            (!has_star([minute, hour]), has_star([day, weekday]))
+        }
+        [_] => return Err(wrong(&"has one field")),
+        _ => return Err(wrong(&format_args!("has {} fields", fields.len()))),
+    };
+    let rule = if is_fixed { FixedTimeRule::All } else { FixedTimeRule::NoWildcard };
+    let parser =
+        CronParser::builder().year(Year::Disallowed).dom_and_dow(needs_both_days).fixed_time_rule(rule).build();
+    parser.parse(expression).map_err(|error| match fields[..] {
+        [_] => wrong(&"is none of @hourly, @daily, @weekly, @monthly and @yearly"),
+        _ => wrong(&format_args!("is not valid ({})", error.to_string().trim_end_matches('.'))),
+    })
+}
+
+/// Finds a zone that the program's own database has, so that it also exists on the next machine. The system's rules
+/// come first, since they get updates.
+fn find_zone(name: &str) -> Result<TimeZone, String> {
+    let bundled = TimeZoneDatabase::bundled();
+    if let Some(zone) = bundled.get(name).ok().filter(|zone| !zone.is_unknown()) {
+        return Ok(TimeZone::get(name).unwrap_or(zone));
+    }
+    let city = name.rsplit('/').next().unwrap_or(name).trim().replace(' ', "_");
+    let similar =
+        bundled.available().find(|it| it.as_str().rsplit('/').next().is_some_and(|it| it.eq_ignore_ascii_case(&city)));
+    let example = similar.as_ref().map_or("Europe/Berlin or UTC", |it| it.as_str());
+    Err(format!("there is no time zone {:?}: write a name such as {example}", text::clean(name, text::NAME_MAX)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the next times after noon UTC of a day, without their year.
+    fn next(cron: &str, zone: &str, day: &str, count: usize) -> String {
+        let calendar = CronCalendar::new(cron, zone).unwrap();
+        let noon = Time(format!("{day}T12:00:00Z").parse::<Timestamp>().unwrap().as_millisecond() as u64);
+        let times = std::iter::successors(calendar.after(noon), |&time| calendar.after(time)).take(count);
+        times.map(|time| calendar.local(time)[9..].replace(":00 ", " ")).collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn days_follow_debian() {
+        for (cron, expected) in [
+            ("0 0 13 * fri", "01-08 00:00 UTC, 01-13 00:00 UTC, 01-15 00:00 UTC"),
+            ("0 0 */2 * FRI", "01-15 00:00 UTC, 01-29 00:00 UTC, 02-05 00:00 UTC"),
+            ("0 0 * * 7", "01-03 00:00 UTC, 01-10 00:00 UTC, 01-17 00:00 UTC"),
+            ("@Weekly\r\n", "01-03 00:00 UTC, 01-10 00:00 UTC, 01-17 00:00 UTC"),
+            (" 5\t4 31 jan-may * ", "01-31 04:05 UTC, 03-31 04:05 UTC, 05-31 04:05 UTC"),
+            ("*/20 * * * * *", "01-01 12:00:20 UTC, 01-01 12:00:40 UTC, 01-01 12:01 UTC"),
+        ] {
+            assert_eq!(next(cron, "utc", "2027-01-01", 3), expected, "{cron}");
+        }
+    }
+
+    #[test]
+    fn a_fixed_time_runs_once_when_the_clocks_change_and_a_wildcard_follows_them() {
+        for (cron, day, expected) in [
+            ("30 2 * * *", "2027-03-27", "03-28 03:00 CEST, 03-29 02:30 CEST, 03-30 02:30 CEST"),
+            ("0,30 2,3 * * *", "2027-03-27", "03-28 03:00 CEST, 03-28 03:30 CEST, 03-29 02:00 CEST"),
+            ("*/30 2 * * *", "2027-03-27", "03-29 02:00 CEST, 03-29 02:30 CEST, 03-30 02:00 CEST"),
+            ("30 2,14 * * *", "2027-10-30", "10-30 14:30 CEST, 10-31 02:30 CEST, 10-31 14:30 CET"),
+            ("*/40 2 * * *", "2027-10-30", "10-31 02:00 CEST, 10-31 02:40 CEST, 10-31 02:00 CET"),
+        ] {
+            assert_eq!(next(cron, "Europe/Berlin", day, 3), expected, "{cron}");
+        }
+    }
+
+    #[test]
+    fn mistakes_get_a_remedy() {
+        for (cron, zone, expected) in [
+            ("", "UTC", "has 0 fields: write minute"),
+            ("30 2 * *", "UTC", "has 4 fields"),
+            ("0 0 2 * * * 2027", "UTC", "has 7 fields"),
+            ("30 2 * * * root", "UTC", "is not valid"),
+            ("60 2 * * *", "UTC", "is not valid"),
+            ("@reboot", "UTC", "is none of @hourly"),
+            (&"1,".repeat(3000), "UTC", "has 6000 bytes"),
+            ("@daily", "new york", "such as America/New_York"),
+            ("@daily", "CEST", "such as Europe/Berlin"),
+            ("@daily", "Etc/Unknown", "no time zone"),
+            ("@daily", "../zoneinfo/UTC", "no time zone"),
+        ] {
+            let detail = CronCalendar::new(cron, zone).err().unwrap().detail;
+            assert!(detail.contains(expected), "{cron} {zone}: {detail}");
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! The year 2027 in Berlin, with crashes, restored backups and steps of the clock.
+//!
+//! The expected due times come from arithmetic, not from the calendar under test. The simulated engine accepts a key
+//! twice, so only the progress prevents a second start.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use control::model::time::{Now, Time};
+use control::schedules::{COUNTED_MAX, Calendar as _, Cause, Outcome, Progress, Situation, Skip};
+use proptest::prelude::RngExt as _;
+use proptest::test_runner::{RngAlgorithm, TestRng};
+
+use super::CronCalendar;
+
+const MINUTE: u64 = 60_000;
+const HOUR: u64 = 60 * MINUTE;
+const DAY: u64 = 24 * HOUR;
+
+/// 1 January 2027, and the changes to and from summer time on 28 March and 31 October at 01:00, all in UTC.
+const BEGIN: u64 = 1_798_761_600_000;
+const SPRING: u64 = BEGIN + 86 * DAY + HOUR;
+const AUTUMN: u64 = BEGIN + 303 * DAY + HOUR;
+const END: u64 = BEGIN + 365 * DAY;
+
+/// Returns the moments of the year at which Berlin's clocks show half past two.
+fn half_past_two() -> BTreeSet<u64> {
+    let shown = |time: u64| (time + if (SPRING..AUTUMN).contains(&time) { 2 * HOUR } else { HOUR }) % DAY;
+    (BEGIN..END).step_by(30 * MINUTE as usize).filter(|&time| shown(time) == 150 * MINUTE).collect()
+}
+
+/// Returns expressions with their due times: a fixed time, and one that follows the clocks.
+fn cases() -> [(&'static str, BTreeSet<u64>); 2] {
+    let mut fixed = half_past_two();
+    assert!(fixed.insert(SPRING) && fixed.remove(&(AUTUMN + 30 * MINUTE)) && fixed.len() == 365);
+    [
+        ("30 2 * * *", fixed),
+        ("*/30 2 * * *", half_past_two().into_iter().flat_map(|it| [it - 30 * MINUTE, it]).collect()),
+    ]
+}
+
+/// What a backup has. The progress is kept as its JSON.
+#[derive(Clone, Default)]
+struct Database {
+    progress: String,
+    /// The key of each job, and its end on the steady clock.
+    jobs: Vec<(String, u64)>,
+}
+
+struct World {
+    random: TestRng,
+    calendar: CronCalendar,
+    expected: BTreeSet<u64>,
+    is_faulty: bool,
+    wall: u64,
+    /// Time that has really passed, and its value at the server's start.
+    steady: u64,
+    booted: u64,
+    database: Database,
+    started: BTreeSet<u64>,
+    reported: BTreeSet<u64>,
+    /// The due times that have had their turn, as far as the database can know.
+    taken: BTreeSet<u64>,
+    seen: BTreeMap<&'static str, u32>,
+}
+
+impl World {
+    fn new(seed: u8, (cron, expected): (&str, BTreeSet<u64>), is_faulty: bool) -> Self {
+        let mut progress = Progress::default();
+        progress.begin(Time(BEGIN));
+        Self {
+            random: TestRng::from_seed(RngAlgorithm::XorShift, &[seed + 1; 16]),
+            calendar: CronCalendar::new(cron, "Europe/Berlin").unwrap(),
+            expected,
+            is_faulty,
+            wall: BEGIN,
+            steady: 0,
+            booted: 0,
+            database: Database { progress: serde_json::to_string(&progress).unwrap(), jobs: Vec::new() },
+            started: BTreeSet::new(),
+            reported: BTreeSet::new(),
+            taken: BTreeSet::new(),
+            seen: BTreeMap::new(),
+        }
+    }
+
+    fn happens(&mut self, what: &'static str, one_in: u32) -> bool {
+        let happens = self.is_faulty && self.random.random_ratio(1, one_in);
+        *self.seen.entry(what).or_default() += u32::from(happens);
+        happens
+    }
+
+    /// Draws a time up to `max` in which seconds are as likely as days.
+    fn length(&mut self, max: u64) -> u64 {
+        (max >> self.random.random_range(0..20)).max(1)
+    }
+
+    fn pass(&mut self, time: u64) {
+        (self.wall, self.steady) = (self.wall + time, self.steady + time);
+    }
+
+    fn restart(&mut self) {
+        let outage = self.length(4 * DAY);
+        self.pass(outage);
+        self.booted = self.steady;
+    }
+
+    /// Polls as the server does, and restarts wherever it crashes.
+    fn poll(&mut self) {
+        while self.try_poll().is_none() {
+            self.restart();
+        }
+    }
+
+    fn try_poll(&mut self) -> Option<()> {
+        let mut progress: Progress = serde_json::from_str(&self.database.progress).unwrap();
+        if let Some(claim) = progress.claim() {
+            let job = self.database.jobs.iter().rposition(|(key, _)| *key == claim.key);
+            let skip =
+                progress.settle(Time(self.wall), job.map_or(Outcome::Lost, |it| Outcome::Accepted(Some(it as u64))));
+            self.save(&progress, skip)?;
+        }
+        let open =
+            progress.last_run().and_then(|run| run.job).filter(|&it| self.database.jobs[it as usize].1 > self.steady);
+        let now = Now { wall: Time(self.wall), steady: Duration::from_millis(self.steady - self.booted) };
+        let skips = progress.poll(now, &self.calendar, Situation { id: "a", owner: "olga", open });
+        self.save(&progress, skips)?;
+        let Some(claim) = progress.claim().cloned() else { return Some(()) };
+        let due = claim.due.unwrap().0;
+        assert!(self.taken.insert(due) && (due..due + MINUTE).contains(&self.wall) && open.is_none());
+        (!self.happens("crash before the request", 40)).then_some(())?;
+        let outcome = if self.happens("refusal", 40) {
+            Outcome::Refused(String::new())
+        } else {
+            assert!(self.started.insert(due), "{} started twice", Time(due));
+            let length = if self.happens("long job", 30) { 30 * HOUR } else { MINUTE };
+            self.database.jobs.push((claim.key, self.steady + length));
+            Outcome::Accepted(Some(self.database.jobs.len() as u64 - 1))
+        };
+        let skip = progress.settle(now.wall, outcome);
+        self.save(&progress, skip)
+    }
+
+    fn save(&mut self, progress: &Progress, skips: impl IntoIterator<Item = Skip>) -> Option<()> {
+        (!self.happens("crash before a commit", 60)).then_some(())?;
+        self.database.progress = serde_json::to_string(progress).unwrap();
+        skips.into_iter().for_each(|skip| self.judge(&skip));
+        Some(())
+    }
+
+    /// Checks that an event tells the truth.
+    fn judge(&mut self, skip: &Skip) {
+        let due = skip.due.0;
+        let what = match skip.cause {
+            Cause::Missed { count, last } => {
+                let last = last.map_or(skip.at.0, |last| last.0);
+                let missed = Vec::from_iter(self.expected.range(due..=last).filter(|it| !self.taken.contains(it)));
+                assert!(count <= COUNTED_MAX && (last >= END || missed.len() == count as usize), "{skip}: {missed:?}");
+                self.reported.extend(missed);
+                "missed"
+            }
+            Cause::Repeated => self.taken.contains(&due).then_some("repeated").expect("it had no turn"),
+            Cause::Overlap(_) => self.taken.insert(due).then_some("overlap").expect("it had its turn"),
+            Cause::Refused(_) => "refused",
+            Cause::Interrupted => (!self.started.contains(&due)).then_some("interrupted").expect("it has started"),
+        };
+        self.reported.insert(due);
+        *self.seen.entry(what).or_default() += 1;
+    }
+
+    /// Sleeps until the next due time. Unless the server crashes, that time must then have had its turn.
+    fn run_to_next(&mut self) {
+        let due = self.calendar.after(Time(self.wall)).unwrap().0;
+        let (delay, booted) = (self.length(MINUTE - 1), self.booted);
+        self.pass(due - self.wall + delay);
+        self.poll();
+        assert!(self.booted != booted || self.taken.contains(&due), "{} had no turn", Time(due));
+    }
+
+    fn step_clock(&mut self) {
+        if self.happens("step ahead", 40) {
+            self.wall += self.length(4 * DAY);
+            self.poll();
+        } else if self.happens("step back", 20) {
+            self.wall = BEGIN.max(self.wall - self.length(4 * DAY));
+            self.poll();
+        } else if self.happens("years ahead and back", 500) {
+            self.wall += 1000 * DAY;
+            self.poll();
+            self.run_to_next();
+            self.wall -= 1000 * DAY;
+            self.poll();
+        }
+    }
+
+    /// Lets one run pass, and then restores the backup from before it.
+    fn restore(&mut self) {
+        let backup = (self.database.clone(), self.taken.clone());
+        self.run_to_next();
+        (self.database, self.taken) = backup;
+        self.restart();
+        self.poll();
+    }
+
+    /// No database can tell of a run after its backup, so a year has either restores or steps of the clock.
+    fn run_year(&mut self, has_restores: bool) {
+        while self.wall < END {
+            self.run_to_next();
+            if self.happens("outage", 30) {
+                self.restart();
+                self.poll();
+            } else if !has_restores {
+                self.step_clock();
+            } else if self.happens("restore", 20) {
+                self.restore();
+            }
+        }
+        assert!(self.started.range(..END).all(|due| self.expected.contains(due)));
+        let silent =
+            Vec::from_iter(self.expected.iter().filter(|it| !self.started.contains(it) && !self.reported.contains(it)));
+        assert!(silent.is_empty(), "neither started nor reported: {silent:?}");
+    }
+}
+
+#[test]
+fn a_calm_year_starts_exactly_the_due_times() {
+    for case in cases() {
+        let mut world = World::new(0, case, false);
+        world.run_year(false);
+        assert_eq!(BTreeSet::from_iter(world.started.range(..END).copied()), world.expected);
+        assert_eq!(world.reported, BTreeSet::new());
+    }
+}
+
+#[test]
+fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() {
+    let mut seen = BTreeMap::<_, u32>::new();
+    for seed in 0..12 {
+        for case in cases() {
+            let mut world = World::new(seed, case, true);
+            world.run_year(seed % 3 == 0);
+            assert!(world.started.len() > world.expected.len() / 2, "seed {seed}");
+            world.seen.into_iter().for_each(|(what, count)| *seen.entry(what).or_default() += count);
+        }
+    }
+    // Each kind of fault and of event took place.
+    assert!(seen.len() == 14 && seen.values().all(|&count| count >= 5), "{seen:?}");
+}

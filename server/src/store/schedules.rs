@@ -1,0 +1,142 @@
+//! Schedules, their work and their events.
+
+use control::fleet::Event;
+use control::model::job::JobId;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::Store;
+use super::accounts::sees_event;
+use super::database::{Database, Failure, Result, Row, params};
+use super::rows::{self, EVENT, from_json, json, put, some_number, word};
+use crate::schedules::{Schedule, Work};
+
+/// Version of the JSON of a schedule and of its work.
+const FORMAT: u32 = 1;
+
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    format: u32,
+    value: T,
+}
+
+/// What happens to a schedule.
+pub(crate) enum Change {
+    /// Writes it, and leaves its work as it is.
+    Progress,
+    /// Writes it with this work.
+    Work(Work),
+    Remove,
+}
+
+/// The state of a run: that of its update or patch if it is one, and otherwise that of its job.
+pub(crate) struct RunState {
+    pub(crate) name: String,
+    pub(crate) is_open: bool,
+}
+
+pub(super) fn write(database: &Database, schedule: &Schedule, change: &Change, events: &[u64]) -> Result<()> {
+    let name = &schedule.name;
+    for &event in events {
+        for cluster in &schedule.clusters {
+            database.execute(
+                "INSERT INTO schedule_event VALUES (?1, ?2, ?3)",
+                params![word(event), cluster, schedule.id],
+            )?;
+        }
+    }
+    if matches!(change, Change::Remove) {
+        return database.execute("DELETE FROM schedule WHERE name = ?1", params![name]);
+    }
+    put(database, "schedule", 1, "name, content", params![name, json(&Versioned { format: FORMAT, value: schedule })])?;
+    let Change::Work(work) = change else { return Ok(()) };
+    let encrypted = database.encrypt_json(&Versioned { format: FORMAT, value: work })?;
+    put(database, "schedule_work", 1, "name, work", params![name, encrypted])?;
+    database.execute("DELETE FROM schedule_artifact WHERE name = ?1", params![name])?;
+    let sql = "INSERT INTO schedule_artifact VALUES (?1, ?2)";
+    work.artifacts().iter().try_for_each(|sha256| database.execute(sql, params![name, sha256.as_str()]))
+}
+
+/// Returns a condition: the event is about a schedule, and the account sees all clusters that this had then.
+pub(super) fn sees_schedule_event(account: &str) -> String {
+    format!(
+        "(EXISTS (SELECT 1 FROM schedule_event WHERE event_id = event.id) AND NOT EXISTS (
+           SELECT 1 FROM schedule_event WHERE event_id = event.id
+           AND cluster NOT IN (SELECT cluster FROM permission WHERE account = {account})))"
+    )
+}
+
+fn open<T: DeserializeOwned>(Versioned { format, value }: Versioned<serde_json::Value>) -> Result<T> {
+    if format != FORMAT {
+        return Err(Failure(format!("a schedule has the format {format}: install the version that wrote it")));
+    }
+    // serde's message may quote a secret.
+    serde_json::from_value(value).map_err(|_| Failure("a schedule has an unexpected value".to_owned()))
+}
+
+fn schedule(row: &Row) -> Result<Schedule> {
+    open(from_json(row, 0)?)
+}
+
+impl Store {
+    pub(crate) fn schedules(&self) -> Result<Vec<Schedule>> {
+        self.all("SELECT content FROM schedule ORDER BY name", &[], schedule)
+    }
+
+    pub(crate) fn schedule_count(&self) -> Result<u64> {
+        Ok(self.one("SELECT count(*) FROM schedule", &[], |row| rows::number(row, 0))?.unwrap_or(0))
+    }
+
+    pub(crate) fn schedule(&self, name: &str) -> Result<Option<Schedule>> {
+        self.one("SELECT content FROM schedule WHERE name = ?1", params![name], schedule)
+    }
+
+    pub(crate) fn work(&self, name: &str) -> Result<Option<Work>> {
+        self.one("SELECT work FROM schedule_work WHERE name = ?1", params![name], |row| {
+            open(self.0.decrypt_json(row, 0)?)
+        })
+    }
+
+    /// Returns the last events of a schedule that an account sees, the newest first.
+    pub(crate) fn schedule_events(&self, id: &str, limit: u64, account: &str) -> Result<Vec<Event>> {
+        let sql = format!(
+            "SELECT {EVENT} FROM event WHERE id IN (
+               SELECT DISTINCT event_id FROM schedule_event WHERE schedule_id = ?1 ORDER BY event_id DESC LIMIT ?2)
+             AND {} ORDER BY id DESC",
+            sees_event("?3")
+        );
+        self.all(&sql, params![id, word(limit), account], rows::event)
+    }
+
+    /// There is none once the job has been deleted.
+    pub(crate) fn state_of_run(&self, job: JobId) -> Result<Option<RunState>> {
+        let read = |rows: &str| {
+            self.one(&format!("SELECT state, ended_at FROM {rows}"), params![word(job)], |row| {
+                Ok(RunState { name: row.get(0)?, is_open: some_number(row, 1)?.is_none() })
+            })
+        };
+        read("rollout WHERE id = ?1")?
+            .map_or_else(|| read("job WHERE id = ?1 AND is_removed = 0"), |state| Ok(Some(state)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn reopen<T: Serialize + DeserializeOwned>(stored: &Value) -> Result<Value> {
+        let value: T = open(serde_json::from_value(stored.clone()).unwrap())?;
+        Ok(json!(Versioned { format: FORMAT, value }))
+    }
+
+    #[test]
+    fn format_1_opens_whole_and_a_later_one_is_refused() {
+        let mut rows: Vec<Value> = serde_json::from_str(include_str!("schedule-1.json")).unwrap();
+        assert_eq!(reopen::<Schedule>(&rows[0]).unwrap(), rows[0]);
+        rows[1..].iter().for_each(|work| assert_eq!(reopen::<Work>(work).unwrap(), *work));
+        rows[1]["format"] = 2.into();
+        assert!(reopen::<Work>(&rows[1]).unwrap_err().0.contains("has the format 2"));
+    }
+}
