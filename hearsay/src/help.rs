@@ -15,7 +15,7 @@ const TOPICS: [(&str, &[&str]); 8] = [
     ("Run jobs on hosts", &["exec", "batch", "put", "get", "reboot", "job", "schedule", "history", "stats", "ask"]),
     ("Update software on hosts", &["update", "patch", "health", "artifact"]),
     ("Run services on hosts", &["service", "stack"]),
-    ("Set up a server and its hosts", &["demo", "server", "login", "host", "account", "token"]),
+    ("Set up a server and its hosts", &["demo", "server", "login", "host", "account", "token", "webhook"]),
     ("Run an agent", &["agent", "keygen", "join", "leave", "reload", "tags", "state"]),
     ("Inspect the cluster", &["members", "info", "counters", "watch", "page", "remove"]),
     ("Send and handle messages", &["event", "query", "request", "send", "receive", "on"]),

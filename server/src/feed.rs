@@ -21,6 +21,8 @@ pub(crate) struct Feed {
     pub(crate) events: watch::Sender<()>,
     /// Changes after each transaction that writes a host.
     pub(crate) hosts: watch::Sender<()>,
+    /// Changes after each transaction that writes a webhook.
+    pub(crate) webhooks: watch::Sender<()>,
 }
 
 #[derive(Debug)]
@@ -80,6 +82,7 @@ impl Feed {
                 Write::Change(Change::Event(_)) | Write::Fleet(fleet::Change::Event(_)) => has_events = true,
                 Write::Change(Change::RemoveHost(_)) | Write::Access(_) | Write::RemoveJob(_) => access = true,
                 Write::Change(Change::Host(_)) => self.hosts.send_replace(()),
+                Write::Webhook(_) => self.webhooks.send_replace(()),
                 _ => {}
             }
         }

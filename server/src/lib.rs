@@ -193,6 +193,7 @@ impl Server {
             failures: Mutex::new(HashMap::new()),
             scheduler: schedules::Scheduler::default(),
             sources: integrations::health::Health::default(),
+            webhooks: integrations::health::Health::default(),
             #[cfg(feature = "advice")]
             adviser,
         });
@@ -207,6 +208,7 @@ impl Server {
         servers.spawn(sessions);
         servers.spawn(files::clean(Arc::clone(&app)));
         servers.spawn(schedules::run(Arc::clone(&app)));
+        servers.spawn(integrations::webhooks::run(Arc::clone(&app)));
         let router = api::router(Arc::clone(&app));
         servers.spawn(listener::serve(http_listener, tls.as_ref().map(watch::Sender::subscribe), router));
         servers.spawn(presence::watch(gossip.clone(), driver.clone(), shared));

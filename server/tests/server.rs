@@ -11,6 +11,7 @@ mod services;
 mod stream;
 mod support;
 mod unreadable;
+mod webhooks;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;

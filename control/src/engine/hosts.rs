@@ -98,9 +98,14 @@ impl Engine {
             text::check_name("the label", label).map_err(|detail| refuse(Problem::Invalid, detail))?;
             text::check_name("the value", value).map_err(|detail| refuse(Problem::Invalid, detail))?;
         }
-        self.find_host(name)?.row.labels = labels;
+        let old = &mut self.find_host(name)?.row.labels;
+        let set = labels.iter().filter(|&(label, value)| old.get(label) != Some(value));
+        let removed = old.keys().filter(|&label| !labels.contains_key(label)).map(|label| format!("removed {label}"));
+        let changes: Vec<String> = set.map(|(label, value)| format!("{label}={value}")).chain(removed).collect();
+        *old = labels;
         self.save_host(name);
-        self.record(now, who, What::HostLabelled, None, Some(name), String::new());
+        let detail = if changes.is_empty() { "unchanged".to_owned() } else { changes.join(", ") };
+        self.record(now, who, What::HostLabelled, None, Some(name), detail);
         Ok(Answer::Done)
     }
 

@@ -127,6 +127,12 @@ impl Fleet {
         id
     }
 
+    /// Records what the server has noticed about a host.
+    #[doc(hidden)]
+    pub fn note_host(&mut self, now: Now, what: &str, host: &str, detail: String) {
+        self.record(now, "server", what, None, Some(host), detail);
+    }
+
     /// Like [`Engine::poll_timeout`].
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {

@@ -1,6 +1,8 @@
-use std::time::Instant;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use control::fleet::Event;
+use control::model::duration;
+use control::model::time::Time;
 use tokio::time::{sleep, timeout};
 
 use super::follow::stream::{READ_TIMEOUT, RECONNECT_PAUSE, RECONNECT_TIMEOUT};
@@ -17,7 +19,13 @@ pub(crate) struct Arguments {
     /// Only what belongs to this job.
     #[arg(long)]
     job: Option<u64>,
-    /// Most lines, counted from the newest. 0: all. Default: 100, and all for a job.
+    /// Only what this account or host did.
+    #[arg(long, value_name = "NAME")]
+    who: Option<String>,
+    /// Only what happened in this time, such as 2h, or from a date or time in UTC on: 2026-12-18, "2026-12-18 10:42".
+    #[arg(long, value_name = "TIME", value_parser = since)]
+    since: Option<Time>,
+    /// Most lines, counted from the newest. 0: all. Default: 100, and all with --job or --since.
     #[arg(long, value_name = "NUMBER")]
     limit: Option<usize>,
     /// Go on with what happens.
@@ -29,8 +37,10 @@ impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let host = self.host.map(|host| format!("host={}&", encode(&host))).unwrap_or_default();
         let job = self.job.map(|job| format!("job={job}&")).unwrap_or_default();
-        let path = format!("/api/events?kinds=all&{host}{job}");
-        let limit = self.limit.unwrap_or(if self.job.is_some() { 0 } else { pages::LIMIT });
+        let who = self.who.map(|who| format!("who={}&", encode(&who))).unwrap_or_default();
+        let since = self.since.map(|since| format!("since={}&", since.0)).unwrap_or_default();
+        let path = format!("/api/events?kinds=all&{host}{job}{who}{since}");
+        let limit = self.limit.unwrap_or(if self.job.is_some() || self.since.is_some() { 0 } else { pages::LIMIT });
         let (events, has_more) = pages::newest(client, &path, "before", limit).await?;
         let mut last = 0;
         for event in events.iter().rev() {
@@ -44,6 +54,19 @@ impl Arguments {
         }
         Ok(())
     }
+}
+
+/// Reads a duration before now, or a time as this command prints it, with or without its seconds or its time of day.
+fn since(text: &str) -> Result<Time, String> {
+    let stamp = text.trim().to_uppercase();
+    let stamp = stamp.trim_end_matches("UTC").trim_end_matches([' ', 'Z']);
+    let complete = ["", ":00", " 00:00:00"].map(|rest| humantime::parse_rfc3339_weak(&format!("{stamp}{rest}")));
+    let time = complete.into_iter().find_map(Result::ok).or_else(|| {
+        let ago = duration::parse(text).ok()?;
+        Some(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH))
+    });
+    let time = time.ok_or("write a duration such as 2h, or a time in UTC such as \"2026-12-18 10:42\"")?;
+    Ok(Time(0).after(time.duration_since(UNIX_EPOCH).unwrap_or_default()))
 }
 
 /// Prints the events after a number for ever, also across restarts of the server.
@@ -85,4 +108,23 @@ fn print(event: &Event) -> Result<(), Error> {
     ];
     let parts = parts.into_iter().flatten().chain([output::escape(&event.detail)]).collect::<Vec<_>>();
     output::print(parts.join("  ").trim_end())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_printed_time_and_its_shorter_forms_are_read() {
+        for (text, expected) in [
+            ("2026-12-18 10:42:07 UTC", "2026-12-18 10:42:07 UTC"),
+            ("2026-12-18t10:42:07z", "2026-12-18 10:42:07 UTC"),
+            ("2026-12-18 10:42", "2026-12-18 10:42:00 UTC"),
+            ("2026-12-18", "2026-12-18 00:00:00 UTC"),
+        ] {
+            assert_eq!(since(text).unwrap().to_string(), expected);
+        }
+        assert!(since("2h").unwrap() < since("1h").unwrap());
+        assert!(["yesterday", "2026-13-01", "2026-12-18T10:42:07+02:00", ""].iter().all(|text| since(text).is_err()));
+    }
 }

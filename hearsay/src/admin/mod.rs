@@ -34,6 +34,7 @@ mod target;
 mod token;
 mod update;
 mod view;
+mod webhook;
 
 use clap::Subcommand;
 
@@ -85,6 +86,9 @@ pub(crate) enum Command {
     /// List, make and remove logins for programs.
     #[command(subcommand)]
     Token(token::Command),
+    /// Send failed jobs, rollbacks, lost hosts and other events to a URL or a chat.
+    #[command(subcommand)]
+    Webhook(webhook::Command),
     /// Count tasks and failures.
     Stats(stats::Arguments),
     /// Start a server and hosts on this machine, to try this program.
@@ -114,6 +118,7 @@ impl Command {
             Self::Artifact(command) => command.run(&login::client()?, json).await,
             Self::Account(command) => command.run(&login::client()?, json).await,
             Self::Token(command) => command.run(&login::client()?, json).await,
+            Self::Webhook(command) => command.run(&login::client()?, json).await,
             Self::Stats(arguments) => arguments.run(&login::client()?, json).await,
             Self::Demo(command) => command.run().await,
             Self::History(arguments) => arguments.run(&login::client()?, json).await,

@@ -10,7 +10,9 @@ use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use gossip_node::http::Problem;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use socket2::{SockRef, TcpKeepalive};
@@ -37,6 +39,11 @@ const STUCK_MAX: Duration = Duration::from_secs(600);
 
 /// Longest body of a request, bytes.
 const BODY_MAX: usize = 1 << 20;
+
+/// The address from which a request came. Every request has it as an extension.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Peer(pub SocketAddr);
 
 /// Listens at an address. Returns the address with the port that the system chose.
 pub async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
@@ -66,7 +73,7 @@ pub async fn serve_with_fallback(
     let mut connections = JoinSet::new();
     loop {
         let Ok(place) = Arc::clone(&room).acquire_owned().await else { return };
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok((stream, peer)) = listener.accept().await else {
             // This process may have too many open files.
             sleep(Duration::from_millis(100)).await;
             continue;
@@ -84,14 +91,14 @@ pub async fn serve_with_fallback(
                 let mut first = [0];
                 let Ok(Ok(1)) = timeout(HANDSHAKE_MAX, stream.peek(&mut first)).await else { return };
                 if first[0].is_ascii_uppercase() {
-                    return answer(stream, plain, HANDSHAKE_MAX).await;
+                    return answer(stream, peer, plain, HANDSHAKE_MAX).await;
                 }
             }
             match tls {
-                None => answer(stream, router, IDLE_MAX).await,
+                None => answer(stream, peer, router, IDLE_MAX).await,
                 Some(tls) => {
                     if let Ok(Ok(stream)) = timeout(HANDSHAKE_MAX, tls.accept(stream)).await {
-                        answer(stream, router, IDLE_MAX).await;
+                        answer(stream, peer, router, IDLE_MAX).await;
                     }
                 }
             }
@@ -101,11 +108,21 @@ pub async fn serve_with_fallback(
 }
 
 /// Answers the requests of a connection, until none comes for a while.
-async fn answer(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, router: Router, idle: Duration) {
+async fn answer(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    peer: SocketAddr,
+    router: Router,
+    idle: Duration,
+) {
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(idle);
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+        request.extensions_mut().insert(Peer(peer));
+        router.call(request)
+    });
     // An error means that the caller is gone, or does not speak HTTP.
-    let _ = server.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router)).await;
+    let _ = server.serve_connection(TokioIo::new(stream), service).await;
 }
 
 /// Reads a whole body before anything else sees the request, so that nobody waits for the rest of it.
@@ -137,7 +154,8 @@ mod tests {
         let router = Router::new().route("/", get(async || "ok")).route("/silent", silent);
         for (path, ends) in [("/", true), ("/silent", false)] {
             let (mut client, server) = duplex(1024);
-            let server = tokio::spawn(answer(server, router.clone(), Duration::from_millis(100)));
+            let server =
+                tokio::spawn(answer(server, ([127, 0, 0, 1], 1).into(), router.clone(), Duration::from_millis(100)));
             client.write_all(format!("GET {path} HTTP/1.1\r\nhost: h\r\n\r\n").as_bytes()).await.unwrap();
             client.read_buf(&mut Vec::new()).await.unwrap();
             let patience = Duration::from_secs(if ends { 20 } else { 1 });

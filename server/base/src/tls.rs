@@ -39,9 +39,22 @@ pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
     } else if roots.add_parsable_certificates(base::pem::system_authorities()).0 == 0 {
         return Err("this system has no certificate authorities: install ca-certificates, or add ?ca=FILE".to_owned());
     }
+    with_roots(roots).map(Some)
+}
+
+/// Returns settings of TLS that trust the authorities in a PEM text.
+pub fn trusting(pem: &[u8]) -> Result<Arc<ClientConfig>, String> {
+    let mut roots = RootCertStore::empty();
+    if roots.add_parsable_certificates(base::pem::certificates(pem).map_err(|error| error.to_string())?).0 == 0 {
+        return Err("there is no valid certificate in it".to_owned());
+    }
+    with_roots(roots)
+}
+
+fn with_roots(roots: RootCertStore) -> Result<Arc<ClientConfig>, String> {
     let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let config = config.map_err(|error| format!("cannot set up TLS: {error}"))?;
-    Ok(Some(Arc::new(config.with_root_certificates(roots).with_no_client_auth())))
+    Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()))
 }
 
 /// Connects to `HOST:PORT`.

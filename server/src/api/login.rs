@@ -3,10 +3,11 @@
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use gossip_node::http::{Body, Problem};
 use serde::{Deserialize, Serialize};
+use server_base::listener::Peer;
 use tokio::task::spawn_blocking;
 
 use super::{App, Shares, broken};
@@ -46,15 +47,26 @@ impl NewToken {
 }
 
 /// `POST /api/login`
-pub(super) async fn login(State(app): Shares, Body(login): Body<Login>) -> Result<Json<NewToken>, Problem> {
+pub(super) async fn login(
+    State(app): Shares,
+    Extension(peer): Extension<Peer>,
+    Body(login): Body<Login>,
+) -> Result<Json<NewToken>, Problem> {
     let Login { name, password } = login;
     let account = name.clone();
     let hash = app.read(move |store| store.password(&account)).await?;
     let counted = secret::hash(&name);
-    app.count_failure(&counted)?;
+    let record_failure = async || {
+        let _ = app.driver.send(Message::FailedLogin(hash.as_ref().map(|_| name.clone()), peer.0.ip())).await;
+    };
+    if let Err(problem) = app.count_failure(&counted) {
+        record_failure().await;
+        return Err(problem);
+    }
     let known = hash.clone();
     let is_right = spawn_blocking(move || secret::is_password(&password, known.as_deref())).await.map_err(broken)?;
     if !is_right {
+        record_failure().await;
         let detail =
             "name or password is wrong. The first password is in the file first-password of the server's data folder";
         return Err(Problem::new(401, "wrong password", detail));

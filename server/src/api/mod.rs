@@ -23,6 +23,7 @@ mod streams;
 pub(crate) mod sync;
 pub(crate) mod updates;
 mod upload;
+mod webhooks;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -66,6 +67,7 @@ pub(crate) struct App {
     pub(crate) failures: Mutex<HashMap<String, Vec<Instant>>>,
     pub(crate) scheduler: crate::schedules::Scheduler,
     pub(crate) sources: crate::integrations::health::Health,
+    pub(crate) webhooks: crate::integrations::health::Health,
     #[cfg(feature = "advice")]
     pub(crate) adviser: Option<crate::integrations::advice::Adviser>,
 }
@@ -113,6 +115,7 @@ fn table() -> Routes {
         schedules::routes(),
         services::routes(),
         sources::routes(),
+        webhooks::routes(),
     ];
     routes.into_iter().chain(more.into_iter().flatten()).collect()
 }

@@ -71,6 +71,7 @@ pub(super) async fn metrics(
         by_state(&tasks, &[Pending, Running].map(job::State::name)),
     );
     super::sources::add_metrics(&app, &mut text);
+    super::webhooks::add_metrics(&app, &mut text);
     add_updates(&app, &mut text).await?;
     super::services::add_metrics(&app, &account, &mut text).await?;
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))

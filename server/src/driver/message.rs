@@ -1,6 +1,7 @@
 //! Messages of other threads for the driver, and its responses.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use control::engine::{Answer, Call, Problem, Refusal, Request};
@@ -14,7 +15,7 @@ use tonic::Status;
 
 use crate::schedules::{Note, Schedule};
 use crate::store::accounts::Change;
-use crate::store::{artifacts, schedules};
+use crate::store::{artifacts, schedules, webhooks};
 
 /// Answer to a request. It is dropped if the request could not be saved.
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
@@ -50,6 +51,10 @@ pub(crate) enum Message {
     Schedule(Box<(Schedule, schedules::Change)>, Vec<Note>, Reply<Answer>),
     /// A message from an outside service, or a position in one.
     Inbox(super::inbox::Message),
+    /// Changes a webhook, for an account.
+    Webhook(String, webhooks::Request, Reply<Answer>),
+    /// A wrong password from an address, for an account unless there is none with that name.
+    FailedLogin(Option<String>, IpAddr),
     /// Makes a machine a host.
     Enrol(proto::EnrolRequest, Reply<Answer>),
     /// Opens a session.

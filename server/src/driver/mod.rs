@@ -1,7 +1,9 @@
 //! The thread that drives the engine: it saves what the engine decided, and only then lets anybody know.
 
+mod absences;
 pub(crate) mod batches;
 mod enrolment;
+mod failed_logins;
 pub(crate) mod inbox;
 mod message;
 mod removal;
@@ -11,6 +13,8 @@ pub(crate) mod services;
 mod sessions;
 mod task_logs;
 mod updates;
+mod watch;
+mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -32,6 +36,9 @@ use tracing::{error, warn};
 use crate::feed::Feed;
 use crate::logs::{self, Log};
 use crate::store::{self, Loaded, Store, Write};
+use absences::Absences;
+pub(crate) use absences::LOST;
+use failed_logins::FailedLogins;
 pub(crate) use message::{Message, Opened, Opening, Outgoing, Reply, SessionId, no_job, status};
 use sessions::{Candidate, Session};
 pub(crate) use task_logs::save_logs;
@@ -75,6 +82,8 @@ pub(crate) struct Driver {
     writes: Vec<(Write, Reply<Answer>)>,
     /// Complete logs, on their way to the thread that makes them safe.
     finished: Sender<(SessionId, u64, Log)>,
+    absences: Absences,
+    failed_logins: FailedLogins,
     /// Time of the last clean-up.
     cleaned: Option<Instant>,
     /// Number of the last request or session.
@@ -91,12 +100,13 @@ pub(crate) fn wall() -> Time {
 impl Driver {
     pub(crate) fn new(
         store: Store,
-        saved: Loaded,
+        mut saved: Loaded,
         data: PathBuf,
         inputs: mpsc::Receiver<Message>,
         finished: Sender<(SessionId, u64, Log)>,
         shared: Arc<Shared>,
     ) -> Self {
+        let absences = Absences::new(Duration::ZERO, std::mem::take(&mut saved.expected));
         let fleet = saved.into_fleet(Now { wall: wall(), steady: Duration::ZERO });
         let (sessions, waiting) = (HashMap::new(), HashMap::new());
         let start = Instant::now();
@@ -113,6 +123,8 @@ impl Driver {
             writes,
             last: 0,
             finished,
+            absences,
+            failed_logins: FailedLogins::default(),
             cleaned: None,
             is_ending: false,
         }
@@ -143,6 +155,7 @@ impl Driver {
                     Ok(()) => {}
                 }
             }
+            self.record_further_failed_logins();
             self.fleet.handle_input(self.now(), Input::Timeout);
             self.flush();
         }
@@ -181,6 +194,8 @@ impl Driver {
             Message::Artifact(change, reply) => self.change_artifact(change, reply)?,
             Message::Schedule(change, notes, reply) => self.change_schedule(change, notes, reply),
             Message::Inbox(message) => self.take_inbox(message)?,
+            Message::Webhook(who, request, reply) => self.change_webhook(&who, request, reply)?,
+            Message::FailedLogin(account, from) => self.record_failed_login(account.as_deref(), from),
             Message::Enrol(request, reply) => {
                 // Another machine may just have used the same token.
                 self.flush();
@@ -199,6 +214,7 @@ impl Driver {
             }
             Message::Members(members) => {
                 self.store.check()?;
+                self.record_lost_hosts(&members);
                 for (host, is_alive) in members {
                     self.fleet.handle_input(self.now(), Input::Membership { host, is_alive });
                 }
@@ -292,6 +308,7 @@ impl Driver {
                 }
             }
         }
+        self.watch_sessions(&changes);
         self.shared.feed.publish(&changes);
         for reply in replies {
             let _ = reply.send(Ok(Answer::Done));
@@ -361,7 +378,10 @@ impl Driver {
                 self.is_ending |= matches!(message, Message::End);
             }
             match self.store.load() {
-                Ok(saved) => return self.fleet = saved.into_fleet(self.now()),
+                Ok(mut saved) => {
+                    self.absences = Absences::new(self.now().steady, std::mem::take(&mut saved.expected));
+                    return self.fleet = saved.into_fleet(self.now());
+                }
                 Err(_) if self.is_ending => return,
                 Err(error) if self.store.check().is_err() => return self.recover(&error),
                 Err(error) => error!(%error, "cannot read the database"),

@@ -1,4 +1,4 @@
-//! The state of each source of jobs, for the API and the metrics.
+//! The state of each source of jobs or each webhook, for the API and the metrics.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,7 +12,7 @@ const TEXT_MAX: usize = 1000;
 
 /// The sources that are configured, by name.
 #[derive(Debug, Default)]
-pub(crate) struct Health(Mutex<BTreeMap<&'static str, Source>>);
+pub(crate) struct Health(Mutex<BTreeMap<String, Source>>);
 
 #[derive(Debug, Default)]
 pub(super) struct Source {
@@ -38,7 +38,7 @@ pub(crate) enum State {
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
-    pub(crate) name: &'static str,
+    pub(crate) name: String,
     pub(crate) state: State,
     /// The failure that has lasted longest.
     pub(crate) problem: Option<Note>,
@@ -47,13 +47,21 @@ pub(crate) struct Report {
 }
 
 impl Health {
-    fn sources(&self) -> MutexGuard<'_, BTreeMap<&'static str, Source>> {
+    fn sources(&self) -> MutexGuard<'_, BTreeMap<String, Source>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds a source if it is new, and changes it.
-    pub(super) fn change(&self, name: &'static str, change: impl FnOnce(&mut Source)) {
-        change(self.sources().entry(name).or_default());
+    pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut Source)) {
+        change(self.sources().entry(name.to_owned()).or_default());
+    }
+
+    pub(super) fn remove(&self, name: &str) {
+        self.sources().remove(name);
+    }
+
+    pub(crate) fn report(&self, name: &str) -> Report {
+        self.sources().get(name).unwrap_or(&Source::default()).report(name)
     }
 
     pub(crate) fn reports(&self) -> Vec<Report> {
@@ -87,14 +95,14 @@ impl Source {
         self.loss = Some(Note::new(now, detail));
     }
 
-    fn report(&self, name: &'static str) -> Report {
+    fn report(&self, name: &str) -> Report {
         let problem = self.failures.values().min_by_key(|it| it.at).cloned();
         let state = match problem {
             Some(_) => State::Failing,
             None if self.has_worked => State::Healthy,
             None => State::Starting,
         };
-        Report { name, state, problem, loss: self.loss.clone() }
+        Report { name: name.to_owned(), state, problem, loss: self.loss.clone() }
     }
 }
 

@@ -1,8 +1,9 @@
-//! Outside services. Each is a module and a feature of its own, and does nothing until it is configured.
+//! Outside services. Each is a module, most are a feature, and each does nothing until it is configured.
 //!
 //! ```text
 //!  ftp, redis, kafka ── message ─▶ inbox ─▶ driver: job or answer, with the position, in one transaction
 //!       redis, kafka ◀─ status ─── outbox ◀─ table `event`, from a saved position
+//!           webhooks ◀─ notice ─── outbox
 //!         ftp, kafka ◀─ output ─── tail ◀─── logs of tasks
 //! ```
 //!
@@ -14,11 +15,11 @@ pub(crate) mod advice;
 mod ftp;
 #[cfg_attr(not(any(feature = "ftp", feature = "kafka", feature = "redis")), allow(dead_code))]
 pub(crate) mod health;
+mod http;
 #[cfg(any(feature = "ftp", feature = "kafka", feature = "redis"))]
 mod inbox;
 #[cfg(feature = "kafka")]
 pub mod kafka;
-#[cfg(any(feature = "kafka", feature = "redis"))]
 mod outbox;
 #[cfg(feature = "redis")]
 mod redis;
@@ -27,6 +28,7 @@ mod retry;
 mod settings;
 #[cfg(any(feature = "ftp", feature = "kafka"))]
 mod tail;
+pub(crate) mod webhooks;
 
 use std::sync::Arc;
 

@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::inbox::{Inbox, SINCE_EVENT};
-use super::retry::Part;
+#[cfg(any(feature = "kafka", feature = "redis"))]
+use super::{inbox::Inbox, inbox::SINCE_EVENT, retry::Part};
+use crate::api::App;
 use crate::driver::inbox::{REFUSED, REPEATED};
 use crate::store::inbox::{Outgoing, Position};
 use crate::store::readers::Lane;
@@ -66,49 +67,78 @@ impl Status {
 }
 
 pub(super) struct Outbox {
-    inbox: Arc<Inbox>,
+    app: Arc<App>,
+    source: &'static str,
+    /// The account whose events it has. Without one it has all.
+    account: Option<String>,
     /// Name of its position.
-    name: &'static str,
+    name: String,
     /// The last event that was examined.
     after: u64,
     changed: watch::Receiver<()>,
 }
 
 impl Outbox {
-    pub(super) async fn open(inbox: &Arc<Inbox>, name: &'static str) -> Result<Self, Problem> {
-        let mut changed = inbox.app.shared.feed.events.subscribe();
+    pub(super) fn new(app: &Arc<App>, source: &'static str, account: Option<String>, name: &str, after: u64) -> Self {
+        let mut changed = app.shared.feed.events.subscribe();
         changed.mark_changed();
-        let positions = inbox.positions().await?;
-        let after = positions.get(name).or(positions.get(SINCE_EVENT)).and_then(|number| number.parse().ok());
-        Ok(Self { inbox: Arc::clone(inbox), name, after: after.unwrap_or(0), changed })
+        Self { app: Arc::clone(app), source, account, name: name.to_owned(), after, changed }
+    }
+
+    /// Returns whether all events have been read.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.changed.has_changed().unwrap_or(false)
     }
 
     /// Waits until there may be more events. It can be cancelled.
     pub(super) async fn wait(&mut self) {
-        // The sender lives as long as the inbox.
+        // The sender lives as long as the app.
         let _ = self.changed.changed().await;
         self.changed.mark_changed();
     }
 
     /// Returns the next events that there are now.
-    pub(super) async fn read(&mut self) -> Result<Vec<Status>, Problem> {
+    pub(super) async fn read_events(&mut self) -> Result<Vec<Outgoing>, Problem> {
         if !self.changed.borrow_and_update().has_changed() {
             return Ok(Vec::new());
         }
-        let (source, account, after) = (self.inbox.source, self.inbox.account.clone(), self.after);
-        let read = self.inbox.app.read_in(Lane::List, move |store| store.outgoing(source, &account, after, BATCH));
+        let (source, account, after) = (self.source, self.account.clone(), self.after);
+        let read = self.app.read_in(Lane::List, move |store| store.outgoing(source, account.as_deref(), after, BATCH));
         let (events, last) = read.await?;
         if last - after == BATCH {
             self.changed.mark_changed();
         }
         self.after = last;
-        Ok(events.into_iter().map(Status::new).collect())
+        Ok(events)
+    }
+
+    pub(super) fn after(&self) -> u64 {
+        self.after
+    }
+
+    /// Returns the position after an event. Save it when that is published.
+    pub(super) fn position_at(&self, event: u64) -> Position {
+        Position { source: self.source, name: self.name.clone(), value: Some(event.to_string()) }
+    }
+}
+
+#[cfg(any(feature = "kafka", feature = "redis"))]
+impl Outbox {
+    pub(super) async fn open(inbox: &Arc<Inbox>, name: &str) -> Result<Self, Problem> {
+        let positions = inbox.positions().await?;
+        let after = positions.get(name).or(positions.get(SINCE_EVENT)).and_then(|number| number.parse().ok());
+        Ok(Self::new(&inbox.app, inbox.source, Some(inbox.account.clone()), name, after.unwrap_or(0)))
+    }
+
+    /// Like [`read_events`](Self::read_events), as messages.
+    pub(super) async fn read(&mut self) -> Result<Vec<Status>, Problem> {
+        Ok(self.read_events().await?.into_iter().map(Status::new).collect())
     }
 
     /// Waits for the next events. It is a success of the part that publishes them if there are none.
     pub(super) async fn next(&mut self, part: &Part) -> Result<Vec<Status>, Problem> {
         loop {
-            if !self.changed.has_changed().unwrap_or(false) {
+            if self.is_idle() {
                 part.succeed();
                 self.wait().await;
                 sleep(GATHER).await;
@@ -120,9 +150,9 @@ impl Outbox {
         }
     }
 
-    /// Returns the position after the events that were returned. Save it when they are published.
+    /// Returns the position after the events that were returned.
     pub(super) fn position(&self) -> Position {
-        self.inbox.position(self.name, self.after)
+        self.position_at(self.after)
     }
 }
 

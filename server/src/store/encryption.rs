@@ -46,6 +46,7 @@ const ENCRYPTED: &[Column] = &[
         noun: "schedule",
         erase: &["DELETE FROM schedule WHERE name = ?1"],
     },
+    Column { table: "webhook", name: "content", id: "name", noun: "webhook", erase: super::webhooks::ERASE },
 ];
 
 /// A type of which some values have secrets.

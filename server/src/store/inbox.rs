@@ -100,9 +100,15 @@ impl Store {
         })
     }
 
-    /// Returns the events after a number that a source publishes: its own answers, and what its account sees. The
-    /// number beside them is the last one that was examined.
-    pub(crate) fn outgoing(&self, source: &str, account: &str, after: u64, limit: u64) -> Result<(Vec<Outgoing>, u64)> {
+    /// Returns the events after a number that a source publishes: its own answers, and what its account sees, or
+    /// without an account all. The number beside them is the last one that was examined.
+    pub(crate) fn outgoing(
+        &self,
+        source: &str,
+        account: Option<&str>,
+        after: u64,
+        limit: u64,
+    ) -> Result<(Vec<Outgoing>, u64)> {
         let last = self.last_event()?.clamp(after, after.saturating_add(limit));
         let answer = |column| format!("(SELECT {column} FROM inbox_answer WHERE event_id = event.id)");
         let sql = format!(
@@ -113,7 +119,7 @@ impl Store {
             answer("message"),
             answer("inbox_answer.detail"),
             answer("source"),
-            sees_event("?2"),
+            account.map_or_else(|| "1 = 1".to_owned(), |_| sees_event("?2")),
         );
         let events = self.all(&sql, params![source, account, word(after), word(last)], |row| {
             let state = row.get::<Option<String>>(8)?.map(|_| from_name(row, 8)).transpose()?;

@@ -18,6 +18,7 @@ pub(crate) mod services;
 mod sqlite;
 pub(crate) mod statistics;
 pub(crate) mod updates;
+pub(crate) mod webhooks;
 
 use std::collections::BTreeMap;
 
@@ -42,7 +43,7 @@ const MIGRATIONS: [&str; 5] = [
     include_str!("0002.sql"),
     concat!(include_str!("0003-artifacts.sql"), include_str!("0003-updates.sql")),
     concat!(include_str!("0004-batches.sql"), include_str!("0004-inbox.sql"), include_str!("0004-services.sql")),
-    concat!(include_str!("0005-secrets.sql"), include_str!("0005-schedules.sql")),
+    concat!(include_str!("0005-secrets.sql"), include_str!("0005-schedules.sql"), include_str!("0005-webhooks.sql")),
 ];
 
 /// The first version that encrypts secrets.
@@ -86,6 +87,8 @@ pub(crate) enum Write {
     Inbox(inbox::Change),
     /// One of a schedule, with the numbers of its events.
     Schedule(Box<(crate::schedules::Schedule, schedules::Change)>, Vec<u64>),
+    /// One of webhooks.
+    Webhook(webhooks::Change),
     /// Uses up the join token with this hash once.
     UseToken(String),
 }
@@ -109,6 +112,8 @@ pub(crate) struct Loaded {
     saved: Saved,
     options: BTreeMap<JobId, JobOptions>,
     fleet: fleet::Saved,
+    /// The hosts that have not been reported as lost since their last session.
+    pub(crate) expected: Vec<String>,
 }
 
 impl Loaded {
@@ -161,6 +166,7 @@ pub(crate) struct EventFilter {
     pub(crate) who: Option<String>,
     pub(crate) after: Option<u64>,
     pub(crate) before: Option<u64>,
+    pub(crate) since: Option<Time>,
     pub(crate) limit: Option<u64>,
     #[serde(default)]
     pub(crate) follow: bool,
@@ -264,6 +270,7 @@ impl Store {
                 Write::Artifact(change) => artifacts::write(&self.0, change),
                 Write::Inbox(change) => inbox::write(&self.0, change),
                 Write::Schedule(change, events) => schedules::write(&self.0, &change.0, &change.1, events),
+                Write::Webhook(change) => webhooks::write(&self.0, change),
                 Write::UseToken(hash) => {
                     self.0.execute("UPDATE token SET uses_left = uses_left - 1 WHERE hash = ?1", params![hash])
                 }
@@ -310,7 +317,14 @@ impl Store {
         (fleet.updates, fleet.components) = (self.open_updates()?, self.components()?);
         (fleet.services, fleet.operations) = (self.services()?, self.open_operations()?);
         (fleet.batches, fleet.last_batch) = self.open_batches()?;
-        Ok(Loaded { saved, options, fleet })
+        Ok(Loaded { saved, options, fleet, expected: self.expected_hosts()? })
+    }
+
+    fn expected_hosts(&self) -> Result<Vec<String>> {
+        let sql = "SELECT name FROM host WHERE (SELECT what FROM event WHERE event.host = host.name
+                     AND what IN (?1, 'host.connected', 'host.enrolled', 'task.started')
+                     ORDER BY id DESC LIMIT 1) IS DISTINCT FROM ?1";
+        self.all(sql, params![crate::driver::LOST], |row| row.get(0))
     }
 
     pub(crate) fn hosts(&self) -> Result<Vec<Host>> {
@@ -356,6 +370,12 @@ impl Store {
     pub(crate) fn task_states(&self, job: JobId, host: &str) -> Result<Vec<State>> {
         let sql = "SELECT state FROM task WHERE host = ?1 AND job_id = ?2";
         self.all(sql, params![host, word(job)], |row| rows::from_name(row, 0))
+    }
+
+    /// Returns the hosts on which a task of a job has this state, in order.
+    pub(crate) fn hosts_in_state(&self, job: JobId, state: State) -> Result<Vec<String>> {
+        let sql = "SELECT DISTINCT host FROM task WHERE job_id = ?1 AND state = ?2 ORDER BY host";
+        self.all(sql, params![word(job), state.name()], |row| row.get(0))
     }
 
     /// Returns the job that is a retry of this one, if there is any.
@@ -433,7 +453,7 @@ impl Store {
 
     /// Returns events that an account sees after a number, the oldest first. Without a number these are the newest.
     pub(crate) fn events(&self, filter: &EventFilter, limit: u64, account: &str) -> Result<Vec<Event>> {
-        let EventFilter { job, host, who, after, before, .. } = filter;
+        let EventFilter { job, host, who, after, before, since, .. } = filter;
         let order = if after.is_some() { "ASC" } else { "DESC" };
         // With `IS NULL OR` the database would not use its index.
         let of_job = if job.is_some() { "job_id = ?2" } else { "(?2 IS NULL OR job_id = ?2)" };
@@ -441,11 +461,12 @@ impl Store {
         let of_kind = filter.kinds.map_or(RELEASED_KINDS, |_| "");
         let sql = format!(
             "SELECT {EVENT} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host} {of_kind}
-             AND (?4 IS NULL OR who = ?4) AND {} ORDER BY id {order} LIMIT ?5",
+             AND (?4 IS NULL OR who = ?4) AND at >= ?8 AND {} ORDER BY id {order} LIMIT ?5",
             accounts::sees_event("?6")
         );
         let (first, last) = (word(after.unwrap_or(0)), before.map_or(i64::MAX, word));
-        let params = params![first, job.map(word), host, who, word(limit), account, last];
+        let params =
+            params![first, job.map(word), host, who, word(limit), account, last, since.map_or(0, |it| word(it.0))];
         let mut events = self.all(&sql, params, rows::event)?;
         if after.is_none() {
             events.reverse();

@@ -4,12 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::model::text;
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Bytes;
-use hyper::client::conn::http1;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, USER_AGENT};
+use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use server_base::address::Address;
 use server_base::tls;
@@ -18,7 +16,7 @@ use tokio_rustls::rustls::ClientConfig;
 
 use super::prompt::Format;
 use super::reply::printable;
-use crate::integrations::Model;
+use crate::integrations::{Model, http};
 
 /// Time for the whole exchange. It is not repeated: the asker is waiting, and each attempt may cost money.
 const TIME_MAX: Duration = Duration::from_secs(120);
@@ -100,21 +98,13 @@ impl Endpoint {
         }
     }
 
-    async fn exchange(&self, request: &Value) -> Result<(StatusCode, Bytes), Box<dyn std::error::Error + Send + Sync>> {
-        let usual_port = if self.tls.is_some() { ":443" } else { ":80" };
-        let mut head = Request::post(self.path.clone())
-            .header(HOST, self.server.strip_suffix(usual_port).unwrap_or(&self.server))
-            .header(CONTENT_TYPE, "application/json")
-            .header(USER_AGENT, concat!("hearsay/", env!("CARGO_PKG_VERSION")));
+    /// The model stops working when this is dropped.
+    async fn exchange(&self, request: &Value) -> Result<(StatusCode, Bytes), http::Failure> {
+        let mut head = Request::builder().uri(self.path.clone());
         if let Some((_, name, value)) = &self.key {
             head = head.header(name, value);
         }
-        let request = head.body(Full::new(Bytes::from(request.to_string())))?;
-        let stream = tls::connect(&self.server, self.tls.as_ref()).await?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        // It ends when the response, or the wait for it, is dropped. The model then stops working.
-        tokio::spawn(connection);
-        let (head, body) = sender.send_request(request).await?.into_parts();
+        let (head, body) = http::post(&self.server, self.tls.as_ref(), head, request.to_string()).await?.into_parts();
         Ok((head.status, Limited::new(body, RESPONSE_MAX).collect().await?.to_bytes()))
     }
 

@@ -1,0 +1,155 @@
+//! `hearsay webhook`
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use control::model::time::Time;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::input;
+use crate::client::{Client, encode, parse};
+use crate::error::Error;
+use crate::output;
+
+const EVENTS: [&str; 6] =
+    ["job.failed", "batch.failed", "update.rollback", "component.unhealthy", "host.lost", "schedule.skipped"];
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Send future events to a URL, and print the secret that signs them.
+    Add {
+        name: String,
+        /// URL that gets a POST for each event. `-` reads it from standard input, which keeps it out of `ps`.
+        url: String,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Change a webhook. Events that were not delivered yet are sent with the new settings.
+    Set {
+        name: String,
+        /// New URL. `-` reads it from standard input.
+        #[arg(long)]
+        url: Option<String>,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// List the webhooks, and why they fail.
+    Ls,
+    /// Send a test message now, and fail unless the receiver accepts it.
+    Test { name: String },
+    /// Remove a webhook, and drop the events that it has not delivered.
+    Rm { name: String },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Settings {
+    /// Events to send, separated by commas. A new webhook has all by default.
+    #[arg(long, value_name = "EVENTS", value_delimiter = ',', value_parser = EVENTS, ignore_case = true)]
+    events: Option<Vec<String>>,
+    /// File with the signing secret, `whsec_` and base64. A new webhook gets a random one by default.
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+    /// PEM file with the authorities that an https:// receiver's certificate must come from. Default: the system's.
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// Send only the field `text`, for receivers that refuse other fields.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    text_only: Option<bool>,
+}
+
+#[derive(Deserialize)]
+struct Webhook {
+    name: String,
+    #[serde(default)]
+    origin: String,
+    #[serde(default)]
+    events: Vec<String>,
+    state: String,
+    problem: Option<Note>,
+    secret: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Note {
+    at: Time,
+    detail: String,
+}
+
+impl Settings {
+    fn body(self, url: Option<String>) -> Result<Value, Error> {
+        let url = match url {
+            Some(url) if url == "-" => {
+                let name = Path::new("standard input");
+                Some(input::decode(&input::read(Ok(io::stdin()), name, input::FILE_MAX, "give one URL")?, name)?)
+            }
+            url => url,
+        };
+        let read = |path: Option<PathBuf>| path.map(|path| input::text(&path, input::FILE_MAX)).transpose();
+        let events: Option<Vec<_>> = self.events.map(|events| events.iter().map(|it| it.to_lowercase()).collect());
+        let (secret, ca) = (read(self.secret_file)?, read(self.ca)?);
+        Ok(json!({ "url": url, "events": events, "secret": secret, "ca": ca, "text_only": self.text_only }))
+    }
+}
+
+impl Command {
+    pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        let path = |name: &str| format!("/api/webhooks/{}", encode(name));
+        match self {
+            Self::Add { name, url, settings } => {
+                let (is_drawn, mut body) = (settings.secret_file.is_none(), settings.body(Some(url))?);
+                body["name"] = name.as_str().into();
+                let text = client.send("POST", "/api/webhooks", &body.to_string()).await?;
+                if json {
+                    return output::print_json(&text);
+                }
+                let note = if is_drawn { " Its secret is shown only now." } else { "" };
+                output::complain(format_args!(
+                    "added the webhook {name}: `hearsay webhook test {name}` tries it.{note}"
+                ));
+                parse::<Webhook>(&text)?.secret.filter(|_| is_drawn).map_or(Ok(()), output::print)
+            }
+            Self::Set { name, url, settings } => {
+                let body = settings.body(url)?;
+                if body.as_object().is_some_and(|fields| fields.values().all(Value::is_null)) {
+                    return Err(Error::Usage("name what to change, such as --url or --events".to_owned()));
+                }
+                let text = client.send("PATCH", &path(&name), &body.to_string()).await?;
+                if json { output::print_json(&text) } else { output::print(format_args!("changed the webhook {name}")) }
+            }
+            Self::Ls => list(&client.get("/api/webhooks").await?, json),
+            Self::Test { name } => {
+                let text = client.send("POST", &format!("{}/test", path(&name)), "").await?;
+                if json {
+                    output::print_json(&text)?;
+                }
+                match parse::<Value>(&text)?["detail"].as_str() {
+                    Some(detail) => Err(Error::failed(format!("not delivered: {}", output::escape(detail)))),
+                    None if json => Ok(()),
+                    None => output::print("delivered"),
+                }
+            }
+            Self::Rm { name } => client.send("DELETE", &path(&name), "").await.map(drop),
+        }
+    }
+}
+
+fn list(text: &str, json: bool) -> Result<(), Error> {
+    if json {
+        return output::print_json(text);
+    }
+    let webhooks: Vec<Webhook> = parse(text)?;
+    let row = |Webhook { name, origin, events, state, .. }: &Webhook| {
+        let events = if events.len() == EVENTS.len() { "all".to_owned() } else { events.join(",") };
+        [name.clone(), origin.clone(), state.clone(), events]
+    };
+    let head = ["WEBHOOK", "TO", "STATE", "EVENTS"].map(str::to_owned);
+    output::print(output::table(&std::iter::once(head).chain(webhooks.iter().map(row)).collect::<Vec<_>>()))?;
+    for Webhook { name, problem, .. } in &webhooks {
+        if let Some(Note { at, detail }) = problem {
+            output::print(format_args!("{name} has been failing since {at}: {}", output::escape(detail)))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! Webhooks. They tell of all clusters, so only an admin of all clusters sees or changes them.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::{get, post};
+use axum::{Extension, Json};
+use control::model::account::{ALL, Role};
+use gossip_node::http::{Body, Problem, Segment, gauge};
+use serde_json::{Value, json};
+
+use super::access::Account;
+use super::{App, Routes, Shares, problem};
+use crate::driver::{Message, wall};
+use crate::integrations::health;
+use crate::integrations::webhooks::{self, Edit, Webhook};
+use crate::store::Store;
+use crate::store::webhooks::{Request, no_webhook};
+
+pub(super) fn routes() -> Routes {
+    vec![
+        ("/api/webhooks", get(list).post(add)),
+        ("/api/webhooks/{name}", get(show).patch(edit).delete(remove)),
+        ("/api/webhooks/{name}/test", post(test)),
+    ]
+}
+
+impl App {
+    async fn webhook(self: &Arc<Self>, name: String) -> Result<Webhook, Problem> {
+        let missing = problem(no_webhook(&name));
+        self.read(move |store| store.webhook(&name)).await?.ok_or(missing)
+    }
+
+    /// Returns a webhook without its secret, and with only the origin of its URL.
+    fn view_webhook(&self, webhook: &Webhook) -> Value {
+        let Webhook { name, events, text_only, author, created_at, .. } = webhook;
+        let health::Report { state, problem, .. } = self.webhooks.report(name);
+        json!({
+            "name": name, "origin": webhook.origin(), "events": events, "text_only": text_only, "author": author,
+            "created_at": created_at, "state": state, "problem": problem,
+        })
+    }
+}
+
+/// `GET /api/webhooks`
+async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Result<Json<Vec<Value>>, Problem> {
+    account.need(Role::Admin, ALL)?;
+    let view = |(name, webhook): (String, Option<Webhook>)| match webhook {
+        Some(webhook) => app.view_webhook(&webhook),
+        None => {
+            let detail = "the key that decrypts its settings is missing: see the server's log, or add it again";
+            json!({ "name": name, "state": "failing", "problem": { "at": wall(), "detail": detail } })
+        }
+    };
+    Ok(Json(app.read(Store::webhooks).await?.into_iter().map(view).collect()))
+}
+
+/// `POST /api/webhooks`
+async fn add(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Body(settings): Body<Edit>,
+) -> Result<(StatusCode, Json<Value>), Problem> {
+    account.need(Role::Admin, ALL)?;
+    let webhook = Webhook::new(account.name.clone(), wall(), settings);
+    let webhook = Box::new(webhook.map_err(|detail| Problem::new(400, "not valid", detail))?);
+    let mut view = app.view_webhook(&webhook);
+    view["secret"] = webhook.secret.as_str().into();
+    app.ask(|reply| Message::Webhook(account.name, Request::Add(webhook), reply)).await?;
+    Ok((StatusCode::CREATED, Json(view)))
+}
+
+/// `GET /api/webhooks/{name}`
+async fn show(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+) -> Result<Json<Value>, Problem> {
+    account.need(Role::Admin, ALL)?;
+    Ok(Json(app.view_webhook(&app.webhook(name).await?)))
+}
+
+/// `PATCH /api/webhooks/{name}`
+async fn edit(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+    Body(settings): Body<Edit>,
+) -> Result<Json<Value>, Problem> {
+    account.need(Role::Admin, ALL)?;
+    // This names a missing key.
+    app.webhook(name.clone()).await?;
+    app.ask(|reply| Message::Webhook(account.name, Request::Edit(name.clone(), Box::new(settings)), reply)).await?;
+    Ok(Json(app.view_webhook(&app.webhook(name).await?)))
+}
+
+/// `DELETE /api/webhooks/{name}`
+async fn remove(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+) -> Result<StatusCode, Problem> {
+    account.need(Role::Admin, ALL)?;
+    app.ask(|reply| Message::Webhook(account.name, Request::Remove(name), reply)).await.map(|_| StatusCode::NO_CONTENT)
+}
+
+/// `POST /api/webhooks/{name}/test`
+async fn test(
+    State(app): Shares,
+    Extension(account): Extension<Account>,
+    Segment(name): Segment,
+) -> Result<Json<Value>, Problem> {
+    account.need(Role::Admin, ALL)?;
+    let failure = webhooks::test(&app, &app.webhook(name).await?, &account.name).await.err();
+    Ok(Json(json!({ "delivered": failure.is_none(), "detail": failure })))
+}
+
+pub(super) fn add_metrics(app: &App, text: &mut String) {
+    let failing = app.webhooks.reports().iter().filter(|report| report.state == health::State::Failing).count();
+    gauge(text, "webhooks_failing", "Webhooks whose last attempt failed.", [(String::new(), failing)]);
+}

@@ -1,0 +1,60 @@
+//! Decides when a host is lost. Membership alone misses a stopped agent, a host by SSH, and a host that died while the
+//! server was down. It has no IO and no clock.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use control::model::event::What;
+
+/// Kind of the event.
+pub(crate) const LOST: &str = "host.lost";
+
+/// Time without a session after which a host is lost.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The hosts that have no session and are not lost yet, each with the time since which it has none.
+#[derive(Debug, Default)]
+pub(super) struct Absences(BTreeMap<String, Duration>);
+
+impl Absences {
+    pub(super) fn new(now: Duration, hosts: Vec<String>) -> Self {
+        Self(hosts.into_iter().map(|host| (host, now)).collect())
+    }
+
+    pub(super) fn on_event(&mut self, now: Duration, what: What, host: &str) {
+        match what {
+            What::HostEnrolled | What::HostDisconnected => drop(self.0.insert(host.to_owned(), now)),
+            What::HostConnected | What::HostRemoved => drop(self.0.remove(host)),
+            _ => {}
+        }
+    }
+
+    /// Returns the hosts that are lost now, each with the reason. `alive` is what membership says.
+    pub(super) fn take_lost(&mut self, now: Duration, alive: &BTreeMap<String, bool>) -> Vec<(String, &'static str)> {
+        let is_dead = |host: &String| alive.get(host) == Some(&false);
+        let lost = self.0.extract_if(.., |host, since| is_dead(host) || now.saturating_sub(*since) >= PATIENCE);
+        let reason = |host| if is_dead(host) { "not connected, and dead by gossip" } else { "not connected for 60 s" };
+        let lost: Vec<String> = lost.map(|(host, _)| host).collect();
+        lost.iter().map(|host| (host.clone(), reason(host))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_is_lost_once_for_each_absence() {
+        let (at, names) = (Duration::from_secs, ["back", "dead", "removed", "silent"].map(str::to_owned));
+        let mut absences = Absences::new(at(0), names.to_vec());
+        let alive = BTreeMap::from([("back".to_owned(), false), ("dead".to_owned(), false)]);
+        absences.on_event(at(1), What::HostConnected, "back");
+        absences.on_event(at(1), What::HostRemoved, "removed");
+        let mut lost =
+            |now| absences.take_lost(at(now), &alive).into_iter().map(|it| it.0).collect::<Vec<_>>().join(" ");
+        assert_eq!([lost(2), lost(59), lost(60), lost(600)], ["dead", "", "silent", ""]);
+        absences.on_event(at(700), What::HostConnected, "silent");
+        absences.on_event(at(710), What::HostDisconnected, "silent");
+        assert_eq!([769, 770].map(|now| absences.take_lost(at(now), &alive).len()), [0, 1]);
+    }
+}

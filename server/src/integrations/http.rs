@@ -1,0 +1,35 @@
+//! Sends one HTTP request to an outside service. It follows no redirect.
+
+use std::sync::Arc;
+
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::client::conn::http1;
+use hyper::header::{CONTENT_TYPE, HOST, USER_AGENT};
+use hyper::http::request::Builder;
+use hyper::{Method, Response};
+use hyper_util::rt::TokioIo;
+use server_base::tls;
+use tokio_rustls::rustls::ClientConfig;
+
+pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// Posts JSON to `HOST:PORT`. `head` has the path and further headers.
+pub(super) async fn post(
+    server: &str,
+    tls: Option<&Arc<ClientConfig>>,
+    head: Builder,
+    json: String,
+) -> Result<Response<Incoming>, Failure> {
+    let usual_port = if tls.is_some() { ":443" } else { ":80" };
+    let request = head
+        .method(Method::POST)
+        .header(HOST, server.strip_suffix(usual_port).unwrap_or(server))
+        .header(CONTENT_TYPE, "application/json")
+        .header(USER_AGENT, concat!("hearsay/", env!("CARGO_PKG_VERSION")))
+        .body(Full::new(Bytes::from(json)))?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(tls::connect(server, tls).await?)).await?;
+    // It ends when the response, or the wait for it, is dropped.
+    tokio::spawn(connection);
+    Ok(sender.send_request(request).await?)
+}

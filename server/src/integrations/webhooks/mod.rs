@@ -1,0 +1,155 @@
+//! Webhooks. Each follows the outbox from a position of its own, so it gets its events in order and at least once, and
+//! a receiver that is down delays nothing else.
+
+mod notice;
+mod receiver;
+mod settings;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use control::fleet::Event;
+use gossip_node::http::Problem;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::outbox::Outbox;
+use crate::api::App;
+use crate::driver::{self, Message, wall};
+use crate::store::Store;
+use notice::{Kind, Notice};
+use receiver::{Failure, Receiver};
+pub(crate) use settings::{Edit, Webhook};
+
+/// The source of their positions.
+pub(crate) const SOURCE: &str = "webhook";
+
+/// The only part of a webhook's health.
+const PART: &str = "deliver";
+
+/// The first pause after a failure, which doubles up to the longest. A receiver may ask for up to the third.
+const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
+
+/// Time in which a burst of events gathers.
+const GATHER: Duration = Duration::from_millis(250);
+
+/// Most events that are passed over before the position is saved. A restart reads them again.
+const UNSAVED_MAX: u64 = 10_000;
+
+/// Keeps a task running for each webhook, for as long as the server runs.
+pub(crate) async fn run(app: Arc<App>) {
+    let mut changed = app.shared.feed.webhooks.subscribe();
+    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, (Webhook, AbortHandle)>::new());
+    loop {
+        let Ok(stored) = app.read(Store::webhooks).await else {
+            sleep(PAUSE).await;
+            continue;
+        };
+        let wanted: Vec<Webhook> = stored.into_iter().filter_map(|(_, webhook)| webhook).collect();
+        for (name, (_, task)) in running.extract_if(.., |_, (webhook, _)| !wanted.contains(webhook)) {
+            task.abort();
+            app.webhooks.remove(&name);
+        }
+        while tasks.try_join_next().is_some() {}
+        for webhook in wanted {
+            let start = || (webhook.clone(), tasks.spawn(serve(Arc::clone(&app), webhook.clone())));
+            running.entry(webhook.name.clone()).or_insert_with(start);
+        }
+        // The sender lives as long as the app.
+        let _ = changed.changed().await;
+    }
+}
+
+/// Sends a test message at once. It is not repeated.
+pub(crate) async fn test(app: &App, webhook: &Webhook, who: &str) -> Result<(), String> {
+    let now = wall();
+    let (id, body) = (format!("msg_{}_test_{}", webhook.id, now.0), Notice::test(now, &webhook.name, who));
+    Receiver::new(webhook)?.send(&id, &body.body(webhook.text_only)).await.map_err(|failure| failure.detail)?;
+    app.webhooks.change(&webhook.name, |health| health.on_success("test"));
+    Ok(())
+}
+
+async fn serve(app: Arc<App>, webhook: Webhook) {
+    let mut sender = Sender { app, webhook, pause: None };
+    loop {
+        let Err(Problem { detail, .. }) = sender.follow().await;
+        sender.fail(Failure { detail, retry_after: None }).await;
+    }
+}
+
+struct Sender {
+    app: Arc<App>,
+    webhook: Webhook,
+    /// The last pause, while it fails.
+    pause: Option<Duration>,
+}
+
+impl Sender {
+    /// Delivers the events after the saved position. Fails only for a reason within the server.
+    async fn follow(&mut self) -> Result<std::convert::Infallible, Problem> {
+        let receiver = Receiver::new(&self.webhook).map_err(|detail| Problem::new(400, "not valid", detail))?;
+        let positions = self.app.read(|store| store.positions(SOURCE)).await?;
+        let mut saved = positions.get(&self.webhook.id).and_then(|number| number.parse().ok()).unwrap_or(0);
+        let mut outbox = Outbox::new(&self.app, SOURCE, None, &self.webhook.id, saved);
+        loop {
+            for event in outbox.read_events().await?.into_iter().map(|row| row.event) {
+                if self.deliver(&receiver, &event).await? {
+                    saved = self.save(&outbox, event.id).await?;
+                }
+            }
+            if outbox.after() - saved >= UNSAVED_MAX {
+                saved = self.save(&outbox, outbox.after()).await?;
+            }
+            if outbox.is_idle() {
+                self.recover();
+                outbox.wait().await;
+                sleep(GATHER).await;
+            }
+        }
+    }
+
+    /// Sends an event until the receiver accepts it. Returns false if the webhook does not want it.
+    async fn deliver(&mut self, receiver: &Receiver, event: &Event) -> Result<bool, Problem> {
+        let Some(kind) = Kind::of(event).filter(|kind| self.webhook.events.contains(kind)) else { return Ok(false) };
+        let same = event.clone();
+        let Some(notice) = self.app.read(move |store| Notice::read(store, kind, &same)).await? else {
+            return Ok(false);
+        };
+        // After a restore the numbers of events are used again.
+        let id = format!("msg_{}_{}_{}", self.webhook.id, event.id, event.at.0);
+        let body = notice.body(self.webhook.text_only);
+        while let Err(failure) = receiver.send(&id, &body).await {
+            self.fail(failure).await;
+        }
+        self.recover();
+        self.app.webhooks.change(&self.webhook.name, |health| health.on_success(PART));
+        Ok(true)
+    }
+
+    async fn save(&self, outbox: &Outbox, event: u64) -> Result<u64, Problem> {
+        let positions = vec![outbox.position_at(event)];
+        self.app.ask(|reply| Message::Inbox(driver::inbox::Message::Save(positions, reply))).await.map(|_| event)
+    }
+
+    /// Reports a failure, and waits until the next attempt is due.
+    async fn fail(&mut self, Failure { detail, retry_after }: Failure) {
+        let name = &self.webhook.name;
+        if self.pause.is_none() {
+            warn!("the webhook {name} fails, and keeps trying: {detail}");
+        }
+        self.app.webhooks.change(name, |health| health.on_failure(wall(), PART, &detail));
+        let pause = *self.pause.insert(self.pause.map_or(PAUSE, |last| PAUSE_MAX.min(last * 2)));
+        sleep(pause.max(retry_after.unwrap_or_default().min(RETRY_AFTER_MAX))).await;
+    }
+
+    fn recover(&mut self) {
+        if self.pause.take().is_some() {
+            info!("the webhook {} works again", self.webhook.name);
+            self.app.webhooks.change(&self.webhook.name, |health| health.on_end(PART));
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! What a webhook says about an event: names, numbers and states. Commands, output and the reasons that quote output
+//! stay out, since they may have secrets.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use control::fleet::Event;
+use control::model::action::ActionView;
+use control::model::job::{JobId, State};
+use control::model::time::Time;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::driver::LOST;
+use crate::store::{Result, Store};
+
+/// Most hosts in `data`, and in `text`.
+const HOSTS_MAX: usize = 100;
+const NAMED_MAX: usize = 5;
+
+/// The events that a webhook can choose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Kind {
+    #[serde(rename = "job.failed")]
+    JobFailed,
+    #[serde(rename = "batch.failed")]
+    BatchFailed,
+    #[serde(rename = "update.rollback")]
+    Rollback,
+    #[serde(rename = "component.unhealthy")]
+    Unhealthy,
+    #[serde(rename = "host.lost")]
+    HostLost,
+    #[serde(rename = "schedule.skipped")]
+    Skipped,
+}
+
+impl Kind {
+    pub(super) const ALL: [Self; 6] =
+        [Self::JobFailed, Self::BatchFailed, Self::Rollback, Self::Unhealthy, Self::HostLost, Self::Skipped];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::JobFailed => "job.failed",
+            Self::BatchFailed => "batch.failed",
+            Self::Rollback => "update.rollback",
+            Self::Unhealthy => "component.unhealthy",
+            Self::HostLost => "host.lost",
+            Self::Skipped => "schedule.skipped",
+        }
+    }
+
+    pub(super) fn of(event: &Event) -> Option<Self> {
+        match event.what.split_once('.')? {
+            ("job", "ended") if event.detail.starts_with("FAILED") => Some(Self::JobFailed),
+            ("batch", "ended") if event.detail.split_once(": ")?.1.starts_with("FAILED") => Some(Self::BatchFailed),
+            (_, "rolling_back") => Some(Self::Rollback),
+            ("component" | "service", "unhealthy" | "inconsistent") => Some(Self::Unhealthy),
+            ("schedule", "skipped") => Some(Self::Skipped),
+            _ => (event.what == LOST).then_some(Self::HostLost),
+        }
+    }
+}
+
+pub(super) struct Notice {
+    kind: &'static str,
+    at: Time,
+    text: String,
+    data: Value,
+}
+
+impl Notice {
+    pub(super) fn test(at: Time, webhook: &str, who: &str) -> Self {
+        let text = format!("{who} is testing the webhook {webhook}");
+        Self { kind: "webhook.test", at, text, data: json!({ "webhook": webhook }) }
+    }
+
+    /// Returns nothing for the job of a batch's item: the batch may repeat it, and has its own notice.
+    pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<Self>> {
+        let (job, host) = (event.job.unwrap_or(0), event.host.as_deref().unwrap_or_default());
+        let (noun, verb) = event.what.split_once('.').unwrap_or_default();
+        let mut words = event.detail.split([' ', ':']);
+        let mut word = || words.next().unwrap_or_default();
+        let (text, mut data) = match kind {
+            Kind::JobFailed if store.batch_of_job(job)?.is_some() => return Ok(None),
+            Kind::JobFailed => failed_job(store, job)?,
+            Kind::BatchFailed => {
+                let batch = [word(), word()][1].parse::<u64>().unwrap_or(0);
+                (format!("Batch {batch} failed: `hearsay batch show {batch}` has its items"), json!({ "batch": batch }))
+            }
+            Kind::Rollback => rollback(store, noun, job, &event.who)?,
+            Kind::Unhealthy if noun == "service" => {
+                let (name, role) = (word(), word());
+                let text = format!("The {role} of the service {name} is {verb} on {host}");
+                (text, json!({ "service": name, "role": role, "state": verb, "host": host }))
+            }
+            Kind::Unhealthy => {
+                let (name, rest) = event.detail.split_once(' ').unwrap_or_default();
+                let version = rest.split_once(": ").map_or(rest, |(version, _)| version);
+                let text = format!("The component {name} {version} is {verb} on {host}");
+                (text, json!({ "component": name, "version": version, "state": verb, "host": host }))
+            }
+            Kind::HostLost => (format!("The host {host} is lost: {}", event.detail), json!({ "host": host })),
+            Kind::Skipped => {
+                let text = format!("A run was skipped. Schedule {}", event.detail);
+                (text, json!({ "schedule": word(), "detail": event.detail }))
+            }
+        };
+        data["event"] = event.id.into();
+        Ok(Some(Self { kind: kind.name(), at: event.at, text, data }))
+    }
+
+    pub(super) fn body(&self, text_only: bool) -> String {
+        // Chat programs would read links and mentions in what users have named.
+        let text = self.text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        let text = text.replace('@', "@\u{200b}").replace("](", "]\u{200b}(");
+        if text_only {
+            return json!({ "text": text }).to_string();
+        }
+        let timestamp = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(self.at.0)).to_string();
+        json!({ "type": self.kind, "timestamp": timestamp, "text": text, "data": self.data }).to_string()
+    }
+}
+
+fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
+    let Some(job) = store.job_row(id)? else { return Ok((format!("Job {id} failed"), json!({ "job": id }))) };
+    // The command line names a job after its command, and may shorten that.
+    let is_own_name = store.first_action(id)?.is_some_and(|action| match action.view() {
+        ActionView::Command(exec) => {
+            let start: String = job.name.chars().filter(char::is_ascii_alphanumeric).take(16).collect();
+            !exec.command.concat().chars().filter(char::is_ascii_alphanumeric).collect::<String>().contains(&start)
+        }
+        ActionView::File(_) | ActionView::Reboot | ActionView::Step(..) => true,
+    });
+    let name = Some(job.name).filter(|name| is_own_name && !name.is_empty());
+    let hosts = store.hosts_in_state(id, State::Failed)?;
+    let title = name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+    let place = match hosts.split_at_checked(NAMED_MAX) {
+        _ if hosts.is_empty() => String::new(),
+        Some((named, more @ [_, ..])) => format!(" on {} and {} more", named.join(", "), more.len()),
+        _ => format!(" on {}", hosts.join(", ")),
+    };
+    let text = format!("Job {id}{title} of {} failed{place}", job.author);
+    let (count, hosts) = (hosts.len(), &hosts[..hosts.len().min(HOSTS_MAX)]);
+    Ok((text, json!({ "job": id, "name": name, "author": job.author, "hosts": hosts, "host_count": count })))
+}
+
+fn rollback(store: &Store, noun: &str, id: JobId, who: &str) -> Result<(String, Value)> {
+    let (name, subject) = if noun == "service" {
+        let name = store.operation(id)?.map(|operation| operation.service).unwrap_or_default();
+        (name.clone(), format!("Change {id} of the service {name}"))
+    } else {
+        let name = store.name_of_update(id)?.unwrap_or_default();
+        (name.clone(), if noun == "patch" { format!("Patch {id}") } else { format!("Update {id} of {name}") })
+    };
+    let requested_by = Some(who).filter(|&who| who != "server");
+    let cause = requested_by.map(|who| format!(" at the request of {who}")).unwrap_or_default();
+    let data = json!({ "kind": noun, "id": id, "name": name, "requested_by": requested_by });
+    Ok((format!("{subject} is being rolled back{cause}"), data))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::Place;
+
+    #[test]
+    fn a_notice_has_names_and_no_reason() {
+        let data = tempfile::tempdir().unwrap();
+        let store = Store::open(&Place::new(None, data.path()).unwrap()).unwrap();
+        let text = |what: &str, detail: &str| {
+            let mut event = Event::default();
+            (event.what, event.detail, event.who) = (what.to_owned(), detail.to_owned(), "olga".to_owned());
+            (event.job, event.host) = (Some(7), Some("h1".to_owned()));
+            let notice = Notice::read(&store, Kind::of(&event)?, &event).unwrap()?;
+            assert!(!notice.body(false).contains("secret"));
+            Some(notice.text)
+        };
+        for (what, detail, expected) in [
+            ("job.ended", "FAILED: secret", Some("Job 7 failed")),
+            ("job.ended", "CANCELED: FAILED", None),
+            ("batch.ended", "batch 3: FAILED, secret", Some("Batch 3 failed: `hearsay batch show 3` has its items")),
+            ("batch.ended", "batch 3: SUCCESSFUL", None),
+            ("patch.rolling_back", "secret", Some("Patch 7 is being rolled back at the request of olga")),
+            ("component.unhealthy", "web 1:2.0: secret", Some("The component web 1:2.0 is unhealthy on h1")),
+            ("component.healthy", "web 2", None),
+            ("service.inconsistent", "zk server: secret", Some("The server of the service zk is inconsistent on h1")),
+            ("host.lost", "not connected", Some("The host h1 is lost: not connected")),
+            ("host.dead", "", None),
+        ] {
+            assert_eq!(text(what, detail).as_deref(), expected, "{what} {detail}");
+        }
+    }
+
+    #[test]
+    fn a_name_mentions_nobody_in_a_chat() {
+        let body = Notice::test(Time(0), "<!channel> & @all", "[a](b)").body(true);
+        assert_eq!(body, "{\"text\":\"[a]\u{200b}(b) is testing the webhook &lt;!channel&gt; &amp; @\u{200b}all\"}");
+    }
+}

@@ -1,0 +1,110 @@
+//! Signs a message as Standard Webhooks specifies, and sends it once. No error repeats the URL.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyper::header::{AUTHORIZATION, RETRY_AFTER};
+use hyper::http::uri::PathAndQuery;
+use hyper::{Request, StatusCode};
+use ring::hmac::{self, HMAC_SHA256};
+use server_base::address::Address;
+use server_base::tls;
+use tokio::time::timeout;
+use tokio_rustls::rustls::ClientConfig;
+
+use super::Webhook;
+use crate::driver::wall;
+use crate::integrations::http;
+
+pub(super) const SECRET_PREFIX: &str = "whsec_";
+
+/// Time for one attempt.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Longest URL, in bytes.
+const URL_MAX: usize = 4096;
+
+pub(super) struct Receiver {
+    server: String,
+    tls: Option<Arc<ClientConfig>>,
+    path: PathAndQuery,
+    /// The header for the login in its URL.
+    login: Option<String>,
+    key: hmac::Key,
+}
+
+/// A failed attempt.
+pub(super) struct Failure {
+    pub(super) detail: String,
+    pub(super) retry_after: Option<Duration>,
+}
+
+/// Splits a URL before its path, and drops its fragment.
+fn split(url: &str) -> Result<(Address, &str), String> {
+    let url = url.split('#').next().unwrap_or(url);
+    let server = url.find("://").map_or(0, |at| at + "://".len());
+    let (origin, path) = url.split_at(url[server..].find(['/', '?']).map_or(url.len(), |at| server + at));
+    Ok((Address::parse(origin, "http", [80, 443], &[])?, path))
+}
+
+pub(super) fn origin(url: &str) -> String {
+    let write = |(address, _): (Address, _)| {
+        let (scheme, usual_port) = if address.is_tls { ("https", ":443") } else { ("http", ":80") };
+        format!("{scheme}://{}", address.servers[0].strip_suffix(usual_port).unwrap_or(&address.servers[0]))
+    };
+    split(url).map(write).unwrap_or_default()
+}
+
+impl Receiver {
+    pub(super) fn new(webhook: &Webhook) -> Result<Self, String> {
+        if webhook.url.len() > URL_MAX {
+            return Err(format!("the URL has more than {URL_MAX} bytes"));
+        }
+        let (address, path) = split(&webhook.url)?;
+        let [server] = &address.servers[..] else { return Err("the URL names several servers: name one".to_owned()) };
+        let slash = if path.starts_with('/') { "" } else { "/" };
+        let path = format!("{slash}{path}").parse().ok().filter(|_| path.is_ascii());
+        let path = path.ok_or("the URL has a space or another character that it cannot have: write it as %XX")?;
+        let tls = match (&webhook.ca, address.is_tls) {
+            (Some(_), false) => return Err("`ca` needs TLS: begin the URL with https://".to_owned()),
+            (Some(pem), true) => Some(tls::trusting(pem.as_bytes()).map_err(|error| format!("`ca`: {error}"))?),
+            (None, _) => tls::config(&address).map_err(|error| error.replace("?ca=FILE", "--ca FILE"))?,
+        };
+        let key = STANDARD.decode(webhook.secret.strip_prefix(SECRET_PREFIX).unwrap_or(&webhook.secret)).ok();
+        let key = key.filter(|key| (24..=64).contains(&key.len()));
+        let key = key.ok_or("the secret is not `whsec_` and the base64 of 24 to 64 bytes: leave it out to get one")?;
+        let login = address.login.as_ref().map(|(user, password)| STANDARD.encode(format!("{user}:{password}")));
+        let (login, key) = (login.map(|login| format!("Basic {login}")), hmac::Key::new(HMAC_SHA256, &key));
+        Ok(Self { server: server.clone(), tls, path, login, key })
+    }
+
+    pub(super) async fn send(&self, id: &str, body: &str) -> Result<(), Failure> {
+        let timestamp = wall().0 / 1000;
+        let signature = hmac::sign(&self.key, format!("{id}.{timestamp}.{body}").as_bytes());
+        let mut head = Request::builder()
+            .uri(self.path.clone())
+            .header("webhook-id", id)
+            .header("webhook-timestamp", timestamp)
+            .header("webhook-signature", format!("v1,{}", STANDARD.encode(signature)));
+        if let Some(login) = &self.login {
+            head = head.header(AUTHORIZATION, login);
+        }
+        let failed = |detail| Failure { detail, retry_after: None };
+        let response = timeout(TIMEOUT, http::post(&self.server, self.tls.as_ref(), head, body.to_owned())).await;
+        let response = response
+            .map_err(|_| failed(format!("{} has not responded within {} s", self.server, TIMEOUT.as_secs())))?
+            .map_err(|error| failed(format!("cannot reach {}: {error}", self.server)))?;
+        let remedy = match response.status() {
+            status if status.is_success() => return Ok(()),
+            status if status.is_redirection() => ": redirects are not followed, so set the final URL",
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => ": check the URL and the secret",
+            StatusCode::NOT_FOUND | StatusCode::GONE => ": check the URL",
+            _ => "",
+        };
+        let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let detail = format!("{} responds with {}{remedy}", self.server, response.status());
+        Err(Failure { detail, retry_after: retry_after.map(Duration::from_secs) })
+    }
+}

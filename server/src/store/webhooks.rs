@@ -1,0 +1,89 @@
+//! Webhooks.
+
+use control::engine::{Problem, Refusal};
+
+use super::Store;
+use super::database::{Database, Result, params};
+use super::rows::{number, put};
+use crate::integrations::webhooks::{Edit, SOURCE, Webhook};
+
+/// Most webhooks.
+const WEBHOOKS_MAX: u64 = 32;
+
+/// Statements that delete the webhook `?1`.
+pub(super) const ERASE: &[&str] = &[
+    "DELETE FROM inbox_position WHERE source = 'webhook' AND name IN (SELECT id FROM webhook WHERE name = ?1)",
+    "DELETE FROM webhook WHERE name = ?1",
+];
+
+pub(crate) enum Request {
+    Add(Box<Webhook>),
+    Edit(String, Box<Edit>),
+    Remove(String),
+}
+
+pub(crate) enum Change {
+    /// A new webhook gets the events after this number.
+    Put(Box<Webhook>, Option<u64>),
+    Remove(String),
+}
+
+pub(crate) fn no_webhook(name: &str) -> Refusal {
+    let detail = format!("there is no webhook {name}: `hearsay webhook ls` lists them");
+    Refusal { problem: Problem::Missing, detail }
+}
+
+pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+    match change {
+        Change::Put(webhook, after) => {
+            let values = params![webhook.name, webhook.id, database.encrypt_json(webhook)?];
+            put(database, "webhook", 1, "name, id, content", values)?;
+            after.iter().try_for_each(|after| {
+                put(
+                    database,
+                    "inbox_position",
+                    2,
+                    "source, name, value",
+                    params![SOURCE, webhook.id, after.to_string()],
+                )
+            })
+        }
+        Change::Remove(name) => ERASE.iter().try_for_each(|sql| database.execute(sql, params![name])),
+    }
+}
+
+impl Store {
+    /// Returns the names of all webhooks in order, each with its settings unless their key is missing.
+    pub(crate) fn webhooks(&self) -> Result<Vec<(String, Option<Webhook>)>> {
+        let sql = "SELECT name, content FROM webhook ORDER BY name";
+        self.all(sql, &[], |row| Ok((row.get(0)?, self.0.readable_json(row, 1)?)))
+    }
+
+    pub(crate) fn webhook(&self, name: &str) -> Result<Option<Webhook>> {
+        self.one("SELECT content FROM webhook WHERE name = ?1", params![name], |row| self.0.decrypt_json(row, 0))
+    }
+
+    /// Returns the change that a request makes.
+    pub(crate) fn change_webhook(&self, request: Request) -> Result<std::result::Result<Change, Refusal>> {
+        let has = |name: &str| self.one("SELECT name FROM webhook WHERE name = ?1", params![name], |_| Ok(()));
+        let count = self.one("SELECT count(*) FROM webhook", &[], |row| number(row, 0))?.unwrap_or(0);
+        let refuse = |problem, detail| Err(Refusal { problem, detail });
+        Ok(match request {
+            Request::Add(new) if has(&new.name)?.is_some() => {
+                let detail = format!("there is a webhook {} already: `hearsay webhook set` changes it", new.name);
+                refuse(Problem::Conflict, detail)
+            }
+            Request::Add(_) if count >= WEBHOOKS_MAX => {
+                refuse(Problem::Conflict, format!("a server may have {WEBHOOKS_MAX} webhooks: remove one"))
+            }
+            Request::Add(new) => Ok(Change::Put(new, Some(self.last_event()?))),
+            Request::Edit(name, edit) => match self.webhook(&name)?.map(|old| old.edit(*edit)) {
+                Some(Ok(new)) => Ok(Change::Put(Box::new(new), None)),
+                Some(Err(detail)) => refuse(Problem::Invalid, detail),
+                None => Err(no_webhook(&name)),
+            },
+            Request::Remove(name) if has(&name)?.is_none() => Err(no_webhook(&name)),
+            Request::Remove(name) => Ok(Change::Remove(name)),
+        })
+    }
+}

@@ -1,0 +1,191 @@
+//! Webhooks with a receiver on loopback, and the audit's events.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ring::hmac;
+use serde_json::{Value, json};
+use test_support::{TIMEOUT, until_seen_async};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::support::{Agent, Client, start};
+
+/// A request: its path, its headers and its body.
+type Received = (String, BTreeMap<String, String>, String);
+
+struct Receiver {
+    url: String,
+    /// The status of its responses.
+    status: Arc<AtomicU16>,
+    requests: mpsc::UnboundedReceiver<Received>,
+}
+
+impl Receiver {
+    async fn start(status: u16) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://user:url-secret@{}/hook/url-secret/?a=b", listener.local_addr().unwrap());
+        let (status, (sender, requests)) = (Arc::new(AtomicU16::new(status)), mpsc::unbounded_channel());
+        let current = Arc::clone(&status);
+        let router = Router::new().fallback(async move |request: Request| {
+            let status = StatusCode::from_u16(current.load(Ordering::SeqCst)).unwrap();
+            let (head, body) = request.into_parts();
+            let headers = head.headers.iter().map(|(name, value)| (name.to_string(), value.to_str().unwrap().into()));
+            let body = String::from_utf8(axum::body::to_bytes(body, 1 << 20).await.unwrap().to_vec()).unwrap();
+            let _ = sender.send((head.uri.to_string(), headers.collect(), body));
+            (status, [("location", "/elsewhere")])
+        });
+        tokio::spawn(server_base::listener::serve(listener, None, router));
+        Self { url, status, requests }
+    }
+
+    /// Returns the next request that is not a repetition of the message `last`.
+    async fn next(&mut self, last: &str) -> Received {
+        loop {
+            let request = timeout(TIMEOUT, self.requests.recv()).await.unwrap().unwrap();
+            assert_eq!(request.0, "/hook/url-secret/?a=b", "no redirect is followed");
+            if request.1["webhook-id"] != last {
+                return request;
+            }
+        }
+    }
+}
+
+fn verify(secret: &Value, (_, headers, body): &Received) -> Value {
+    let key = STANDARD.decode(secret.as_str().unwrap().strip_prefix("whsec_").unwrap()).unwrap();
+    let signed = format!("{}.{}.{body}", headers["webhook-id"], headers["webhook-timestamp"]);
+    let signature = STANDARD.decode(headers["webhook-signature"].strip_prefix("v1,").unwrap()).unwrap();
+    hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, &key), signed.as_bytes(), &signature).unwrap();
+    serde_json::from_str(body).unwrap()
+}
+
+/// Runs a job that fails, since its host does not connect.
+async fn fail(client: &Client, name: &str) {
+    let exec = json!({ "command": ["mysql", "-pcommand-secret"], "env": { "A": "env-secret" } });
+    let job = json!({ "name": name, "stage": [{ "on": "h1", "wait": "0s", "exec": exec }] });
+    let (_, job) = client.send("POST", "/api/jobs", &[], &job).await;
+    assert_eq!(client.ended(job["id"].as_u64().unwrap()).await["state"], "FAILED");
+}
+
+#[tokio::test]
+async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start(data.path()).await;
+    let client = Client::login(&server, data.path()).await;
+    Agent::new(client.join_token(json!({})).await, "h1").enrol().await.unwrap();
+    fail(&client, "before").await;
+    let mut moved = Receiver::start(307).await;
+    let new = json!({ "name": "chat", "url": moved.url, "events": ["job.failed"] });
+    let (status, added) = client.send("POST", "/api/webhooks", &[], &new).await;
+    assert_eq!(status, 201, "{added}");
+    assert_eq!(client.send("POST", "/api/webhooks", &[], &new).await.0, 409);
+    fail(&client, "mysql -pcommand-secret").await;
+    fail(&client, "nightly <!here>").await;
+    let first = moved.next("").await;
+    let list = async || client.get("/api/webhooks").await;
+    let failing = until_seen_async("the failure", list, |list| list[0]["state"] == "failing").await;
+    assert!(failing[0]["problem"]["detail"].as_str().unwrap().contains("307 Temporary Redirect: redirects are not"));
+    let shown = format!("{failing} {}", client.get("/api/events?kinds=all&who=admin&after=0").await);
+    assert!(shown.contains("webhook.added") && !shown.contains("url-secret") && !shown.contains("whsec_"), "{shown}");
+    server.end().await;
+
+    let server = start(data.path()).await;
+    let client = Client { http: server.http(), ..client };
+    let mut receiver = Receiver::start(204).await;
+    assert_eq!(client.send("PATCH", "/api/webhooks/chat", &[], &json!({ "url": receiver.url })).await.0, 200);
+    let again = receiver.next("").await;
+    assert_eq!((&again.1["webhook-id"], &again.2), (&first.1["webhook-id"], &first.2));
+    assert_eq!(again.1["authorization"], format!("Basic {}", STANDARD.encode("user:url-secret")));
+    let body = verify(&added["secret"], &again);
+    assert_eq!((&body["type"], &body["text"]), (&json!("job.failed"), &json!("Job 2 of admin failed on h1")));
+    assert!(!again.2.contains("secret"), "{}", again.2);
+    let second = receiver.next(&first.1["webhook-id"]).await;
+    let body = verify(&added["secret"], &second);
+    assert_eq!(body["text"], "Job 3 (nightly &lt;!here&gt;) of admin failed on h1");
+    assert_eq!((&body["data"]["name"], &body["data"]["hosts"]), (&json!("nightly <!here>"), &json!(["h1"])));
+    let list = async || client.get("/api/webhooks").await;
+    until_seen_async("the recovery", list, |list| list[0]["state"] == "healthy").await;
+
+    receiver.status.store(500, Ordering::SeqCst);
+    assert_eq!(client.send("POST", "/api/webhooks/chat/test", &[], &Value::Null).await.1["delivered"], false);
+    assert_eq!(verify(&added["secret"], &receiver.next(&second.1["webhook-id"]).await)["type"], "webhook.test");
+    for expected in [204, 404] {
+        assert_eq!(client.send("DELETE", "/api/webhooks/chat", &[], &Value::Null).await.0, expected);
+    }
+    server.end().await;
+}
+
+#[tokio::test]
+async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start(data.path()).await;
+    let client = Client::login(&server, data.path()).await;
+    let url = "http://127.0.0.1:1/url-secret";
+    for (settings, expected) in [
+        (json!({ "url": "127.0.0.1/url-secret" }), "must begin with http://"),
+        (json!({ "url": "http://127.0.0.1/url-secret a" }), "has a space"),
+        (json!({ "url": "http://127.0.0.1/url-secret\r\nA: b" }), "has a space"),
+        (json!({ "url": url, "secret": "password" }), "24 to 64 bytes"),
+        (json!({ "url": url, "events": [] }), "`events` is empty"),
+        (json!({ "url": url, "events": ["job.ended"] }), "job.failed"),
+        (json!({ "url": url, "ca": "x" }), "needs TLS"),
+        (json!({ "url": "https://127.0.0.1:1/", "ca": "x" }), "no certificate"),
+        (json!({}), "needs `name` and `url`"),
+    ] {
+        let mut settings = settings;
+        settings["name"] = "a".into();
+        let (status, text) = client.text("POST", "/api/webhooks", &[], &settings).await;
+        assert!(status == 400 && text.contains(expected) && !text.contains("url-secret"), "{settings}: {text}");
+    }
+    let new = json!({ "name": "a", "url": url });
+    assert_eq!(client.send("POST", "/api/webhooks", &[], &new).await.0, 201);
+    let account = json!({ "name": "ops", "password": "a-password-1", "roles": { "*": "operator", "web": "admin" } });
+    assert_eq!(client.send("POST", "/api/accounts", &[], &account).await.0, 201);
+    let ops = client.log_in("ops", "a-password-1").await;
+    for (method, path) in
+        [("GET", ""), ("POST", ""), ("GET", "/a"), ("PATCH", "/a"), ("DELETE", "/a"), ("POST", "/a/test")]
+    {
+        assert_eq!(ops.send(method, &format!("/api/webhooks{path}"), &[], &new).await.0, 403, "{method} {path}");
+    }
+    server.end().await;
+}
+
+#[tokio::test]
+async fn the_audit_has_wrong_passwords_and_labels() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start(data.path()).await;
+    let client = Client::login(&server, data.path()).await;
+    Agent::new(client.join_token(json!({})).await, "h1").enrol().await.unwrap();
+    for labels in [json!({ "rack": "r1", "role": "web" }), json!({ "rack": null, "role": "db" })] {
+        assert_eq!(client.send("PATCH", "/api/hosts/h1", &[], &json!({ "merge": labels })).await.0, 200);
+    }
+    for name in ["typed-password"].into_iter().chain(["admin"; 29]) {
+        let login = json!({ "name": name, "password": "wrong" });
+        assert!([401, 429].contains(&client.send("POST", "/api/login", &[], &login).await.0));
+    }
+    server.end().await;
+
+    let server = start(data.path()).await;
+    let client = Client { http: server.http(), ..client };
+    let events = client.get("/api/events?kinds=all").await;
+    let lines = |what: &str| -> Vec<String> {
+        let chosen = events.as_array().unwrap().iter().filter(|event| event["what"] == what);
+        chosen.map(|event| format!("{} {}", event["who"], event["detail"]).replace('"', "")).collect()
+    };
+    assert_eq!(lines("host.labelled"), ["admin rack=r1, role=web", "admin role=db, removed rack"]);
+    let failed = lines("login.failed");
+    assert_eq!(failed[..2], ["(unknown) from 127.0.0.1", "admin from 127.0.0.1"]);
+    assert_eq!(failed[10..], ["server 20 further failed logins within a minute"]);
+    let last = events.as_array().unwrap().last().unwrap()["at"].as_u64().unwrap();
+    assert!(client.get(&format!("/api/events?kinds=all&since={last}")).await[0]["at"] == last);
+    assert_eq!(client.get(&format!("/api/events?kinds=all&since={}", last + 1)).await, json!([]));
+    assert!(!client.get("/api/events").await.to_string().contains("login.failed"), "old clients cannot parse it");
+    server.end().await;
+}
