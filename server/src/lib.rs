@@ -14,6 +14,7 @@
 
 mod address;
 mod api;
+mod backup;
 mod driver;
 mod feed;
 mod files;
@@ -52,6 +53,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use address::Advertised;
 use api::App;
+pub use backup::{Backup, back_up, restore};
 use driver::{Driver, Message, Shared};
 use integrations::Sources;
 #[cfg(feature = "kafka")]
@@ -162,6 +164,7 @@ impl Server {
         #[cfg(feature = "advice")]
         let adviser = options.llm.as_ref().map(integrations::advice::Adviser::new).transpose()?;
         let lock = lock(&data)?;
+        backup::check_complete(&data)?;
         let host = advertised.as_ref().map(|it| it.host.as_str());
         let is_new_identity = base::stored::is_missing(&data.join(IDENTITY));
         let identity = Identity::open(&data.join(IDENTITY), host, "enrol all hosts again")?;

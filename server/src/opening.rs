@@ -51,6 +51,7 @@ pub(crate) fn open(place: &Place, start: Start) -> Result<(Store, Loaded, Store)
     })?;
     unreadable.iter().for_each(|unreadable| warn!("{}", describe(unreadable)));
     warn_of_copies(data);
+    crate::backup::note_database(place)?;
     add_first_account(data, &mut store)?;
     Ok((store, saved, Store::open_reader(place).map_err(failed)?))
 }

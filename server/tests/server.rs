@@ -2,6 +2,7 @@
 
 mod access;
 mod artifacts;
+mod backup;
 mod batches;
 mod inbox;
 mod released;

@@ -19,6 +19,8 @@ mod request;
 mod send;
 #[cfg(feature = "server")]
 mod server;
+#[cfg(feature = "server")]
+mod server_backup;
 mod state;
 mod sync;
 mod tags;
@@ -102,7 +104,7 @@ impl Command {
         match self {
             Self::Agent(sources) => agent::run(sources).await,
             #[cfg(feature = "server")]
-            Self::Server(arguments) => arguments.run().await,
+            Self::Server(arguments) => arguments.run(json).await,
             Self::Members(arguments) => arguments.run(&client, json).await,
             Self::Event(arguments) => arguments.run(&client, json).await,
             Self::Query(arguments) => arguments.run(&client, json).await,

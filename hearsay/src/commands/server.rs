@@ -12,6 +12,7 @@ use server::{Config, Model, Options, Server, Source};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info};
 
+use super::server_backup;
 use crate::agent::log::{self, Log};
 use crate::error::Error;
 use crate::output;
@@ -19,10 +20,13 @@ use crate::output;
 const NO_FILES: &str = "there is no --certificate to reload, and other settings need a restart";
 
 #[derive(Debug, clap::Args)]
+#[command(subcommand_negates_reqs = true)]
 pub(crate) struct Arguments {
+    #[command(subcommand)]
+    command: Option<server_backup::Command>,
     /// Folder for the database, logs and keys. It is made if it is missing.
-    #[arg(long, value_name = "DIR")]
-    data: PathBuf,
+    #[arg(long, value_name = "DIR", required = true)]
+    data: Option<PathBuf>,
     /// Database of PostgreSQL, such as postgres://hearsay:PASSWORD@db1/hearsay, in place of the one in the folder.
     #[arg(long, value_name = "URL", env = "HEARSAY_DATABASE", hide_env_values = true)]
     database: Option<String>,
@@ -112,8 +116,12 @@ impl Integrations {
 }
 
 impl Arguments {
-    pub(crate) async fn run(self) -> Result<(), Error> {
+    pub(crate) async fn run(self, json: bool) -> Result<(), Error> {
         let Self { data, database, http, listen, certificate, certificate_key, join, keyring, .. } = self;
+        if let Some(command) = self.command {
+            return command.run(data, database, json).await;
+        }
+        let data = data.expect("clap requires it without a subcommand");
         let certificate = certificate.zip(certificate_key);
         if self.check_certificate {
             return check(certificate);

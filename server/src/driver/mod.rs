@@ -24,7 +24,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use control::engine::{self, Answer, Call, Effect, Input, Problem, Refusal, Request};
-use control::fleet::{self, Decisions, Fleet};
+use control::fleet::{self, Fleet};
 use control::model::job::{Job, JobId, State};
 use control::model::time::{Now, Time};
 use control::session::ToHost;
@@ -282,7 +282,8 @@ impl Driver {
 
     /// Saves all that the engine decided, and then carries it out.
     fn flush(&mut self) {
-        let (mut changes, effects) = match self.drain() {
+        let now = self.now();
+        let (mut changes, effects) = match self.store.drain(&mut self.fleet, now) {
             Ok(drained) => drained,
             Err(error) => return self.recover(&error),
         };
@@ -315,21 +316,6 @@ impl Driver {
         }
         for effect in effects {
             self.carry_out(effect);
-        }
-    }
-
-    /// Takes the fleet's decisions, after giving it the waiting items that it asks for.
-    fn drain(&mut self) -> store::Result<(Vec<Write>, Vec<Effect>)> {
-        loop {
-            match self.fleet.drain() {
-                Ok(Decisions { saves, effects, .. }) => {
-                    return Ok((saves.into_iter().map(Write::try_from).collect::<store::Result<_>>()?, effects));
-                }
-                Err(wanted) => {
-                    let items = self.store.wanted_items(&wanted)?;
-                    self.fleet.handle_input(self.now(), fleet::Input::Items(wanted, items));
-                }
-            }
         }
     }
 

@@ -84,15 +84,23 @@ pub(super) enum Tables {
 }
 
 impl Place {
+    /// Returns the place of a data folder's own database.
+    pub(crate) fn sqlite(data: &Path) -> Self {
+        Self { data: data.to_owned(), tables: Tables::File(data.join("hearsay.db")) }
+    }
+
+    pub(crate) fn is_sqlite(&self) -> bool {
+        matches!(self.tables, Tables::File(_))
+    }
+
     /// Returns the place with this URL, or that in a data folder.
     pub(crate) fn new(url: Option<String>, data: &Path) -> std::result::Result<Self, Error> {
-        let place = |tables| Ok(Self { data: data.to_owned(), tables });
-        let Some(url) = url else { return place(Tables::File(data.join("hearsay.db"))) };
+        let Some(url) = url else { return Ok(Self::sqlite(data)) };
         if !url.starts_with("postgres://") && !url.starts_with("postgresql://") {
             return Err(Error("the database needs a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned()));
         }
         #[cfg(feature = "postgres")]
-        return place(Tables::Url(url));
+        return Ok(Self { data: data.to_owned(), tables: Tables::Url(url) });
         #[cfg(not(feature = "postgres"))]
         Err(Error("this program cannot use PostgreSQL: build it with the feature `postgres`".to_owned()))
     }

@@ -124,7 +124,7 @@ impl Database {
     }
 
     /// Returns the IDs of all keys that this database has used, the oldest first.
-    fn key_ids(&self) -> Result<Vec<String>> {
+    pub(super) fn key_ids(&self) -> Result<Vec<String>> {
         Ok(self.meta("keys")?.iter().flat_map(|ids| ids.split(' ')).map(str::to_owned).collect())
     }
 

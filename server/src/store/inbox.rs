@@ -10,6 +10,9 @@ use super::accounts::{sees_event, sees_job};
 use super::database::{Database, Result, params};
 use super::rows::{self, EVENT, from_name, number, put, some_number, word};
 
+/// Name of the position with the time at which the database was restored from a backup.
+pub(crate) const RESTORED: &str = "restored";
+
 /// The position of a source in something that it reads or writes.
 #[derive(Debug, Clone)]
 pub(crate) struct Position {

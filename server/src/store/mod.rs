@@ -3,6 +3,7 @@
 pub(crate) mod accounts;
 pub(crate) mod artifacts;
 pub(crate) mod batches;
+mod copying;
 mod database;
 pub(crate) mod encryption;
 pub(crate) mod inbox;
@@ -22,8 +23,8 @@ pub(crate) mod webhooks;
 
 use std::collections::BTreeMap;
 
-use control::engine::{Change, Engine, Former, Saved, SavedJob};
-use control::fleet::{self, Event, Fleet};
+use control::engine::{Change, Effect, Engine, Former, Saved, SavedJob};
+use control::fleet::{self, Decisions, Event, Fleet};
 use control::model::action::Action;
 use control::model::batch::BatchId;
 use control::model::host::Host;
@@ -278,6 +279,21 @@ impl Store {
         })
     }
 
+    /// Takes the fleet's decisions, after giving it the waiting items that it asks for.
+    pub(crate) fn drain(&self, fleet: &mut Fleet, now: Now) -> Result<(Vec<Write>, Vec<Effect>)> {
+        loop {
+            match fleet.drain() {
+                Ok(Decisions { saves, effects, .. }) => {
+                    return Ok((saves.into_iter().map(Write::try_from).collect::<Result<_>>()?, effects));
+                }
+                Err(wanted) => {
+                    let items = self.wanted_items(&wanted)?;
+                    fleet.handle_input(now, fleet::Input::Items(wanted, items));
+                }
+            }
+        }
+    }
+
     /// Deletes events, updates and some jobs that ended before `old`, and tokens that expired before `now`. Returns the
     /// numbers of the jobs. The newest rows stay, since the engine counts on from them.
     pub(crate) fn clean(&mut self, old: Time, now: Time) -> Result<Vec<JobId>> {
@@ -506,7 +522,7 @@ mod test_database;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use control::engine::{Effect, Input, Request, Submission};
+    use control::engine::{Input, Request, Submission};
 
     /// Writes an ended job without tasks, as the engine makes it for a host that is not there.
     fn add_job(store: &mut Store, at: u64) {

@@ -12,7 +12,7 @@ use crate::support::{Agent, Client, Session, start};
 
 const NONE: &Value = &Value::Null;
 
-async fn host(admin: &Client, name: &str, cluster: &str) -> Agent {
+pub(crate) async fn host(admin: &Client, name: &str, cluster: &str) -> Agent {
     let agent = Agent::new(admin.join_token(json!({ "cluster": cluster })).await, name);
     agent.enrol().await.unwrap();
     agent
@@ -24,7 +24,7 @@ async fn account(admin: &Client, name: &str, roles: Value) -> Client {
     admin.log_in(name, "a long password").await
 }
 
-async fn upload(client: &Client, content: &[u8]) -> String {
+pub(crate) async fn upload(client: &Client, content: &[u8]) -> String {
     let name = Digest::from(<[u8; 32]>::from(Sha256::digest(content))).to_string();
     let response = client.call("PUT", &format!("/api/artifacts/{name}"), content).await;
     assert_eq!(response.status, 201, "{response:?}");
@@ -32,7 +32,7 @@ async fn upload(client: &Client, content: &[u8]) -> String {
 }
 
 /// Returns the number and the item of the next order.
-async fn next_item(session: &mut Session) -> (u64, String) {
+pub(crate) async fn next_item(session: &mut Session) -> (u64, String) {
     loop {
         if let ToHost::Order(Order { number, action, .. }) = session.receive().await.unwrap() {
             let action: Value = serde_json::from_str(&action).unwrap();

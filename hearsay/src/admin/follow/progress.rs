@@ -73,7 +73,10 @@ impl Progress {
     }
 
     pub(in crate::admin) fn note_gap(&mut self, host: &str) {
-        let notice = format!("warning: part of the output of {host} is missing. A log keeps its first and last 8 MiB");
+        let notice = format!(
+            "warning: part of the output of {host} is missing. A log keeps its first and last 8 MiB, and only while \
+             the server's data folder has room and is not replaced"
+        );
         notify(&mut self.truncated, host, &notice, self.id);
     }
 

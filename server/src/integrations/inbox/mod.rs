@@ -24,7 +24,7 @@ use crate::api::App;
 use crate::api::access::Account;
 use crate::driver::{self, wall};
 use crate::store::Store;
-use crate::store::inbox::{Answer, Position};
+use crate::store::inbox::{Answer, Position, RESTORED};
 pub(super) use content::{BYTES_MAX, Content, Format};
 pub(super) use rules::Message;
 use rules::{Decision, Known, Rules, refusal};
@@ -66,11 +66,14 @@ impl Inbox {
         account: String,
         max_age: Option<Duration>,
     ) -> Result<Arc<Self>, Error> {
-        let rules = Rules { since: wall(), max_age: max_age.unwrap_or(MAX_AGE) };
+        let rules = Rules { since: wall(), restored: Time(0), max_age: max_age.unwrap_or(MAX_AGE) };
         let mut inbox = Self { app: Arc::clone(app), source, account, rules, turn: Mutex::new(()) };
         let failed = |problem: Problem| Error(format!("cannot set up --{source}: {}", problem.detail));
-        match inbox.positions().await.map_err(failed)?.get(SINCE).and_then(|time| time.parse().ok()) {
-            Some(since) => inbox.rules.since = Time(since),
+        let positions = inbox.positions().await.map_err(failed)?;
+        let time = |name| positions.get(name).and_then(|time| time.parse().ok()).map(Time);
+        inbox.rules.restored = time(RESTORED).unwrap_or_default();
+        match time(SINCE) {
+            Some(since) => inbox.rules.since = since,
             None => {
                 let event = app.read(Store::last_event).await.map_err(failed)?;
                 let first = vec![inbox.position(SINCE, rules.since.0), inbox.position(SINCE_EVENT, event)];

@@ -36,6 +36,8 @@ pub(super) struct Known {
 pub(super) struct Rules {
     /// Time at which the source was first configured.
     pub(super) since: Time,
+    /// Time at which the database was restored from a backup, which does not know the messages after it.
+    pub(super) restored: Time,
     pub(super) max_age: Duration,
 }
 
@@ -91,6 +93,9 @@ impl Rules {
         } else if sent_at.since(now) > self.max_age {
             // It would not become too old.
             format!("the message is dated {sent_at}, more than {max_age} from now: correct the sender's clock")
+        } else if sent_at < self.restored {
+            let restored = self.restored;
+            format!("the server was restored at {restored}, so this may have run already: check, and send it again")
         } else {
             return decision;
         };
@@ -103,7 +108,7 @@ mod tests {
     use super::super::Format;
     use super::*;
 
-    const RULES: Rules = Rules { since: Time(1_000_000), max_age: Duration::from_secs(600) };
+    const RULES: Rules = Rules { since: Time(1_000_000), restored: Time(0), max_age: Duration::from_secs(600) };
     const NOW: Time = Time(2_000_000);
     const REBOOT: &str = r#"{"key":"k","command":"reboot","on":"h1"}"#;
 
@@ -133,6 +138,13 @@ mod tests {
     fn only_what_waited_before_the_first_start_is_skipped() {
         let skips = |sent_at, was_waiting| RULES.skips(&Message { was_waiting, ..message(REBOOT, sent_at) });
         assert_eq!([skips(999_999, true), skips(1_000_000, true), skips(999_999, false)], [true, false, false]);
+    }
+
+    #[test]
+    fn a_message_from_before_a_restore_is_refused() {
+        let (rules, before) = (Rules { restored: NOW, ..RULES }, message(REBOOT, NOW.0 - 1));
+        assert!(matches!(rules.decide(NOW, &before, Known::default()), Decision::Refuse(_)));
+        assert!(matches!(rules.decide(NOW, &message(REBOOT, NOW.0), Known::default()), Decision::Submit(..)));
     }
 
     #[test]

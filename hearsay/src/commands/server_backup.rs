@@ -1,0 +1,86 @@
+//! `hearsay server backup` and `hearsay server restore`
+
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+use server::Backup;
+use tokio::task::spawn_blocking;
+
+use crate::error::Error;
+use crate::output;
+
+/// The data folder of the packaged server, and the file with its settings.
+const PACKAGE_DATA: &str = "/var/lib/hearsay/server";
+const PACKAGE_SETTINGS: &str = "/etc/hearsay/server.env";
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum Command {
+    /// Write the database, identity, keys, artifacts and logs into a private file. The server may be running.
+    Backup(Arguments),
+    /// Unpack a backup into an empty data folder, and with --database into an empty PostgreSQL database.
+    Restore(Arguments),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Arguments {
+    /// The backup. Whoever has it can give orders to every host.
+    file: PathBuf,
+    /// The server's data folder. Default: /var/lib/hearsay/server.
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// The server's PostgreSQL database. For the default folder, the default is that in /etc/hearsay/server.env.
+    #[arg(long, value_name = "URL")]
+    database: Option<String>,
+}
+
+impl Command {
+    /// `data` and `database` are those before the subcommand, or in the environment.
+    pub(super) async fn run(self, data: Option<PathBuf>, database: Option<String>, json: bool) -> Result<(), Error> {
+        let is_restore = matches!(self, Self::Restore(_));
+        let (Self::Backup(arguments) | Self::Restore(arguments)) = self;
+        let data = arguments.data.or(data).unwrap_or_else(|| PACKAGE_DATA.into());
+        let database = arguments.database.or(database).or_else(|| {
+            let settings = std::fs::read(PACKAGE_SETTINGS).ok().filter(|_| data == Path::new(PACKAGE_DATA))?;
+            database_in(&String::from_utf8_lossy(&settings))
+        });
+        let (file, folder) = (arguments.file.clone(), data.clone());
+        let work = move || match is_restore {
+            true => server::restore(&file, &folder, database),
+            false => server::back_up(&folder, database, &file),
+        };
+        let done = spawn_blocking(work).await.map_err(Error::failed)?.map_err(Error::failed)?;
+        let Backup { created_at, database, hosts, last_job, files, warnings, .. } = done;
+        warnings.iter().for_each(|warning| output::complain(format_args!("warning: {warning}")));
+        if json {
+            return output::print(json!({
+                "created_at": created_at, "database": database, "hosts": hosts, "last_job": last_job, "files": files,
+            }));
+        }
+        let contents = format!("hosts: {hosts}, last job: {last_job}, files: {files}");
+        output::print(if is_restore {
+            format!("restored the state of {created_at} into {} and {database} ({contents})", data.display())
+        } else {
+            format!("wrote {} from {database} ({contents})", arguments.file.display())
+        })
+    }
+}
+
+/// Returns the URL that an environment file of systemd sets last.
+fn database_in(settings: &str) -> Option<String> {
+    let mut pairs = settings.lines().rev().filter_map(|line| line.split_once('='));
+    let value = pairs.find(|(name, _)| name.trim() == "HEARSAY_DATABASE")?.1.trim();
+    let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+    Some(unquoted.unwrap_or(value).to_owned()).filter(|url| !url.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_setting_that_is_no_comment_counts() {
+        let settings = "HEARSAY_DATABASE=a\r\n HEARSAY_DATABASE = 'postgres:///h?user=h'\r\n#HEARSAY_DATABASE=c\r\n";
+        assert_eq!(database_in(settings).unwrap(), "postgres:///h?user=h");
+        assert_eq!(database_in("HEARSAY_DATABASE=a\nHEARSAY_DATABASE=\n"), None);
+    }
+}

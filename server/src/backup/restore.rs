@@ -1,0 +1,171 @@
+//! Restores a backup into an empty data folder, and an empty database if it is not the folder's own.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, lchown};
+use std::path::{Component, Path, PathBuf};
+
+use base::atomic::sync_folder;
+use flate2::bufread::GzDecoder;
+use server_base::folder::{lock, write_secret};
+use tar::{Archive, Entries};
+
+use super::{Backup, FORMAT, MANIFEST, Manifest, OWN_DATABASE, UNFINISHED, note_database};
+use crate::driver::wall;
+use crate::store::{Place, Store, preflight};
+use crate::{Error, IDENTITY, files};
+
+/// Longest manifest, in bytes.
+const MANIFEST_MAX: u64 = 4096;
+
+type Input = GzDecoder<BufReader<File>>;
+
+/// Restores a backup into a data folder that is missing or empty. With a URL the tables go into that database, which
+/// must be empty too. A failure leaves the folder empty.
+///
+/// # Errors
+/// The backup is damaged or of a newer version, or a target is in use or cannot be written.
+pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Backup, Error> {
+    let place = Place::new(database, data)?;
+    let unreadable = |error| Error(format!("cannot restore {}: {error}", file.display()));
+    let mut archive = open(file).map_err(unreadable)?;
+    let mut entries = archive.entries().map_err(unreadable)?;
+    let manifest = read_manifest(&mut entries).map_err(unreadable)?;
+    if manifest.format != FORMAT {
+        let (file, format) = (file.display(), manifest.format);
+        return Err(Error(format!("{file} has the format {format} of a newer release: install that release")));
+    }
+    let _lock = lock(data)?;
+    let unusable = |error| Error(format!("cannot restore into {}: {error}", data.display()));
+    // Without this a refusal would leave a lock that the folder's owner cannot open.
+    give_to_owner(data, &data.join("lock")).map_err(unusable)?;
+    if !data.join(UNFINISHED).exists() && !contents(data).map_err(unusable)?.is_empty() {
+        let data = data.display();
+        return Err(Error(format!("{data} is not empty: move it away, and delete it once the restore has worked")));
+    }
+    let refused = |error| Error(format!("cannot restore into the database {place}: {error}"));
+    let target = (!place.is_sqlite()).then(|| Store::open_empty(&place)).transpose().map_err(refused)?;
+
+    write_secret(&data.join(UNFINISHED), "")?;
+    let unpacked = clear(data).and_then(|()| unpack(entries, data));
+    let restored = unpacked.and_then(|files| verify(archive).map(|()| files)).map_err(|error| {
+        Error(format!("cannot restore {} into {}: {}", file.display(), data.display(), explain(&error)))
+    });
+    let restored = restored.and_then(|files| finish(&place, target.as_ref(), &manifest, files));
+    if restored.is_err() && clear(data).is_err() {
+        return restored;
+    }
+    fs::remove_file(data.join(UNFINISHED)).and_then(|()| sync_folder(data)).map_err(unusable)?;
+    restored
+}
+
+pub(super) fn is_backup(file: &Path) -> bool {
+    open(file).and_then(|mut archive| read_manifest(&mut archive.entries()?)).is_ok()
+}
+
+fn open(file: &Path) -> io::Result<Archive<Input>> {
+    Ok(Archive::new(GzDecoder::new(BufReader::new(File::open(file)?))))
+}
+
+fn read_manifest(entries: &mut Entries<'_, Input>) -> io::Result<Manifest> {
+    let first = entries.next().and_then(Result::ok).filter(|entry| *entry.path_bytes() == *MANIFEST.as_bytes());
+    let manifest = first.and_then(|entry| serde_json::from_reader(entry.take(MANIFEST_MAX)).ok());
+    manifest.ok_or_else(|| io::Error::other("it is not a file that `hearsay server backup` has written"))
+}
+
+fn explain(error: &io::Error) -> String {
+    match error.raw_os_error() {
+        Some(_) => error.to_string(),
+        None => format!("the backup is damaged or incomplete ({error}): use another one"),
+    }
+}
+
+/// Returns what is in a data folder beside the files of this module.
+fn contents(data: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = files::entries(data)?;
+    paths.retain(|path| ["lock", "lost+found", UNFINISHED].iter().all(|name| *path != data.join(name)));
+    Ok(paths)
+}
+
+fn clear(data: &Path) -> io::Result<()> {
+    let remove = |path: &PathBuf| if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    contents(data)?.iter().try_for_each(remove)
+}
+
+/// Writes the files, and returns their number without the database.
+fn unpack(entries: Entries<'_, Input>, data: &Path) -> io::Result<u64> {
+    let mut count: u64 = 0;
+    for entry in entries {
+        let mut entry = entry?;
+        let path = entry.path()?.into_owned();
+        if !entry.header().entry_type().is_file() || !path.components().all(|it| matches!(it, Component::Normal(_))) {
+            return Err(io::Error::other(format!("{path:?} is not a file below the data folder")));
+        }
+        let target = data.join(path);
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(base::atomic::folder_of(&target))?;
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(target)?;
+        if io::copy(&mut entry, &mut file)? < entry.size() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        count += 1;
+    }
+    match [OWN_DATABASE, IDENTITY].into_iter().find(|name| !data.join(name).exists()) {
+        Some(name) => Err(io::Error::other(format!("it has no {name}"))),
+        None => Ok(count - 1),
+    }
+}
+
+/// Reads to the end, where gzip has its checksum.
+fn verify(archive: Archive<Input>) -> io::Result<()> {
+    io::copy(&mut archive.into_inner(), &mut io::sink()).map(drop)
+}
+
+/// Brings the unpacked database to the present version, and to its place.
+fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64) -> Result<Backup, Error> {
+    let (data, own) = (&place.data, Place::sqlite(&place.data));
+    let failed = |error: &dyn std::fmt::Display| Error(format!("cannot restore into {place}: {error}"));
+    preflight::check(&own, true)?;
+    let mut store = Store::open(&own)?;
+    let cancelled = store.prevent_repetition(wall()).map_err(|error| failed(&error))?;
+    let contents = store.contents().map_err(|error| failed(&error))?;
+    note_database(place)?;
+    target.map_or(Ok(()), |target| store.copy_into(target)).map_err(|error| failed(&error))?;
+    drop(store);
+    tidy(data, place.is_sqlite()).map_err(|error| failed(&error))?;
+    let warning = |batch| {
+        format!(
+            "batch {batch} was open and is cancelled, since its other items may have run after the backup. If they \
+             may run again: `hearsay batch retry {batch}`"
+        )
+    };
+    let (database, warnings) = (place.to_string(), cancelled.iter().map(warning).collect());
+    let (hosts, last_job) = (contents.hosts, contents.last_job);
+    Ok(Backup { created_at: manifest.created_at, database, hosts, last_job, files, warnings })
+}
+
+/// Deletes the databases that are not needed, and makes the rest durable and the server's.
+fn tidy(data: &Path, keeps_database: bool) -> io::Result<()> {
+    for path in contents(data)? {
+        let rest = path.file_name().and_then(|name| name.to_str()?.strip_prefix(OWN_DATABASE));
+        // After a dot comes the version of a migration's copy.
+        if rest.is_some_and(|rest| !keeps_database || rest.starts_with('.')) {
+            fs::remove_file(path)?;
+        } else {
+            give_to_owner(data, &path)?;
+        }
+    }
+    Ok(rustix::fs::syncfs(File::open(data)?)?)
+}
+
+/// Lets the owner of the data folder have what root has written there.
+fn give_to_owner(data: &Path, path: &Path) -> io::Result<()> {
+    let owner = fs::metadata(data)?;
+    if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
+        return Ok(());
+    }
+    lchown(path, Some(owner.uid()), Some(owner.gid()))?;
+    if fs::symlink_metadata(path)?.is_dir() {
+        files::entries(path)?.iter().try_for_each(|path| give_to_owner(data, path))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,190 @@
+//! Writes a backup: first a copy of the database, then the files, which only grow or go.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Read, Seek as _, Write};
+use std::path::{Path, PathBuf};
+
+use base::atomic::{Draft, folder_of};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use tar::{Builder, Header};
+
+use super::{Backup, DATABASE_NOTE, FORMAT, MANIFEST, Manifest, OWN_DATABASE, check_complete, last_database, restore};
+use crate::driver::wall;
+use crate::store::{Place, Store};
+use crate::{Error, IDENTITY, files};
+
+/// Writes a backup of the server with this data folder and the URL of its database, if it has one. The server may be
+/// running. The file is private, and is replaced only by a complete backup.
+///
+/// # Errors
+/// Something cannot be read or written, or the database is not that of the folder.
+pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Backup, Error> {
+    let place = Place::new(database, data)?;
+    check_source(&place)?;
+    let file = &check_target(data, file)?;
+    let unwritten = |error| Error(format!("cannot write the backup {}: {error}", file.display()));
+    let scratch = Scratch::beside(file).map_err(unwritten)?;
+    let (created_at, unreadable) = (wall(), |error| Error(format!("cannot copy the database {place}: {error}")));
+    let mut snapshot = Store::snapshot(&place, &scratch.folder).map_err(unreadable)?;
+    let contents = snapshot.contents().map_err(unreadable)?;
+
+    let draft = Draft::named(scratch.folder.join("archive"), file).map_err(unwritten)?;
+    let tar = Builder::new(GzEncoder::new(BufWriter::new(draft.file()), Compression::fast()));
+    let mut archive = Archive { tar, data, last_job: contents.last_job, files: 0, artifacts: BTreeSet::new() };
+    let manifest = serde_json::json!(Manifest { format: FORMAT, created_at }).to_string();
+    archive.append(Path::new(MANIFEST), manifest.len() as u64, manifest.as_bytes()).map_err(unwritten)?;
+    archive.add(Path::new("")).map_err(unwritten)?;
+    let gone = snapshot.drop_artifacts(|name| archive.artifacts.contains(Path::new(name.as_str())));
+    let warning = |name| format!("the artifact {name} is left out: its file is gone");
+    let warnings = gone.map_err(unreadable)?.iter().map(warning).collect();
+    // This moves its write-ahead log into the file.
+    drop(snapshot);
+    let files = archive.files;
+    archive.finish(&scratch.folder.join(OWN_DATABASE)).and_then(|()| draft.commit()).map_err(unwritten)?;
+    let (database, hosts, last_job) = (place.to_string(), contents.hosts, contents.last_job);
+    Ok(Backup { created_at, database, hosts, last_job, files, warnings })
+}
+
+fn check_source(place: &Place) -> Result<(), Error> {
+    let data = place.data.display();
+    match File::open(place.data.join(IDENTITY)) {
+        Ok(_) => {}
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Err(Error(format!("{data} has no {IDENTITY}: name the server's data folder with --data")));
+        }
+        Err(error) => return Err(Error(format!("cannot read {data}: {error}. Run this as the server's user or root"))),
+    }
+    check_complete(&place.data)?;
+    match last_database(&place.data).filter(|last| (last == OWN_DATABASE) != place.is_sqlite()) {
+        None => Ok(()),
+        Some(last) if place.is_sqlite() => Err(Error(format!(
+            "the server of {data} uses the database {last}: give its URL in HEARSAY_DATABASE or with --database"
+        ))),
+        Some(_) => Err(Error(format!(
+            "the server of {data} uses SQLite, not {place}: leave out --database and HEARSAY_DATABASE"
+        ))),
+    }
+}
+
+/// Returns the path to write. For a symbolic link it is that of the file behind it.
+fn check_target(data: &Path, file: &Path) -> Result<PathBuf, Error> {
+    let refuse = |problem| Err(Error(format!("{} {problem}: name another file for the backup", file.display())));
+    if file == Path::new("-") || fs::metadata(file).is_ok_and(|target| !target.is_file()) {
+        return refuse("is not a regular file");
+    }
+    let target = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
+    let folders = fs::canonicalize(folder_of(&target)).and_then(|folder| Ok((folder, fs::canonicalize(data)?)));
+    if folders.is_ok_and(|(folder, data)| folder.starts_with(data)) {
+        return refuse("is in the data folder");
+    }
+    if fs::metadata(&target).is_ok_and(|old| old.len() > 0) && !restore::is_backup(&target) {
+        return refuse("exists, and is not a backup of a server");
+    }
+    Ok(target)
+}
+
+/// A private folder for the copy of the database and the unfinished archive. It is deleted with this value.
+struct Scratch {
+    folder: PathBuf,
+    _lock: File,
+}
+
+impl Scratch {
+    fn beside(file: &Path) -> io::Result<Self> {
+        use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+        let folder = file.with_added_extension("hearsay-new");
+        match fs::DirBuilder::new().mode(0o700).create(&folder) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+            _ => {}
+        }
+        let found = fs::symlink_metadata(&folder)?;
+        if !found.is_dir() || found.uid() != rustix::process::geteuid().as_raw() || found.mode() & 0o077 != 0 {
+            return Err(io::Error::other(format!("{} is in the way: remove it", folder.display())));
+        }
+        let lock = File::open(&folder)?;
+        lock.try_lock().map_err(|_| io::Error::other("another backup is writing it"))?;
+        // What a backup that was killed has left.
+        files::entries(&folder)?.iter().try_for_each(fs::remove_file)?;
+        Ok(Self { folder, _lock: lock })
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.folder);
+    }
+}
+
+struct Archive<'a, W: Write> {
+    tar: Builder<GzEncoder<W>>,
+    data: &'a Path,
+    /// The newest job of the database's copy.
+    last_job: u64,
+    files: u64,
+    artifacts: BTreeSet<PathBuf>,
+}
+
+impl<W: Write> Archive<'_, W> {
+    /// Returns whether a path below the data folder belongs in a backup.
+    fn wants(&self, path: &Path) -> bool {
+        let mut names = path.iter().map(|name| name.to_str().unwrap_or_default());
+        match (names.next(), names.next()) {
+            (Some("lock" | "lost+found" | DATABASE_NOTE | MANIFEST), _) | (Some("artifacts"), Some("parts")) => false,
+            (Some("logs" | "fetched"), Some(job)) => job.parse::<u64>().ok().is_none_or(|job| job <= self.last_job),
+            // The live database, and the copies of migrations.
+            (Some(name), _) => !name.starts_with(OWN_DATABASE) && !name.ends_with(".hearsay-new"),
+            (None, _) => true,
+        }
+    }
+
+    /// Adds a file or a folder, unless the server has deleted it meanwhile. It follows symbolic links.
+    fn add(&mut self, path: &Path) -> io::Result<()> {
+        let full = self.data.join(path);
+        let locate = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", full.display()));
+        let opened =
+            fs::metadata(&full).and_then(|found| Ok((found.is_file().then(|| File::open(&full)).transpose()?, found)));
+        match opened {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !full.is_symlink() => Ok(()),
+            Err(error) => Err(locate(error)),
+            Ok((Some(file), _)) => {
+                self.append_file(path, file).map_err(locate)?;
+                self.files += 1;
+                self.artifacts.extend(path.strip_prefix("artifacts").ok().map(Path::to_owned));
+                Ok(())
+            }
+            Ok((None, found)) if found.is_dir() => {
+                let entries = files::entries(&full).map_err(locate)?;
+                let paths = entries.iter().filter_map(|entry| Some(path.join(entry.file_name()?)));
+                let wanted: BTreeSet<PathBuf> = paths.filter(|path| self.wants(path)).collect();
+                wanted.iter().try_for_each(|path| self.add(path))
+            }
+            Ok((None, _)) => Ok(()),
+        }
+    }
+
+    /// Takes as many bytes as the file has now.
+    fn append_file(&mut self, path: &Path, file: File) -> io::Result<()> {
+        let length = file.metadata()?.len();
+        let mut content = file.take(length);
+        self.append(path, length, &mut content)?;
+        if content.into_inner().stream_position()? < length {
+            return Err(io::Error::other("it has shrunk meanwhile: try again"));
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, path: &Path, length: u64, content: impl Read) -> io::Result<()> {
+        let mut header = Header::new_gnu();
+        header.set_size(length);
+        header.set_mode(0o600);
+        header.set_mtime(wall().0 / 1000);
+        self.tar.append_data(&mut header, path, content)
+    }
+
+    fn finish(mut self, database: &Path) -> io::Result<()> {
+        self.append_file(Path::new(OWN_DATABASE), File::open(database)?)?;
+        self.tar.into_inner()?.finish()?.flush()
+    }
+}

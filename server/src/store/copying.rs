@@ -1,0 +1,146 @@
+//! Copies all tables between databases of either kind, for backups.
+
+use std::path::Path;
+
+use control::fleet::Input;
+use control::fleet::batches::Request;
+use control::model::batch::BatchId;
+use control::model::digest::Digest;
+use control::model::job::JobId;
+use control::model::time::{Now, Time};
+
+use super::database::{Database, Failure, Result, Row, params};
+use super::inbox::RESTORED;
+use super::rows::{from_name, number, some_number};
+use super::{MIGRATIONS, Place, Store, VERSION_QUERY, Write, artifacts, parse_version};
+
+/// Most rows that are in memory at once. One may have a megabyte.
+const PAGE: usize = 200;
+
+/// The numbers of a copy.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Contents {
+    pub(crate) hosts: u64,
+    pub(crate) last_job: JobId,
+}
+
+/// Returns the schema version, and creates nothing.
+fn version(database: &Database) -> Result<usize> {
+    let version = database.one(VERSION_QUERY, &[], parse_version);
+    let none = |cause| Failure(format!("it is not that of a Hearsay server ({cause})"));
+    match version.map_err(|error| none(error.0))?.ok_or_else(|| none("it has no schema version".to_owned()))? {
+        version if version > MIGRATIONS.len() => Err(Failure("a newer version of this program has written it".into())),
+        version => Ok(version),
+    }
+}
+
+/// Creates the tables of `from` in the empty database `to`, and fills them, in one transaction. `sqlite` is whichever
+/// of them is of that kind: it lists the tables in the order of their creation, which satisfies all foreign keys.
+fn copy(from: &Database, to: &Database, sqlite: &Database) -> Result<()> {
+    to.transaction(|| {
+        to.batch("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
+        MIGRATIONS[..version(from)?].iter().try_for_each(|statements| to.batch(statements))?;
+        let sql = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY rowid";
+        for table in sqlite.all(sql, &[], |row| row.get::<String>(0))?.into_iter().filter(|table| is_ours(table)) {
+            let info = |sql: &str| sqlite.all(sql, params![table], |row| row.get::<String>(0));
+            let key = info("SELECT name FROM pragma_table_info(?1) WHERE pk > 0 ORDER BY pk")?;
+            let columns = info("SELECT name FROM pragma_table_info(?1) ORDER BY pk = 0, pk, cid")?;
+            copy_table(from, to, &table, &columns, key.len()).map_err(|error| Failure(format!("{table}: {error}")))?;
+        }
+        Ok(())
+    })
+}
+
+/// Other programs may have added tables, such as the statistics of SQLite's `ANALYZE`.
+fn is_ours(table: &str) -> bool {
+    table == "meta" || MIGRATIONS.iter().any(|statements| statements.contains(&format!("CREATE TABLE {table} (")))
+}
+
+/// The first `keys` columns are the primary key.
+fn copy_table(from: &Database, to: &Database, table: &str, columns: &[String], keys: usize) -> Result<()> {
+    let marks = |count| (1..=count).map(|number| format!("?{number}")).collect::<Vec<_>>().join(", ");
+    let (key, names) = (columns[..keys].join(", "), columns.join(", "));
+    let insert = format!("INSERT INTO {table} ({names}) VALUES ({})", marks(columns.len()));
+    let select = |condition: &str| format!("SELECT {names} FROM {table} {condition} ORDER BY {key} LIMIT {PAGE}");
+    let (next, read) = (select(&format!("WHERE ({key}) > ({})", marks(keys))), |row: &Row| Ok(row.0.clone()));
+    let mut rows = from.all(&select(""), &[], read)?;
+    while let Some(last) = rows.last() {
+        rows.iter().try_for_each(|values| to.execute(&insert, values))?;
+        rows = from.all(&next, &last[..keys], read)?;
+    }
+    Ok(())
+}
+
+impl Store {
+    /// Writes the state of a database at one moment into a new SQLite file in a folder, and opens that. It delays no
+    /// server.
+    pub(crate) fn snapshot(place: &Place, folder: &Path) -> Result<Self> {
+        let (from, target) = (Database::open_reader(place)?, Place::sqlite(folder));
+        version(&from)?;
+        let ids = from.key_ids()?;
+        if let Some(key) = ids.last().filter(|_| !ids.iter().any(|id| from.keys.has(id))) {
+            let key = from.keys.path(key);
+            return Err(Failure(format!("its key {} is missing, so it belongs to another data folder", key.display())));
+        }
+        if place.is_sqlite() {
+            from.execute("VACUUM INTO ?1", params![target.to_string()])?;
+            return Database::open(&target).map(Self);
+        }
+        let to = Database::open(&target)?;
+        from.transaction(|| {
+            from.batch("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")?;
+            copy(&from, &to, &to)
+        })?;
+        Ok(Self(to))
+    }
+
+    pub(crate) fn contents(&self) -> Result<Contents> {
+        let sql = "SELECT (SELECT count(*) FROM host), (SELECT max(id) FROM job)";
+        let read = |row: &Row| Ok(Contents { hosts: number(row, 0)?, last_job: some_number(row, 1)?.unwrap_or(0) });
+        self.one(sql, &[], read)?.ok_or_else(|| Failure("it cannot count its rows".to_owned()))
+    }
+
+    /// Deletes the rows of the artifacts that have no file, and returns their names.
+    pub(crate) fn drop_artifacts(&mut self, has_file: impl Fn(&Digest) -> bool) -> Result<Vec<Digest>> {
+        if version(&self.0)? < 3 {
+            return Ok(Vec::new());
+        }
+        let mut names: Vec<Digest> = self.all("SELECT sha256 FROM artifact", &[], |row| from_name(row, 0))?;
+        names.retain(|name| !has_file(name));
+        let remove = |name: &Digest| Write::Artifact(artifacts::Change::Remove(name.clone()));
+        self.write(&names.iter().map(remove).collect::<Vec<_>>()).map(|()| names)
+    }
+
+    /// Opens a database that is to take the tables of another one. Fails unless it is empty.
+    pub(crate) fn open_empty(place: &Place) -> Result<Self> {
+        let store = Self(Database::open(place)?);
+        if store.version()? > 0 {
+            return Err(Failure("it has the tables of a server: name a new database, or drop and create it".into()));
+        }
+        Ok(store)
+    }
+
+    /// Copies all tables of this SQLite database into an empty one, completely or not at all.
+    pub(crate) fn copy_into(&self, empty: &Self) -> Result<()> {
+        copy(&self.0, &empty.0, &self.0)
+    }
+
+    /// Keeps a restored database from starting what the server may have run since its backup. Hosts do that for their
+    /// own tasks, but any host could get an item of a batch, or the job of an old message. Returns the cancelled
+    /// batches.
+    pub(crate) fn prevent_repetition(&mut self, now: Time) -> Result<Vec<BatchId>> {
+        let open: Vec<BatchId> = self.open_batches()?.0.iter().map(|saved| saved.batch.id).collect();
+        if !open.is_empty() {
+            let now = Now { wall: now, ..Now::default() };
+            let mut fleet = self.load()?.into_fleet(now);
+            for &batch in &open {
+                fleet.handle_input(now, Input::Batch(batch, Request::Cancel { who: "restore".to_owned(), batch }));
+            }
+            let writes = self.drain(&mut fleet, now)?.0;
+            self.write(&writes)?;
+        }
+        let sql = "INSERT INTO inbox_position SELECT source, ?1, ?2 FROM inbox_position WHERE name = 'since'
+                   ON CONFLICT (source, name) DO UPDATE SET value = excluded.value";
+        self.0.transaction(|| self.0.execute(sql, params![RESTORED, now.0.to_string()])).map(|()| open)
+    }
+}

@@ -1,0 +1,142 @@
+//! Backups of a running server, and their restore. Beside `.ci/postgres` they also cross between the databases.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use serde_json::{Value, json};
+use server::{Backup, Config, Error, Server};
+use tokio::task::spawn_blocking;
+
+use crate::batches::{host, next_item, upload};
+use crate::support::{Client, database, sqlite_config, start};
+
+async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup, Error> {
+    let (data, file) = (data.to_owned(), file.to_owned());
+    spawn_blocking(move || server::back_up(&data, url, &file)).await.unwrap()
+}
+
+async fn restore(file: &Path, data: &Path, url: Option<String>) -> Result<Backup, Error> {
+    let (data, file) = (data.to_owned(), file.to_owned());
+    spawn_blocking(move || server::restore(&file, &data, url)).await.unwrap()
+}
+
+fn names(folder: &Path) -> Vec<String> {
+    let mut names: Vec<_> =
+        folder.read_dir().unwrap().map(|it| it.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+fn assert_refused(result: Result<Backup, Error>, expected: &str) {
+    let error = result.expect_err(expected).to_string();
+    assert!(error.contains(expected), "{error}");
+}
+
+#[tokio::test]
+async fn a_restored_server_has_everything_and_repeats_nothing() {
+    let (data, backups) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let server = start(data.path()).await;
+    let client = Client::login(&server, data.path()).await;
+    let mut agent = host(&client, "h1", "web").await;
+    let mut session = agent.session(0, &[]).await.unwrap();
+    let artifact = upload(&client, b"content").await;
+    let job = json!({ "stage": [{ "on": "h1", "exec": { "script": "echo secret" } }] });
+    assert_eq!(client.send("POST", "/api/jobs", &[], &job).await.0, 202);
+    let order = session.order().await.number;
+    session.log(order, 0, "output").await;
+    session.succeed(order, 6).await;
+    client.ended(1).await;
+    // More rows than are copied at once.
+    for number in 0..210 {
+        let labels = json!({ "labels": { "n": number.to_string() } });
+        assert_eq!(client.send("PATCH", "/api/hosts/h1", &[], &labels).await.0, 200);
+    }
+    let batch = json!({ "on": "all", "command": ["echo", "{}"], "items": ["a", "b", "c"] });
+    assert_eq!(client.send("POST", "/api/batches", &[], &batch).await.0, 202);
+    let (order, _) = next_item(&mut session).await;
+    let paths = ["/api/jobs/1", "/api/jobs/1/log", "/api/events?kinds=all&after=0&limit=215", "/api/artifacts"];
+    let read = async |client: &Client| {
+        futures_util::future::join_all(paths.map(|path| client.text("GET", path, &[], &Value::Null))).await
+    };
+    let before = read(&client).await;
+
+    let file = backups.path().join("server.tar.gz");
+    for _ in 0..2 {
+        let backup = back_up(data.path(), database::url(data.path()), &file).await.unwrap();
+        assert_eq!((backup.hosts, backup.last_job, backup.warnings.len()), (1, 2, 0));
+    }
+    assert_eq!(names(backups.path()), ["server.tar.gz"]);
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    session.succeed(order, 0).await;
+    let (order, item) = next_item(&mut session).await;
+    assert_eq!(item, "b");
+    server.end().await;
+
+    for is_sqlite in [true, false] {
+        let target = tempfile::tempdir().unwrap();
+        let url = database::url(target.path()).filter(|_| !is_sqlite);
+        let restored = restore(&file, target.path(), url.clone()).await.unwrap();
+        assert!(restored.warnings[0].starts_with("batch 1 was open and is cancelled"), "{restored:?}");
+        assert_eq!(target.path().join("hearsay.db").exists(), url.is_none());
+        assert_eq!(fs::read(target.path().join("artifacts").join(&artifact)).unwrap(), b"content");
+        assert_refused(restore(&file, target.path(), url.clone()).await, "is not empty");
+        if url.is_some() {
+            assert_refused(
+                restore(&file, &backups.path().join("new"), url.clone()).await,
+                "has the tables of a server",
+            );
+            assert_refused(back_up(target.path(), None, &file).await, "give its URL");
+        }
+
+        let server = Server::start(Config { database: url, ..sqlite_config(target.path()) }).await.unwrap();
+        let client = Client { http: server.http(), token: client.token.clone() };
+        assert_eq!(read(&client).await, before);
+        agent.token.server = server.agents().to_owned();
+        let _session = agent.session(order, &[]).await.unwrap();
+        client.ended(2).await;
+        let batch = client.get("/api/batches/1").await;
+        assert_eq!((&batch["state"], &batch["running"]), (&json!("CANCELED"), &json!(0)), "{batch}");
+        assert_eq!(client.exec(&["true"]).await, 3, "no item has started again");
+        server.end().await;
+    }
+}
+
+#[tokio::test]
+async fn a_wrong_file_or_folder_is_refused_and_nothing_is_lost() {
+    let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (file, target) = (other.path().join("backup"), other.path().join("target"));
+    assert_refused(back_up(data.path(), None, &file).await, "has no identity.pem");
+    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    assert_refused(back_up(data.path(), None, &data.path().join("backup")).await, "is in the data folder");
+    assert_refused(back_up(data.path(), None, other.path()).await, "is not a regular file");
+    fs::write(&file, "a letter").unwrap();
+    assert_refused(back_up(data.path(), None, &file).await, "is not a backup");
+    assert_refused(restore(&file, &target, None).await, "is not a file that `hearsay server backup` has written");
+    assert_eq!(fs::read(&file).unwrap(), b"a letter");
+    fs::remove_file(&file).unwrap();
+    back_up(data.path(), None, &file).await.unwrap();
+    assert_refused(restore(&file, data.path(), None).await, "another server uses");
+    server.end().await;
+
+    let whole = fs::read(&file).unwrap();
+    for at in (1..whole.len()).rev().step_by(whole.len() / 20) {
+        let mut changed = whole.clone();
+        changed[at] ^= 0x55;
+        for damaged in [&whole[..at], &changed[..]] {
+            fs::write(&file, damaged).unwrap();
+            assert_refused(restore(&file, &target, None).await, "cannot restore");
+            assert!(!target.exists() || names(&target) == ["lock"], "{at}");
+        }
+    }
+
+    // As a restore that was killed leaves it.
+    fs::write(&file, whole).unwrap();
+    for name in ["restore-unfinished", "identity.pem"] {
+        fs::write(target.join(name), "").unwrap();
+    }
+    let error = Server::start(sqlite_config(&target)).await.unwrap_err().to_string();
+    assert!(error.contains("repeat `hearsay server restore`"), "{error}");
+    restore(&file, &target, None).await.unwrap();
+    Server::start(sqlite_config(&target)).await.unwrap().end().await;
+}
