@@ -9,7 +9,7 @@ use super::{
 use crate::model::action::{Action, ActionView};
 use crate::model::event::What;
 use crate::model::job::{self, JobId, NewJob, NewStage, State, Task};
-use crate::model::options::{HostOptions, JobOptions, LEVEL};
+use crate::model::options::{HostOptions, JobOptions};
 use crate::model::step::Step;
 use crate::model::text;
 use crate::model::time::Now;
@@ -138,7 +138,7 @@ impl Engine {
             }
             ActionView::Command(_) | ActionView::File(_) | ActionView::Reboot => match options.names() {
                 names if names.is_empty() => return Ok(()),
-                names => ("options", LEVEL, names.join("`, `")),
+                names => ("options", options.level(), names.join("`, `")),
             },
         };
         let is_old = |name: &&str| {

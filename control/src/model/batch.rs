@@ -230,7 +230,7 @@ impl NewBatch {
     pub(crate) fn check_command(&self, has_list: bool) -> Result<(), String> {
         let action = self.action();
         action.check()?;
-        if self.options.env.contains_key(VARIABLE) {
+        if self.options.variables().any(|(name, _)| name == VARIABLE) {
             return Err(format!("`env` has {VARIABLE}, which the batch sets itself: choose another name"));
         }
         let mut options = self.options.clone();

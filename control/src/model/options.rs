@@ -9,7 +9,7 @@ use super::action::Action;
 use super::text;
 
 /// Level of [`HostOptions`] that this version implements. An agent reports it as `options` in its facts.
-pub const LEVEL: u64 = 1;
+pub const LEVEL: u64 = 2;
 
 /// Longest name of a stage, and longest user or owner, in bytes.
 const NAME_MAX: usize = 256;
@@ -60,6 +60,9 @@ pub struct HostOptions {
     /// `exec`: environment variables. Their values are secret.
     #[serde(skip_serializing_if = "is_default")]
     pub env: BTreeMap<String, String>,
+    /// `exec`: further environment variables, whose values are also masked in the output.
+    #[serde(skip_serializing_if = "is_default")]
+    pub secret_env: BTreeMap<String, String>,
     /// `exec`: standard input, which is secret.
     #[serde(rename = "stdin_base64", with = "base64_option", skip_serializing_if = "is_default")]
     pub stdin: Option<Vec<u8>>,
@@ -105,6 +108,7 @@ impl JobOptions {
                 user: None,
                 cwd: None,
                 env: BTreeMap::new(),
+                secret_env: BTreeMap::new(),
                 stdin: None,
                 script: None,
                 owner: None,
@@ -127,22 +131,33 @@ impl StageOptions {
 
 impl HostOptions {
     /// The keys that these options add to the JSON of an action.
-    const KEYS: [&str; 7] = ["user", "cwd", "env", "stdin_base64", "script", "owner", "stdout_only"];
+    const KEYS: [&str; 8] = ["user", "cwd", "env", "secret_env", "stdin_base64", "script", "owner", "stdout_only"];
 
     /// Returns the names of the options that are set.
     #[must_use]
     pub fn names(&self) -> Vec<&'static str> {
-        let Self { user, cwd, env, stdin, script, owner, stdout_only } = self;
+        let Self { user, cwd, env, secret_env, stdin, script, owner, stdout_only } = self;
         let options = [
             ("user", user.is_some()),
             ("cwd", cwd.is_some()),
             ("env", !env.is_empty()),
+            ("secret_env", !secret_env.is_empty()),
             ("stdin", stdin.is_some()),
             ("script", script.is_some()),
             ("owner", owner.is_some()),
             ("stdout_only", *stdout_only),
         ];
         options.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
+    }
+
+    /// Returns the [`LEVEL`] that an agent needs for them.
+    pub(crate) fn level(&self) -> u64 {
+        if self.secret_env.is_empty() { 1 } else { 2 }
+    }
+
+    /// Returns the variables of `env` and `secret_env`.
+    pub fn variables(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.env.iter().chain(&self.secret_env)
     }
 
     pub(super) fn check(&self, action: &Action) -> Result<(), String> {
@@ -177,7 +192,7 @@ impl HostOptions {
     }
 
     fn check_env(&self) -> Result<(), String> {
-        for (name, value) in &self.env {
+        for (name, value) in self.variables() {
             let is_name = name.starts_with(|first: char| !first.is_ascii_digit())
                 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
             let shown = text::clean(name, text::NAME_MAX);
@@ -187,10 +202,13 @@ impl HostOptions {
             if ["HEARSAY_HOST", "HEARSAY_INDEX", "HEARSAY_COUNT", "HEARSAY_TASK"].contains(&name.as_str()) {
                 return Err(format!("`env` has {name}, which the host sets itself: choose another name"));
             }
+            if self.env.contains_key(name) && self.secret_env.contains_key(name) {
+                return Err(format!("{shown} is in `env` and in `secret_env`: remove one"));
+            }
             text::check(&format!("the value of {shown}"), value, Action::BYTES_MAX)?;
         }
         // Linux limits each `NAME=value` to 128 KiB, with its terminator.
-        if self.env.iter().map(|(name, value)| name.len() + value.len() + 2).sum::<usize>() > Action::BYTES_MAX {
+        if self.variables().map(|(name, value)| name.len() + value.len() + 2).sum::<usize>() > Action::BYTES_MAX {
             return Err(format!("`env` is longer than {} bytes: use `env_file`", Action::BYTES_MAX));
         }
         Ok(())
@@ -268,6 +286,7 @@ mod tests {
             user: Some("www-data".to_owned()),
             cwd: Some("/srv".to_owned()),
             env: [("A".to_owned(), "secret".to_owned())].into(),
+            secret_env: [("B".to_owned(), "secret".to_owned())].into(),
             stdin: Some(vec![0, 255]),
             script: Some("id\n".to_owned()),
             owner: Some(":adm".to_owned()),
@@ -289,6 +308,7 @@ mod tests {
             (r#"{"user":"a:b"}"#, "`user` is \"a:b\""),
             (r#"{"cwd":"srv"}"#, "write an absolute path"),
             (r#"{"env":{"1A":""}}"#, "the name \"1A\""),
+            (r#"{"env":{"A":""},"secret_env":{"A":""}}"#, "A is in `env` and in `secret_env`"),
             (r#"{"env":{"":""}}"#, "the name \"\""),
             (r#"{"env":{"HEARSAY_HOST":"h2"}}"#, "the host sets itself"),
             (r#"{"env":{"A":"\u0000"}}"#, "the value of A has the character U+0000"),

@@ -77,6 +77,8 @@ struct ExecFields {
     env_file: Option<String>,
     #[serde(default)]
     env: BTreeMap<String, String>,
+    #[serde(default)]
+    secret_env: BTreeMap<String, String>,
     user: Option<String>,
     cwd: Option<String>,
     stdin: Option<String>,
@@ -171,7 +173,20 @@ impl TryFrom<StageFields> for StageSpec {
 
 impl ExecFields {
     fn split(self) -> Result<(Action, HostOptions), &'static str> {
-        let Self { command, shell, script, script_name, args, env_file, env, user, cwd, stdin, stdin_base64 } = self;
+        let Self {
+            command,
+            shell,
+            script,
+            script_name,
+            args,
+            env_file,
+            env,
+            secret_env,
+            user,
+            cwd,
+            stdin,
+            stdin_base64,
+        } = self;
         if script.is_none() && (args.is_some() || script_name.is_some()) {
             return Err("`args` and `script_name` belong to `script`: `command` has its arguments after the program");
         }
@@ -190,7 +205,7 @@ impl ExecFields {
         let stdin = stdin.map(String::into_bytes).or(stdin_base64);
         Ok((
             Action::Exec(Exec { command, env_file }),
-            HostOptions { user, cwd, env, stdin, script, ..HostOptions::default() },
+            HostOptions { user, cwd, env, secret_env, stdin, script, ..HostOptions::default() },
         ))
     }
 }

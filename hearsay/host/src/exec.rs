@@ -57,7 +57,7 @@ fn launch(exec: &Exec, step: Option<Step>, options: &HostOptions, task: &mut Tas
     if let Some(path) = &exec.env_file {
         launch.variables = read_secrets(path, task)?;
     }
-    launch.variables.extend(options.env.clone());
+    launch.variables.extend(options.variables().map(|(name, value)| (name.clone(), value.clone())));
     let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) else { return launch.run(task) };
     let script = Script::save(name, text, launch.user, task.folder.path())?;
     launch.words.splice(..1, script.words.iter().cloned());

@@ -30,6 +30,7 @@ mod file;
 mod identity;
 mod log;
 mod machine;
+mod mask;
 mod names;
 mod processes;
 mod reboot;

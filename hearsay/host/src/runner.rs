@@ -31,6 +31,7 @@ pub fn run_order(folder: PathBuf) -> Result<(), Error> {
     let folder = Folder::new(&Machine, folder);
     let mut task = Task::new(&order, &folder);
     let end = run(&mut task);
+    task.flush();
     folder.write_result(&task.result(end)).map_err(Error::failed)?;
     // The exit wakes the agent, and may do so before it releases the lock.
     let _ = flock(io::stdin(), FlockOperation::Unlock);
@@ -42,6 +43,7 @@ fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
     task.check_cancel("cancelled before it started")?;
     let work =
         Work::from_json(&task.order.action).map_err(|error| format!("this version cannot read the action: {error}"))?;
+    task.mask(work.options.secret_env.values());
     if let Some(data) = ssh_agent(task.folder) {
         #[cfg(feature = "ssh")]
         return super::ssh::actions::run(data, &work, task);

@@ -11,6 +11,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::log::Writer;
 use super::machine::Folder;
+use super::mask::Mask;
 use super::wake;
 
 /// Longest time between two looks for `cancel`, in case nothing wakes the runner.
@@ -32,6 +33,8 @@ pub(super) struct Task<'a> {
     tail: Vec<u8>,
     /// The end of standard error and the warnings, while they are kept out of the log.
     errors: Option<Vec<u8>>,
+    /// For the output, and for standard error while that is apart.
+    masks: Option<[Mask; 2]>,
     /// Length of the log that the agent was woken for.
     announced: u64,
     next_announcement: Instant,
@@ -56,11 +59,38 @@ impl<'a> Task<'a> {
     pub(super) fn new(order: &'a Order, folder: &'a Folder<'a>) -> Self {
         let (begin, bell) = (Instant::now(), wake::create_for_runner(folder.path()).ok());
         let log = Writer::new(folder.path());
-        Self { order, folder, begin, log, tail: Vec::new(), errors: None, announced: 0, next_announcement: begin, bell }
+        Self {
+            order,
+            folder,
+            begin,
+            log,
+            tail: Vec::new(),
+            errors: None,
+            masks: None,
+            announced: 0,
+            next_announcement: begin,
+            bell,
+        }
+    }
+
+    /// Masks these values in all further output.
+    pub(super) fn mask<'v>(&mut self, values: impl IntoIterator<Item = &'v String>) {
+        self.masks = Mask::new(values).map(|mask| [mask.clone(), mask]);
     }
 
     /// Appends output to the log.
     pub(super) fn write(&mut self, bytes: &[u8]) {
+        let masked = self.masks.as_mut().map(|[mask, _]| mask.push(bytes));
+        self.append(masked.as_deref().unwrap_or(bytes));
+    }
+
+    /// Appends the output that was held because a secret begins like it.
+    pub(super) fn flush(&mut self) {
+        let held = self.masks.as_mut().map(|[mask, _]| mask.finish());
+        self.append(&held.unwrap_or_default());
+    }
+
+    fn append(&mut self, bytes: &[u8]) {
         if !bytes.is_empty() {
             self.tail.extend(&bytes[bytes.len().saturating_sub(TAIL_MAX)..]);
             self.tail.drain(..self.tail.len().saturating_sub(TAIL_MAX));
@@ -75,6 +105,7 @@ impl<'a> Task<'a> {
 
     /// Appends a line of its own to the log.
     pub(super) fn say(&mut self, line: &str) {
+        self.flush();
         let before = if self.tail.last().is_none_or(|&last| last == b'\n') { "" } else { "\n" };
         self.write(format!("{before}{line}\n").as_bytes());
     }
@@ -96,7 +127,7 @@ impl<'a> Task<'a> {
     /// Takes standard error while that is held. Only its end stays, from the start of a line if it has several.
     pub(super) fn write_error(&mut self, bytes: &[u8]) {
         let Some(errors) = &mut self.errors else { return };
-        errors.extend(bytes);
+        errors.extend(self.masks.as_mut().map(|[_, mask]| mask.push(bytes)).as_deref().unwrap_or(bytes));
         if let Some(excess) = errors.len().checked_sub(TAIL_MAX) {
             let line = errors[excess..errors.len() - 1].iter().position(|byte| b"\r\n".contains(byte));
             errors.drain(..excess + line.map_or(0, |end| end + 1));
@@ -105,7 +136,9 @@ impl<'a> Task<'a> {
 
     /// Appends what was held to the log.
     pub(super) fn release_errors(&mut self) {
-        if let Some(errors) = self.errors.take().filter(|errors| !errors.is_empty()) {
+        let Some(mut errors) = self.errors.take() else { return };
+        errors.extend(self.masks.iter_mut().flat_map(|[_, mask]| mask.finish()));
+        if !errors.is_empty() {
             self.say(String::from_utf8_lossy(&errors).trim_end_matches('\n'));
         }
     }

@@ -65,6 +65,9 @@ pub(super) struct Launch {
     /// Environment variable, which only the command sees. NAME alone passes on the local one. May be repeated.
     #[arg(long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
+    /// Like --env, and its value is replaced by *** in the output. May be repeated.
+    #[arg(long, value_name = "NAME[=VALUE]")]
+    secret_env: Vec<String>,
     /// File at the hosts with secrets for the command's environment: a line NAME=value for each.
     #[arg(long, value_name = "PATH")]
     env_file: Option<String>,
@@ -127,12 +130,13 @@ impl Launch {
     /// Returns a name for the job, its action and the options of that. It may execute this program again, so call it
     /// before anything is read or printed.
     pub(super) fn read(self, command: Vec<String>) -> Result<(String, Exec, HostOptions), Error> {
-        let Self { shell, script, stdin, user, cwd, env, env_file } = self;
-        if env.iter().any(|variable| variable.contains('=')) {
+        let Self { shell, script, stdin, user, cwd, env, secret_env, env_file } = self;
+        if env.iter().chain(&secret_env).any(|variable| variable.contains('=')) {
             hide_values();
         }
         let mut options = HostOptions::default();
-        (options.user, options.cwd, options.env) = (user, cwd, variables(&env)?);
+        (options.user, options.cwd, options.env) = (user, cwd, variables("--env", &env)?);
+        options.secret_env = variables("--secret-env", &secret_env)?;
         if let Some(path) = &script {
             if stdin && is_standard_input(path) {
                 return Err(Error::Usage("--script and --stdin cannot both read standard input".to_owned()));
@@ -192,12 +196,14 @@ fn words(
     Ok((command.join(" "), command))
 }
 
-fn variables(flags: &[String]) -> Result<BTreeMap<String, String>, Error> {
+fn variables(option: &str, flags: &[String]) -> Result<BTreeMap<String, String>, Error> {
     let read = |flag: &String| match flag.split_once('=') {
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
         None => match std::env::var(format!("{HIDDEN}{flag}")).or_else(|_| std::env::var(flag)) {
             Ok(value) => Ok((flag.clone(), value)),
-            Err(error) => Err(Error::Usage(format!("--env {flag}: {error}. Export it, or write --env {flag}=VALUE"))),
+            Err(error) => {
+                Err(Error::Usage(format!("{option} {flag}: {error}. Export it, or write {option} {flag}=VALUE")))
+            }
         },
     };
     flags.iter().map(read).collect()
@@ -211,10 +217,11 @@ fn hide_values() {
     let mut is_value = false;
     while let Some(argument) = arguments.next() {
         let text = argument.to_str().unwrap_or_default();
-        let (flag, value) = if is_value { ("", Some(text)) } else { ("--env=", text.strip_prefix("--env=")) };
-        is_value = text == "--env";
-        match value.and_then(|value| value.split_once('=')) {
-            Some((name, value)) => command.arg(format!("{flag}{name}")).env(format!("{HIDDEN}{name}"), value),
+        let joined = ["--env=", "--secret-env="].into_iter().find_map(|flag| Some((flag, text.strip_prefix(flag)?)));
+        let variable = if is_value { Some(("", text)) } else { joined };
+        is_value = matches!(text, "--env" | "--secret-env");
+        match variable.and_then(|(flag, variable)| Some((flag, variable.split_once('=')?))) {
+            Some((flag, (name, value))) => command.arg(format!("{flag}{name}")).env(format!("{HIDDEN}{name}"), value),
             None if text == "--" => command.arg(text).args(&mut arguments),
             None => command.arg(&argument),
         };

@@ -31,6 +31,8 @@ mod released_fleet;
 mod requests;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod schedules;
+#[cfg(all(feature = "server", feature = "tasks"))]
+mod secrets;
 mod serf_config;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod services;

@@ -98,12 +98,12 @@ impl From<Task> for TaskView {
 
 impl OptionsView {
     pub(super) fn new(options: &HostOptions, sight: Sight) -> Self {
-        let HostOptions { user, cwd, env, stdin, script, owner, .. } = options;
+        let HostOptions { user, cwd, stdin, script, owner, .. } = options;
         Self {
             user: user.clone(),
             cwd: cwd.clone(),
             owner: owner.clone(),
-            env_names: env.keys().cloned().collect(),
+            env_names: options.variables().map(|(name, _)| name.clone()).collect(),
             stdin_bytes: stdin.as_ref().map(Vec::len),
             script_bytes: script.as_ref().map(String::len),
             script: script.clone().filter(|_| sight == Sight::Operator),

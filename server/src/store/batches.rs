@@ -49,7 +49,9 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     match change {
         Change::Add(saved, key) => {
             let (SavedBatch { batch, progress, .. }, (key, hash)) = (&**saved, key.clone().unzip());
-            let values = params![word(batch.id), batch.author, key, hash, batch.list, json(batch), json(progress)];
+            let (hash, content) =
+                (hash.map(|hash| database.encrypt_hash(&hash)).transpose()?, database.protect(batch)?);
+            let values = params![word(batch.id), batch.author, key, hash, batch.list, content, json(progress)];
             database.execute("INSERT INTO batch VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, NULL, 0)", values)?;
             let sql = "INSERT INTO batch_cluster VALUES (?1, ?2)";
             let clusters: BTreeSet<&String> = batch.hosts.values().collect();
@@ -70,7 +72,8 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             put(database, "batch_event", 1, "event_id, batch_id", params![word(*event), word(*id)])
         }
         Change::Remove(id) => {
-            database.execute("UPDATE batch SET is_removed = 1, request_key = NULL WHERE id = ?1", params![word(*id)])
+            let sql = "UPDATE batch SET is_removed = 1, request_key = NULL, content = '' WHERE id = ?1";
+            database.execute(sql, params![word(*id)])
         }
         other => Err(super::Failure(format!("there is no table for {other:?}"))),
     }
@@ -130,13 +133,14 @@ pub(super) fn sees_batch_event(account: &str) -> String {
     format!("EXISTS (SELECT 1 FROM batch_event AS about WHERE event_id = event.id AND {sees_batch})")
 }
 
-fn batch(row: &Row) -> Result<SavedBatch> {
-    Ok(SavedBatch::new(from_json(row, 0)?, from_json(row, 1)?))
-}
-
 impl Store {
+    fn read_batch(&self, row: &Row) -> Result<SavedBatch> {
+        Ok(SavedBatch::new(self.0.decrypt_json(row, 0)?, from_json(row, 1)?))
+    }
+
     pub(crate) fn batch(&self, id: BatchId) -> Result<Option<SavedBatch>> {
-        self.one("SELECT content, progress FROM batch WHERE id = ?1 AND is_removed = 0", params![word(id)], batch)
+        let sql = "SELECT content, progress FROM batch WHERE id = ?1 AND is_removed = 0";
+        self.one(sql, params![word(id)], |row| self.read_batch(row))
     }
 
     /// Returns the batches below a number that an account sees, the newest first.
@@ -145,13 +149,15 @@ impl Store {
             "SELECT content, progress FROM batch WHERE id < ?1 AND is_removed = 0 AND {} ORDER BY id DESC LIMIT ?2",
             sees_batch("?3", "batch.id")
         );
-        self.all(&sql, params![after.map_or(i64::MAX, word), word(limit), account], batch)
+        let read = |row: &Row| self.0.keys.can_read(&row.get::<String>(0)?).then(|| self.read_batch(row)).transpose();
+        let found = self.all(&sql, params![after.map_or(i64::MAX, word), word(limit), account], read)?;
+        Ok(found.into_iter().flatten().collect())
     }
 
     /// Returns the open batches, and the highest number that a batch ever had.
     pub(super) fn open_batches(&self) -> Result<(Vec<SavedBatch>, BatchId)> {
-        let mut open =
-            self.all("SELECT content, progress FROM batch WHERE ended_at IS NULL ORDER BY id", &[], batch)?;
+        let sql = "SELECT content, progress FROM batch WHERE ended_at IS NULL ORDER BY id";
+        let mut open = self.all(sql, &[], |row| self.read_batch(row))?;
         let sql = format!(
             "SELECT content FROM batch_item WHERE batch_id = ?1 AND {UNFINISHED} AND state IN ('PENDING', 'RUNNING')
              ORDER BY number"
@@ -165,7 +171,7 @@ impl Store {
     /// Returns the batch of a request, with the hash of its body.
     pub(crate) fn batch_request(&self, author: &str, key: &str) -> Result<Option<(BatchId, String)>> {
         let sql = "SELECT id, request_hash FROM batch WHERE author = ?1 AND request_key = ?2";
-        self.one(sql, params![author, key], |row| Ok((number(row, 0)?, row.get(1)?)))
+        self.one(sql, params![author, key], |row| Ok((number(row, 0)?, self.0.decrypt_hash(row.get(1)?)?)))
     }
 
     /// Returns the batch for one of whose items a job ran.

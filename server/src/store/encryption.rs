@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use control::model::action::{Action, ActionView};
+use control::model::batch::Batch;
 use control::model::options::{HostOptions, JobOptions};
 use control::model::step::Step;
 use control::model::update::Update;
@@ -46,6 +47,14 @@ const ENCRYPTED: &[Column] = &[
         noun: "schedule",
         erase: &["DELETE FROM schedule WHERE name = ?1"],
     },
+    Column {
+        table: "batch",
+        name: "content",
+        id: "id",
+        noun: "batch",
+        erase: &["UPDATE batch SET is_removed = 1, request_key = NULL, content = '', ended_at = coalesce(ended_at, 0)
+                  WHERE id = ?1"],
+    },
     Column { table: "webhook", name: "content", id: "name", noun: "webhook", erase: super::webhooks::ERASE },
 ];
 
@@ -68,13 +77,19 @@ impl Secrets for Action {
 impl Secrets for HostOptions {
     /// The item of a batch is no secret either.
     fn has_secrets(&self) -> bool {
-        self.env.keys().any(|name| name != "HEARSAY_ITEM") || self.stdin.is_some() || self.script.is_some()
+        self.variables().any(|(name, _)| name != "HEARSAY_ITEM") || self.stdin.is_some() || self.script.is_some()
     }
 }
 
 impl Secrets for JobOptions {
     fn has_secrets(&self) -> bool {
         self.stages.iter().any(|stage| stage.host.has_secrets())
+    }
+}
+
+impl Secrets for Batch {
+    fn has_secrets(&self) -> bool {
+        self.options.has_secrets()
     }
 }
 

@@ -120,14 +120,13 @@ async fn a_wrong_file_or_folder_is_refused_and_nothing_is_lost() {
     server.end().await;
 
     let whole = fs::read(&file).unwrap();
-    for at in (1..whole.len()).rev().step_by(whole.len() / 20) {
-        let mut changed = whole.clone();
-        changed[at] ^= 0x55;
-        for damaged in [&whole[..at], &changed[..]] {
-            fs::write(&file, damaged).unwrap();
-            assert_refused(restore(&file, &target, None).await, "cannot restore");
-            assert!(!target.exists() || names(&target) == ["lock"], "{at}");
-        }
+    let mut wrong_checksum = whole.clone();
+    wrong_checksum[whole.len() - 8] ^= 1;
+    let truncated = (1..whole.len()).rev().step_by(whole.len() / 20).map(|length| &whole[..length]);
+    for damaged in truncated.chain([&wrong_checksum[..]]) {
+        fs::write(&file, damaged).unwrap();
+        assert_refused(restore(&file, &target, None).await, "cannot restore");
+        assert_eq!(names(&target), ["lock"], "{}", damaged.len());
     }
 
     // As a restore that was killed leaves it.

@@ -43,7 +43,8 @@ pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, 
 
 fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
     let mut variables = exec.env_file.as_ref().map_or(Ok(Vec::new()), |path| read_secrets(remote, path, task))?;
-    variables.extend(options.env.clone().into_iter().chain(task.order.variables.clone()));
+    variables
+        .extend(options.variables().chain(&task.order.variables).map(|(name, value)| (name.clone(), value.clone())));
     // That one marks the processes on the machine.
     variables.retain(|(name, _)| name != "HEARSAY_TASK");
     let exports = variables.iter().map(|(name, value)| format!("export {}\n", quote(&format!("{name}={value}"))));

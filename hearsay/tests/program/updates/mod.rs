@@ -1,6 +1,7 @@
 //! Updates of several hosts.
 
 mod api;
+mod backup;
 mod packages;
 mod releases;
 mod schedules;

@@ -1,0 +1,129 @@
+//! Replaces secrets in output, however that is split into writes.
+
+use std::ops::Range;
+
+use aho_corasick::Anchored;
+use aho_corasick::automaton::{Automaton as _, StateID};
+use aho_corasick::nfa::noncontiguous::NFA;
+
+const REPLACEMENT: &[u8] = b"***";
+
+/// Shortest line of a longer secret that is masked, in bytes. Shorter ones, such as `}`, would damage other output.
+const LINE_MIN: usize = 4;
+
+#[derive(Clone)]
+pub(super) struct Mask {
+    secrets: NFA,
+    start: StateID,
+    state: StateID,
+    /// The output that may be the beginning of a secret, and the secrets in it.
+    held: Vec<u8>,
+    found: Vec<Range<usize>>,
+    /// True if the last byte before `held` was of a secret.
+    is_within: bool,
+}
+
+impl Mask {
+    /// Returns nothing if no value has anything to mask. Each line of a value is a secret of its own, so that it is
+    /// found with other line ends or an indentation too.
+    pub(super) fn new<'a>(values: impl IntoIterator<Item = &'a String>) -> Option<Self> {
+        let lines = |value: &'a String| {
+            let shortest = if value.trim().contains('\n') { LINE_MIN } else { 1 };
+            value.lines().map(str::trim).filter(move |line| line.len() >= shortest)
+        };
+        let lines: Vec<&str> = values.into_iter().flat_map(lines).collect();
+        if lines.is_empty() {
+            return None;
+        }
+        let secrets = NFA::builder().prefilter(false).build(lines).expect("an order is far below the library's limits");
+        let start = secrets.start_state(Anchored::No).expect("this kind of automaton has both starts");
+        Some(Self { secrets, start, state: start, held: Vec::new(), found: Vec::new(), is_within: false })
+    }
+
+    /// Takes output, and returns what is certain by now.
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
+        let mut certain = 0;
+        for (end, &byte) in (self.held.len() + 1..).zip(bytes) {
+            self.state = self.secrets.next_state(Anchored::No, self.state, byte);
+            if self.state == self.start {
+                certain = end;
+            } else if self.secrets.is_match(self.state) {
+                let length = |index| self.secrets.pattern_len(self.secrets.match_pattern(self.state, index));
+                let mut start = end - (0..self.secrets.match_len(self.state)).map(length).max().unwrap_or(0);
+                while let Some(earlier) = self.found.pop_if(|earlier| earlier.end >= start) {
+                    start = start.min(earlier.start);
+                }
+                self.found.push(start..end);
+            }
+        }
+        self.held.extend(bytes);
+        self.release(certain.max(self.held.len().saturating_sub(self.secrets.max_pattern_len())))
+    }
+
+    /// Returns all that is held.
+    pub(super) fn finish(&mut self) -> Vec<u8> {
+        self.state = self.start;
+        self.release(self.held.len())
+    }
+
+    fn release(&mut self, length: usize) -> Vec<u8> {
+        let (mut output, mut at) = (Vec::with_capacity(length), 0);
+        for secret in self.found.iter().take_while(|secret| secret.start < length) {
+            output.extend(&self.held[at..secret.start]);
+            if secret.start > 0 || !self.is_within {
+                output.extend(REPLACEMENT);
+            }
+            at = secret.end.min(length);
+        }
+        output.extend(&self.held[at..length]);
+        if length > 0 {
+            self.is_within = at == length;
+        }
+        self.held.drain(..length);
+        self.found.retain(|secret| secret.end > length);
+        for secret in &mut self.found {
+            *secret = secret.start.saturating_sub(length)..secret.end - length;
+        }
+        output
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mask(secrets: &[&str], text: &str, size: usize) -> String {
+        let mut mask = Mask::new(&secrets.iter().map(|&it| it.to_owned()).collect::<Vec<_>>()).unwrap();
+        let mut output: Vec<u8> = text.as_bytes().chunks(size).flat_map(|chunk| mask.push(chunk)).collect();
+        output.extend(mask.finish());
+        String::from_utf8(output).unwrap()
+    }
+
+    #[test]
+    fn each_run_of_secret_bytes_is_replaced_however_it_arrives() {
+        let secrets = ["aba", "bb", "abaab"];
+        for number in 0..3_usize.pow(7) {
+            let text: String = (0..7).map(|place| ['a', 'b', '-'][number / 3_usize.pow(place) % 3]).collect();
+            let covers = |at: usize, secret: &&str| {
+                (at.saturating_sub(secret.len() - 1)..=at).any(|start| text[start..].starts_with(*secret))
+            };
+            let is_secret = |at| secrets.iter().any(|secret| covers(at, secret));
+            let piece = |at| match (is_secret(at), at > 0 && is_secret(at - 1)) {
+                (false, _) => &text[at..=at],
+                (true, false) => "***",
+                (true, true) => "",
+            };
+            let expected: String = (0..7).map(piece).collect();
+            for size in [1, 3, 7] {
+                assert_eq!(mask(&secrets, &text, size), expected, "{text} in writes of {size}");
+            }
+        }
+    }
+
+    #[test]
+    fn lines_are_secrets_and_complete_lines_are_not_held() {
+        assert_eq!(mask(&["{\n key-1\n key-2\n}\n"], "{\r\n\tkey-1\r\n\tkey-2\r\n}", 2), "{\r\n\t***\r\n\t***\r\n}");
+        assert_eq!(Mask::new(&["pass".to_owned()]).unwrap().push(b"pa pass\npas"), b"pa ***\n");
+        assert!(Mask::new(&[String::new(), " ".to_owned()]).is_none());
+    }
+}

@@ -1,0 +1,39 @@
+//! Secrets of jobs and webhooks, from the command line.
+
+use crate::jobs::Demo;
+use crate::support::clean;
+
+#[test]
+fn a_secret_variable_is_in_no_output_and_no_file() {
+    let demo = Demo::up("1");
+    let split = r#"printf "a ${TOKEN%-*}"; sleep 0.1; echo "-${TOKEN#*-} b"; echo "$PLAIN $TOKEN" >&2; printf tig"#;
+    let flags = ["--on", "h1", "--env", "PLAIN=rose", "--secret-env=TOKEN=tiger-lily", "--shell"];
+    let printed = demo.print(&[&["exec"], &flags[..], &[split]].concat());
+    assert!(printed.contains("a *** b\n") && printed.contains("rose ***\n") && printed.contains("tig\n"), "{printed}");
+    let failing = r#"echo "out $TOKEN"; echo "error $TOKEN" >&2; false"#;
+    let batch = demo.run(&[&["batch", "run", "--count", "1", "--stdout-only"], &flags[..], &[failing]].concat());
+    let printed = batch.out + &batch.error;
+    assert!(printed.contains("out ***") && printed.contains("error ***"), "{printed}");
+    assert!(demo.print(&["job", "show", "1"]).contains("PLAIN TOKEN"));
+    let found = clean("grep").args(["-rl", "-e", "tiger-lily"]).arg(demo.0.path("demo/server")).output().unwrap();
+    assert_eq!((found.status.code(), found.stdout.as_slice()), (Some(1), &b""[..]));
+
+    assert!(demo.run(&["job", "rm", "2"]).error.contains("`hearsay batch rm 1`"));
+    assert_eq!(demo.print(&["job", "rm", "1"]), "removed job 1\n");
+    assert!(demo.print(&["history", "--who", "admin", "--since", "1h"]).ends_with("admin  job.removed  job 1\n"));
+}
+
+#[test]
+fn a_webhook_shows_its_secret_once_and_its_url_never() {
+    let demo = Demo::up("1");
+    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let added = demo.run(&["webhook", "add", "chat", &format!("http://{closed}/token"), "--events", "HOST.LOST"]);
+    assert!(added.code == Some(0) && added.out.starts_with("whsec_") && added.out.lines().count() == 1, "{added:?}");
+    demo.print(&["webhook", "set", "chat", "--events", "job.failed,host.lost", "--text-only"]);
+    let listed = demo.print(&["webhook", "ls"]);
+    assert!(listed.ends_with(&format!("http://{closed}  starting  job.failed,host.lost\n")), "{listed}");
+    let tested = demo.run(&["webhook", "test", "chat"]);
+    assert!(tested.code == Some(1) && tested.error.contains("not delivered: cannot reach"), "{tested:?}");
+    demo.print(&["webhook", "rm", "chat"]);
+    assert_eq!(demo.print(&["webhook", "ls"]).lines().count(), 1);
+}
