@@ -285,8 +285,8 @@ mod tests {
         let options = HostOptions {
             user: Some("www-data".to_owned()),
             cwd: Some("/srv".to_owned()),
-            env: [("A".to_owned(), "secret".to_owned())].into(),
-            secret_env: [("B".to_owned(), "secret".to_owned())].into(),
+            env: [("A".to_owned(), "tiger".to_owned())].into(),
+            secret_env: [("B".to_owned(), "tiger".to_owned())].into(),
             stdin: Some(vec![0, 255]),
             script: Some("id\n".to_owned()),
             owner: Some(":adm".to_owned()),
@@ -294,7 +294,7 @@ mod tests {
         };
         let json = Work::json(&exec(), &options);
         assert!(serde_json::from_str::<Action>(&json).is_err());
-        assert!(!format!("{options:?}").contains("secret"));
+        assert!(!format!("{options:?}").contains("tiger"));
         assert_eq!(Work::from_json(&json).unwrap(), Work { action: exec(), options });
         assert_eq!(Work::json(&exec(), &HostOptions::default()), r#"{"exec":{"command":["id"]}}"#);
         assert!(Work::from_json(r#"{"exec":{"command":["id"],"nice":5}}"#).is_err());

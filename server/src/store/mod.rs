@@ -27,6 +27,7 @@ use control::engine::{Change, Effect, Engine, Former, Saved, SavedJob};
 use control::fleet::{self, Decisions, Event, Fleet};
 use control::model::action::Action;
 use control::model::batch::BatchId;
+use control::model::duration;
 use control::model::host::Host;
 use control::model::job::{Job, JobId, State, Task};
 use control::model::options::JobOptions;
@@ -167,6 +168,7 @@ pub(crate) struct EventFilter {
     pub(crate) who: Option<String>,
     pub(crate) after: Option<u64>,
     pub(crate) before: Option<u64>,
+    #[serde(default, deserialize_with = "time_or_duration")]
     pub(crate) since: Option<Time>,
     pub(crate) limit: Option<u64>,
     #[serde(default)]
@@ -190,6 +192,13 @@ fn state_in_any_case<'de, D: Deserializer<'de>>(deserializer: D) -> std::result:
     let states = [State::Pending, State::Running, State::Successful, State::Failed, State::Canceled];
     let unknown = || de::Error::custom(format!("{text:?} is none of {}", states.map(State::name).join(", ")));
     states.into_iter().find(|state| state.name() == name).map(Some).ok_or_else(unknown)
+}
+
+/// Reads a time in milliseconds, or a duration before now.
+fn time_or_duration<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<Time>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let ago = |duration| Time(crate::driver::wall().0.saturating_sub(Time(0).after(duration).0));
+    text.parse().map(Time).or_else(|_| duration::parse(&text).map(ago)).map(Some).map_err(de::Error::custom)
 }
 
 /// Parses the row of [`VERSION_QUERY`].

@@ -186,6 +186,7 @@ async fn the_audit_has_wrong_passwords_and_labels() {
     let last = events.as_array().unwrap().last().unwrap()["at"].as_u64().unwrap();
     assert!(client.get(&format!("/api/events?kinds=all&since={last}")).await[0]["at"] == last);
     assert_eq!(client.get(&format!("/api/events?kinds=all&since={}", last + 1)).await, json!([]));
+    assert_eq!(client.get("/api/events?kinds=all&since=1h").await, events);
     assert!(!client.get("/api/events").await.to_string().contains("login.failed"), "old clients cannot parse it");
     server.end().await;
 }
