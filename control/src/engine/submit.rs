@@ -10,7 +10,7 @@ use crate::model::action::{Action, ActionView};
 use crate::model::event::What;
 use crate::model::job::{self, JobId, NewJob, NewStage, State, Task};
 use crate::model::options::{HostOptions, JobOptions};
-use crate::model::step::Step;
+use crate::model::step::{Step, transfer};
 use crate::model::text;
 use crate::model::time::Now;
 
@@ -123,7 +123,7 @@ impl Engine {
 
     /// Refuses what the agent of a host does not implement. One that has not sent its facts refuses the order.
     pub(crate) fn check_agents(&self, hosts: &[String], action: &Action, options: &HostOptions) -> Result<(), Refusal> {
-        let is_one_file = matches!(action.view(), ActionView::Step(Step::Put(put), _) if !put.folder);
+        let is_one_file = matches!(action.view(), ActionView::Step(Step::Put(put), _) if !put.folder && !put.parents);
         let (fact, level, what) = match action.view() {
             ActionView::Step(step, _) => {
                 if !is_one_file {
@@ -131,6 +131,10 @@ impl Engine {
                 }
                 let (fact, level) = step.level();
                 (fact, level, step.to_string())
+            }
+            ActionView::File(_) if options.parents => {
+                self.check_own_agents(hosts, "`parents`")?;
+                ("files", transfer::LEVEL, "parents".to_owned())
             }
             ActionView::Command(_) if options.stdout_only => {
                 self.check_own_agents(hosts, "`stdout_only`")?;

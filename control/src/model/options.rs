@@ -72,6 +72,9 @@ pub struct HostOptions {
     /// `file`: `USER`, `USER:GROUP` or `:GROUP`.
     #[serde(skip_serializing_if = "is_default")]
     pub owner: Option<String>,
+    /// `file`: true if the missing folders above it are created.
+    #[serde(skip_serializing_if = "is_default")]
+    pub parents: bool,
     /// `exec`, in a batch: the log of a command that succeeds has nothing but its standard output.
     #[serde(skip_serializing_if = "is_default")]
     pub stdout_only: bool,
@@ -112,6 +115,7 @@ impl JobOptions {
                 stdin: None,
                 script: None,
                 owner: None,
+                parents: false,
                 stdout_only: false,
             },
         };
@@ -131,12 +135,13 @@ impl StageOptions {
 
 impl HostOptions {
     /// The keys that these options add to the JSON of an action.
-    const KEYS: [&str; 8] = ["user", "cwd", "env", "secret_env", "stdin_base64", "script", "owner", "stdout_only"];
+    const KEYS: [&str; 9] =
+        ["user", "cwd", "env", "secret_env", "stdin_base64", "script", "owner", "parents", "stdout_only"];
 
     /// Returns the names of the options that are set.
     #[must_use]
     pub fn names(&self) -> Vec<&'static str> {
-        let Self { user, cwd, env, secret_env, stdin, script, owner, stdout_only } = self;
+        let Self { user, cwd, env, secret_env, stdin, script, owner, parents, stdout_only } = self;
         let options = [
             ("user", user.is_some()),
             ("cwd", cwd.is_some()),
@@ -145,6 +150,7 @@ impl HostOptions {
             ("stdin", stdin.is_some()),
             ("script", script.is_some()),
             ("owner", owner.is_some()),
+            ("parents", *parents),
             ("stdout_only", *stdout_only),
         ];
         options.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
@@ -161,7 +167,7 @@ impl HostOptions {
     }
 
     pub(super) fn check(&self, action: &Action) -> Result<(), String> {
-        let belongs = |name: &&str| action.name() == if *name == "owner" { "file" } else { "exec" };
+        let belongs = |name: &&str| action.name() == if ["owner", "parents"].contains(name) { "file" } else { "exec" };
         if let Some(name) = self.names().into_iter().find(|name| !belongs(name)) {
             return Err(format!("`{}` has no option `{name}`: remove it", action.name()));
         }
@@ -290,6 +296,7 @@ mod tests {
             stdin: Some(vec![0, 255]),
             script: Some("id\n".to_owned()),
             owner: Some(":adm".to_owned()),
+            parents: true,
             stdout_only: true,
         };
         let json = Work::json(&exec(), &options);

@@ -101,6 +101,14 @@ struct FileFields {
     check: Option<String>,
     #[serde(default)]
     dry_run: bool,
+    #[serde(default)]
+    parents: bool,
+    #[serde(default)]
+    outside_links: bool,
+    #[serde(default)]
+    delete: bool,
+    #[serde(default)]
+    exclude: Vec<String>,
 }
 
 /// Limit on the hosts of a stage that run at once.
@@ -212,16 +220,34 @@ impl ExecFields {
 
 impl FileFields {
     fn split(self) -> Result<(Action, HostOptions), String> {
-        let Self { to, content, from, artifact, folder, mode, owner, check, dry_run } = self;
+        let Self {
+            to,
+            content,
+            from,
+            artifact,
+            folder,
+            mode,
+            owner,
+            check,
+            dry_run,
+            parents,
+            outside_links,
+            delete,
+            exclude,
+        } = self;
         let file = File { to, content, from, mode, check, dry_run };
         match artifact {
             Some(artifact) => {
-                let put = Put { file, artifact, owner, folder, preserve: false };
+                let put =
+                    Put { file, artifact, owner, folder, preserve: false, parents, outside_links, delete, exclude };
                 put.check()?;
                 Ok((Step::Put(Box::new(put)).to_action(), HostOptions::default()))
             }
             None if folder => Err("`folder` belongs to `artifact`: `from` finds a folder by itself".to_owned()),
-            None => Ok((Action::File(file), HostOptions { owner, ..HostOptions::default() })),
+            None if outside_links || delete || !exclude.is_empty() => {
+                Err("`outside_links`, `delete` and `exclude` belong to a folder".to_owned())
+            }
+            None => Ok((Action::File(file), HostOptions { owner, parents, ..HostOptions::default() })),
         }
     }
 }

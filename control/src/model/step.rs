@@ -2,6 +2,8 @@
 //!
 //! [`Action`] cannot gain a variant, so a step travels as an `exec` of that program. Only this module knows how.
 
+#[doc(hidden)]
+pub mod patterns;
 pub mod service;
 pub mod transfer;
 
@@ -128,6 +130,8 @@ impl Step {
         match self {
             Self::Prepare(_, release) if release.newer_fields().is_empty() => ("steps", LEVEL),
             Self::Prepare(..) | Self::Scan(_) => ("updates", release::LEVEL),
+            Self::Put(put) if put.has_newer_options() => ("files", transfer::LEVEL),
+            Self::Get(get) if get.is_archive() => ("files", transfer::LEVEL),
             _ => ("steps", LEVEL),
         }
     }
@@ -160,7 +164,7 @@ impl fmt::Display for Step {
             Self::Restore(target) => write!(f, "roll back {target}"),
             Self::Put(put) => put.fmt(f),
             Self::Service(step) => step.fmt(f),
-            Self::Get(get) => write!(f, "get {}", get.path),
+            Self::Get(get) => get.fmt(f),
         }
     }
 }

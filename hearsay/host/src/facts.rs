@@ -20,6 +20,7 @@ pub(super) fn read(folder: &Path) -> Value {
         "architecture": machine.machine().to_string_lossy(),
         "agent": env!("CARGO_PKG_VERSION"),
         "options": control::model::options::LEVEL,
+        "files": control::model::step::transfer::LEVEL,
         "stdout_only": 1,
         "processors": std::thread::available_parallelism().ok(),
         "load": load.loads[0] as f64 / 65536.0,

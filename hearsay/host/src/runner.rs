@@ -53,7 +53,7 @@ fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
     let Work { action, options, .. } = work;
     match action.view() {
         ActionView::Command(exec) => exec::run(exec, &options, task),
-        ActionView::File(file) => file::run(file, None, options.owner.as_deref(), task).map(|()| 0),
+        ActionView::File(file) => file::run(file, None, options.owner.as_deref(), options.parents, task).map(|()| 0),
         ActionView::Reboot => reboot::run(task),
         // The runner does these itself, as it does `file`, so it could not honour an option such as `user`.
         ActionView::Step(step @ (Step::Put(_) | Step::Get(_)), _) if !options.names().is_empty() => {

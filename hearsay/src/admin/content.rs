@@ -5,10 +5,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use control::model::action::{Action, File};
+use control::model::options::StageOptions;
 use control::model::spec::JobSpec;
 use control::model::step::Step;
 use control::model::step::transfer::Put;
 
+use super::artifact::folder::FolderOptions;
 use super::artifact::source::{Opened, Source};
 use super::artifact::{self, folder};
 use super::exposure::PrivateFile;
@@ -31,6 +33,7 @@ struct Upload {
     path: PathBuf,
     opened: Opened,
     preserve: bool,
+    options: FolderOptions,
 }
 
 impl Contents {
@@ -41,6 +44,7 @@ impl Contents {
         path: &Path,
         file: &mut File,
         preserve: bool,
+        options: FolderOptions,
         remedy: impl FnOnce(u32) -> String,
     ) -> Result<(), Error> {
         let mut opened = Opened::new(path)?;
@@ -50,6 +54,15 @@ impl Contents {
             }
             None
         } else {
+            if options != FolderOptions::default() {
+                let name = &opened.name;
+                return Err(Error::Usage(format!(
+                    "{name} is no folder: leave out --delete, --exclude and --outside-links"
+                )));
+            }
+            if file.to.ends_with('/') {
+                file.to += name_in_folder(path, &opened)?;
+            }
             if preserve {
                 // Without setuid and setgid, which would apply to another owner there.
                 file.mode = Some(format!("{:o}", opened.metadata.mode() & 0o777));
@@ -69,7 +82,7 @@ impl Contents {
         }
         self.private.extend(PrivateFile::find(stage, path, file, remedy));
         if text.is_none() {
-            self.uploads.push(Upload { stage, path: path.to_owned(), opened, preserve });
+            self.uploads.push(Upload { stage, path: path.to_owned(), opened, preserve, options });
         }
         file.content = Some(text.unwrap_or_default());
         Ok(())
@@ -87,16 +100,33 @@ impl Contents {
             // A mistake in the job should not cost the time of an upload.
             submit::check(client, spec).await?;
         }
-        for Upload { stage, path, opened, preserve } in self.uploads.drain(..) {
+        if self.uploads.iter().any(|upload| upload.options != FolderOptions::default()) {
+            submit::check_knows_folders(client).await?;
+        }
+        for Upload { stage, path, opened, preserve, options } in self.uploads.drain(..) {
             let (index, is_folder) = (stage as usize - 1, opened.metadata.is_dir());
             let Action::File(file) = &spec.job.stage[index].action else { continue };
-            let source = Source::prepare(move || if is_folder { folder::pack(&path) } else { Source::of_file(opened) });
+            let packing = options.clone();
+            let source =
+                Source::prepare(
+                    move || if is_folder { folder::pack(&path, Some(&packing)) } else { Source::of_file(opened) },
+                );
             let artifact = artifact::send(client, &source.await?).await?;
             let mut put = Put::new(File { content: None, ..file.clone() }, artifact);
-            put.owner = spec.options.stages.get_mut(index).and_then(|options| options.host.owner.take());
+            if let Some(StageOptions { host, .. }) = spec.options.stages.get_mut(index) {
+                (put.owner, put.parents) = (host.owner.take(), std::mem::take(&mut host.parents));
+            }
+            (put.outside_links, put.delete, put.exclude) = (options.outside_links, options.delete, options.exclude);
             (put.folder, put.preserve) = (is_folder, is_folder && preserve);
             spec.job.stage[index].action = Step::Put(Box::new(put)).to_action();
         }
         Ok(())
     }
+}
+
+/// Returns the name that a local file gets in a folder of the hosts.
+fn name_in_folder<'a>(path: &'a Path, opened: &Opened) -> Result<&'a str, Error> {
+    let is_named = opened.metadata.is_file() && path != "-" && path != "/dev/stdin" && !path.starts_with("/dev/fd");
+    let name = path.file_name().and_then(|name| name.to_str()).filter(|_| is_named);
+    name.ok_or_else(|| Error::Usage(format!("{} has no name for the hosts: write the whole path there", opened.name)))
 }

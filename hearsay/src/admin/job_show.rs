@@ -27,7 +27,7 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
 }
 
 pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
-    let Options { user, cwd, owner, env_names, stdin_bytes, script_bytes, script } = &stage.options;
+    let Options { user, cwd, owner, env_names, stdin_bytes, script_bytes, script, parents } = &stage.options;
     let view = stage.action.view();
     let (env_file, put) = match &view {
         ActionView::Step(Step::Put(put), _) => (None, Some(put)),
@@ -47,6 +47,7 @@ pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
         ("stdin", hidden(stdin_bytes)),
         ("mode", mode),
         ("owner", owner.clone().or_else(|| put?.owner.clone())),
+        ("parents", parents.then(|| "created if missing".to_owned())),
         ("check", check),
         ("parallel", count(stage.parallel)),
         ("tolerate", count(stage.tolerate)),

@@ -54,7 +54,7 @@ pub(crate) enum Command {
     Batch(batch::Command),
     /// Copy a file or folder to hosts.
     Put(put::Arguments),
-    /// Copy a file from hosts.
+    /// Copy files or folders from hosts.
     Get(get::Arguments),
     /// Restart machines, all at once without --parallel, and wait until they are back.
     Reboot(reboot::Arguments),

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use control::model::action::{Action, File};
 use control::model::options::HostOptions;
 
+use super::artifact::folder::FolderOptions;
 use super::content::Contents;
 use super::submit::Submit;
 use super::target::Target;
@@ -14,9 +15,9 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// A file of any kind, - for standard input, or a folder whose content is copied. Nothing is deleted there.
+    /// A file of any kind, - for standard input, or a folder whose content is copied.
     local: PathBuf,
-    /// Its path at the hosts.
+    /// Its path at the hosts. If that ends with a slash, a file keeps its name in that folder.
     remote: String,
     /// Command of a shell that checks the file in its place, such as 'nginx -t'. If it fails, the old file comes back.
     #[arg(long, value_name = "COMMAND")]
@@ -30,9 +31,14 @@ pub(crate) struct Arguments {
     /// USER, USER:GROUP or :GROUP. Default: those of the old file, or of the agent.
     #[arg(long)]
     owner: Option<String>,
+    /// Create the missing folders above it.
+    #[arg(long)]
+    parents: bool,
     /// Only print how the file of each host would change. The check does not run.
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    folder: FolderOptions,
     #[command(flatten)]
     target: Target,
     #[command(flatten)]
@@ -41,15 +47,15 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { local, remote: to, check, mode, preserve, owner, dry_run, target, submit } = self;
+        let Self { local, remote: to, check, mode, preserve, owner, parents, dry_run, folder, target, submit } = self;
         let (mut file, mut contents) =
             (File { to, content: None, from: None, mode, check, dry_run }, Contents::default());
-        contents.add(1, &local, &mut file, preserve, |_| "--preserve keeps its mode".to_owned())?;
+        contents.add(1, &local, &mut file, preserve, folder, |_| "--preserve keeps its mode".to_owned())?;
         if file.check.as_ref().is_some_and(|check| check.trim().is_empty()) {
             output::complain("warning: --check is empty, so nothing is checked");
         }
         let mut options = HostOptions::default();
-        options.owner = owner;
+        (options.owner, options.parents) = (owner, parents);
         let mut spec = target.job(&format!("put {}", file.to), Action::File(file), options)?;
         if dry_run {
             spec.job.name += " (dry run)";

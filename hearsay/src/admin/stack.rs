@@ -119,7 +119,7 @@ async fn upload(client: &Client, path: &Path) -> Result<control::model::digest::
         return Err(Error::Usage(format!("{} has no stack.toml: name the folder that has it", path.display())));
     }
     let path = path.to_owned();
-    artifact::send(client, &Source::prepare(move || folder::pack(&path)).await?).await
+    artifact::send(client, &Source::prepare(move || folder::pack(&path, None)).await?).await
 }
 
 fn notes(stack: &Stack) -> String {

@@ -145,6 +145,20 @@ pub(super) async fn check_can_follow(client: &Client) -> Result<(), Error> {
     }
 }
 
+/// Fails if the server lacks the options of `put` and `get` for folders. It would take such a step for a command.
+pub(super) async fn check_knows_folders(client: &Client) -> Result<(), Error> {
+    let probe = r#"{"stage":[{"on":"all","get":{"path":"/etc","recursive":true}}]}"#;
+    match client.send("POST", "/api/jobs?dry_run=true", probe).await {
+        Err(Error::Outdated(_)) => Err(Error::Outdated(format!(
+            "{client} runs an older release, which lacks these options for folders and patterns. Nothing was started: \
+             upgrade it"
+        ))),
+        Err(error @ (Error::Lost(_) | Error::NoServer(..))) => Err(error),
+        // Hosts and rights are checked with the real job.
+        _ => Ok(()),
+    }
+}
+
 /// Fails if the server would refuse a job.
 pub(super) async fn check(client: &Client, spec: &JobSpec) -> Result<(), Error> {
     ask_for_plan(client, spec).await.map(drop)

@@ -61,6 +61,8 @@ pub(super) struct Options {
     pub(super) stdin_bytes: Option<u64>,
     pub(super) script_bytes: Option<u64>,
     pub(super) script: Option<String>,
+    #[serde(default)]
+    pub(super) parents: bool,
 }
 
 #[derive(Debug, Deserialize)]

@@ -73,6 +73,8 @@ pub(super) struct OptionsView {
     script: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     stdout_only: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    parents: bool,
 }
 
 impl View {
@@ -108,6 +110,7 @@ impl OptionsView {
             script_bytes: script.as_ref().map(String::len),
             script: script.clone().filter(|_| sight == Sight::Operator),
             stdout_only: options.stdout_only,
+            parents: options.parents,
         }
     }
 }

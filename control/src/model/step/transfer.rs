@@ -4,14 +4,23 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::patterns::{Exclusions, Selection};
 use crate::model::action::{Action, File, check_path};
 use crate::model::digest::Digest;
 use crate::model::options::{HostOptions, StageOptions};
 
+/// Level of the options of these steps that this version implements. An agent reports it as `files` in its facts.
+#[doc(hidden)]
+pub const LEVEL: u64 = 1;
+
+/// Most bytes of all files of a folder.
+#[doc(hidden)]
+pub const FOLDER_BYTES_MAX: u64 = 32 << 30;
+
 /// Largest artifact, and largest file that a host sends, in bytes.
 pub const SIZE_MAX: u64 = 64 << 30;
 
-/// Most files, folders and links of a folder that is put.
+/// Most files, folders and links of a folder that is copied.
 pub const ENTRIES_MAX: usize = 100_000;
 
 /// The action `file` with an artifact as its content.
@@ -32,22 +41,64 @@ pub struct Put {
     /// True if the files of a folder get the modes of the archive also where they exist already.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub preserve: bool,
+    /// True if the missing folders above the path are created.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub parents: bool,
+    /// True if the links of a folder may lead anywhere.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outside_links: bool,
+    /// True if the entries that the archive lacks are deleted from the folder.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub delete: bool,
+    /// Patterns for the entries of a folder that are neither written nor deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exclude: Vec<String>,
 }
 
-/// A file that each host sends to the server.
+/// A file that each host sends to the server. With `recursive` or `glob` it is a tar archive that the host makes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Get {
     /// Its path at the host.
     pub path: String,
+    /// True if the path may be a folder.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recursive: bool,
+    /// True if the path is a pattern, with `*`, `?` and `[…]`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub glob: bool,
+    /// Patterns for the entries that are left out of the archive.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exclude: Vec<String>,
 }
 
 impl Put {
     /// Returns the step for a single file, without an owner.
     #[must_use]
     pub fn new(file: File, artifact: Digest) -> Self {
-        Self { file, artifact, owner: None, folder: false, preserve: false }
+        Self {
+            file,
+            artifact,
+            owner: None,
+            folder: false,
+            preserve: false,
+            parents: false,
+            outside_links: false,
+            delete: false,
+            exclude: Vec::new(),
+        }
+    }
+
+    /// Returns whether it needs a server and agents that are newer than release a4a1164.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_newer_options(&self) -> bool {
+        self.parents || self.has_folder_options()
+    }
+
+    fn has_folder_options(&self) -> bool {
+        self.outside_links || self.delete || !self.exclude.is_empty()
     }
 
     /// Checks a step that somebody sent.
@@ -58,6 +109,10 @@ impl Put {
         if self.file.content.is_some() || self.file.from.is_some() {
             return Err("`file` needs exactly one of `content`, `from` and `artifact`".to_owned());
         }
+        if self.has_folder_options() && !self.folder {
+            return Err("`outside_links`, `delete` and `exclude` belong to a folder".to_owned());
+        }
+        Exclusions::new(&self.exclude)?;
         let action = Action::File(File { content: Some(String::new()), ..self.file.clone() });
         let host = HostOptions { owner: self.owner.clone(), ..HostOptions::default() };
         action.check().and_then(|()| StageOptions { host, ..StageOptions::default() }.check(&action))
@@ -68,21 +123,57 @@ impl Get {
     /// Returns the step for a path.
     #[must_use]
     pub fn new(path: String) -> Self {
-        Self { path }
+        Self { path, recursive: false, glob: false, exclude: Vec::new() }
+    }
+
+    /// Returns whether the hosts send an archive.
+    #[must_use]
+    pub fn is_archive(&self) -> bool {
+        self.recursive || self.glob
+    }
+
+    /// Returns the entries that the archive begins with.
+    ///
+    /// # Errors
+    /// The path is no valid pattern, or does not end with a name.
+    #[doc(hidden)]
+    pub fn selection(&self) -> Result<Selection<'_>, String> {
+        Selection::new(&self.path, self.glob)
     }
 
     /// Checks a step that somebody sent.
     ///
     /// # Errors
-    /// The path is not the absolute one of a file.
+    /// The path is not the absolute one of a file, or a pattern is invalid.
     pub fn check(&self) -> Result<(), String> {
-        check_path("`path`", &self.path)
+        check_path("`path`", &self.path)?;
+        match self.is_archive() {
+            true => self.selection().and(Exclusions::new(&self.exclude)).map(drop),
+            false if self.exclude.is_empty() => Ok(()),
+            false => Err("`exclude` belongs to `recursive` or `glob`".to_owned()),
+        }
     }
 }
 
 impl fmt::Display for Put {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let slash = if self.folder { "/" } else { "" };
-        write!(f, "put {}{slash}{}", self.file.to, if self.file.dry_run { " (dry run)" } else { "" })
+        let Self { file, parents, outside_links, delete, exclude, .. } = self;
+        let flags =
+            [("parents", *parents), ("outside links", *outside_links), ("delete", *delete), ("dry run", file.dry_run)];
+        write!(f, "put {}{slash}{}", file.to, describe(&flags, exclude))
     }
+}
+
+impl fmt::Display for Get {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "get {}{}", self.path, describe(&[("recursive", self.recursive), ("glob", self.glob)], &self.exclude))
+    }
+}
+
+/// Returns the options that are set, in parentheses after a space.
+fn describe(flags: &[(&str, bool)], exclude: &[String]) -> String {
+    let flags = flags.iter().filter(|(_, is_set)| *is_set).map(|&(name, _)| name.to_owned());
+    let all: Vec<String> = exclude.iter().map(|pattern| format!("exclude {pattern}")).chain(flags).collect();
+    if all.is_empty() { String::new() } else { format!(" ({})", all.join(", ")) }
 }

@@ -5,6 +5,7 @@
 //! - `change`: the steps of a replacement, and the way back from each of them.
 //! - `compare`: the text of a dry run.
 //! - `folder`: the same for many files at once.
+//! - `parents`: the missing folders above either.
 
 mod attributes;
 mod change;
@@ -12,6 +13,7 @@ mod compare;
 mod compat;
 mod folder;
 mod lock;
+mod parents;
 mod target;
 
 use std::io::{self, Write as _};
@@ -36,7 +38,11 @@ const RETRY_LONGEST: Duration = Duration::from_millis(50);
 
 /// Writes an artifact as a file or folder.
 pub(super) fn put(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
-    if put.folder { folder::run(put, task) } else { run(&put.file, Some(&put.artifact), put.owner.as_deref(), task) }
+    match (put.folder, put.parents) {
+        (false, _) => run(&put.file, Some(&put.artifact), put.owner.as_deref(), put.parents, task),
+        (true, false) => folder::run(put, task),
+        (true, true) => parents::around(&put.file.to, put.file.dry_run, task, |task| folder::run(put, task)),
+    }
 }
 
 /// Like [`recover`], for an artifact.
@@ -53,6 +59,18 @@ pub(super) fn run(
     file: &File,
     artifact: Option<&Digest>,
     owner: Option<&str>,
+    with_parents: bool,
+    task: &mut Task<'_>,
+) -> Result<(), Stop> {
+    let work = |task: &mut Task<'_>| write(file, artifact, owner, with_parents, task);
+    if with_parents { parents::around(&file.to, file.dry_run, task, work) } else { work(task) }
+}
+
+fn write(
+    file: &File,
+    artifact: Option<&Digest>,
+    owner: Option<&str>,
+    with_parents: bool,
     task: &mut Task<'_>,
 ) -> Result<(), Stop> {
     compat::mark(task.folder.path());
@@ -64,7 +82,8 @@ pub(super) fn run(
         allowed: attributes::allowed_in(target.folder()),
         owner: owner.map_or(Ok(Owner::default()), Owner::find)?,
     };
-    let old = target.open()?;
+    // A dry run has not created them.
+    let old = if with_parents && !target.folder().exists() { None } else { target.open()? };
     if file.dry_run {
         let difference = match artifact {
             None => compare::with_text(&file.to, old.as_ref(), text)?,

@@ -101,7 +101,7 @@ impl Target {
                 Err(format!("cannot read {path}: {error}. Let the agent read it, or move it away"))
             }
             Err(_) if self.folder().exists() => Ok(None),
-            Err(_) => Err(format!("there is no folder {}: create it first", self.folder().display())),
+            Err(_) => Err(format!("there is no folder {}: create it first, or add --parents", self.folder().display())),
         }
     }
 

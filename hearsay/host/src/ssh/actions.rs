@@ -27,11 +27,14 @@ pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, 
             Err("`stdout_only` needs an agent on the host itself, and this one is reached by SSH".to_owned().into())
         }
         ActionView::Command(exec) => run_command(&Remote::read(data)?, exec, &work.options, task),
+        ActionView::File(_) if work.options.parents => {
+            Err("`parents` needs an agent on the host itself, and this one is reached by SSH".to_owned().into())
+        }
         ActionView::File(file) => put(&Remote::read(data)?, file, None, work.options.owner.as_deref(), task),
         ActionView::Step(step @ Step::Put(_), _) if !work.options.names().is_empty() => {
             Err(format!("`{step}` takes no options of `exec`: remove them").into())
         }
-        ActionView::Step(Step::Put(step), _) if !step.folder => {
+        ActionView::Step(Step::Put(step), _) if !step.folder && !step.parents => {
             put(&Remote::read(data)?, &step.file, Some(&step.artifact), step.owner.as_deref(), task)
         }
         ActionView::Reboot => restart(&Remote::read(data)?, task),

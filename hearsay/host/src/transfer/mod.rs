@@ -1,6 +1,7 @@
 //! Files between this host and its server. They have a connection of their own, so the session is never held up.
 
 mod download;
+mod pack;
 mod upload;
 
 use std::fs::File;

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use control::model::digest::Digest;
+use control::model::step::patterns::has_wildcard;
 use control::model::step::transfer::Get;
 use control::session::grpc::transfer::UploadRequest;
 use futures_util::stream::poll_fn;
@@ -13,6 +14,7 @@ use rustix::fs::{Mode, OFlags};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc::{Sender, channel};
 
+use super::pack::pack;
 use super::{Attempts, Trouble, connect, supervise};
 use crate::task::{Stop, Task};
 
@@ -22,6 +24,8 @@ const CHUNK: u64 = 128 << 10;
 /// The file may change between two attempts, so each starts at its first byte.
 struct Upload<'a> {
     path: &'a str,
+    /// The file to send in place of that at the path.
+    archive: Option<File>,
     order: u64,
     /// The most bytes that an attempt has sent. Only more are progress.
     furthest: u64,
@@ -29,7 +33,9 @@ struct Upload<'a> {
 }
 
 pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), Stop> {
-    let mut upload = Upload { path: &get.path, order: task.order.number, furthest: 0, attempts: Attempts::new() };
+    let archive = get.is_archive().then(|| pack(get, task)).transpose()?;
+    let mut upload =
+        Upload { path: &get.path, archive, order: task.order.number, furthest: 0, attempts: Attempts::new() };
     let size = supervise(task, async |data, say| {
         loop {
             match upload.attempt(data).await {
@@ -44,7 +50,10 @@ pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), Stop> {
 
 impl Upload<'_> {
     async fn attempt(&mut self, data: &Path) -> Result<u64, Trouble> {
-        let file = open(self.path).map_err(Trouble::Final)?;
+        let again = |mut archive: &File| archive.rewind().and_then(|()| archive.try_clone());
+        let archive =
+            self.archive.as_ref().map(|it| again(it).map_err(|error| format!("cannot read the archive: {error}")));
+        let file = archive.unwrap_or_else(|| open(self.path)).map_err(Trouble::Final)?;
         let mut client = self.attempts.wait(connect(data)).await?;
         let (sender, mut messages) = channel(2);
         let mut call = std::pin::pin!(client.upload(poll_fn(move |context| messages.poll_recv(context))));
@@ -119,8 +128,9 @@ fn ended_early() -> Trouble {
 fn open(path: &str) -> Result<File, String> {
     let unreadable = |error: io::Error| format!("cannot read {path}: {error}");
     // Opening a device may have an effect.
-    match fs::metadata(path).map_err(unreadable)? {
-        found if found.is_dir() => Err(format!("{path} is a folder: pack it with tar, and get the archive")),
+    let hint = if has_wildcard(path) { ". For a pattern, add --glob" } else { "" };
+    match fs::metadata(path).map_err(|error| unreadable(error) + hint)? {
+        found if found.is_dir() => Err(format!("{path} is a folder: add --recursive")),
         found if !found.is_file() => Err(format!("{path} is no regular file")),
         _ => {
             let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;

@@ -3,19 +3,35 @@
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufWriter, Read as _};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
-use control::model::step::transfer::ENTRIES_MAX;
+use control::model::step::patterns::{Exclusions, is_link_inside};
+use control::model::step::transfer::{ENTRIES_MAX, FOLDER_BYTES_MAX};
+use serde::Deserialize;
 use tar::{Builder, EntryType, Header};
 
 use super::source::{Source, Spool, changed, is_unchanged, unreadable};
 use crate::error::Error;
 
-/// Most bytes of all files. Hosts unpack no more.
-const BYTES_MAX: u64 = 32 << 30;
+/// Flags of `put`, and keys beside `from`, that only a folder has.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, clap::Args)]
+#[command(next_help_heading = "Folder")]
+#[serde(default)]
+pub(in crate::admin) struct FolderOptions {
+    /// Copy links that are absolute or lead out of the folder, as they are.
+    #[arg(long)]
+    pub(in crate::admin) outside_links: bool,
+    /// Delete at the hosts what the local folder lacks. It comes back if the check fails.
+    #[arg(long)]
+    pub(in crate::admin) delete: bool,
+    /// Neither copy nor delete what matches, such as '*.bak', .git or, for only the top, /cache. May be repeated.
+    #[arg(long, value_name = "PATTERN")]
+    pub(in crate::admin) exclude: Vec<String>,
+}
 
-pub(in crate::admin) fn pack(root: &Path) -> Result<Source, Error> {
-    let entries = list(root)?;
+/// A command without `options` has no such flags, so no error names them.
+pub(in crate::admin) fn pack(root: &Path, options: Option<&FolderOptions>) -> Result<Source, Error> {
+    let entries = list(root, options)?;
     let mut archive = Builder::new(BufWriter::with_capacity(64 << 10, Spool::new(root.display().to_string())?));
     for (path, metadata) in &entries {
         append(&mut archive, &root.join(path), path, metadata)?;
@@ -25,7 +41,8 @@ pub(in crate::admin) fn pack(root: &Path) -> Result<Source, Error> {
 }
 
 /// Returns the folder itself and all that is in it, each folder before its entries.
-fn list(root: &Path) -> Result<Vec<(PathBuf, Metadata)>, Error> {
+fn list(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Metadata)>, Error> {
+    let exclusions = Exclusions::new(options.map_or(&[], |options| &options.exclude)).map_err(Error::Usage)?;
     let cannot_read = |path: &Path, error| unreadable(&path.display().to_string(), &error);
     let mut entries = vec![(PathBuf::new(), fs::metadata(root).map_err(|error| cannot_read(root, error))?)];
     let (mut folders, mut bytes) = (vec![PathBuf::new()], 0_u64);
@@ -35,13 +52,18 @@ fn list(root: &Path) -> Result<Vec<(PathBuf, Metadata)>, Error> {
             let entry = entry.map_err(|error| cannot_read(&place, error))?;
             let metadata = entry.metadata().map_err(|error| cannot_read(&entry.path(), error))?;
             let path = folder.join(entry.file_name());
+            if exclusions.has(&path, metadata.is_dir()) {
+                continue;
+            }
             if metadata.is_dir() {
                 folders.push(path.clone());
             } else if metadata.is_file() {
                 bytes = bytes.saturating_add(metadata.len());
             } else if metadata.is_symlink() {
                 let target = fs::read_link(entry.path()).map_err(|error| cannot_read(&entry.path(), error))?;
-                check_link(&entry.path(), &target, folder.components().count())?;
+                if options.is_none_or(|options| !options.outside_links) {
+                    check_link(&entry.path(), &target, folder.components().count(), options.is_some())?;
+                }
             } else {
                 return Err(Error::Usage(format!(
                     "{} is no file, folder or link: move it away",
@@ -54,25 +76,24 @@ fn list(root: &Path) -> Result<Vec<(PathBuf, Metadata)>, Error> {
             }
         }
     }
-    if bytes > BYTES_MAX {
-        return Err(Error::Usage(format!("{} has more than {} GiB: split it", root.display(), BYTES_MAX >> 30)));
+    if bytes > FOLDER_BYTES_MAX {
+        return Err(Error::Usage(format!("{} has more than {} GiB: split it", root.display(), FOLDER_BYTES_MAX >> 30)));
     }
     entries.sort_by(|(one, _), (other, _)| one.cmp(other));
     Ok(entries)
 }
 
-/// Refuses a link that no host would unpack. `depth` is the number of folders between it and the top.
-fn check_link(link: &Path, target: &Path, depth: usize) -> Result<(), Error> {
-    let parts = || target.components().filter(|&part| part != Component::CurDir);
-    let up = parts().take_while(|&part| part == Component::ParentDir).count();
-    if up <= depth && parts().skip(up).all(|part| matches!(part, Component::Normal(_))) {
+/// Refuses a link that may lead out of the folder. `depth` is the number of folders between it and the top.
+fn check_link(link: &Path, target: &Path, depth: usize, has_flag: bool) -> Result<(), Error> {
+    if is_link_inside(target, depth) {
         return Ok(());
     }
     Err(Error::Usage(format!(
         "{} is a link to {}, which may lead out of the folder: make it relative, with `..` only at its start, \
-         or replace it by a copy",
+         or {}",
         link.display(),
-        target.display()
+        target.display(),
+        if has_flag { "allow that with --outside-links" } else { "replace it by a copy" }
     )))
 }
 

@@ -1,6 +1,7 @@
 //! `hearsay get`
 
 mod save;
+mod unpack;
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,8 @@ use indicatif::HumanBytes;
 use serde_json::json;
 
 use super::artifact::bar;
-use super::follow::{self, Interrupts};
+use super::follow::stream::Filter;
+use super::follow::{self, Interrupts, collect};
 use super::submit;
 use super::target::Target;
 use super::view::{Job, Task};
@@ -22,34 +24,57 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 use save::{Destination, Saved};
+use unpack::Totals;
 
 /// Most files that are downloaded at once.
 const DOWNLOADS_MAX: usize = 8;
 
 #[derive(Debug, clap::Args)]
+#[command(group(clap::ArgGroup::new("several").multiple(true)))]
 pub(crate) struct Arguments {
-    /// The whole path of the file at the hosts.
+    /// The whole path of the file at the hosts, or with the options below a folder or a pattern.
     remote: String,
     /// The local folder. Each host's file becomes FOLDER/HOST/NAME, in place of one that is there.
     folder: PathBuf,
+    /// Also copy folders. They are merged into those that are there.
+    #[arg(long, short, group = "several")]
+    recursive: bool,
+    /// The path is a pattern with *, ? and [a-z], such as '/var/log/*.log'.
+    #[arg(long, group = "several")]
+    glob: bool,
+    /// Leave out what matches, such as '*.gz', .git or, for only the top, /cache. May be repeated.
+    #[arg(long, value_name = "PATTERN", requires = "several")]
+    exclude: Vec<String>,
+    /// Copy links that are absolute or lead out of the folder, as they are. Here they lead to local files.
+    #[arg(long, requires = "recursive")]
+    outside_links: bool,
     #[command(flatten)]
     target: Target,
 }
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { remote, folder, target } = self;
-        let step = Get::new(remote.clone());
+        let Self { remote, folder, recursive, glob, exclude, outside_links, target } = self;
+        let is_folder =
+            || Error::Usage(format!("{remote} is a folder: name a file, or add --recursive and end with its name"));
+        let path = if recursive { remote.trim_end_matches('/') } else { &remote };
+        let name = Path::new(path).file_name().and_then(|name| name.to_str()).filter(|_| !path.ends_with('/'));
+        let (name, mut step) = (name.ok_or_else(is_folder)?, Get::new(path.to_owned()));
+        (step.recursive, step.glob, step.exclude) = (recursive, glob, exclude);
         step.check().map_err(Error::Usage)?;
-        let name = Path::new(&remote).file_name().and_then(|name| name.to_str());
-        let name = name.ok_or_else(|| Error::Usage(format!("{remote} is a folder: name a file")))?;
-        let mut spec = target.job(&format!("get {remote}"), Step::Get(step).to_action(), HostOptions::default())?;
+        let mut spec =
+            target.job(&format!("get {remote}"), Step::Get(step.clone()).to_action(), HostOptions::default())?;
         // Reading harms nothing, so a host without the file does not stop the others.
         spec.options.keep_going = true;
         let tolerated = spec.job.stage[0].tolerate as usize;
         submit::check_can_follow(client).await?;
+        if step.is_archive() {
+            submit::check_knows_folders(client).await?;
+        }
         submit::check(client, &spec).await?;
-        let destination = Arc::new(Destination::open(&folder, name)?);
+        let (what, archive) = if step.is_archive() { ("files", Some((step, outside_links))) } else { ("file", None) };
+        let has_warnings = archive.is_some();
+        let destination = Arc::new(Destination::open(&folder, name, archive)?);
         let mut interrupts = Interrupts::catch()?;
         let job: Job = parse(&submit::send_job(client, &spec, None).await?)?;
         follow::wait(client, &job, &mut interrupts).await?;
@@ -57,12 +82,15 @@ impl Arguments {
         if job.state == State::Canceled {
             return Err(Error::Failed(format!("job {} CANCELED: no file was saved", job.id)));
         }
+        if has_warnings {
+            warn_of_skipped(client, &job).await?;
+        }
         let failed = tokio::select! {
             failed = save_all(client, &job, &destination, json) => failed?,
             () = interrupts.next() => return Err(Error::Failed("interrupted: some files were not saved".to_owned())),
         };
         let hosts = job.tasks().count();
-        let summary = format!("job {}: saved the file of {} of {hosts} hosts", job.id, hosts - failed);
+        let summary = format!("job {}: saved the {what} of {} of {hosts} hosts", job.id, hosts - failed);
         if (1..=tolerated).contains(&failed) {
             output::complain(format_args!(
                 "warning: no file was saved for {failed} of {hosts} hosts. Older copies stay"
@@ -74,6 +102,17 @@ impl Arguments {
             false => output::print(summary),
         }
     }
+}
+
+/// Repeats the warnings of hosts about the entries that they have left out.
+async fn warn_of_skipped(client: &Client, job: &Job) -> Result<(), Error> {
+    for outcome in collect::read(client, job.id, &Filter::default()).await?.iter().flat_map(|(_, outcomes)| outcomes) {
+        let log = String::from_utf8_lossy(&outcome.output);
+        for warning in log.lines().filter_map(|line| line.strip_prefix("hearsay: warning: ")) {
+            output::complain(escape(&format!("warning: {}: {warning}", outcome.task.host)));
+        }
+    }
+    Ok(())
 }
 
 /// Saves the files of a job that has ended, and prints a line for each host. Returns the number of failures.
@@ -98,11 +137,18 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
         let (host, saved) = next.await.map_err(Error::failed)?;
         failed += usize::from(saved.is_err());
         let line = match saved {
-            Ok(Saved { path, size, sha256 }) if json => {
+            Ok(Saved::Archive { path, totals: Totals { files, bytes } }) => match json {
+                true => json!({ "host": host, "path": path, "size": bytes, "files": files }).to_string(),
+                false => {
+                    let plural = if files == 1 { "" } else { "s" };
+                    escape(&format!("{host:width$}  {path}  {files} file{plural}, {}", HumanBytes(bytes)))
+                }
+            },
+            Ok(Saved::File { path, size, sha256 }) if json => {
                 json!({ "host": host, "path": path, "size": size, "sha256": sha256 }).to_string()
             }
             Err(error) if json => json!({ "host": host, "error": error.replacen("  ", ": ", 1) }).to_string(),
-            Ok(Saved { path, size, .. }) => escape(&format!("{host:width$}  {path}  {}", HumanBytes(size))),
+            Ok(Saved::File { path, size, .. }) => escape(&format!("{host:width$}  {path}  {}", HumanBytes(size))),
             Err(error) => escape(&format!("{host:width$}  {error}")),
         };
         // The files matter also if nobody reads these lines.

@@ -1,12 +1,14 @@
-//! Saves the file of a host below `FOLDER/HOST/`. No link in the folder is followed, and no host chooses a name.
+//! Saves the file of a host below `FOLDER/HOST/`. No link in the folder is followed.
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use control::model::digest::Digest;
 use control::model::job::JobId;
+use control::model::step::transfer::Get;
 use control::model::text;
 use indicatif::ProgressBar;
 use rand::TryRng as _;
@@ -15,6 +17,7 @@ use rustix::fs::{Access, AtFlags, Mode, OFlags, access, mkdirat, openat, renamea
 use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
 
+use super::unpack::{Totals, unpack};
 use crate::admin::artifact::Outage;
 use crate::client::{Answer, Client, encode};
 use crate::error::Error;
@@ -24,18 +27,24 @@ pub(super) struct Destination {
     path: PathBuf,
     folder: File,
     name: String,
+    /// The step if the hosts send archives, and whether their links may lead anywhere.
+    archive: Option<(Get, bool)>,
 }
 
-pub(super) struct Saved {
-    pub(super) path: String,
-    pub(super) size: u64,
-    pub(super) sha256: Digest,
+pub(super) enum Saved {
+    File { path: String, size: u64, sha256: Digest },
+    Archive { path: String, totals: Totals },
 }
 
-/// A file under a temporary name, which goes with this value.
+/// A new name in a folder. What has that name goes with this value.
+pub(super) struct Temporary {
+    pub(super) folder: OwnedFd,
+    pub(super) name: String,
+}
+
+/// A file that is arriving.
 struct Partial {
-    folder: OwnedFd,
-    name: String,
+    place: Temporary,
     file: File,
     hash: Sha256,
     received: u64,
@@ -44,7 +53,7 @@ struct Partial {
 }
 
 impl Destination {
-    pub(super) fn open(path: &Path, name: &str) -> Result<Self, Error> {
+    pub(super) fn open(path: &Path, name: &str, archive: Option<(Get, bool)>) -> Result<Self, Error> {
         let open = || {
             fs::create_dir_all(path)?;
             access(path, Access::WRITE_OK)?;
@@ -52,7 +61,7 @@ impl Destination {
         };
         let folder =
             open().map_err(|error| Error::Usage(format!("cannot use the folder {}: {error}", path.display())))?;
-        Ok(Self { path: path.to_owned(), folder, name: name.to_owned() })
+        Ok(Self { path: path.to_owned(), folder, name: name.to_owned(), archive })
     }
 
     /// Downloads and verifies the file of a host, and has the server delete its copy.
@@ -65,7 +74,8 @@ impl Destination {
     ) -> Result<Saved, Error> {
         text::check_name("the host", host).map_err(Error::Failed)?;
         let route = format!("/api/jobs/{job}/file?host={}", encode(host));
-        let path = self.path.join(host).join(&self.name).display().to_string();
+        let is_pattern = self.archive.as_ref().is_some_and(|(get, _)| get.glob);
+        let path = self.path.join(host).join(if is_pattern { "" } else { &self.name }).display().to_string();
         let cannot_write = |error: io::Error| Error::Failed(format!("cannot write {path}: {error}"));
         let (mut partial, mut outage) = (None::<Partial>, Outage::default());
         let partial = loop {
@@ -96,10 +106,21 @@ impl Destination {
         if Digest::from(<[u8; 32]>::from(partial.hash.clone().finalize())) != sha256 {
             return Err(Error::Failed("the file has arrived with another SHA-256: get it again".to_owned()));
         }
-        partial.keep_as(&self.name).map_err(cannot_write)?;
+        let saved = if let Some((get, outside_links)) = self.archive.clone() {
+            let work = move || {
+                // Without a name nothing is left of the archive, even if this process is killed.
+                unlinkat(&partial.place.folder, &partial.place.name, AtFlags::empty())?;
+                unpack(&partial.file, &partial.place.folder, &get.selection().map_err(io::Error::other)?, outside_links)
+            };
+            let totals = tokio::task::spawn_blocking(work).await.map_err(Error::failed)?;
+            Saved::Archive { totals: totals.map_err(|error| Error::Failed(format!("cannot save {error}")))?, path }
+        } else {
+            partial.file.sync_all().and_then(|()| partial.place.keep_as(self.name.as_ref())).map_err(cannot_write)?;
+            Saved::File { path, size, sha256 }
+        };
         // The server's clean-up does the same a day later.
         let _ = client.send("DELETE", &route, "").await;
-        Ok(Saved { path, size, sha256 })
+        Ok(saved)
     }
 
     /// Begins a file. As with `scp`, it gets the mode that it has at the host, less the umask.
@@ -109,19 +130,10 @@ impl Destination {
             Some((mode, (answer.header("file-sha256")?.parse().ok()?, answer.header("file-size")?.parse().ok()?)))
         };
         let (mode, expected) = headers().ok_or_else(|| io::Error::other("a proxy has removed the headers File-*"))?;
-        match mkdirat(&self.folder, host, Mode::from_raw_mode(0o777)) {
-            Ok(()) | Err(Errno::EXIST) => {}
-            Err(error) => return Err(error.into()),
-        }
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let folder = openat(&self.folder, host, flags, Mode::empty()).map_err(|error| match error {
-            Errno::LOOP | Errno::NOTDIR => io::Error::other(format!("{host} is a link or a file there: move it away")),
-            error => error.into(),
-        })?;
-        let name = format!(".hearsay-{:016x}", SysRng.try_next_u64().map_err(io::Error::other)?);
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let file = openat(&folder, &name, flags, Mode::from_raw_mode(mode & 0o755 | 0o400))?.into();
-        Ok(Partial { folder, name, file, hash: Sha256::new(), received: 0, expected })
+        let place = Temporary::new(enter(&self.folder, host.as_ref(), 0o777)?)?;
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let file = openat(&place.folder, &place.name, flags, Mode::from_raw_mode(mode & 0o755 | 0o400))?.into();
+        Ok(Partial { place, file, hash: Sha256::new(), received: 0, expected })
     }
 }
 
@@ -131,15 +143,35 @@ impl Partial {
         self.received += bytes.len() as u64;
         self.file.write_all(bytes)
     }
+}
+
+/// Opens a folder within another, and creates it if it is missing. A link is an error.
+pub(super) fn enter(parent: impl AsFd, name: &OsStr, mode: u32) -> io::Result<OwnedFd> {
+    match mkdirat(&parent, name, Mode::from_raw_mode(mode)) {
+        Ok(()) | Err(Errno::EXIST) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    openat(&parent, name, flags, Mode::empty()).map_err(|error| match error {
+        Errno::LOOP | Errno::NOTDIR => {
+            io::Error::other(format!("{} is a link or a file there: move it away", name.display()))
+        }
+        error => error.into(),
+    })
+}
+
+impl Temporary {
+    pub(super) fn new(folder: OwnedFd) -> io::Result<Self> {
+        Ok(Self { folder, name: format!(".hearsay-{:016x}", SysRng.try_next_u64().map_err(io::Error::other)?) })
+    }
 
     /// A link with this name is replaced, not followed.
-    fn keep_as(&self, name: &str) -> io::Result<()> {
-        self.file.sync_all()?;
+    pub(super) fn keep_as(&self, name: &OsStr) -> io::Result<()> {
         Ok(renameat(&self.folder, &self.name, &self.folder, name)?)
     }
 }
 
-impl Drop for Partial {
+impl Drop for Temporary {
     fn drop(&mut self) {
         let _ = unlinkat(&self.folder, &self.name, AtFlags::empty());
     }

@@ -97,7 +97,13 @@ fn read(files: &[PathBuf]) -> Result<Resolved, Error> {
             output::complain(format_args!("warning: {}", locate(warning)));
         }
     }
-    inventory.resolve().map_err(|detail| Error::Usage(escape(&detail)))
+    let resolved = inventory.resolve().map_err(|detail| Error::Usage(escape(&detail)))?;
+    for (empty, other) in resolved.lookalikes().take(NAMED_MAX) {
+        output::complain(escape(&format!(
+            "warning: the group `{empty}` has no host, and is not the same as `{other}`"
+        )));
+    }
+    Ok(resolved)
 }
 
 fn warn(plan: &Plan) {

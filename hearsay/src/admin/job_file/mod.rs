@@ -11,6 +11,7 @@ use serde::Deserialize as _;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer};
 
+use super::artifact::folder::FolderOptions;
 use super::content::Contents;
 use super::{input, target};
 use crate::error::Error;
@@ -44,20 +45,23 @@ impl Mistake {
 pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Contents), Error> {
     let text = input::text(path, input::FILE_MAX)?;
     let folder = path.parent().unwrap_or(Path::new(""));
-    let mut spec = parse(&text, folder, values).map_err(|mistake| mistake.explain(path, &text))?;
+    let (mut spec, folders) = parse(&text, folder, values).map_err(|mistake| mistake.explain(path, &text))?;
     let mut contents = Contents::default();
-    for (stage, number) in spec.job.stage.iter_mut().zip(1..) {
+    let folders = folders.into_iter().chain(std::iter::repeat_with(FolderOptions::default));
+    for ((stage, number), options) in spec.job.stage.iter_mut().zip(1..).zip(folders) {
         let Action::File(file) = &mut stage.action else { continue };
         let Some(from) = file.from.take().map(|from| folder.join(from)) else { continue };
         if file.content.is_some() {
             return Err(Error::Usage(format!("{}: {} has `from` and `content`: remove one", path.display(), file.to)));
         }
-        contents.add(number, &from, file, false, |mode| format!("set mode = \"{mode:o}\""))?;
+        contents.add(number, &from, file, false, options, |mode| format!("set mode = \"{mode:o}\""))?;
     }
     Ok((spec, contents))
 }
 
-fn parse(text: &str, folder: &Path, values: &[String]) -> Result<JobSpec, Mistake> {
+/// Returns the job, and for each stage the options of its local folder.
+fn parse(text: &str, folder: &Path, values: &[String]) -> Result<(JobSpec, Vec<FolderOptions>), Mistake> {
+    let mut folders = Vec::new();
     let mut document = DeTable::parse(text)?;
     let job = document.get_mut();
     parameters::substitute(job, values)?;
@@ -67,12 +71,27 @@ fn parse(text: &str, folder: &Path, values: &[String]) -> Result<JobSpec, Mistak
         for stage in stages.iter_mut() {
             let DeValue::Table(stage) = stage.get_mut() else { continue };
             read_host_lists(stage, folder)?;
+            folders.push(take_folder_options(stage)?);
             if let Some(DeValue::Table(exec)) = stage.get_mut("exec").map(Spanned::get_mut) {
                 read_script(exec, folder)?;
             }
         }
     }
-    Ok(JobSpec::deserialize(Deserializer::from(document))?)
+    Ok((JobSpec::deserialize(Deserializer::from(document))?, folders))
+}
+
+/// Takes the keys beside `from` that the job gets only with the folder's archive.
+fn take_folder_options(stage: &mut DeTable<'_>) -> Result<FolderOptions, Mistake> {
+    let mut options = DeTable::new();
+    if let Some(DeValue::Table(file)) = stage.get_mut("file").map(Spanned::get_mut)
+        && file.contains_key("from")
+    {
+        for (key, value) in ["outside_links", "delete", "exclude"].into_iter().filter_map(|key| file.remove_entry(key))
+        {
+            options.insert(key, value);
+        }
+    }
+    Ok(FolderOptions::deserialize(Deserializer::from(Spanned::new(0..0, options)))?)
 }
 
 /// Replaces each `@FILE` in `on`.

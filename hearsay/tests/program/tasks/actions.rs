@@ -70,7 +70,7 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
     assert_eq!(names(&folder), ["a.conf", "link", "new"]);
 
     action["file"]["to"] = json!(folder.join("none/x"));
-    let expected = format!("there is no folder {}: create it first", folder.join("none").display());
+    let expected = format!("there is no folder {}: create it first, or add --parents", folder.join("none").display());
     assert_eq!(run(&mut session, 5, &action).result.reason, expected);
     action["file"]["to"] = json!(folder);
     let expected = format!("{} is no regular file: name another path", folder.display());

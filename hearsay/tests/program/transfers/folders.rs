@@ -60,15 +60,19 @@ fn the_old_files_come_back_if_the_runner_dies_during_the_check() {
     let file = write(&demo, "new/a", &binary(10), 0o644);
     write(&demo, "new/b/c", b"c", 0o644);
     let old = write(&demo, "app/a", b"old", 0o644);
-    for (local, remote, job) in [(path(&demo, "new"), path(&demo, "app"), "1"), (file, old.clone(), "2")] {
+    let surplus = write(&demo, "app/d/e", b"e", 0o644);
+    let (new, app) = (path(&demo, "new"), path(&demo, "app"));
+    for (flags, job) in [(&[&*new, &app][..], "1"), (&[&file, &old], "2"), (&[&new, &app, "--delete"], "3")] {
         let mark = demo.0.path(&format!("runner-{job}"));
         let check = format!("echo $PPID > {}; sleep 60", mark.display());
-        demo.print(&["put", &local, &remote, "--on", "h1", "--check", &check, "--detach"]);
+        demo.print(&[&["put", "--on", "h1", "--check", &check, "--detach"], flags].concat());
         wait_for(&mark, "\n");
         assert_eq!(fs::read(&old).unwrap(), binary(10));
+        assert_eq!(fs::exists(&surplus).unwrap(), job != "3");
         let runner = fs::read_to_string(mark).unwrap().trim().parse().unwrap();
         kill_process(Pid::from_raw(runner).unwrap(), Signal::KILL).unwrap();
         until("the end of the job", || demo.run(&["job", "show", job]).out.contains("FAILED by admin"));
-        assert_eq!((names(path(&demo, "app")), fs::read(&old).unwrap()), (vec!["a".to_owned()], b"old".into()));
+        assert_eq!((names(path(&demo, "app")), fs::read(&old).unwrap()), (vec!["a".into(), "d".into()], b"old".into()));
+        assert_eq!(fs::read(&surplus).unwrap(), b"e");
     }
 }

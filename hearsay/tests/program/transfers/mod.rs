@@ -2,6 +2,7 @@
 
 mod folders;
 mod interruptions;
+mod options;
 
 use std::fs::{self, Permissions};
 use std::io::Write as _;

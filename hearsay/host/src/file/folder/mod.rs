@@ -1,9 +1,11 @@
-//! Copies a folder: all its differences are applied, or none. No other file is deleted, and no link in it is followed.
+//! Copies a folder: all its differences are applied, or none. No link in it is followed.
 //!
 //! - `survey`: the differences between the unpacked archive and the folder that is there.
+//! - `surplus`: the entries that only the folder has, if they are to be deleted.
 //! - `plan`: the steps of a change, and the way back from each of them.
 
 mod plan;
+mod surplus;
 mod survey;
 
 use std::fs::{self, File};
@@ -11,6 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use base::stored;
+use control::model::step::patterns::Exclusions;
 use control::model::step::transfer::Put;
 
 use super::lock::Lock;
@@ -18,8 +21,11 @@ use super::target::Target;
 use super::{check, wait_for_lock};
 use crate::account::Owner;
 use crate::task::{Stop, Task};
-use crate::{transfer, unpack};
+use crate::transfer;
+use crate::unpack::{self, Links};
 use plan::Plan;
+pub(super) use plan::create_folder;
+use surplus::Surplus;
 use survey::{Difference, Survey};
 
 /// Most differences that a log names.
@@ -31,18 +37,22 @@ struct Unpacked(PathBuf);
 pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
     let (to, root) = (&put.file.to, Target::find(&put.file.to)?);
     let is_new = stored::is_missing(&root.path);
-    if is_new && !root.folder().is_dir() {
-        return Err(format!("there is no folder {}: create it first", root.folder().display()).into());
+    if is_new && !root.folder().is_dir() && !(put.parents && put.file.dry_run) {
+        return Err(format!("there is no folder {}: create it first, or add --parents", root.folder().display()).into());
     }
     if !is_new && !root.path.is_dir() {
         return Err(format!("{to} is no folder: name another path").into());
     }
+    if put.delete && fs::canonicalize(task.folder.path()).is_ok_and(|order| order.starts_with(&root.path)) {
+        return Err(format!("{to} has the agent's own data, so nothing is deleted in it: name another folder").into());
+    }
+    let (exclusions, deletes) = (&Exclusions::new(&put.exclude)?, put.delete);
     let owner = put.owner.as_deref().map_or(Ok(Owner::default()), Owner::find)?;
     let unpacked = Unpacked::fetch(put, task)?;
     let (from, mode) = (unpacked.0.join("content"), put.file.mode_bits()?);
-    let survey = Survey { from: &from, to: &root.path, mode, preserve: put.preserve, owner };
+    let survey = Survey { from: &from, to: &root.path, mode, preserve: put.preserve, owner, exclusions, deletes };
     if put.file.dry_run {
-        report(&survey.differences(task)?, is_new, true, task);
+        report(&survey.differences(task)?, &survey.surplus(task)?, is_new, true, task);
         return Ok(());
     }
     let is_new = is_new
@@ -84,8 +94,9 @@ fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> 
     let (to, anchor) = (&put.file.to, anchor(survey.to));
     let lock = wait_for_lock(&anchor, task, |journal| plan::end_abandoned(&anchor, journal, &mut false))?;
     let mut lock = lock.map_err(|error| cannot_write(to, &error))?;
-    let differences = survey.differences(task)?;
-    let plan = Plan::begin(&anchor, &mut lock, &differences, is_new).map_err(|error| cannot_write(to, &error))?;
+    let (differences, surplus) = (survey.differences(task)?, survey.surplus(task)?);
+    let plan =
+        Plan::begin(&anchor, &mut lock, &differences, &surplus, is_new).map_err(|error| cannot_write(to, &error))?;
     if let Err(stop) = plan.install(survey, &differences, task).and_then(|()| check(&put.file, task)) {
         let end = match plan.undo(&anchor).and_then(|warning| lock.release().map(|()| warning)) {
             Ok(warning) => warning.unwrap_or_else(|| format!("{to} is as before")),
@@ -95,11 +106,18 @@ fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> 
     }
     let committed = plan.commit(&anchor).and_then(|()| lock.release()).and_then(|()| anchor.sync());
     committed.map_err(|error| format!("{to} has the new content, but may lose it again: {error}"))?;
-    report(&differences, is_new, false, task);
+    report(&differences, &surplus, is_new, false, task);
     Ok(())
 }
 
-fn report(differences: &[Difference], is_new: bool, is_dry_run: bool, task: &mut Task<'_>) {
+fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_run: bool, task: &mut Task<'_>) {
+    for Surplus { path, is_folder } in surplus.iter().take(NAMED_MAX) {
+        let (path, slash) = (base::terminal::escape(&path.to_string_lossy()), if *is_folder { "/" } else { "" });
+        task.say(&format!("{} {path}{slash}", if is_dry_run { "delete " } else { "deleted" }));
+    }
+    if surplus.len() > NAMED_MAX {
+        task.say(&format!("and {} more", surplus.len() - NAMED_MAX));
+    }
     if is_dry_run {
         differences.iter().take(NAMED_MAX).for_each(|difference| task.say(&difference.to_string()));
         if differences.len() > NAMED_MAX {
@@ -108,11 +126,12 @@ fn report(differences: &[Difference], is_new: bool, is_dry_run: bool, task: &mut
     }
     let replaced = differences.iter().filter(|difference| difference.exists).count();
     let counts = format!(
-        "{}{} new, {replaced} replaced",
+        "{}{} new, {replaced} replaced{}",
         if is_new { "new folder, " } else { "" },
-        differences.len() - replaced
+        differences.len() - replaced,
+        if surplus.is_empty() { String::new() } else { format!(", {} deleted", surplus.len()) }
     );
-    task.say(&match (differences.is_empty() && !is_new, is_dry_run) {
+    task.say(&match (differences.is_empty() && surplus.is_empty() && !is_new, is_dry_run) {
         (true, true) => "no change".to_owned(),
         (true, false) => "unchanged".to_owned(),
         (false, true) => format!("would change ({counts})"),
@@ -131,7 +150,7 @@ impl Unpacked {
         };
         let file = create().map_err(|error| cannot_write(&archive.display().to_string(), &error))?;
         transfer::fetch_into(task, &put.artifact, &file, &archive)?;
-        unpack::unpack(&archive, &content)?;
+        unpack::unpack_with(&archive, &content, if put.outside_links { Links::Anywhere } else { Links::Optional })?;
         Ok(unpacked)
     }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! /srv/app/.hearsay-put.hearsay-lock          the lock. Its journal is RANDOM
 //! /srv/app/.hearsay-put.hearsay-RANDOM.plan   all entries that change. Renaming it to .done makes the change final
-//! /srv/app/a/.b.hearsay-RANDOM.{new,old}      as for a single file
+//! /srv/app/a/.b.hearsay-RANDOM.{new,old}      as for a single file. What is deleted is an .old until the change is final
 //! ```
 
 use std::ffi::OsString;
@@ -13,10 +13,12 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as 
 use std::os::unix::fs::{fchown, lchown, symlink};
 use std::path::{Path, PathBuf};
 
+use base::stored;
 use rustix::fs::OFlags;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
+use super::surplus::Surplus;
 use super::survey::{Difference, Kind, Survey};
 use crate::account::Owner;
 use crate::file::change::{self, Journal, WayBack};
@@ -34,6 +36,9 @@ pub(super) struct Plan {
     /// New folders, each before those in it.
     folders: Vec<OsString>,
     files: Vec<(OsString, Journal)>,
+    /// The entries that go. Plans of release a4a1164 have none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    deleted: Vec<OsString>,
 }
 
 /// Returns the paths of a plan before and after its commit.
@@ -47,9 +52,11 @@ impl Plan {
         anchor: &Target,
         lock: &mut Lock,
         differences: &[Difference],
+        surplus: &[Surplus],
         is_new: bool,
     ) -> io::Result<Self> {
-        let mut plan = Self { id: names::random()?, is_new, folders: Vec::new(), files: Vec::new() };
+        let deleted = surplus.iter().map(|entry| entry.path.clone().into()).collect();
+        let mut plan = Self { id: names::random()?, is_new, folders: Vec::new(), files: Vec::new(), deleted };
         for Difference { path, kind, exists, .. } in differences {
             let way_back = if *exists { WayBack::Restore } else { WayBack::Remove };
             match *kind {
@@ -85,6 +92,14 @@ impl Plan {
             let [new, _] = journal.paths(&target);
             change::put_in_place(&new, &target.path).map_err(|error| cannot_write(&target.path, error))?;
         }
+        for (path, kept) in self.deletions(survey.to) {
+            match fs::rename(&path, kept) {
+                Err(error) if error.kind() != ErrorKind::NotFound => {
+                    return Err(format!("cannot delete {}: {error}", path.display()).into());
+                }
+                _ => {}
+            }
+        }
         Ok(())
     }
 
@@ -100,6 +115,10 @@ impl Plan {
     /// Removes the old files of a change that is final.
     fn discard(&self, anchor: &Target) -> io::Result<()> {
         self.targets(anchor.folder()).try_for_each(|(target, journal)| journal.discard(&target))?;
+        for (_, kept) in self.deletions(anchor.folder()) {
+            let is_folder = fs::symlink_metadata(&kept).is_ok_and(|found| found.is_dir());
+            if is_folder { fs::remove_dir_all(&kept) } else { remove(&kept) }?;
+        }
         self.sync(anchor.folder())?;
         remove(&paths(anchor, &self.id)[1])
     }
@@ -109,6 +128,15 @@ impl Plan {
         let mut warnings = Vec::new();
         for (target, journal) in self.targets(anchor.folder()) {
             warnings.extend(journal.undo_unless_written(&target)?);
+        }
+        for (path, kept) in self.deletions(anchor.folder()).filter(|(_, kept)| !stored::is_missing(kept)) {
+            if stored::is_missing(&path) {
+                fs::rename(kept, path)?;
+            } else {
+                let (path, kept) = (path.display(), kept.display());
+                warnings
+                    .push(format!("{path} was written after an unchecked change, and stays: the former one is {kept}"));
+            }
         }
         self.sync(anchor.folder())?;
         let mut kept = None;
@@ -127,9 +155,15 @@ impl Plan {
         self.files.iter().map(move |(path, journal)| (Target { path: root.join(path) }, journal))
     }
 
+    /// Returns the path of each entry that goes, and its temporary one.
+    fn deletions(&self, root: &Path) -> impl Iterator<Item = (PathBuf, PathBuf)> {
+        let targets = self.deleted.iter().map(move |path| Target { path: root.join(path) });
+        targets.map(|target| (target.path.clone(), target.beside(&format!("{}.old", self.id))))
+    }
+
     /// Makes the names safe in all folders that change.
     fn sync(&self, root: &Path) -> io::Result<()> {
-        let entries = self.folders.iter().chain(self.files.iter().map(|(path, _)| path));
+        let entries = self.folders.iter().chain(&self.deleted).chain(self.files.iter().map(|(path, _)| path));
         let folders: std::collections::BTreeSet<&Path> = entries.filter_map(|path| Path::new(path).parent()).collect();
         folders.into_iter().try_for_each(|folder| match base::atomic::sync_folder(&root.join(folder)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -190,7 +224,7 @@ fn write_beside(survey: &Survey<'_>, difference: &Difference, target: &Target, j
 }
 
 /// Creates a folder. It keeps the set-group-ID bit that it inherits.
-pub(super) fn create_folder(path: &Path, mode: u32, owner: Owner) -> io::Result<()> {
+pub(in crate::file) fn create_folder(path: &Path, mode: u32, owner: Owner) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)?;
     let adjust = || {
         let folder = open_plainly(path, OFlags::RDONLY | OFlags::DIRECTORY)?;

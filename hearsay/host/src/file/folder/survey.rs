@@ -6,6 +6,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use control::model::step::patterns::Exclusions;
+
+use super::surplus::{self, Surplus};
 use crate::account::Owner;
 use crate::file::attributes;
 use crate::file::change::digest;
@@ -19,6 +22,8 @@ pub(super) struct Survey<'a> {
     pub(super) mode: Option<u32>,
     pub(super) preserve: bool,
     pub(super) owner: Owner,
+    pub(super) exclusions: &'a Exclusions,
+    pub(super) deletes: bool,
 }
 
 /// An entry that has to be written.
@@ -50,6 +55,9 @@ impl Survey<'_> {
                 task.check_stop()?;
                 let entry = entry.map_err(unreadable)?;
                 let (path, new) = (folder.join(entry.file_name()), entry.metadata().map_err(unreadable)?);
+                if self.exclusions.has(&path, new.is_dir()) {
+                    continue;
+                }
                 let cannot_write = |error| format!("cannot write {}: {error}", self.to.join(&path).display());
                 differences.extend(self.compare(&path, &new).map_err(cannot_write)?);
                 folders.extend(new.is_dir().then_some(path));
@@ -57,6 +65,11 @@ impl Survey<'_> {
         }
         differences.sort_by(|one: &Difference, other| one.path.cmp(&other.path));
         Ok(differences)
+    }
+
+    /// Returns the entries to delete.
+    pub(super) fn surplus(&self, task: &Task<'_>) -> Result<Vec<Surplus>, Stop> {
+        if self.deletes { surplus::find(self, self.exclusions, task) } else { Ok(Vec::new()) }
     }
 
     fn compare(&self, path: &Path, new: &Metadata) -> io::Result<Option<Difference>> {

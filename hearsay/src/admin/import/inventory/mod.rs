@@ -152,6 +152,18 @@ impl Inventory {
     }
 }
 
+impl Resolved {
+    /// Returns each empty group whose name differs from that of one with hosts only in letter case and punctuation. In
+    /// YAML, a mistyped child is such a group.
+    pub(super) fn lookalikes(&self) -> impl Iterator<Item = (&String, &String)> {
+        let plain = |name: &str| name.to_lowercase().replace(|it: char| !it.is_alphanumeric(), "");
+        let used: BTreeSet<&String> = self.hosts.values().flat_map(|host| &host.groups).collect();
+        let names: BTreeMap<String, &String> = used.iter().map(|&name| (plain(name), name)).collect();
+        let empty = self.groups.iter().filter(move |group| !used.contains(group));
+        empty.filter_map(move |group| Some((group, *names.get(&plain(group))?)))
+    }
+}
+
 /// Returns whether the first line with content is one that an INI inventory cannot have.
 pub(in crate::admin) fn is_yaml(text: &str) -> bool {
     let mut lines = text.lines().filter_map(|line| line.split_whitespace().next());

@@ -54,6 +54,8 @@ fn both_formats_give_the_same_groups() {
     assert_eq!(resolved.hosts["w08.eu"].address.as_deref(), Some("10.0.0.1"));
     assert_eq!(Vec::from_iter(&resolved.groups), ["db", "empty", "prod", "web"]);
     assert_eq!(read(YAML).unwrap(), resolved);
+    let mistyped = read(&YAML.replace("{web:", "{Web:")).unwrap();
+    assert_eq!(Vec::from_iter(mistyped.lookalikes()), [(&"Web".to_owned(), &"web".to_owned())]);
 }
 
 #[test]

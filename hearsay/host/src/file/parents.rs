@@ -1,0 +1,40 @@
+//! The missing folders above a file or folder that is put.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use base::stored;
+
+use super::folder::create_folder;
+use crate::account::Owner;
+use crate::task::{Stop, Task};
+
+/// Mode of such a folder.
+const MODE: u32 = 0o755;
+
+/// Creates the folders above a path, and does the work. If that fails, they go again unless they have got content.
+pub(super) fn around(
+    to: &str,
+    is_dry_run: bool,
+    task: &mut Task<'_>,
+    work: impl FnOnce(&mut Task<'_>) -> Result<(), Stop>,
+) -> Result<(), Stop> {
+    let missing: Vec<&Path> = Path::new(to).ancestors().skip(1).take_while(|path| stored::is_missing(path)).collect();
+    let mut created = Vec::new();
+    let end = missing.into_iter().rev().try_for_each(|path| {
+        if is_dry_run {
+            task.say(&format!("create  {}/", path.display()));
+            return Ok(());
+        }
+        let made = create_folder(path, MODE, Owner::default()).inspect(|()| created.push(path));
+        match made.and_then(|()| base::atomic::sync_folder(path.parent().unwrap_or(path))) {
+            // Another host may share the folder.
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => {
+                Err(format!("cannot create {}: {error}", path.display()).into())
+            }
+            _ => Ok(()),
+        }
+    });
+    end.and_then(|()| work(task)).inspect_err(|_| created.iter().rev().for_each(|path| drop(fs::remove_dir(path))))
+}

@@ -1,0 +1,216 @@
+//! Packs what a `get` of a folder or a pattern selects, as a tar archive.
+//!
+//! A link that the path itself names is followed, as for a single file. Those within a folder stay links.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use control::model::step::patterns::{Exclusions, Selection};
+use control::model::step::transfer::{ENTRIES_MAX, FOLDER_BYTES_MAX, Get};
+use rustix::fs::{Mode, OFlags};
+use tar::{Builder, EntryType, Header};
+
+use super::download::check_room;
+use crate::task::{Stop, Task};
+
+/// Longest file that is read before its header is written. Those of `/proc` and `/sys` do not know their length.
+const SMALL_MAX: u64 = 1 << 20;
+
+const BUFFER: usize = 128 << 10;
+
+/// Most skipped entries that the log names.
+const NAMED_MAX: usize = 10;
+
+struct Entry {
+    /// Its path below the base.
+    path: PathBuf,
+    metadata: Metadata,
+    is_followed: bool,
+}
+
+struct Packer<'a> {
+    get: &'a Get,
+    selection: Selection<'a>,
+    exclusions: Exclusions,
+    /// The entries that are left out although they were asked for, each with the reason.
+    skipped: Vec<String>,
+}
+
+/// Returns the archive. It has no name, so it ends with this runner.
+pub(super) fn pack(get: &Get, task: &mut Task<'_>) -> Result<File, Stop> {
+    let (selection, exclusions) = (get.selection()?, Exclusions::new(&get.exclude)?);
+    let mut packer = Packer { get, selection, exclusions, skipped: Vec::new() };
+    let packed = packer.list(task).and_then(|entries| packer.write(&entries, task));
+    packer.skipped.iter().take(NAMED_MAX).for_each(|what| task.warn(&format!("skipped {what}")));
+    if packer.skipped.len() > NAMED_MAX {
+        task.warn(&format!("skipped {} more", packer.skipped.len() - NAMED_MAX));
+    }
+    packed
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> Stop {
+    format!("cannot read {}: {error}", path.display()).into()
+}
+
+fn is_gone(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+}
+
+impl Packer<'_> {
+    fn skip(&mut self, path: &Path, reason: &str) {
+        let path = self.selection.base.join(path);
+        self.skipped.push(format!("{}: {reason}", base::terminal::escape(&path.to_string_lossy())));
+    }
+
+    fn is_excluded(&self, path: &Path, is_folder: bool) -> bool {
+        // The patterns for a folder begin within it, as those of `put` do.
+        let path: PathBuf = path.iter().skip(usize::from(!self.get.glob)).collect();
+        !path.as_os_str().is_empty() && self.exclusions.has(&path, is_folder)
+    }
+
+    /// Returns the paths of the entries of a folder, or none if it is no folder.
+    fn children(&self, folder: &Path, task: &Task<'_>) -> Result<Vec<PathBuf>, Stop> {
+        task.check_stop()?;
+        let place = self.selection.base.join(folder);
+        let entries = fs::read_dir(&place).and_then(|it| it.map(|entry| Ok(folder.join(entry?.file_name()))).collect());
+        entries.or_else(|error| if is_gone(&error) { Ok(Vec::new()) } else { Err(unreadable(&place, &error)) })
+    }
+
+    fn check_count(&self, count: usize) -> Result<(), Stop> {
+        let refusal = || format!("{} has more than {ENTRIES_MAX} entries: get a part, or exclude some", self.get.path);
+        if count > ENTRIES_MAX { Err(refusal().into()) } else { Ok(()) }
+    }
+
+    /// Returns the paths that the step itself names.
+    fn matches(&self, task: &Task<'_>) -> Result<Vec<PathBuf>, Stop> {
+        if !self.get.glob {
+            let path = Path::new(&self.get.path);
+            fs::metadata(path).map_err(|error| unreadable(path, &error))?;
+            return Ok(path.file_name().map(PathBuf::from).into_iter().collect());
+        }
+        let mut paths = vec![PathBuf::new()];
+        for level in &self.selection.levels {
+            for folder in std::mem::take(&mut paths) {
+                let fitting = self.children(&folder, task)?.into_iter();
+                let fitting = fitting.filter(|path| path.file_name().is_some_and(|name| level.matches(name)));
+                paths.extend(fitting.filter(|path| !self.is_excluded(path, self.selection.base.join(path).is_dir())));
+                self.check_count(paths.len())?;
+            }
+        }
+        Ok(paths)
+    }
+
+    /// Returns the entries, each folder before those in it.
+    fn list(&mut self, task: &Task<'_>) -> Result<Vec<Entry>, Stop> {
+        let mut open: Vec<(PathBuf, bool)> = self.matches(task)?.into_iter().map(|path| (path, true)).collect();
+        let mut entries = Vec::new();
+        while let Some((path, is_followed)) = open.pop() {
+            let place = self.selection.base.join(&path);
+            match if is_followed { fs::metadata(&place) } else { fs::symlink_metadata(&place) } {
+                Err(error) if is_gone(&error) => self.skip(&path, "it has vanished, or is a link to nothing"),
+                Err(error) => return Err(unreadable(&place, &error)),
+                Ok(found) if self.is_excluded(&path, found.is_dir()) => {}
+                Ok(found) if found.is_dir() && !self.get.recursive => self.skip(&path, "a folder needs --recursive"),
+                Ok(metadata) if metadata.is_dir() || metadata.is_file() || metadata.is_symlink() => {
+                    if metadata.is_dir() {
+                        open.extend(self.children(&path, task)?.into_iter().map(|child| (child, false)));
+                    }
+                    entries.push(Entry { path, metadata, is_followed });
+                }
+                Ok(_) => self.skip(&path, "it is a socket, a pipe or a device"),
+            }
+            self.check_count(entries.len())?;
+        }
+        if entries.is_empty() {
+            let remedy = if self.get.recursive { "" } else { ". Folders need --recursive" };
+            return Err(format!("no file matches {}{remedy}", self.get.path).into());
+        }
+        entries.sort_by(|one, other| one.path.cmp(&other.path));
+        Ok(entries)
+    }
+
+    fn write(&mut self, entries: &[Entry], task: &Task<'_>) -> Result<File, Stop> {
+        let files = entries.iter().filter(|entry| entry.metadata.is_file());
+        let bytes = files.fold(0_u64, |sum, entry| sum.saturating_add(entry.metadata.len()));
+        if bytes > FOLDER_BYTES_MAX {
+            let (path, max) = (&self.get.path, FOLDER_BYTES_MAX >> 30);
+            return Err(format!("{path} has more than {max} GiB: get a part, or exclude some").into());
+        }
+        let path = task.folder.path().join("archive");
+        let cannot_write = |error: io::Error| format!("cannot write {}: {error}", path.display());
+        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path);
+        let file = file.and_then(|file| fs::remove_file(&path).map(|()| file)).map_err(cannot_write)?;
+        check_room(&file, bytes + 1024 * entries.len() as u64, &path)?;
+        let mut archive = Builder::new(BufWriter::with_capacity(BUFFER, file));
+        for entry in entries {
+            let place = self.selection.base.join(&entry.path);
+            let appended = append(&mut archive, entry, &place, task);
+            task.check_stop()?;
+            match appended {
+                Err(error) if is_gone(&error) => self.skip(&entry.path, "it has vanished"),
+                appended => appended.map_err(|error| format!("cannot pack {}: {error}", place.display()))?,
+            }
+        }
+        let file = archive.into_inner().and_then(|buffer| buffer.into_inner().map_err(io::IntoInnerError::into_error));
+        Ok(file.map_err(cannot_write)?)
+    }
+}
+
+fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, task: &Task<'_>) -> io::Result<()> {
+    let mut header = Header::new_gnu();
+    header.set_mode(entry.metadata.mode() & 0o777);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_mtime(entry.metadata.mtime().try_into().unwrap_or(0));
+    header.set_size(0);
+    if entry.metadata.is_dir() {
+        header.set_entry_type(EntryType::Directory);
+        return archive.append_data(&mut header, &entry.path, io::empty());
+    }
+    if entry.metadata.is_symlink() {
+        header.set_entry_type(EntryType::Symlink);
+        return archive.append_link(&mut header, &entry.path, fs::read_link(place)?);
+    }
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let flags = if entry.is_followed { flags } else { flags | OFlags::NOFOLLOW };
+    let file = File::from(rustix::fs::open(place, flags, Mode::empty())?);
+    let (before, changed) =
+        (file.metadata()?, || io::Error::other("it changed while it was read: try again, or exclude it"));
+    if !before.is_file() {
+        return Err(changed());
+    }
+    header.set_entry_type(EntryType::Regular);
+    if before.len() <= SMALL_MAX {
+        let mut content = Vec::new();
+        (&file).take(if before.len() == 0 { SMALL_MAX + 1 } else { before.len() }).read_to_end(&mut content)?;
+        if content.len() as u64 > SMALL_MAX {
+            return Err(io::Error::other("it is long and has no length: get it by itself"));
+        }
+        header.set_size(content.len() as u64);
+        archive.append_data(&mut header, &entry.path, &content[..])?;
+    } else {
+        // A log may grow faster than it is read.
+        header.set_size(before.len());
+        let mut content = BufReader::with_capacity(BUFFER, Watched(&file, task)).take(before.len());
+        archive.append_data(&mut header, &entry.path, &mut content)?;
+        if content.limit() > 0 {
+            return Err(changed());
+        }
+    }
+    let now = file.metadata()?;
+    let is_rewritten =
+        now.len() <= before.len() && (now.len(), now.modified().ok()) != (before.len(), before.modified().ok());
+    if is_rewritten { Err(changed()) } else { Ok(()) }
+}
+
+/// A file whose reading ends with its task.
+struct Watched<'a>(&'a File, &'a Task<'a>);
+
+impl Read for Watched<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.1.check_stop().map_err(|stop| io::Error::other(stop.reason))?;
+        self.0.read(buffer)
+    }
+}

@@ -1,0 +1,164 @@
+//! Unpacks the archive of a host, which may be hostile, into that host's local folder.
+//!
+//! Each name is opened within its folder without following a link, so nothing is written outside, whatever links the
+//! archive or an earlier one has brought.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, BufReader, Read, Seek as _};
+use std::os::fd::OwnedFd;
+use std::path::{Component, Path, PathBuf};
+
+use control::model::step::patterns::{Selection, is_link_inside};
+use control::model::step::transfer::ENTRIES_MAX;
+use rustix::fs::{Mode, OFlags, openat, symlinkat, syncfs};
+use tar::{Archive, Entry, EntryType};
+
+use super::save::{Temporary, enter};
+
+/// Longest path and longest target of a link, in bytes.
+const PATH_MAX: u64 = 4096;
+
+/// The content of an archive.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Totals {
+    /// Files and links.
+    pub(super) files: u64,
+    pub(super) bytes: u64,
+}
+
+/// Merges an archive into a folder. Nothing is written unless all entries are acceptable.
+pub(super) fn unpack(file: &File, top: &OwnedFd, selection: &Selection<'_>, outside_links: bool) -> io::Result<Totals> {
+    check_headers(file)?;
+    let mut totals = Totals::default();
+    for entry in open(file)?.entries_with_seek()? {
+        let entry = entry?;
+        let path = entry.path()?;
+        check(&entry, &path, selection, outside_links).map_err(|error| at(&path, &error))?;
+        totals.files += u64::from(!entry.header().entry_type().is_dir());
+        totals.bytes = totals.bytes.saturating_add(entry.size());
+    }
+    for entry in open(file)?.entries_with_seek()? {
+        let mut entry = entry?;
+        let path: PathBuf = entry.path()?.into_owned();
+        write(&mut entry, &path, top).map_err(|error| at(&path, &error))?;
+    }
+    syncfs(top)?;
+    Ok(totals)
+}
+
+fn open(mut file: &File) -> io::Result<Archive<BufReader<&File>>> {
+    file.rewind()?;
+    Ok(Archive::new(BufReader::new(file)))
+}
+
+fn at(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::other(format!("{}: {error}", path.display()))
+}
+
+/// Accepts only the kinds of entries that an agent writes. The reader would keep a long name in memory at any length.
+fn check_headers(file: &File) -> io::Result<()> {
+    let mut count = 0;
+    for entry in open(file)?.entries_with_seek()?.raw(true) {
+        let entry = entry?;
+        match entry.header().entry_type() {
+            EntryType::Regular | EntryType::Directory | EntryType::Symlink if count < ENTRIES_MAX => count += 1,
+            EntryType::GNULongName | EntryType::GNULongLink if entry.size() <= PATH_MAX => {}
+            _ => {
+                return Err(io::Error::other(
+                    "the host has sent too many entries, or one that is no file, folder or link",
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn check(entry: &Entry<'_, impl Read>, path: &Path, selection: &Selection<'_>, outside_links: bool) -> io::Result<()> {
+    let depth = path.components().count();
+    let is_asked = depth >= selection.levels.len()
+        && path.components().all(|part| matches!(part, Component::Normal(_)))
+        && selection.levels.iter().zip(path).all(|(level, name)| level.matches(name));
+    if !is_asked {
+        return Err(io::Error::other("the host has sent this, which was not asked for"));
+    }
+    let Some(target) = entry.link_name()?.filter(|_| entry.header().entry_type().is_symlink()) else { return Ok(()) };
+    // The number of folders between the link and the one that was asked for.
+    let below = depth.checked_sub(selection.levels.len() + 1);
+    if outside_links || below.is_some_and(|below| is_link_inside(&target, below)) {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "it is a link to {}, which may lead out of the folder: allow that with --outside-links, or --exclude it",
+        target.display()
+    )))
+}
+
+fn write(entry: &mut Entry<'_, impl Read>, path: &Path, top: &OwnedFd) -> io::Result<()> {
+    let (names, mode): (Vec<&OsStr>, u32) = (path.iter().collect(), entry.header().mode()? & 0o755);
+    let Some((name, folders)) = names.split_last() else { return Ok(()) };
+    let folder = folders.iter().try_fold(top.try_clone()?, |folder, name| enter(&folder, name, 0o777))?;
+    if entry.header().entry_type().is_dir() {
+        return enter(&folder, name, mode | 0o700).map(drop);
+    }
+    let temporary = Temporary::new(folder)?;
+    if entry.header().entry_type().is_symlink() {
+        symlinkat(&*entry.link_name()?.unwrap_or_default(), &temporary.folder, &temporary.name)?;
+    } else {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let mut file =
+            File::from(openat(&temporary.folder, &temporary.name, flags, Mode::from_raw_mode(mode | 0o400))?);
+        if io::copy(entry, &mut file)? != entry.size() {
+            return Err(io::Error::other("the archive ends within this file"));
+        }
+    }
+    temporary.keep_as(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use control::model::step::transfer::Get;
+    use tar::{Builder, Header};
+
+    use super::*;
+
+    /// Unpacks entries, each with a path and the target of a link, as the answer to a `get` of `/etc/a`. Returns the
+    /// error, and makes sure that nothing is outside of `top/a`.
+    fn refusal(entries: &[(EntryType, &str, &str)], outside_links: bool) -> String {
+        let place = tempfile::tempdir().unwrap();
+        fs::create_dir(place.path().join("top")).unwrap();
+        let mut archive = Builder::new(tempfile::tempfile().unwrap());
+        for &(kind, path, target) in entries {
+            let (mut header, path) = (Header::new_gnu(), path.replace("PLACE", place.path().to_str().unwrap()));
+            header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
+            header.as_old_mut().linkname[..target.len()].copy_from_slice(target.as_bytes());
+            header.set_entry_type(kind);
+            header.set_mode(0o644);
+            header.set_size(0);
+            header.set_cksum();
+            archive.append(&header, io::empty()).unwrap();
+        }
+        let (top, get) = (File::open(place.path().join("top")).unwrap().into(), Get::new("/etc/a".to_owned()));
+        let error = unpack(&archive.into_inner().unwrap(), &top, &get.selection().unwrap(), outside_links).unwrap_err();
+        assert_eq!(fs::read_dir(place.path()).unwrap().count(), 1);
+        assert!(fs::read_dir(place.path().join("top")).unwrap().all(|entry| entry.unwrap().file_name() == "a"));
+        error.to_string()
+    }
+
+    #[test]
+    fn no_archive_writes_outside_of_what_was_asked_for() {
+        use EntryType::{Fifo, Link, Regular, Symlink};
+        for path in ["../x", "a/../../x", "PLACE/x", "other", "."] {
+            assert!(refusal(&[(Regular, path, "")], true).contains("not asked for"), "{path}");
+        }
+        for (path, target) in [("a/l", ".."), ("a/l", "/etc"), ("a/b/l", "c/../../.."), ("a", "b")] {
+            assert!(refusal(&[(Symlink, path, target)], false).contains("--outside-links"), "{target}");
+        }
+        assert!(refusal(&[(Symlink, "a/l", "../.."), (Regular, "a/l/x", "")], true).contains("l is a link or a file"));
+        for kind in [Link, Fifo] {
+            assert!(refusal(&[(kind, "a/x", "../x")], true).contains("no file, folder or link"));
+        }
+    }
+}
