@@ -89,3 +89,14 @@ fn standard_error_and_warnings_stay_out_of_the_output() {
     assert!(error.contains("item 1 failed on h1") && error.contains("\n  30000\n  trouble1\nbatch 2"), "{error}");
     assert!(!error.contains("trouble0"), "{error}");
 }
+
+#[test]
+fn a_secret_is_masked_in_both_streams_and_never_shown() {
+    let demo = Demo::up("1");
+    let line = "echo $A ${#A}; echo $A >&2; exit {}";
+    let ended =
+        run(&demo, &["--count", "2", "--secret-env", "A=hunter2", "--stdout-only", "-I", "{}", "--shell", line]);
+    assert!(ended.out == "*** 7\n" && ended.error.contains("\n  *** 7\n  ***\n"), "{ended:?}");
+    let shown = show(&demo, "1").to_string();
+    assert!(shown.contains(r#""env_names":["A"]"#) && !shown.contains("hunter2"), "{shown}");
+}
