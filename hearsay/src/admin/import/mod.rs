@@ -70,7 +70,8 @@ impl Arguments {
         let printed = if json { output::print(json!(plan)) } else { print(&plan, dry_run) };
         match plan.hosts.iter().filter(|change| change.error.is_some()).count() {
             0 if is_foreign => Err(Error::Failed(
-                "no host of the inventory is enrolled and chosen: compare with `hearsay host ls`. --short-names ignores domains"
+                "no host of the inventory is enrolled and chosen: compare with `hearsay host ls`. \
+                 --short-names ignores domains"
                     .to_owned(),
             )),
             0 => printed,

@@ -3,7 +3,7 @@
 //! ```text
 //! /srv/app/.hearsay-put.hearsay-lock          the lock. Its journal is RANDOM
 //! /srv/app/.hearsay-put.hearsay-RANDOM.plan   all entries that change. Renaming it to .done makes the change final
-//! /srv/app/a/.b.hearsay-RANDOM.{new,old}      as for a single file. What is deleted is an .old until the change is final
+//! /srv/app/a/.b.hearsay-RANDOM.{new,old}      as for a single file. A deleted entry is first an .old
 //! ```
 
 use std::ffi::OsString;

@@ -39,7 +39,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Adds what is surplus in a folder, and returns whether that is all its content. The longest path limits the depth.
+    /// Adds what is surplus in a folder, and returns whether that is all its content. PATH_MAX limits the depth.
     fn visit(&self, folder: &Path, device: u64, found: &mut Vec<Surplus>) -> Result<bool, Stop> {
         let place = self.survey.to.join(folder);
         let cannot = |error: io::Error| format!("cannot delete in {}: {error}", place.display());
