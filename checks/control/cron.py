@@ -15,6 +15,7 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
+
 from lib.demo import Demo
 from lib.harness import Failure, Scene, equal, expect, main, run
 

@@ -4,21 +4,12 @@
 # needs: deb:faketime isolated
 # minutes: 1
 
-import os
 import signal
 import time
-from pathlib import Path
 
 from home.scene import DAY, HOUR, POWER, RELAY, Module, Plug, add_past
-from lib.harness import Failure, Scene, equal, expect, main, until
+from lib.harness import Scene, equal, expect, libfaketime, main, until
 from provider.roles import Single, add_home
-
-
-def libfaketime() -> str:
-    for root in (os.environ.get("CHECK_PACKAGES", "/"), "/"):
-        for file in Path(root).glob("usr/lib/*/faketime/libfaketimeMT.so.1"):
-            return str(file)
-    raise Failure("libfaketimeMT.so.1 is missing. On Debian: apt-get install faketime")
 
 
 def stepping_module(scene: Scene, *flags: object) -> Module:

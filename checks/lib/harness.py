@@ -84,6 +84,13 @@ def run(*command: object, code: int = 0, env: Variables | None = None, seconds: 
     return done.stdout + (done.stderr if code else "")
 
 
+def libfaketime() -> str:
+    for root in (os.environ.get("CHECK_PACKAGES", "/"), "/"):
+        for file in Path(root).glob("usr/lib/*/faketime/libfaketimeMT.so.1"):
+            return str(file)
+    raise Failure("libfaketimeMT.so.1 is missing. On Debian: apt-get install faketime")
+
+
 class Process:
     """A child that writes to a log, and is killed with its process group at the end of a `with`."""
 

@@ -20,7 +20,9 @@ fn saved_work_runs_on_request_and_keeps_its_files() {
     let (big, copy) = (demo.0.write("big", &"x".repeat(200_000)), demo.0.path("copy"));
     let job = format!(
         "parameters.word = {{}}\n[[stage]]\non = 'h1'\nfile = {{ from = 'big', to = '{}' }}\n\
-         [[stage]]\non = 'all'\nparallel = '50%'\nexec = {{ script = 'echo $A; cat', env.A = '{{{{word}}}}', stdin = 'in' }}",
+         [[stage]]\non = 'all'\nparallel = '50%'\n\
+         exec.script = 'echo $A; cat; echo $B'\nexec.stdin = 'in'\n\
+         exec.env.A = '{{{{word}}}}'\nexec.secret_env.B = 'tiger-12'",
         copy.display()
     );
     let file = demo.0.write("job.toml", &job.replace('\n', "\r\n"));
@@ -32,10 +34,10 @@ fn saved_work_runs_on_request_and_keeps_its_files() {
     assert!(kept.code == Some(1) && kept.error.contains("the schedule patch uses the artifact"), "{kept:?}");
 
     let ran = demo.print(&words("schedule run patch"));
-    assert!(ran.contains("h2  hidden\nh2  in\n") && fs::metadata(copy).unwrap().len() == 200_000, "{ran}");
+    assert!(ran.contains("h2  hidden\nh2  in***\n") && fs::metadata(copy).unwrap().len() == 200_000, "{ran}");
     let shown = demo.print(&words("schedule show patch"));
     let parts = ["last      job 1 SUCCESSFUL", "env       A", "parallel  50%", "on        all", "started job 1"];
-    assert!(parts.iter().all(|part| shown.contains(part)) && !shown.contains("env       A="), "{shown}");
+    assert!(parts.iter().all(|part| shown.contains(part)) && !shown.contains("tiger"), "{shown}");
 
     let file = demo.0.write("job.toml", "[[stage]]\non = 'h1'\nexec.shell = 'exit 3'");
     assert_eq!(demo.run(&["schedule", "add", "patch", "--job", &file]).code, Some(1));
