@@ -101,7 +101,7 @@ impl Notice {
             }
             Kind::HostLost => (format!("The host {host} is lost: {}", event.detail), json!({ "host": host })),
             Kind::Skipped => {
-                let text = format!("A run was skipped. Schedule {}", event.detail);
+                let text = format!("Schedule {}", event.detail);
                 (text, json!({ "schedule": word(), "detail": event.detail }))
             }
         };
