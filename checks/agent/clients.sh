@@ -133,6 +133,8 @@ hearsay service add hello --stack greeter --on h1 --soak 0s
 hearsay service stop hello
 hearsay batch run --count 3 --on all -- echo {}
 hearsay account add olga --no-password
+hearsay webhook add h1 http://127.0.0.1:9/ >/dev/null
+hearsay schedule add h1 --sync web --on all --cron @yearly --zone UTC
 # Nobody runs the commands that schemathesis makes up.
 for host in h1 h2; do kill -9 "$(<"$work/demo/$host/lock")"; done
 server=http://$(sed -n 's/^server = "\(.*\)"/\1/p' "$HEARSAY_LOGIN")

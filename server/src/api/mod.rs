@@ -6,6 +6,7 @@ mod advice;
 mod artifacts;
 mod batches;
 pub(crate) mod components;
+mod dry_run;
 mod events;
 mod fetched;
 pub(crate) mod hosts;
@@ -124,6 +125,7 @@ pub(crate) fn router(app: Arc<App>) -> Router {
     let guarded = table().into_iter().fold(Router::new(), |router, (path, methods)| router.route(path, methods));
     guarded
         .fallback(async || Problem::new(404, "no such route", "GET /api/openapi.json lists them"))
+        .layer(middleware::from_fn(dry_run::check))
         .layer(middleware::from_fn_with_state(Arc::clone(&app), access::check))
         .route("/api/login", post(login::login))
         .route("/healthz", get(async || "ok\n"))

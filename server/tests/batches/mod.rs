@@ -50,6 +50,21 @@ fn has_logs(data: &Path) -> bool {
 }
 
 #[tokio::test]
+async fn a_route_without_a_dry_run_refuses_one() {
+    let data = tempfile::tempdir().unwrap();
+    let server = start(data.path()).await;
+    let client = Client::login(&server, data.path()).await;
+    host(&client, "h1", "web").await;
+    let batch = json!({ "on": "all", "command": ["true"], "count": 1 });
+    for (method, path) in [("POST", "/api/batches?dry_run=true"), ("DELETE", "/api/hosts/h1?dry_run")] {
+        let (status, refusal) = client.send(method, path, &[], &batch).await;
+        assert_eq!((status, &refusal["field"]), (400, &json!("dry_run")), "{path}");
+    }
+    assert_eq!(client.send("POST", "/api/batches?dry_run=false", &[], &batch).await.1["id"], 1);
+    server.end().await;
+}
+
+#[tokio::test]
 async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;

@@ -1,0 +1,39 @@
+//! Refuses a dry run of a route that has none. The route would ignore the parameter, and act.
+
+use std::sync::LazyLock;
+
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use gossip_node::http::Problem;
+
+use super::openapi;
+
+/// The methods and paths that have the parameter.
+static ROUTES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
+    let (document, mut routes) = (openapi::document(), Vec::new());
+    for (path, methods) in document["paths"].as_object().into_iter().flatten() {
+        for (method, operation) in methods.as_object().into_iter().flatten() {
+            if operation["parameters"].as_array().into_iter().flatten().any(|it| it["name"] == "dry_run") {
+                routes.push((method.to_uppercase(), path.clone()));
+            }
+        }
+    }
+    routes
+});
+
+pub(super) async fn check(request: Request, next: Next) -> Response {
+    let (method, uri) = (request.method(), request.uri());
+    let mut parameters = uri.query().unwrap_or_default().split('&');
+    let is_wanted = parameters.any(|parameter| parameter.starts_with("dry_run") && parameter != "dry_run=false");
+    let is_it = |(known, path): &(String, String)| {
+        let (wanted, given) = (path.split('/'), uri.path().split('/'));
+        let fits = |(wanted, given): (&str, &str)| wanted == given || wanted.starts_with('{');
+        known == method.as_str() && wanted.clone().count() == given.clone().count() && wanted.zip(given).all(fits)
+    };
+    if is_wanted && !method.is_safe() && !ROUTES.iter().any(is_it) {
+        let detail = "this route has no dry run, and nothing was done: leave the parameter out to act";
+        return Problem::new(400, "not valid", detail).at("dry_run").into_response();
+    }
+    next.run(request).await
+}
