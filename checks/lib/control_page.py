@@ -1,4 +1,4 @@
-"""The web UI of a demo with six hosts, for the checks of updates and services."""
+"""The web UI of a demo with six hosts, for its checks."""
 
 import argparse
 import contextlib
@@ -20,14 +20,14 @@ class Page(Browser):
         # The checks send wrong input, and kill the server.
         return bool(error["source"] == "network")
 
-    def log_in(self, port: int, width: int, name: str, password: str) -> None:
+    def log_in(self, port: int, width: int, name: str, password: str, hosts: int = HOSTS) -> None:
         self.resize(width)
         self.open(f"http://127.0.0.1:{port}/")
         self.run("sessionStorage.clear()")
         self.order("/refresh", {})
         self.write(name=name, password=password)
         self.click("Log in")
-        self.see(f"{HOSTS} hosts")
+        self.see(f"{hosts} hosts")
 
 
 def proxy(scene: Scene, port: int, files: Path | None) -> int:
@@ -64,7 +64,7 @@ def proxy(scene: Scene, port: int, files: Path | None) -> int:
             for piece in iter(response.read1, b"") if content is None else [content]:
                 self.wfile.write(piece)
 
-        do_GET = do_POST = do_PUT = relay
+        do_GET = do_POST = do_PUT = do_DELETE = relay
 
     return serve(scene, Handler)
 

@@ -5,11 +5,12 @@ use gossip_node::http::{PageFile, page_routes};
 
 const SCRIPT: &str = "text/javascript";
 
-const FILES: [PageFile; 41] = [
+const FILES: [PageFile; 46] = [
     ("/", "text/html", include_str!("page/index.html")),
     ("/server.css", "text/css", include_str!("page/server.css")),
     ("/updates.css", "text/css", include_str!("page/updates.css")),
     ("/services.css", "text/css", include_str!("page/services.css")),
+    ("/overview.css", "text/css", include_str!("page/overview.css")),
     ("/app.js", SCRIPT, include_str!("page/app.js")),
     ("/api.js", SCRIPT, include_str!("page/api.js")),
     ("/texts.js", SCRIPT, include_str!("page/texts.js")),
@@ -46,6 +47,10 @@ const FILES: [PageFile; 41] = [
     ("/service-members.js", SCRIPT, include_str!("page/service-members.js")),
     ("/service-request.js", SCRIPT, include_str!("page/service-request.js")),
     ("/new-service.js", SCRIPT, include_str!("page/new-service.js")),
+    ("/overview.js", SCRIPT, include_str!("page/overview.js")),
+    ("/attention.js", SCRIPT, include_str!("page/attention.js")),
+    ("/batches.js", SCRIPT, include_str!("page/batches.js")),
+    ("/schedules.js", SCRIPT, include_str!("page/schedules.js")),
     ("/ask.js", SCRIPT, include_str!("page/ask.js")),
 ];
 

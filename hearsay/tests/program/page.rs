@@ -182,3 +182,30 @@ fn stages_show_their_names_options_dry_runs_and_skipped_hosts() {
     page.see("2 succeeded, 1 skipped");
     page.see("the host failed in stage 1");
 }
+
+#[test]
+fn the_overview_leads_to_the_failures_of_a_schedule_and_a_batch() {
+    if !require(&[need::CHROMIUM]) {
+        return;
+    }
+    let demo = Demo(Place::new(0));
+    demo.run(&["up", "3"]);
+    let mut page = demo.open();
+    demo.log_in(&mut page);
+    page.see("Nothing now or in the last 7 days");
+
+    let file = demo.0.write("job.toml", "[[stage]]\non = 'all'\nexec.shell = 'test $HEARSAY_HOST != h2'");
+    assert!(demo.succeeds(&["schedule", "add", "probe", "--job", &file, "--cron", "@yearly", "--zone", "UTC"]));
+    page.click("probe");
+    page.click("Pause");
+    page.see("Resume");
+    assert!(!demo.succeeds(&["schedule", "run", "probe"]));
+    assert!(!demo.succeeds(&["batch", "run", "--on", "all", "--count", "3", "--", "test", "{}", "!=", "1"]));
+    page.click("Overview");
+    page.see("on h2: exit code 1");
+    page.click("Batch 1");
+    page.see("2 successful");
+    page.click("Overview");
+    page.click("Dismiss past failures");
+    page.wait("on h2", false);
+}

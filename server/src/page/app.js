@@ -4,6 +4,7 @@ import { attempt, enter, followEvents, leave, needsEvents, session } from './api
 import { Account, Accounts } from './accounts.js'
 import { AddHost, Host, Hosts } from './hosts.js'
 import { Ask } from './ask.js'
+import { Batch, Batches } from './batches.js'
 import { Health } from './health.js'
 import { History } from './history.js'
 import { Job } from './job.js'
@@ -11,8 +12,10 @@ import { Jobs } from './jobs.js'
 import { NewPatch } from './new-patch.js'
 import { NewService } from './new-service.js'
 import { NewUpdate } from './new-update.js'
+import { Overview } from './overview.js'
 import { Patches } from './patches.js'
 import { Run } from './run.js'
+import { Schedule, Schedules } from './schedules.js'
 import { Service } from './service.js'
 import { Services } from './services.js'
 import { Update } from './update.js'
@@ -36,8 +39,8 @@ const Login = {
 }
 
 const menu = {
-  hosts: 'Hosts', run: 'Run', jobs: 'Jobs', updates: 'Updates', patches: 'Patches', services: 'Services', ask: 'Ask',
-  history: 'History', accounts: 'Accounts',
+  overview: 'Overview', hosts: 'Hosts', run: 'Run', jobs: 'Jobs', batches: 'Batches', schedules: 'Schedules',
+  updates: 'Updates', patches: 'Patches', services: 'Services', ask: 'Ask', history: 'History', accounts: 'Accounts',
 }
 
 function read() {
@@ -46,13 +49,15 @@ function read() {
   try {
     words = path.split('/').filter(Boolean).map(decodeURIComponent)
   } catch { /* A damaged address is that of the first view. */ }
-  const [view = 'hosts', first, second, third] = words
+  const [view = 'overview', first, second, third] = words
   const parameters = new URLSearchParams(query)
   const [component, props] = {
     hosts: first ? [Host, { name: first }] : [Hosts],
     add: [AddHost],
     run: [Run, { query: parameters }],
     jobs: first ? [Job, { id: first, stage: second, host: third }] : [Jobs],
+    batches: first ? [Batch, { id: first }] : [Batches, { query: parameters }],
+    schedules: first ? [Schedule, { name: first }] : [Schedules],
     updates: first === 'new' ? [NewUpdate, { query: parameters }]
       : first ? [Update, { id: first, host: second, family: view }] : [Updates, { query: parameters }],
     patches: first === 'new' ? [NewPatch, { query: parameters }]
@@ -62,7 +67,7 @@ function read() {
     health: [Health, { query: parameters }],
     history: [History, { query: parameters }],
     accounts: first ? [Account, { name: first }] : [Accounts],
-  }[view] ?? [Hosts]
+  }[view] ?? [Overview]
   const entry = { add: 'hosts', health: 'updates' }[view] ?? view
   const name = view === 'services' && second || first
   const title = [name, menu[entry]].filter(Boolean).join(' – ')

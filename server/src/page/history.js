@@ -5,7 +5,7 @@ import { clock, moment } from './texts.js'
 
 const EVENTS = 200
 
-const BAD = /dead|FAILED|disconnected|late|unknown|\.unhealthy|\.inconsistent|INCONSISTENT|\.rolling_back|ROLLED_BACK/
+const BAD = /dead|FAILED|disconnected|late|unknown|\.skipped|\.unhealthy|\.inconsistent|INCONSISTENT|\.rolling_back|ROLLED_BACK/
 const GOOD = /alive|\.connected|\.healthy|SUCCESSFUL/
 
 export const History = {

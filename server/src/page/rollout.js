@@ -1,8 +1,10 @@
 // The states of an update and of its hosts, in the words of the page.
 import { inOrder } from './texts.js'
 
-// Each state's word, and the class that gives it a colour and a sign.
+// Each state's word, also for those that only jobs have, and the class that gives it a colour and a sign.
 const STATES = {
+  PENDING: ['pending', 'PENDING'],
+  CANCELED: ['cancelled', 'CANCELED'],
   RUNNING: ['running', 'RUNNING'],
   SUCCESSFUL: ['successful', 'SUCCESSFUL'],
   FAILED: ['failed', 'FAILED'],

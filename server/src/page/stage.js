@@ -8,7 +8,7 @@ import { counted, deed, size, taskWord } from './texts.js'
 // Groups of each outcome that a click adds.
 const MORE = 100
 
-function plan({ parallel, tolerate, timeout }) {
+export function plan({ parallel, tolerate, timeout }) {
   return [parallel && `${parallel} at once`, tolerate && `${tolerate} may fail`, `at most ${timeout} each`]
     .filter(Boolean).join(', ')
 }
@@ -28,8 +28,21 @@ function settings({ action: { exec, file }, options }) {
   }).filter(([, value]) => value)
 }
 
+export const StageSettings = {
+  props: { row: Object },
+  setup: () => ({ clean, settings, size }),
+  template: `
+    <p v-if="settings(row).length" class="line settings">
+      <span v-for="[name, value] in settings(row)" class="label">{{ name }} <code>{{ clean(value) }}</code></span>
+    </p>
+    <details v-if="row.options.script !== undefined">
+      <summary>Script, {{ size(row.options.script_bytes) }}</summary>
+      <pre tabindex="0">{{ clean(row.options.script) }}</pre>
+    </details>`,
+}
+
 export const JobStage = {
-  components: { HostGroup, TaskLog },
+  components: { HostGroup, StageSettings, TaskLog },
   props: {
     stage: Object,
     jobName: String,
@@ -63,7 +76,7 @@ export const JobStage = {
     // The command of a step is internal.
     const action = row.step ?? deed(row.action)
     const more = state => { added[state] = (added[state] ?? 0) + MORE }
-    return { row, counts, sections, opened, more, action, clean, counted, plan, settings, size }
+    return { row, counts, sections, opened, more, action, clean, counted, plan }
   },
   template: `
     <section :id="'stage-' + row.number" class="stage" tabindex="-1">
@@ -74,13 +87,7 @@ export const JobStage = {
         <code v-else>{{ clean(action) }}</code>
       </h2>
       <p class="quiet">{{ counts }}; {{ plan(row) }}</p>
-      <p v-if="settings(row).length" class="line settings">
-        <span v-for="[name, value] in settings(row)" class="label">{{ name }} <code>{{ clean(value) }}</code></span>
-      </p>
-      <details v-if="row.options.script !== undefined">
-        <summary>Script, {{ size(row.options.script_bytes) }}</summary>
-        <pre tabindex="0">{{ clean(row.options.script) }}</pre>
-      </details>
+      <stage-settings :row="row"></stage-settings>
       <p v-if="row.action.file?.dry_run" class="warning">
         Dry run: this stage changes no file.
         <template v-if="row.output_hidden">

@@ -39,7 +39,8 @@ export const counted = (count, noun) => `${count} ${noun}${count === 1 ? '' : 's
 export const isOpen = ({ state }) => state === 'PENDING' || state === 'RUNNING'
 
 // A stage's action, as a line.
-export function deed({ exec, file, reboot }) {
+export function deed(action) {
+  const { exec, file, reboot } = action
   if (file) return `${file.dry_run ? 'compare' : 'write'} ${file.to}`
   if (reboot) return 'restart the machine'
   const { command } = exec

@@ -1,0 +1,112 @@
+// Finds what needs attention in the responses of the API.
+// A finding has `tone`, `state`, `title` and `link`, and may have `detail`. One about the past has its time as `at`.
+import { familyOf, isActive, nounOf, titleOf } from './rollout.js'
+import { pathOf } from './service-parts.js'
+import { counted, inOrder, presence } from './texts.js'
+
+// Most names in one finding.
+const NAMES = 5
+
+const SICK = { inconsistent: 'DOUBTFUL', unhealthy: 'FAILED' }
+const ENDS = { FAILED: 'FAILED', ROLLING_BACK: 'UNDONE', ROLLED_BACK: 'UNDONE', INCONSISTENT: 'DOUBTFUL' }
+
+export function groups(rows, key) {
+  const found = new Map()
+  for (const row of rows) found.set(key(row), [...found.get(key(row)) ?? [], row])
+  return [...found.values()]
+}
+
+export function some(names) {
+  const rest = names.length > NAMES ? ` and ${names.length - NAMES} more` : ''
+  return [...names].sort(inOrder).slice(0, NAMES).join(', ') + rest
+}
+
+const failed = finding => ({ tone: 'FAILED', state: 'failed', ...finding })
+
+function lostHosts(hosts) {
+  const lost = hosts.filter(host => !host.connected)
+  if (!lost.length) return []
+  const [{ name }] = lost
+  const finding = lost.length === 1
+    ? { title: `Host ${name}`, link: `#/hosts/${name}`, detail: presence(lost[0]) }
+    : { title: counted(lost.length, 'host'), link: '#/hosts', detail: some(lost.map(host => host.name)) }
+  return [{ tone: 'FAILED', state: 'not connected', ...finding }]
+}
+
+// `rows` are the components or members of one name, each with `host` and `state`.
+const sickness = (title, link, rows) => groups(rows.filter(row => row.state in SICK), row => row.state).map(same => {
+  const [{ state, reason, detail }] = same
+  const hosts = `on ${some(same.map(row => row.host))}`
+  return { tone: SICK[state], state, title, link, detail: [hosts, reason || detail].filter(Boolean).join(': ') }
+})
+
+const sickComponents = components => groups(components, row => row.name).flatMap(rows => {
+  const [{ name }] = rows
+  const title = name === '_patches' ? 'Patches' : `Component ${name}`
+  return sickness(title, `#/health?name=${encodeURIComponent(name)}`, rows)
+})
+
+// An update, a patch or an operation of a service. One that is still rolling back is not past.
+const badEnd = (title, link, row) => row?.state in ENDS ? [{
+  tone: ENDS[row.state],
+  state: row.state.toLowerCase().replace('_', ' '),
+  title,
+  link,
+  detail: row.reason,
+  at: isActive(row) ? undefined : row.ended_at,
+}] : []
+
+export const updateTitle = update =>
+  `${nounOf(update) === 'patch' ? 'Patch' : 'Update'} ${update.id}: ${titleOf(update)}`
+
+// Returns the jobs that are no part of an update, a patch or an operation. Those have findings of their own.
+export function ownJobs(jobs, { updates, services }) {
+  const parts = new Set([...updates, ...services.map(service => service.operation)].flatMap(row => row?.jobs ?? []))
+  return jobs.filter(job => !parts.has(job.id))
+}
+
+function cause({ reason, tasks = [] }) {
+  if (!tasks.length) return reason
+  const [{ reason: own, exit_code }] = tasks
+  return `on ${some([...new Set(tasks.map(task => task.host))])}: ${own ?? `exit code ${exit_code}`}`
+}
+
+// Jobs of the same name share a finding, so that a schedule's failures do not push the others out of sight.
+function failedJobs(data, since) {
+  const retried = new Set([...data.jobs.latest, ...data.jobs.failed].map(job => job.retry_of))
+  const jobs = ownJobs(data.jobs.failed, data).filter(job => job.ended_at > since && !retried.has(job.id))
+  return groups(jobs, job => job.name || job.id).map(([job, ...earlier]) => failed({
+    title: `Job ${job.id}: ${job.name || 'no name'}`,
+    link: `#/jobs/${job.id}`,
+    detail: cause(job),
+    more: earlier.length ? `Also failed: ${some(earlier.map(({ id }) => `job ${id}`))}` : undefined,
+    at: job.ended_at,
+  }))
+}
+
+const failing = (noun, link, rows) => rows.filter(row => row.state === 'failing')
+  .map(({ name, problem }) => failed({ state: 'failing', title: `${noun} ${name}`, link, detail: problem?.detail }))
+
+// Returns what is wrong now, and then what has gone wrong after `since`, the newest first.
+export function findings(data, since) {
+  const { hosts, components, services, updates, batches, schedules, sources, webhooks } = data
+  const all = [
+    ...lostHosts(hosts),
+    ...sickComponents(components),
+    ...services.flatMap(service => {
+      const [title, link] = [`Service ${service.name}`, `#/${pathOf(service)}`]
+      const operation = badEnd(`${title}: ${service.operation?.kind}`, link, service.operation)
+      return [...sickness(title, link, service.members), ...operation]
+    }),
+    ...failing('Source', '#/jobs', sources),
+    ...failing('Webhook', undefined, webhooks),
+    ...updates.flatMap(update => badEnd(updateTitle(update), `#/${familyOf(update)}/${update.id}`, update)),
+    ...failedJobs(data, since),
+    ...batches.filter(batch => batch.state === 'FAILED').map(({ id, reason, ended_at }) =>
+      failed({ title: `Batch ${id}`, link: `#/batches/${id}`, detail: reason, at: ended_at })),
+    ...schedules.filter(schedule => schedule.last_skip).map(({ name, last_skip: skip }) =>
+      ({ tone: 'WARNING', state: 'skipped', title: `Schedule ${name}`, link: `#/schedules/${name}`, ...skip })),
+  ]
+  const past = all.filter(finding => finding.at > since).sort((one, other) => other.at - one.at)
+  return [...all.filter(finding => !finding.at), ...past]
+}
