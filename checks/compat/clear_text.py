@@ -19,7 +19,8 @@ def upgrade(scene: Scene, url: str | None) -> None:
     data, job = folder / "demo/server", folder / "job.toml"
     script = f"test -e {folder}/may-run && echo script-secret $A $(cat) >{folder}/seen"
     job.write_text(
-        f'[[stage]]\non = "h1"\nexec = {{ script = "{script}", env = {{ A = "env-secret" }}, stdin = "stdin-secret" }}\n'
+        '[[stage]]\non = "h1"\n'
+        f'exec = {{ script = "{script}", env = {{ A = "env-secret" }}, stdin = "stdin-secret" }}\n'
         f'[[stage]]\non = "h1"\nfile = {{ to = "{folder}/db.conf", content = "file-secret" }}\n'
     )
     run(released, "job", "submit", job, env=demo.variables, code=1)

@@ -37,7 +37,7 @@ pub(crate) struct Chunk {
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ItemFilter {
-    #[serde(default, deserialize_with = "super::state_in_any_case")]
+    #[serde(default, deserialize_with = "super::jobs::state_in_any_case")]
     pub(crate) state: Option<State>,
     /// Lowest number.
     #[serde(default)]

@@ -96,7 +96,7 @@ impl Secrets for Batch {
 impl Secrets for Update {
     /// The options of a container have its variables.
     fn has_secrets(&self) -> bool {
-        !self.release.arguments.is_empty()
+        !self.release.arguments.is_empty() || self.inherited.as_ref().is_some_and(|it| !it.arguments.is_empty())
     }
 }
 
@@ -231,5 +231,30 @@ impl Store {
                 column.erase.iter().try_for_each(|sql| self.0.execute(sql, std::slice::from_ref(id)))
             })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use control::model::release::{Kind, Release};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_options_of_a_container_are_secret_also_when_inherited() {
+        let mut row = json!(Release::new("web", "1", Kind::Container));
+        let fields = json!({
+            "id": 1, "state": "FAILED", "ticket": "0123456789abcdef", "author": "a", "parallel": 1, "created_at": 0,
+            "jobs": [],
+        });
+        row.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        let has_secrets = |key: &str, value| {
+            let mut row = row.clone();
+            row[key] = value;
+            serde_json::from_value::<Update>(row).unwrap().has_secrets()
+        };
+        assert!(!has_secrets("arguments", json!([])) && has_secrets("arguments", json!(["-eA=b"])));
+        assert!(has_secrets("inherited", json!({ "services": [], "arguments": ["-eA=b"] })));
     }
 }

@@ -6,7 +6,9 @@ pub(crate) mod batches;
 mod copying;
 mod database;
 pub(crate) mod encryption;
+mod events;
 pub(crate) mod inbox;
+mod jobs;
 pub(crate) mod keys;
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -23,21 +25,19 @@ pub(crate) mod webhooks;
 
 use std::collections::BTreeMap;
 
-use control::engine::{Change, Effect, Engine, Former, Saved, SavedJob};
-use control::fleet::{self, Decisions, Event, Fleet};
-use control::model::action::Action;
-use control::model::batch::BatchId;
-use control::model::duration;
+use control::engine::{Change, Effect, Engine, Saved};
+use control::fleet::{self, Decisions, Fleet};
 use control::model::host::Host;
-use control::model::job::{Job, JobId, State, Task};
+use control::model::job::JobId;
 use control::model::options::JobOptions;
 use control::model::time::{Now, Time};
-use serde::{Deserialize as _, Deserializer, de};
 
 use crate::Error;
 use database::{Database, Row, Value, params};
 pub(crate) use database::{Failure, Place, Result};
-use rows::{EVENT, HOST, JOB, STAGE, TASK, number, some_number, word};
+pub(crate) use events::{EventFilter, Kinds};
+pub(crate) use jobs::JobFilter;
+use rows::{HOST, number, some_number, word};
 
 /// Changes of the tables since version 0, in order.
 const MIGRATIONS: [&str; 5] = [
@@ -53,13 +53,6 @@ pub(crate) const FIRST_ENCRYPTED: usize = 5;
 
 /// Finds the schema version. There is no such row before the first migration.
 const VERSION_QUERY: &str = "SELECT value FROM meta WHERE name = 'schema'";
-
-/// The condition for events that release 5318529 can parse.
-const RELEASED_KINDS: &str =
-    "AND what IN ('job.submitted', 'job.started', 'job.cancelled', 'job.ended', 'task.started',
-    'task.ended', 'task.late', 'order.unknown', 'host.enrolled', 'host.removed', 'host.labelled', 'host.connected',
-    'host.disconnected', 'host.alive', 'host.dead', 'account.added', 'account.changed', 'account.removed',
-    'token.added', 'token.removed')";
 
 /// Most jobs that are deleted at once.
 pub(crate) const JOBS_MAX: usize = 100;
@@ -143,62 +136,6 @@ pub(crate) enum Purpose {
     Join { cluster: String, host: Option<String>, uses_left: u64 },
     /// It was the key of a host that somebody removed.
     Removed,
-}
-
-/// Choice of jobs.
-#[derive(Debug, Default, serde::Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct JobFilter {
-    #[serde(default, deserialize_with = "state_in_any_case")]
-    pub(crate) state: Option<State>,
-    pub(crate) host: Option<String>,
-    pub(crate) author: Option<String>,
-    /// Without it the jobs of batches are left out.
-    pub(crate) batch: Option<BatchId>,
-    pub(crate) after: Option<u64>,
-    pub(crate) limit: Option<u64>,
-}
-
-/// Choice of events.
-#[derive(Debug, Clone, Default, serde::Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct EventFilter {
-    pub(crate) job: Option<JobId>,
-    pub(crate) host: Option<String>,
-    pub(crate) who: Option<String>,
-    pub(crate) after: Option<u64>,
-    pub(crate) before: Option<u64>,
-    #[serde(default, deserialize_with = "time_or_duration")]
-    pub(crate) since: Option<Time>,
-    pub(crate) limit: Option<u64>,
-    #[serde(default)]
-    pub(crate) follow: bool,
-    /// True if a quiet stream has empty lines, which keep proxies from closing it.
-    #[serde(default)]
-    pub(crate) heartbeat: bool,
-    pub(crate) kinds: Option<Kinds>,
-}
-
-/// Without a choice there are only the kinds of events that release 5318529 can parse.
-#[derive(Debug, Clone, Copy, serde::Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Kinds {
-    All,
-}
-
-fn state_in_any_case<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<State>, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    let name = text.to_ascii_uppercase().replace("CANCELLED", "CANCELED");
-    let states = [State::Pending, State::Running, State::Successful, State::Failed, State::Canceled];
-    let unknown = || de::Error::custom(format!("{text:?} is none of {}", states.map(State::name).join(", ")));
-    states.into_iter().find(|state| state.name() == name).map(Some).ok_or_else(unknown)
-}
-
-/// Reads a time in milliseconds, or a duration before now.
-fn time_or_duration<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<Time>, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    let ago = |duration| Time(crate::driver::wall().0.saturating_sub(Time(0).after(duration).0));
-    text.parse().map(Time).or_else(|_| duration::parse(&text).map(ago)).map(Some).map_err(de::Error::custom)
 }
 
 /// Parses the row of [`VERSION_QUERY`].
@@ -345,114 +282,8 @@ impl Store {
         Ok(Loaded { saved, options, fleet, expected: self.expected_hosts()? })
     }
 
-    fn expected_hosts(&self) -> Result<Vec<String>> {
-        let sql = "SELECT name FROM host WHERE (SELECT what FROM event WHERE event.host = host.name
-                     AND what IN (?1, 'host.connected', 'host.enrolled', 'task.started')
-                     ORDER BY id DESC LIMIT 1) IS DISTINCT FROM ?1";
-        self.all(sql, params![crate::driver::LOST], |row| row.get(0))
-    }
-
     pub(crate) fn hosts(&self) -> Result<Vec<Host>> {
         self.all(&format!("SELECT {HOST} FROM host ORDER BY name"), &[], rows::host)
-    }
-
-    /// Returns a job with its stages and tasks.
-    pub(crate) fn job(&self, id: JobId) -> Result<Option<SavedJob>> {
-        let Some(job) = self.job_row(id)? else { return Ok(None) };
-        let stages = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 ORDER BY number");
-        let tasks = format!("SELECT {TASK} FROM task WHERE job_id = ?1 ORDER BY stage, host");
-        let stages = self.all(&stages, params![word(id)], |row| rows::stage(&self.0, row))?;
-        Ok(Some(SavedJob { job, stages, tasks: self.all(&tasks, params![word(id)], rows::task)? }))
-    }
-
-    /// Returns a job without its stages.
-    pub(crate) fn job_row(&self, id: JobId) -> Result<Option<Job>> {
-        let sql = format!("SELECT {JOB} FROM job WHERE id = ?1 AND is_removed = 0");
-        let Some(job) = self.one(&sql, params![word(id)], rows::job)? else { return Ok(None) };
-        Ok(Some(Job { request_hash: job.request_hash.map(|hash| self.0.decrypt_hash(hash)).transpose()?, ..job }))
-    }
-
-    /// Returns the action of a job's first stage, unless its key is missing.
-    pub(crate) fn first_action(&self, id: JobId) -> Result<Option<Action>> {
-        let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = 1";
-        Ok(self.one(sql, params![word(id)], |row| self.0.readable_json(row, 0))?.flatten())
-    }
-
-    pub(crate) fn options(&self, id: JobId) -> Result<JobOptions> {
-        let sql = "SELECT options FROM job_options WHERE job_id = ?1";
-        Ok(self.one(sql, params![word(id)], |row| self.0.decrypt_json(row, 0))?.unwrap_or_default())
-    }
-
-    /// Returns one task with its job and its stage.
-    pub(crate) fn job_around(&self, task: Task) -> Result<Option<SavedJob>> {
-        let job = self.job_row(task.job)?;
-        let sql = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 AND number = ?2");
-        let stages = self.all(&sql, params![word(task.job), task.stage], |row| rows::stage(&self.0, row))?;
-        Ok(job.map(|job| SavedJob { job, stages, tasks: vec![task] }))
-    }
-
-    /// Returns the states of a host's tasks in a job.
-    pub(crate) fn task_states(&self, job: JobId, host: &str) -> Result<Vec<State>> {
-        let sql = "SELECT state FROM task WHERE host = ?1 AND job_id = ?2";
-        self.all(sql, params![host, word(job)], |row| rows::from_name(row, 0))
-    }
-
-    /// Returns the hosts on which a task of a job has this state, in order.
-    pub(crate) fn hosts_in_state(&self, job: JobId, state: State) -> Result<Vec<String>> {
-        let sql = "SELECT DISTINCT host FROM task WHERE job_id = ?1 AND state = ?2 ORDER BY host";
-        self.all(sql, params![word(job), state.name()], |row| row.get(0))
-    }
-
-    /// Returns the job that is a retry of this one, if there is any.
-    pub(crate) fn retry_of(&self, id: JobId) -> Result<Option<JobId>> {
-        self.one("SELECT id FROM job WHERE retry_of = ?1", params![word(id)], |row| number(row, 0))
-    }
-
-    /// Returns jobs that an account sees, the newest first.
-    pub(crate) fn jobs(&self, filter: &JobFilter, limit: u64, account: &str) -> Result<Vec<Job>> {
-        // Each of these has its index.
-        let of_batch = if filter.batch.is_some() { "batch_id = ?7" } else { "batch_id IS NULL AND ?7 IS NULL" };
-        let sql = format!(
-            "SELECT {JOB} FROM job WHERE id < ?1 AND (?2 IS NULL OR state = ?2) AND (?3 IS NULL OR author = ?3)
-             AND (?4 IS NULL OR EXISTS (SELECT 1 FROM task WHERE task.host = ?4 AND task.job_id = job.id))
-             AND {of_batch} AND is_removed = 0 AND {} ORDER BY id DESC LIMIT ?5",
-            accounts::sees_job("?6", "job.id")
-        );
-        let JobFilter { state, host, author, batch, after, limit: _ } = filter;
-        let (after, batch) = (after.map_or(i64::MAX, word), batch.map(word));
-        self.all(&sql, params![after, state.map(State::name), author, host, word(limit), account, batch], rows::job)
-    }
-
-    /// Returns the job of a request, with the hash of its body.
-    pub(crate) fn request(&self, author: &str, key: &str) -> Result<Option<(JobId, String)>> {
-        let sql = "SELECT id, request_hash FROM job WHERE author = ?1 AND request_key = ?2";
-        self.one(sql, params![author, key], |row| Ok((number(row, 0)?, self.0.decrypt_hash(row.get(1)?)?)))
-    }
-
-    /// Returns the task of an order.
-    pub(crate) fn former(&self, host: &str, order: u64) -> Result<Option<Former>> {
-        let sql = format!("SELECT {TASK} FROM task WHERE host = ?1 AND order_number = ?2");
-        let Some(task) = self.one(&sql, params![host, word(order)], rows::task)? else { return Ok(None) };
-        let sql = "SELECT cancelled_at FROM job WHERE id = ?1";
-        let cancelled_at = self.one(sql, params![word(task.job)], |row| some_number(row, 0))?;
-        Ok(Some(Former { task, is_cancelled: cancelled_at.flatten().is_some() }))
-    }
-
-    /// Returns a task of a job: the one that started last there, or else the first one. Without a host it is that of the only host, and
-    /// there is none if the job has several.
-    pub(crate) fn task(&self, job: JobId, host: Option<&str>, stage: Option<u32>) -> Result<Option<Task>> {
-        let sql = format!(
-            "SELECT {TASK} FROM task WHERE job_id = ?1 AND (?3 IS NULL OR stage = ?3) AND (host = ?2
-               OR ?2 IS NULL AND NOT EXISTS (SELECT 1 FROM task AS other WHERE other.job_id = ?1 AND other.host <> task.host))
-             ORDER BY CASE WHEN order_number IS NULL THEN -stage ELSE stage END DESC LIMIT 1"
-        );
-        self.one(&sql, params![word(job), host, stage], rows::task)
-    }
-
-    /// Returns the highest order number that a host of this name ever had.
-    pub(crate) fn used_order(&self, host: &str) -> Result<u64> {
-        let sql = "SELECT max(order_number) FROM task WHERE host = ?1";
-        Ok(self.one(sql, params![host], |row| some_number(row, 0))?.flatten().unwrap_or(0))
     }
 
     /// Returns the name of the host whose agent has this key.
@@ -474,34 +305,6 @@ impl Store {
             };
             Ok(Token { hash: hash.to_owned(), purpose, expires_at: Time(number(row, 5)?) })
         })
-    }
-
-    /// Returns events that an account sees after a number, the oldest first. Without a number these are the newest.
-    pub(crate) fn events(&self, filter: &EventFilter, limit: u64, account: &str) -> Result<Vec<Event>> {
-        let EventFilter { job, host, who, after, before, since, .. } = filter;
-        let order = if after.is_some() { "ASC" } else { "DESC" };
-        // With `IS NULL OR` the database would not use its index.
-        let of_job = if job.is_some() { "job_id = ?2" } else { "(?2 IS NULL OR job_id = ?2)" };
-        let of_host = if host.is_some() { "host = ?3" } else { "(?3 IS NULL OR host = ?3)" };
-        let of_kind = filter.kinds.map_or(RELEASED_KINDS, |_| "");
-        let sql = format!(
-            "SELECT {EVENT} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host} {of_kind}
-             AND (?4 IS NULL OR who = ?4) AND at >= ?8 AND {} ORDER BY id {order} LIMIT ?5",
-            accounts::sees_event("?6")
-        );
-        let (first, last) = (word(after.unwrap_or(0)), before.map_or(i64::MAX, word));
-        let params =
-            params![first, job.map(word), host, who, word(limit), account, last, since.map_or(0, |it| word(it.0))];
-        let mut events = self.all(&sql, params, rows::event)?;
-        if after.is_none() {
-            events.reverse();
-        }
-        Ok(events)
-    }
-
-    /// Returns the number of the last event.
-    pub(crate) fn last_event(&self) -> Result<u64> {
-        Ok(self.one("SELECT max(id) FROM event", &[], |row| some_number(row, 0))?.flatten().unwrap_or(0))
     }
 
     /// Returns the hash of an account's password.

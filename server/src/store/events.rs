@@ -1,0 +1,89 @@
+//! Reads the history.
+
+use control::fleet::Event;
+use control::model::duration;
+use control::model::job::JobId;
+use control::model::time::Time;
+use serde::{Deserialize as _, Deserializer, de};
+
+use super::database::{Result, params};
+use super::rows::{self, EVENT, some_number, word};
+use super::{Store, accounts};
+
+/// The condition for events that release 5318529 can parse.
+const RELEASED_KINDS: &str =
+    "AND what IN ('job.submitted', 'job.started', 'job.cancelled', 'job.ended', 'task.started',
+    'task.ended', 'task.late', 'order.unknown', 'host.enrolled', 'host.removed', 'host.labelled', 'host.connected',
+    'host.disconnected', 'host.alive', 'host.dead', 'account.added', 'account.changed', 'account.removed',
+    'token.added', 'token.removed')";
+
+/// Choice of events.
+#[derive(Debug, Clone, Default, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct EventFilter {
+    pub(crate) job: Option<JobId>,
+    pub(crate) host: Option<String>,
+    pub(crate) who: Option<String>,
+    pub(crate) after: Option<u64>,
+    pub(crate) before: Option<u64>,
+    #[serde(default, deserialize_with = "time_or_duration")]
+    pub(crate) since: Option<Time>,
+    pub(crate) limit: Option<u64>,
+    #[serde(default)]
+    pub(crate) follow: bool,
+    /// True if a quiet stream has empty lines, which keep proxies from closing it.
+    #[serde(default)]
+    pub(crate) heartbeat: bool,
+    pub(crate) kinds: Option<Kinds>,
+}
+
+/// Without a choice there are only the kinds of events that release 5318529 can parse.
+#[derive(Debug, Clone, Copy, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Kinds {
+    All,
+}
+
+/// Reads a time in milliseconds, or a duration before now.
+fn time_or_duration<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<Time>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let ago = |duration| Time(crate::driver::wall().0.saturating_sub(Time(0).after(duration).0));
+    text.parse().map(Time).or_else(|_| duration::parse(&text).map(ago)).map(Some).map_err(de::Error::custom)
+}
+
+impl Store {
+    /// Returns events that an account sees after a number, the oldest first. Without a number these are the newest.
+    pub(crate) fn events(&self, filter: &EventFilter, limit: u64, account: &str) -> Result<Vec<Event>> {
+        let EventFilter { job, host, who, after, before, since, .. } = filter;
+        let order = if after.is_some() { "ASC" } else { "DESC" };
+        // With `IS NULL OR` the database would not use its index.
+        let of_job = if job.is_some() { "job_id = ?2" } else { "(?2 IS NULL OR job_id = ?2)" };
+        let of_host = if host.is_some() { "host = ?3" } else { "(?3 IS NULL OR host = ?3)" };
+        let of_kind = filter.kinds.map_or(RELEASED_KINDS, |_| "");
+        let sql = format!(
+            "SELECT {EVENT} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host} {of_kind}
+             AND (?4 IS NULL OR who = ?4) AND at >= ?8 AND {} ORDER BY id {order} LIMIT ?5",
+            accounts::sees_event("?6")
+        );
+        let (first, last) = (word(after.unwrap_or(0)), before.map_or(i64::MAX, word));
+        let params =
+            params![first, job.map(word), host, who, word(limit), account, last, since.map_or(0, |it| word(it.0))];
+        let mut events = self.all(&sql, params, rows::event)?;
+        if after.is_none() {
+            events.reverse();
+        }
+        Ok(events)
+    }
+
+    /// Returns the number of the last event.
+    pub(crate) fn last_event(&self) -> Result<u64> {
+        Ok(self.one("SELECT max(id) FROM event", &[], |row| some_number(row, 0))?.flatten().unwrap_or(0))
+    }
+
+    pub(super) fn expected_hosts(&self) -> Result<Vec<String>> {
+        let sql = "SELECT name FROM host WHERE (SELECT what FROM event WHERE event.host = host.name
+                     AND what IN (?1, 'host.connected', 'host.enrolled', 'task.started')
+                     ORDER BY id DESC LIMIT 1) IS DISTINCT FROM ?1";
+        self.all(sql, params![crate::driver::LOST], |row| row.get(0))
+    }
+}

@@ -1,0 +1,137 @@
+//! Reads jobs, with their stages and tasks.
+
+use control::engine::{Former, SavedJob};
+use control::model::action::Action;
+use control::model::batch::BatchId;
+use control::model::job::{Job, JobId, State, Task};
+use control::model::options::JobOptions;
+use serde::{Deserialize as _, Deserializer, de};
+
+use super::database::{Result, params};
+use super::rows::{self, JOB, STAGE, TASK, number, some_number, word};
+use super::{Store, accounts};
+
+/// Choice of jobs.
+#[derive(Debug, Default, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct JobFilter {
+    #[serde(default, deserialize_with = "state_in_any_case")]
+    pub(crate) state: Option<State>,
+    pub(crate) host: Option<String>,
+    pub(crate) author: Option<String>,
+    /// Without it the jobs of batches are left out.
+    pub(crate) batch: Option<BatchId>,
+    pub(crate) after: Option<u64>,
+    pub(crate) limit: Option<u64>,
+}
+
+pub(super) fn state_in_any_case<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> std::result::Result<Option<State>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let name = text.to_ascii_uppercase().replace("CANCELLED", "CANCELED");
+    let states = [State::Pending, State::Running, State::Successful, State::Failed, State::Canceled];
+    let unknown = || de::Error::custom(format!("{text:?} is none of {}", states.map(State::name).join(", ")));
+    states.into_iter().find(|state| state.name() == name).map(Some).ok_or_else(unknown)
+}
+
+impl Store {
+    /// Returns a job with its stages and tasks.
+    pub(crate) fn job(&self, id: JobId) -> Result<Option<SavedJob>> {
+        let Some(job) = self.job_row(id)? else { return Ok(None) };
+        let stages = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 ORDER BY number");
+        let tasks = format!("SELECT {TASK} FROM task WHERE job_id = ?1 ORDER BY stage, host");
+        let stages = self.all(&stages, params![word(id)], |row| rows::stage(&self.0, row))?;
+        Ok(Some(SavedJob { job, stages, tasks: self.all(&tasks, params![word(id)], rows::task)? }))
+    }
+
+    /// Returns a job without its stages.
+    pub(crate) fn job_row(&self, id: JobId) -> Result<Option<Job>> {
+        let sql = format!("SELECT {JOB} FROM job WHERE id = ?1 AND is_removed = 0");
+        let Some(job) = self.one(&sql, params![word(id)], rows::job)? else { return Ok(None) };
+        Ok(Some(Job { request_hash: job.request_hash.map(|hash| self.0.decrypt_hash(hash)).transpose()?, ..job }))
+    }
+
+    /// Returns the action of a job's first stage, unless its key is missing.
+    pub(crate) fn first_action(&self, id: JobId) -> Result<Option<Action>> {
+        let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = 1";
+        Ok(self.one(sql, params![word(id)], |row| self.0.readable_json(row, 0))?.flatten())
+    }
+
+    pub(crate) fn options(&self, id: JobId) -> Result<JobOptions> {
+        let sql = "SELECT options FROM job_options WHERE job_id = ?1";
+        Ok(self.one(sql, params![word(id)], |row| self.0.decrypt_json(row, 0))?.unwrap_or_default())
+    }
+
+    /// Returns one task with its job and its stage.
+    pub(crate) fn job_around(&self, task: Task) -> Result<Option<SavedJob>> {
+        let job = self.job_row(task.job)?;
+        let sql = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 AND number = ?2");
+        let stages = self.all(&sql, params![word(task.job), task.stage], |row| rows::stage(&self.0, row))?;
+        Ok(job.map(|job| SavedJob { job, stages, tasks: vec![task] }))
+    }
+
+    /// Returns the states of a host's tasks in a job.
+    pub(crate) fn task_states(&self, job: JobId, host: &str) -> Result<Vec<State>> {
+        let sql = "SELECT state FROM task WHERE host = ?1 AND job_id = ?2";
+        self.all(sql, params![host, word(job)], |row| rows::from_name(row, 0))
+    }
+
+    /// Returns the hosts on which a task of a job has this state, in order.
+    pub(crate) fn hosts_in_state(&self, job: JobId, state: State) -> Result<Vec<String>> {
+        let sql = "SELECT DISTINCT host FROM task WHERE job_id = ?1 AND state = ?2 ORDER BY host";
+        self.all(sql, params![word(job), state.name()], |row| row.get(0))
+    }
+
+    /// Returns the job that is a retry of this one, if there is any.
+    pub(crate) fn retry_of(&self, id: JobId) -> Result<Option<JobId>> {
+        self.one("SELECT id FROM job WHERE retry_of = ?1", params![word(id)], |row| number(row, 0))
+    }
+
+    /// Returns jobs that an account sees, the newest first.
+    pub(crate) fn jobs(&self, filter: &JobFilter, limit: u64, account: &str) -> Result<Vec<Job>> {
+        // Each of these has its index.
+        let of_batch = if filter.batch.is_some() { "batch_id = ?7" } else { "batch_id IS NULL AND ?7 IS NULL" };
+        let sql = format!(
+            "SELECT {JOB} FROM job WHERE id < ?1 AND (?2 IS NULL OR state = ?2) AND (?3 IS NULL OR author = ?3)
+             AND (?4 IS NULL OR EXISTS (SELECT 1 FROM task WHERE task.host = ?4 AND task.job_id = job.id))
+             AND {of_batch} AND is_removed = 0 AND {} ORDER BY id DESC LIMIT ?5",
+            accounts::sees_job("?6", "job.id")
+        );
+        let JobFilter { state, host, author, batch, after, limit: _ } = filter;
+        let (after, batch) = (after.map_or(i64::MAX, word), batch.map(word));
+        self.all(&sql, params![after, state.map(State::name), author, host, word(limit), account, batch], rows::job)
+    }
+
+    /// Returns the job of a request, with the hash of its body.
+    pub(crate) fn request(&self, author: &str, key: &str) -> Result<Option<(JobId, String)>> {
+        let sql = "SELECT id, request_hash FROM job WHERE author = ?1 AND request_key = ?2";
+        self.one(sql, params![author, key], |row| Ok((number(row, 0)?, self.0.decrypt_hash(row.get(1)?)?)))
+    }
+
+    /// Returns the task of an order.
+    pub(crate) fn former(&self, host: &str, order: u64) -> Result<Option<Former>> {
+        let sql = format!("SELECT {TASK} FROM task WHERE host = ?1 AND order_number = ?2");
+        let Some(task) = self.one(&sql, params![host, word(order)], rows::task)? else { return Ok(None) };
+        let sql = "SELECT cancelled_at FROM job WHERE id = ?1";
+        let cancelled_at = self.one(sql, params![word(task.job)], |row| some_number(row, 0))?;
+        Ok(Some(Former { task, is_cancelled: cancelled_at.flatten().is_some() }))
+    }
+
+    /// Returns a task of a job: the one that started last there, or else the first one. Without a host it is that of the only host, and
+    /// there is none if the job has several.
+    pub(crate) fn task(&self, job: JobId, host: Option<&str>, stage: Option<u32>) -> Result<Option<Task>> {
+        let sql = format!(
+            "SELECT {TASK} FROM task WHERE job_id = ?1 AND (?3 IS NULL OR stage = ?3) AND (host = ?2
+               OR ?2 IS NULL AND NOT EXISTS (SELECT 1 FROM task AS other WHERE other.job_id = ?1 AND other.host <> task.host))
+             ORDER BY CASE WHEN order_number IS NULL THEN -stage ELSE stage END DESC LIMIT 1"
+        );
+        self.one(&sql, params![word(job), host, stage], rows::task)
+    }
+
+    /// Returns the highest order number that a host of this name ever had.
+    pub(crate) fn used_order(&self, host: &str) -> Result<u64> {
+        let sql = "SELECT max(order_number) FROM task WHERE host = ?1";
+        Ok(self.one(sql, params![host], |row| some_number(row, 0))?.flatten().unwrap_or(0))
+    }
+}
