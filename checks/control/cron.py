@@ -14,7 +14,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 from zoneinfo import ZoneInfo
 
-from cronsim import CronSim, CronSimError
+from cronsim import CronSim, CronSimError  # type: ignore[import-not-found]
 
 from lib.demo import Demo
 from lib.harness import Failure, Scene, equal, expect, main, run

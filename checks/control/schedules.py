@@ -120,6 +120,6 @@ def crowd(scene: Scene) -> None:
 
 # The server of PostgreSQL is always one of this run, never one from the caller's environment.
 if sys.argv[-1] != "inside":
-    os.execv(postgres := Path(__file__).resolve().parents[1] / "lib/postgres", [postgres, *sys.argv, "inside"])
+    os.execv(postgres := str(Path(__file__).resolve().parents[1] / "lib/postgres"), [postgres, *sys.argv, "inside"])
 sys.argv.pop()
 main(sqlite, postgresql, crowd)

@@ -12,7 +12,7 @@ import threading
 import time
 from typing import Any
 
-from standardwebhooks.webhooks import Webhook
+from standardwebhooks.webhooks import Webhook  # type: ignore[import-not-found]
 
 from lib.demo import EXAMPLE, Demo
 from lib.harness import Scene, equal, expect, free_port, main, run, until, wait_for

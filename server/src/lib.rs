@@ -172,9 +172,7 @@ impl Server {
         let (fingerprint, tls) = (tls.as_ref().map(Certificate::fingerprint), tls.map(watch::Sender::new));
         let place = Place::new(database, &data)?;
         let start = opening::Start { is_new_identity, erase_unreadable: options.erase_unreadable };
-        let same = place.clone();
-        let opened = spawn_blocking(move || opening::open(&same, start)).await;
-        let (store, saved, reader) = opened.map_err(|error| Error(format!("cannot open the database: {error}")))??;
+        let (store, saved, reader) = opening::open(place.clone(), start).await?;
 
         let (http_listener, http) = bind(http).await?;
         let keyring = if join.is_empty() && keyring.is_none() { Some(presence::own_keyring(&data)?) } else { keyring };
@@ -207,11 +205,8 @@ impl Server {
         let engine = Driver::new(store, saved, data, inputs, finished, Arc::clone(&shared));
         let saver = driver.clone();
         let thread = start_threads(engine, lock, move || driver::save_logs(logs, &saver))?;
-        let mut servers = JoinSet::new();
+        let mut servers = start_own_work(&app);
         servers.spawn(sessions);
-        servers.spawn(files::clean(Arc::clone(&app)));
-        servers.spawn(schedules::run(Arc::clone(&app)));
-        servers.spawn(integrations::webhooks::run(Arc::clone(&app)));
         let router = api::router(Arc::clone(&app));
         servers.spawn(listener::serve(http_listener, tls.as_ref().map(watch::Sender::subscribe), router));
         servers.spawn(presence::watch(gossip.clone(), driver.clone(), shared));
@@ -268,6 +263,15 @@ impl Server {
         // Without a goodbye: the members know a server that returns soon.
         let _ = self.gossip.stop().await;
     }
+}
+
+/// Starts the tasks that nobody asks for, and that never end.
+fn start_own_work(app: &Arc<App>) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(files::clean(Arc::clone(app)));
+    tasks.spawn(schedules::run(Arc::clone(app)));
+    tasks.spawn(integrations::webhooks::run(Arc::clone(app)));
+    tasks
 }
 
 /// Starts the thread that saves logs, and that of the driver, which holds the lock and is returned.

@@ -3,11 +3,12 @@
 use std::path::Path;
 
 use server_base::folder::write_secret;
+use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use crate::store::encryption::Unreadable;
 use crate::store::{self, Loaded, Place, Store};
-use crate::{Error, driver, files, secret};
+use crate::{Error, driver, files, logs, secret};
 
 /// File in the data folder with the password of the first account.
 pub(crate) const FIRST_PASSWORD: &str = "first-password";
@@ -23,8 +24,13 @@ pub(crate) struct Start {
     pub(crate) erase_unreadable: bool,
 }
 
-/// Opens the database for the driver, with what the engine needs, and for readers. It waits, so a task must not call it.
-pub(crate) fn open(place: &Place, start: Start) -> Result<(Store, Loaded, Store), Error> {
+/// Opens the database for the driver, with what the engine needs, and for readers.
+pub(crate) async fn open(place: Place, start: Start) -> Result<(Store, Loaded, Store), Error> {
+    let opened = spawn_blocking(move || open_blocking(&place, start)).await;
+    opened.map_err(|error| Error(format!("cannot open the database: {error}")))?
+}
+
+fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), Error> {
     let data = &place.data;
     // All of these are written after the tables.
     let was_used = [FIRST_PASSWORD, "keyring", "logs", "snapshot"].iter().any(|name| data.join(name).exists());
@@ -42,8 +48,12 @@ pub(crate) fn open(place: &Place, start: Start) -> Result<(Store, Loaded, Store)
     }
     let mut unreadable = store.unreadable().map_err(failed)?;
     if let Some(erased) = unreadable.take_if(|_| start.erase_unreadable) {
-        store.erase_unreadable().map_err(failed)?;
-        warn!("erased what could not be decrypted: {}", name_rows(&erased));
+        for job in erased.rows.get("job").into_iter().flatten().filter_map(|job| job.parse().ok()) {
+            logs::remove(data, job).map_err(|error| Error(format!("cannot delete the logs of job {job}: {error}")))?;
+        }
+        let detail = format!("for lack of their key: {}", name_rows(&erased));
+        store.erase_unreadable(driver::wall(), &detail).map_err(failed)?;
+        warn!("erased {detail}");
     }
     let saved = store.load().map_err(|error| match &unreadable {
         Some(unreadable) => Error(format!("some open work cannot go on: {}", describe(unreadable))),
@@ -64,11 +74,11 @@ fn name_rows(unreadable: &Unreadable) -> String {
     unreadable.rows.iter().map(list).collect::<Vec<_>>().join("; ")
 }
 
-fn describe(unreadable: &Unreadable) -> String {
+pub(crate) fn describe(unreadable: &Unreadable) -> String {
     let keys: Vec<String> = unreadable.keys.iter().map(|path| path.display().to_string()).collect();
     format!(
         "the key {} is missing, so these cannot be decrypted and stay as they are: {}. Copy the key from the former \
-         data folder or from a backup, and restart. If it is lost, start once with --erase-unreadable",
+         data folder or from a backup, and restart the server. If it is lost, start once with --erase-unreadable",
         keys.join(" or "),
         name_rows(unreadable)
     )

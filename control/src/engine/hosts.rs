@@ -7,6 +7,7 @@ use super::{Answer, Change, Effect, Engine, Enrolment, Host, Place, Problem, Ref
 use crate::model::action::Action;
 use crate::model::event::What;
 use crate::model::host::LABELS_MAX;
+use crate::model::job::JobId;
 use crate::model::time::Now;
 use crate::model::{host, text};
 
@@ -134,7 +135,7 @@ impl Engine {
 
     /// Deletes a host if there is one with this name. Its open tasks fail, and its session ends.
     fn drop_host(&mut self, now: Now, name: &str, reason: &str) {
-        self.fail_all(now, name, &format!("{name} {reason}"));
+        self.fail_all(now, name, self.last_job, &format!("{name} {reason}"));
         if let Some(host) = self.hosts.remove(name) {
             self.timers.stop(&Timer::Dead(name.to_owned()));
             self.save(Change::RemoveHost(name.to_owned()));
@@ -144,9 +145,10 @@ impl Engine {
         }
     }
 
-    /// Fails all open tasks of a host, also those whose turn has not come.
-    pub(super) fn fail_all(&mut self, now: Now, name: &str, reason: &str) {
-        let places: Vec<Place> = self.jobs.values().flat_map(|job| job.open_tasks(|task| task.host == name)).collect();
+    /// Fails all open tasks of a host in the jobs up to `last`, also those whose turn has not come.
+    pub(super) fn fail_all(&mut self, now: Now, name: &str, last: JobId, reason: &str) {
+        let places: Vec<Place> =
+            self.jobs.range(..=last).flat_map(|(_, job)| job.open_tasks(|task| task.host == name)).collect();
         for place in places {
             self.give_up(now, place, reason.to_owned());
         }

@@ -20,7 +20,7 @@ impl Engine {
     pub fn load_with(now: Now, saved: Saved, mut options: BTreeMap<JobId, JobOptions>) -> Self {
         let Saved { hosts, jobs, last_job, last_event } = saved;
         let hosts = hosts.into_iter().map(|row| (row.name.clone(), Host::new(now, row))).collect();
-        let mut engine = Self { hosts, last_job, last_event, ..Self::default() };
+        let mut engine = Self { hosts, last_job, last_loaded: last_job, last_event, ..Self::default() };
         for job in jobs {
             let options = options.remove(&job.job.id).unwrap_or_default();
             engine.load_job(now, job, options);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::{Map, Value};
 
 use super::action::Action;
@@ -58,10 +58,10 @@ pub struct HostOptions {
     #[serde(skip_serializing_if = "is_default")]
     pub cwd: Option<String>,
     /// `exec`: environment variables. Their values are secret.
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(deserialize_with = "variables", skip_serializing_if = "is_default")]
     pub env: BTreeMap<String, String>,
     /// `exec`: further environment variables, whose values are also masked in the output.
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(deserialize_with = "variables", skip_serializing_if = "is_default")]
     pub secret_env: BTreeMap<String, String>,
     /// `exec`: standard input, which is secret.
     #[serde(rename = "stdin_base64", with = "base64_option", skip_serializing_if = "is_default")]
@@ -221,6 +221,18 @@ impl HostOptions {
     }
 }
 
+/// Reads variables. Unlike serde's own errors, these quote no value.
+pub(super) fn variables<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
+    let Value::Object(variables) = Value::deserialize(deserializer)? else {
+        return Err(de::Error::custom("variables need names and values, as in { NAME = \"value\" }"));
+    };
+    let read = |(name, value): (String, Value)| match value {
+        Value::String(value) => Ok((name, value)),
+        _ => Err(de::Error::custom(format!("the value of {} needs quotes", text::clean(&name, text::NAME_MAX)))),
+    };
+    variables.into_iter().map(read).collect()
+}
+
 fn is_account_separator(character: char) -> bool {
     character == ':' || character.is_control()
 }
@@ -305,6 +317,13 @@ mod tests {
         assert_eq!(Work::from_json(&json).unwrap(), Work { action: exec(), options });
         assert_eq!(Work::json(&exec(), &HostOptions::default()), r#"{"exec":{"command":["id"]}}"#);
         assert!(Work::from_json(r#"{"exec":{"command":["id"],"nice":5}}"#).is_err());
+    }
+
+    #[test]
+    fn no_error_quotes_the_value_of_a_variable() {
+        for json in [r#"{"env":"A=4711"}"#, r#"{"secret_env":{"A":4711}}"#, r#"{"env":["A=4711"]}"#] {
+            assert!(!serde_json::from_str::<HostOptions>(json).unwrap_err().to_string().contains("4711"), "{json}");
+        }
     }
 
     #[test]

@@ -75,9 +75,9 @@ struct ExecFields {
     script_name: Option<String>,
     args: Option<Vec<String>>,
     env_file: Option<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "super::options::variables")]
     env: BTreeMap<String, String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "super::options::variables")]
     secret_env: BTreeMap<String, String>,
     user: Option<String>,
     cwd: Option<String>,

@@ -38,7 +38,12 @@ pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Re
     if options.stdout_only {
         task.hold_errors();
     }
-    let end = launch(exec, None, options, task);
+    let mut end = launch(exec, None, options, task);
+    if options.stdout_only && matches!(end, Ok(0)) && task.has_masked() {
+        end = Err("the command succeeded, but masking a secret has changed its output: use --env for that"
+            .to_owned()
+            .into());
+    }
     if !matches!(end, Ok(0)) {
         task.release_errors();
     }

@@ -21,6 +21,7 @@ pub(super) struct Mask {
     found: Vec<Range<usize>>,
     /// True if the last byte before `held` was of a secret.
     is_within: bool,
+    pub(super) has_replaced: bool,
 }
 
 impl Mask {
@@ -37,7 +38,15 @@ impl Mask {
         }
         let secrets = NFA::builder().prefilter(false).build(lines).expect("an order is far below the library's limits");
         let start = secrets.start_state(Anchored::No).expect("this kind of automaton has both starts");
-        Some(Self { secrets, start, state: start, held: Vec::new(), found: Vec::new(), is_within: false })
+        Some(Self {
+            secrets,
+            start,
+            state: start,
+            held: Vec::new(),
+            found: Vec::new(),
+            is_within: false,
+            has_replaced: false,
+        })
     }
 
     /// Takes output, and returns what is certain by now.
@@ -72,6 +81,7 @@ impl Mask {
             output.extend(&self.held[at..secret.start]);
             if secret.start > 0 || !self.is_within {
                 output.extend(REPLACEMENT);
+                self.has_replaced = true;
             }
             at = secret.end.min(length);
         }

@@ -90,6 +90,12 @@ impl<'a> Task<'a> {
         self.append(&held.unwrap_or_default());
     }
 
+    /// Returns whether the log differs from the output, since that had a secret.
+    pub(super) fn has_masked(&mut self) -> bool {
+        self.flush();
+        self.masks.as_ref().is_some_and(|[mask, _]| mask.has_replaced)
+    }
+
     fn append(&mut self, bytes: &[u8]) {
         if !bytes.is_empty() {
             self.tail.extend(&bytes[bytes.len().saturating_sub(TAIL_MAX)..]);

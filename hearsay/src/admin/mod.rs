@@ -48,12 +48,12 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Host(host::Command),
     /// Run a command on hosts, and print its output. Ctrl-C cancels it.
-    Exec(exec::Arguments),
+    Exec(Box<exec::Arguments>),
     /// Run a command for each of many items, on whichever host is free.
     #[command(subcommand)]
     Batch(batch::Command),
     /// Copy a file or folder to hosts.
-    Put(put::Arguments),
+    Put(Box<put::Arguments>),
     /// Copy files or folders from hosts.
     Get(get::Arguments),
     /// Restart machines, all at once without --parallel, and wait until they are back.

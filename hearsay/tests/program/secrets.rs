@@ -14,6 +14,11 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
     let batch = demo.run(&[&["batch", "run", "--count", "1", "--stdout-only"], &flags[..], &[failing]].concat());
     let printed = batch.out + &batch.error;
     assert!(printed.contains("out ***") && printed.contains("error ***"), "{printed}");
+    let changed =
+        demo.run(&[&["batch", "run", "--count", "1", "--stdout-only"], &flags[..], &["echo $TOKEN"]].concat());
+    assert!(changed.code == Some(1) && changed.error.contains("has changed its output"), "{changed:?}");
+    demo.print(&["batch", "rm", "2"]);
+    assert!(!demo.print(&["history"]).contains("echo $TOKEN\n"));
     assert!(demo.print(&["job", "show", "1"]).contains("PLAIN TOKEN"));
     let found = clean("grep").args(["-rl", "-e", "tiger-lily"]).arg(demo.0.path("demo/server")).output().unwrap();
     assert_eq!((found.status.code(), found.stdout.as_slice()), (Some(1), &b""[..]));

@@ -49,8 +49,8 @@ async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Res
     let view = |(name, webhook): (String, Option<Webhook>)| match webhook {
         Some(webhook) => app.view_webhook(&webhook),
         None => {
-            let detail = "the key that decrypts its settings is missing: see the server's log, or add it again";
-            json!({ "name": name, "state": "failing", "problem": { "at": wall(), "detail": detail } })
+            let health::Report { state, problem, .. } = app.webhooks.report(&name);
+            json!({ "name": name, "state": state, "problem": problem })
         }
     };
     Ok(Json(app.read(Store::webhooks).await?.into_iter().map(view).collect()))

@@ -37,6 +37,8 @@ const UNFINISHED: &str = "restore-unfinished";
 struct Manifest {
     format: u32,
     created_at: Time,
+    #[serde(default)]
+    last_job: u64,
 }
 
 /// What a backup has.

@@ -59,8 +59,8 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Bac
     restored
 }
 
-pub(super) fn is_backup(file: &Path) -> bool {
-    open(file).and_then(|mut archive| read_manifest(&mut archive.entries()?)).is_ok()
+pub(super) fn manifest_of(file: &Path) -> Option<Manifest> {
+    open(file).and_then(|mut archive| read_manifest(&mut archive.entries()?)).ok()
 }
 
 fn open(file: &Path) -> io::Result<Archive<Input>> {

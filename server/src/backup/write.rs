@@ -10,10 +10,12 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use tar::{Builder, Header};
 
-use super::{Backup, DATABASE_NOTE, FORMAT, MANIFEST, Manifest, OWN_DATABASE, check_complete, last_database, restore};
+use super::{
+    Backup, DATABASE_NOTE, FORMAT, MANIFEST, Manifest, OWN_DATABASE, check_complete, last_database, note, restore,
+};
 use crate::driver::wall;
 use crate::store::{Place, Store};
-use crate::{Error, IDENTITY, files};
+use crate::{Error, IDENTITY, files, opening};
 
 /// Writes a backup of the server with this data folder and the URL of its database, if it has one. The server may be
 /// running. The file is private, and is replaced only by a complete backup.
@@ -23,17 +25,29 @@ use crate::{Error, IDENTITY, files};
 pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Backup, Error> {
     let place = Place::new(database, data)?;
     check_source(&place)?;
-    let file = &check_target(data, file)?;
+    let (file, earlier) = &check_target(data, file)?;
     let unwritten = |error| Error(format!("cannot write the backup {}: {error}", file.display()));
     let scratch = Scratch::beside(file).map_err(unwritten)?;
     let (created_at, unreadable) = (wall(), |error| Error(format!("cannot copy the database {place}: {error}")));
-    let mut snapshot = Store::snapshot(&place, &scratch.folder).map_err(unreadable)?;
+    let source = Store::open_source(&place).map_err(unreadable)?;
+    if let Some(lost) = source.unreadable().map_err(unreadable)? {
+        return Err(Error(format!("a backup would be incomplete, so none is written: {}", opening::describe(&lost))));
+    }
+    let mut snapshot = source.snapshot(&place, &scratch.folder).map_err(unreadable)?;
     let contents = snapshot.contents().map_err(unreadable)?;
+    if let Some(newer) = earlier.as_ref().map(|it| it.last_job).filter(|&newer| newer > contents.last_job) {
+        return Err(Error(format!(
+            "{} has jobs up to {newer}, but the database {place} only up to {}. If that is the right one, move the file \
+             away",
+            file.display(),
+            contents.last_job
+        )));
+    }
 
     let draft = Draft::named(scratch.folder.join("archive"), file).map_err(unwritten)?;
     let tar = Builder::new(GzEncoder::new(BufWriter::new(draft.file()), Compression::fast()));
     let mut archive = Archive { tar, data, last_job: contents.last_job, files: 0, artifacts: BTreeSet::new() };
-    let manifest = serde_json::json!(Manifest { format: FORMAT, created_at }).to_string();
+    let manifest = serde_json::json!(Manifest { format: FORMAT, created_at, last_job: contents.last_job }).to_string();
     archive.append(Path::new(MANIFEST), manifest.len() as u64, manifest.as_bytes()).map_err(unwritten)?;
     archive.add(Path::new("")).map_err(unwritten)?;
     let gone = snapshot.drop_artifacts(|name| archive.artifacts.contains(Path::new(name.as_str())));
@@ -57,19 +71,21 @@ fn check_source(place: &Place) -> Result<(), Error> {
         Err(error) => return Err(Error(format!("cannot read {data}: {error}. Run this as the server's user or root"))),
     }
     check_complete(&place.data)?;
-    match last_database(&place.data).filter(|last| (last == OWN_DATABASE) != place.is_sqlite()) {
+    match last_database(&place.data).filter(|last| *last != note(place)) {
         None => Ok(()),
-        Some(last) if place.is_sqlite() => Err(Error(format!(
-            "the server of {data} uses the database {last}: give its URL in HEARSAY_DATABASE or with --database"
+        Some(last) if last == OWN_DATABASE => Err(Error(format!(
+            "the server of {data} was last started with SQLite, not {place}: start it with that database, or leave \
+             out --database and HEARSAY_DATABASE"
         ))),
-        Some(_) => Err(Error(format!(
-            "the server of {data} uses SQLite, not {place}: leave out --database and HEARSAY_DATABASE"
+        Some(last) => Err(Error(format!(
+            "the server of {data} uses the database {last}, not {place}: give its URL in HEARSAY_DATABASE or with \
+             --database"
         ))),
     }
 }
 
-/// Returns the path to write. For a symbolic link it is that of the file behind it.
-fn check_target(data: &Path, file: &Path) -> Result<PathBuf, Error> {
+/// Returns the path to write, which is behind any symbolic link, and the manifest of the backup that is there.
+fn check_target(data: &Path, file: &Path) -> Result<(PathBuf, Option<Manifest>), Error> {
     let refuse = |problem| Err(Error(format!("{} {problem}: name another file for the backup", file.display())));
     if file == Path::new("-") || fs::metadata(file).is_ok_and(|target| !target.is_file()) {
         return refuse("is not a regular file");
@@ -79,10 +95,11 @@ fn check_target(data: &Path, file: &Path) -> Result<PathBuf, Error> {
     if folders.is_ok_and(|(folder, data)| folder.starts_with(data)) {
         return refuse("is in the data folder");
     }
-    if fs::metadata(&target).is_ok_and(|old| old.len() > 0) && !restore::is_backup(&target) {
+    let earlier = restore::manifest_of(&target);
+    if earlier.is_none() && fs::metadata(&target).is_ok_and(|old| old.len() > 0) {
         return refuse("exists, and is not a backup of a server");
     }
-    Ok(target)
+    Ok((target, earlier))
 }
 
 /// A private folder for the copy of the database and the unfinished archive. It is deleted with this value.

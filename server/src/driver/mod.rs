@@ -35,7 +35,7 @@ use tracing::{error, warn};
 
 use crate::feed::Feed;
 use crate::logs::{self, Log};
-use crate::store::{self, Loaded, Store, Write};
+use crate::store::{self, Loaded, Store, Write, accounts};
 use absences::Absences;
 pub(crate) use absences::LOST;
 use failed_logins::FailedLogins;
@@ -179,18 +179,7 @@ impl Driver {
             Message::RollBack(who, id, reply) => self.roll_back(who, id, reply)?,
             Message::Preview(update, reply) => drop(reply.send(self.fleet.preview(&update))),
             Message::Batch(message, reply) => self.take_batch(message, reply)?,
-            Message::Access(who, change, reply) => {
-                // An earlier change may forbid this one.
-                self.flush();
-                if let Some(refusal) = self.store.refuse(&change)? {
-                    let _ = reply.send(Err(refusal));
-                    return Ok(());
-                }
-                if let Some((what, detail)) = change.event() {
-                    self.fleet.handle_input(self.now(), Input::Note { who, what, detail });
-                }
-                self.writes.push((Write::Access(change), reply));
-            }
+            Message::Access(who, change, reply) => self.change_access(who, change, reply)?,
             Message::Artifact(change, reply) => self.change_artifact(change, reply)?,
             Message::Schedule(change, notes, reply) => self.change_schedule(change, notes, reply),
             Message::Inbox(message) => self.take_inbox(message)?,
@@ -244,6 +233,20 @@ impl Driver {
         self.last += 1;
         self.waiting.insert(self.last, waiting);
         self.fleet.handle_input(self.now(), request(self.last));
+    }
+
+    fn change_access(&mut self, who: String, change: accounts::Change, reply: Reply<Answer>) -> store::Result<()> {
+        // An earlier change may forbid this one.
+        self.flush();
+        if let Some(refusal) = self.store.refuse(&change)? {
+            let _ = reply.send(Err(refusal));
+            return Ok(());
+        }
+        if let Some((what, detail)) = change.event() {
+            self.fleet.handle_input(self.now(), Input::Note { who, what, detail });
+        }
+        self.writes.push((Write::Access(change), reply));
+        Ok(())
     }
 
     fn change_artifact(&mut self, change: store::artifacts::Change, reply: Reply<Answer>) -> store::Result<()> {

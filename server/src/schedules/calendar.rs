@@ -65,6 +65,13 @@ fn parse(expression: &str) -> Result<Cron, String> {
         [_] => return Err(wrong(&"has one field")),
         _ => return Err(wrong(&format_args!("has {} fields", fields.len()))),
     };
+    // Cron would take `*/90` for the first value alone, and not for every 90 minutes.
+    for (field, values) in fields.iter().rev().zip([7, 12, 31, 24, 60, 60]) {
+        let mut steps = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
+        if let Some(step) = steps.find(|&step| step > values) {
+            return Err(wrong(&format_args!("has the step {step} in a field that begins again after {values}")));
+        }
+    }
     let rule = if is_fixed { FixedTimeRule::All } else { FixedTimeRule::NoWildcard };
     let parser =
         CronParser::builder().year(Year::Disallowed).dom_and_dow(needs_both_days).fixed_time_rule(rule).build();
@@ -145,5 +152,10 @@ mod tests {
             let detail = CronCalendar::new(cron, zone).err().unwrap().detail;
             assert!(detail.contains(expected), "{cron} {zone}: {detail}");
         }
+    }
+
+    #[test]
+    fn a_step_beyond_its_field_is_refused() {
+        assert!(parse("*/90 * * * *").unwrap_err().contains("step 90") && parse("0 */36 * * *").is_err());
     }
 }

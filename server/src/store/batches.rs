@@ -72,6 +72,13 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             put(database, "batch_event", 1, "event_id, batch_id", params![word(*event), word(*id)])
         }
         Change::Remove(id) => {
+            let sql = "UPDATE event SET detail = ?2
+                       WHERE what = 'batch.started' AND id IN (SELECT event_id FROM batch_event WHERE batch_id = ?1)";
+            database.execute(sql, params![word(*id), format!("batch {id}")])?;
+            // The clean-up deletes its jobs, except the newest of all.
+            let sql = "SELECT id FROM job WHERE batch_id = ?1 AND id = (SELECT max(id) FROM job)";
+            let newest = database.one(sql, params![word(*id)], |row| number(row, 0))?;
+            newest.iter().try_for_each(|&job| super::removal::write(database, job))?;
             let sql = "UPDATE batch SET is_removed = 1, request_key = NULL, content = '' WHERE id = ?1";
             database.execute(sql, params![word(*id)])
         }

@@ -72,16 +72,22 @@ fn copy_table(from: &Database, to: &Database, table: &str, columns: &[String], k
 }
 
 impl Store {
-    /// Writes the state of a database at one moment into a new SQLite file in a folder, and opens that. It delays no
-    /// server.
-    pub(crate) fn snapshot(place: &Place, folder: &Path) -> Result<Self> {
-        let (from, target) = (Database::open_reader(place)?, Place::sqlite(folder));
-        version(&from)?;
-        let ids = from.key_ids()?;
-        if let Some(key) = ids.last().filter(|_| !ids.iter().any(|id| from.keys.has(id))) {
-            let key = from.keys.path(key);
+    /// Opens a database of any earlier version for reading, unless it belongs to another data folder.
+    pub(crate) fn open_source(place: &Place) -> Result<Self> {
+        let source = Database::open_reader(place)?;
+        version(&source)?;
+        let ids = source.key_ids()?;
+        if let Some(key) = ids.last().filter(|_| !ids.iter().any(|id| source.keys.has(id))) {
+            let key = source.keys.path(key);
             return Err(Failure(format!("its key {} is missing, so it belongs to another data folder", key.display())));
         }
+        Ok(Self(source))
+    }
+
+    /// Writes the state of this database at one moment into a new SQLite file in a folder, and opens that. It delays no
+    /// server.
+    pub(crate) fn snapshot(self, place: &Place, folder: &Path) -> Result<Self> {
+        let (from, target) = (self.0, Place::sqlite(folder));
         if place.is_sqlite() {
             from.execute("VACUUM INTO ?1", params![target.to_string()])?;
             return Database::open(&target).map(Self);

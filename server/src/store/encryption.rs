@@ -7,6 +7,7 @@ use control::model::action::{Action, ActionView};
 use control::model::batch::Batch;
 use control::model::options::{HostOptions, JobOptions};
 use control::model::step::Step;
+use control::model::time::Time;
 use control::model::update::Update;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -14,7 +15,7 @@ use serde::de::DeserializeOwned;
 use super::Store;
 use super::database::{Database, Result, Row, Value, params};
 use super::keys::PREFIX;
-use super::rows::{self, json, put};
+use super::rows::{self, json, put, word};
 
 /// Most jobs or updates that the migration rewrites in one transaction.
 const PAGE: u32 = 200;
@@ -223,10 +224,12 @@ impl Store {
         Ok((!found.rows.is_empty()).then_some(found))
     }
 
-    /// Erases what [`unreadable`](Self::unreadable) returns.
-    pub(crate) fn erase_unreadable(&mut self) -> Result<()> {
-        let rows = self.0.unreadable_rows()?;
+    /// Erases what [`unreadable`](Self::unreadable) returns, and records that. No engine may be running.
+    pub(crate) fn erase_unreadable(&mut self, now: Time, detail: &str) -> Result<()> {
+        let (rows, event) = (self.0.unreadable_rows()?, self.last_event()? + 1);
         self.0.transaction(|| {
+            let sql = "INSERT INTO event (id, at, who, what, detail) VALUES (?1, ?2, 'server', 'server.erased', ?3)";
+            self.0.execute(sql, params![word(event), word(now.0), detail])?;
             rows.iter().try_for_each(|(column, id, _)| {
                 column.erase.iter().try_for_each(|sql| self.0.execute(sql, std::slice::from_ref(id)))
             })

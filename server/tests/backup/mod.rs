@@ -9,7 +9,7 @@ use server::{Backup, Config, Error, Server};
 use tokio::task::spawn_blocking;
 
 use crate::batches::{host, next_item, upload};
-use crate::support::{Client, database, sqlite_config, start};
+use crate::support::{Client, Session, database, sqlite_config, start};
 
 async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup, Error> {
     let (data, file) = (data.to_owned(), file.to_owned());
@@ -33,14 +33,7 @@ fn assert_refused(result: Result<Backup, Error>, expected: &str) {
     assert!(error.contains(expected), "{error}");
 }
 
-#[tokio::test]
-async fn a_restored_server_has_everything_and_repeats_nothing() {
-    let (data, backups) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let mut agent = host(&client, "h1", "web").await;
-    let mut session = agent.session(0, &[]).await.unwrap();
-    let artifact = upload(&client, b"content").await;
+async fn make_history(client: &Client, session: &mut Session) {
     let job = json!({ "stage": [{ "on": "h1", "exec": { "script": "echo secret" } }] });
     assert_eq!(client.send("POST", "/api/jobs", &[], &job).await.0, 202);
     let order = session.order().await.number;
@@ -52,6 +45,29 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
         let labels = json!({ "labels": { "n": number.to_string() } });
         assert_eq!(client.send("PATCH", "/api/hosts/h1", &[], &labels).await.0, 200);
     }
+}
+
+async fn back_up_twice(data: &Path, file: &Path) {
+    for _ in 0..2 {
+        let backup = back_up(data, database::url(data), file).await.unwrap();
+        assert_eq!((backup.hosts, backup.last_job, backup.warnings.len()), (1, 2, 0));
+    }
+    assert_eq!(names(file.parent().unwrap()), ["server.tar.gz"]);
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let empty = tempfile::tempdir().unwrap();
+    start(empty.path()).await.end().await;
+    assert_refused(back_up(empty.path(), database::url(empty.path()), file).await, "has jobs up to 2");
+}
+
+#[tokio::test]
+async fn a_restored_server_has_everything_and_repeats_nothing() {
+    let (data, backups) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let server = start(data.path()).await;
+    let client = Client::login(&server, data.path()).await;
+    let mut agent = host(&client, "h1", "web").await;
+    let mut session = agent.session(0, &[]).await.unwrap();
+    let artifact = upload(&client, b"content").await;
+    make_history(&client, &mut session).await;
     let batch = json!({ "on": "all", "command": ["echo", "{}"], "items": ["a", "b", "c"] });
     assert_eq!(client.send("POST", "/api/batches", &[], &batch).await.0, 202);
     let (order, _) = next_item(&mut session).await;
@@ -62,12 +78,7 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
     let before = read(&client).await;
 
     let file = backups.path().join("server.tar.gz");
-    for _ in 0..2 {
-        let backup = back_up(data.path(), database::url(data.path()), &file).await.unwrap();
-        assert_eq!((backup.hosts, backup.last_job, backup.warnings.len()), (1, 2, 0));
-    }
-    assert_eq!(names(backups.path()), ["server.tar.gz"]);
-    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    back_up_twice(data.path(), &file).await;
     session.succeed(order, 0).await;
     let (order, item) = next_item(&mut session).await;
     assert_eq!(item, "b");
@@ -93,11 +104,17 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
         let client = Client { http: server.http(), token: client.token.clone() };
         assert_eq!(read(&client).await, before);
         agent.token.server = server.agents().to_owned();
-        let _session = agent.session(order, &[]).await.unwrap();
+        assert_eq!(client.exec(&["echo", "new", "job", "3"]).await, 3);
+        let mut session = agent.session(order, &[]).await.unwrap();
+        assert_eq!(
+            next_item(&mut session).await,
+            (order + 1, "3".to_owned()),
+            "a new job waits for its host, and runs"
+        );
         client.ended(2).await;
         let batch = client.get("/api/batches/1").await;
         assert_eq!((&batch["state"], &batch["running"]), (&json!("CANCELED"), &json!(0)), "{batch}");
-        assert_eq!(client.exec(&["true"]).await, 3, "no item has started again");
+        assert_eq!(client.exec(&["true"]).await, 4, "no item has started again");
         server.end().await;
     }
 }

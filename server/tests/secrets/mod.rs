@@ -140,6 +140,9 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     }
     assert_eq!(submit(&client, &job()).await.0, 409, "it must not run again");
     assert_eq!(client.get(&format!("/api/jobs/{plain}")).await["id"], plain);
+    let (folder, url, backups) = (data.path().to_owned(), database::url(data.path()), tempfile::tempdir().unwrap());
+    let backup = tokio::task::spawn_blocking(move || server::back_up(&folder, url, &backups.path().join("backup")));
+    assert!(backup.await.unwrap().unwrap_err().to_string().contains("a backup would be incomplete"));
     let (_, later) = client.send("POST", "/api/jobs", &[], &job()).await;
     server.end().await;
 
@@ -161,6 +164,8 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     let server = Server::start_with(config(data.path()), options).await.unwrap();
     let client = Client { http: server.http(), ..client };
     assert_eq!(client.get("/api/jobs").await.as_array().unwrap().len(), 1);
+    assert!(client.get("/api/events?kinds=all").await.to_string().contains("for lack of their key: job 1, 3"));
+    assert!(!data.path().join("logs/1").exists());
     assert_eq!(client.exec(&["true"]).await, 4);
     server.end().await;
 }

@@ -36,7 +36,13 @@ pub struct Selection<'a> {
 pub struct Level(Pattern);
 
 fn pattern(what: &str, text: &str) -> Result<Pattern, String> {
-    Pattern::new(text)
+    // The library would take these for plain characters, and so not match what rsync and a shell do.
+    if text.contains('\\') || text.split_once("[:").is_some_and(|(_, rest)| rest.contains(":]")) {
+        return Err(format!(
+            "{what} has `\\` or a class such as `[:digit:]`: write `[*]` for a plain `*`, and `[0-9]`"
+        ));
+    }
+    Pattern::new(&text.replace("[^", "[!"))
         .map_err(|error| format!("{what} has an invalid pattern: {}. For a plain `[`, write `[[]`", error.msg))
 }
 
@@ -99,7 +105,7 @@ impl<'a> Selection<'a> {
             "." | ".." => Err(format!("`path` has `{name}` at its end or after a wildcard: write the folder's name")),
             "**" if is_pattern => Err("`path` has `**`: write `*` for each level, or get the whole folder".to_owned()),
             _ if is_pattern => pattern("`path`", name).map(Level),
-            _ => pattern("`path`", &Pattern::escape(name)).map(Level),
+            _ => Pattern::new(&Pattern::escape(name)).map(Level).map_err(|error| error.to_string()),
         };
         let levels = rest.split('/').filter(|name| !name.is_empty()).map(level).collect::<Result<_, _>>()?;
         Ok(Self { base: Path::new(base), levels })
@@ -132,11 +138,13 @@ mod tests {
             ("a/**/*.log", "a/b/c.log", false, true),
             ("logs/", "a/logs", true, true),
             ("logs/", "a/logs", false, false),
+            ("log.[^a-z]", "log.1", false, true),
+            ("log.[^a-z]", "log.z", false, false),
         ] {
             let exclusions = Exclusions::new(&[pattern.to_owned()]).unwrap();
             assert_eq!(exclusions.has(Path::new(path), is_folder), expected, "{pattern} {path}");
         }
-        for pattern in ["", "/", "./a", "a//b", "a[", "a**"] {
+        for pattern in ["", "/", "./a", "a//b", "a[", "a**", "*.[[:digit:]]", "a\\*"] {
             assert!(Exclusions::new(&[pattern.to_owned()]).is_err(), "{pattern}");
         }
     }

@@ -40,7 +40,7 @@ pub(in crate::admin) async fn read(
         }
         match frame {
             None => return Ok(stages),
-            Some(Frame::Stage(stage)) => stages.push((stage, Vec::new())),
+            Some(Frame::Stage(stage)) => stages.push((*stage, Vec::new())),
             Some(frame) => collector.add(frame),
         }
         if collector.memory > MEMORY_MAX {

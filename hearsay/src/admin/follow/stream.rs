@@ -34,7 +34,7 @@ pub(crate) struct Filter {
 #[derive(Debug)]
 pub(in crate::admin) enum Frame {
     Job(Job),
-    Stage(Stage),
+    Stage(Box<Stage>),
     Task(Task),
     Output { host: String, data: Vec<u8> },
     Gap { host: String, bytes: u64 },
@@ -156,7 +156,7 @@ impl Position {
             Line { job: Some(job), .. } => Some(Frame::Job(job)),
             Line { stage: Some(stage), .. } if stage.number > self.stage => {
                 *self = Self { stage: stage.number, ..Self::default() };
-                Some(Frame::Stage(stage))
+                Some(Frame::Stage(Box::new(stage)))
             }
             Line { task: Some(task), .. } if !self.ended.contains(&task.host) => {
                 if !task.state.is_open() {

@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgGroup};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{PATH, show};
 use crate::admin::exposure::PrivateFile;
 use crate::admin::job_file;
 use crate::admin::patch::apply;
-use crate::client::Client;
+use crate::client::{Client, encode, parse};
 use crate::error::Error;
+use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[group(skip)]
@@ -60,6 +61,13 @@ impl Arguments {
         let Self { name, cron, zone, replace, job, param, sync, patch: _, apply } = self;
         let (mut body, dry_run) = (json!({ "name": name, "cron": cron, "zone": zone }), apply.rollout.dry_run);
         let path = |dry_run| format!("{PATH}?replace={replace}&dry_run={dry_run}");
+        let old =
+            if replace && cron.is_none() { client.get(&format!("{PATH}/{}", encode(&name))).await.ok() } else { None };
+        if let Some(old) = old.and_then(|old| parse::<Value>(&old).ok()?["cron"].as_str().map(output::escape)) {
+            output::complain(format_args!(
+                "warning: {name} is due at `{old}`. Without --cron and --zone its replacement runs only on request"
+            ));
+        }
         if let Some(file) = job {
             let (mut spec, mut contents) = job_file::read(&file, &param)?;
             if !dry_run {

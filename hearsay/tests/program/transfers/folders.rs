@@ -76,3 +76,12 @@ fn the_old_files_come_back_if_the_runner_dies_during_the_check() {
         assert_eq!(fs::read(&surplus).unwrap(), b"e");
     }
 }
+
+#[test]
+fn a_private_file_that_replaces_a_public_one_draws_a_warning() {
+    let demo = Demo::up("1");
+    write(&demo, "new/key", b"2", 0o600);
+    write(&demo, "app/key", b"1", 0o644);
+    let put = demo.print(&["put", &path(&demo, "new"), &path(&demo, "app"), "--on", "h1"]);
+    assert!(put.contains("warning: key is private (mode 600)"), "{put}");
+}

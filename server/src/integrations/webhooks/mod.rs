@@ -43,21 +43,21 @@ const UNSAVED_MAX: u64 = 10_000;
 /// Keeps a task running for each webhook, for as long as the server runs.
 pub(crate) async fn run(app: Arc<App>) {
     let mut changed = app.shared.feed.webhooks.subscribe();
-    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, (Webhook, AbortHandle)>::new());
+    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, (Option<Webhook>, AbortHandle)>::new());
     loop {
         let Ok(stored) = app.read(Store::webhooks).await else {
             sleep(PAUSE).await;
             continue;
         };
-        let wanted: Vec<Webhook> = stored.into_iter().filter_map(|(_, webhook)| webhook).collect();
-        for (name, (_, task)) in running.extract_if(.., |_, (webhook, _)| !wanted.contains(webhook)) {
+        let wanted: BTreeMap<String, Option<Webhook>> = stored.into_iter().collect();
+        for (name, (_, task)) in running.extract_if(.., |name, (webhook, _)| wanted.get(name) != Some(webhook)) {
             task.abort();
             app.webhooks.remove(&name);
         }
         while tasks.try_join_next().is_some() {}
-        for webhook in wanted {
-            let start = || (webhook.clone(), tasks.spawn(serve(Arc::clone(&app), webhook.clone())));
-            running.entry(webhook.name.clone()).or_insert_with(start);
+        for (name, webhook) in wanted {
+            let start = || (webhook.clone(), tasks.spawn(serve(Arc::clone(&app), name.clone(), webhook.clone())));
+            running.entry(name.clone()).or_insert_with(start);
         }
         // The sender lives as long as the app.
         let _ = changed.changed().await;
@@ -73,7 +73,11 @@ pub(crate) async fn test(app: &App, webhook: &Webhook, who: &str) -> Result<(), 
     Ok(())
 }
 
-async fn serve(app: Arc<App>, webhook: Webhook) {
+async fn serve(app: Arc<App>, name: String, webhook: Option<Webhook>) {
+    let Some(webhook) = webhook else {
+        let detail = "the key that decrypts its settings is missing: see the server's log, or remove and add it";
+        return app.webhooks.change(&name, |health| health.on_failure(wall(), PART, detail));
+    };
     let mut sender = Sender { app, webhook, pause: None };
     loop {
         let Err(Problem { detail, .. }) = sender.follow().await;

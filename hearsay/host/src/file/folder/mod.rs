@@ -124,6 +124,12 @@ fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_
             task.say(&format!("and {} more", differences.len() - NAMED_MAX));
         }
     }
+    for Difference { path, mode, .. } in differences.iter().filter(|it| it.is_exposed).take(NAMED_MAX) {
+        let path = base::terminal::escape(&path.to_string_lossy());
+        task.warn(&format!(
+            "{path} is private (mode {mode:o}), but keeps a mode here that lets others read it: add --preserve"
+        ));
+    }
     let replaced = differences.iter().filter(|difference| difference.exists).count();
     let counts = format!(
         "{}{} new, {replaced} replaced{}",

@@ -35,6 +35,8 @@ pub(super) struct Difference {
     pub(super) mode: u32,
     /// True if it replaces a file or a link.
     pub(super) exists: bool,
+    /// True if it is private in the archive, and keeps a mode that lets more users read it.
+    pub(super) is_exposed: bool,
 }
 
 /// With the checksum of the new content.
@@ -98,7 +100,9 @@ impl Survey<'_> {
             (Kind::Link(content), Some(old)) if old.is_symlink() => digest(&to)? == Some(content),
             _ => false,
         };
-        Ok((!is_equal).then(|| Difference { path: path.to_owned(), kind, mode, exists: old.is_some() }))
+        let keeps_mode = self.mode.is_none() && !self.preserve && new.is_file() && mode & 0o004 == 0;
+        let is_exposed = keeps_mode && old.as_ref().is_some_and(|old| old.is_file() && old.mode() & 0o044 & !mode != 0);
+        Ok((!is_equal).then(|| Difference { path: path.to_owned(), kind, mode, exists: old.is_some(), is_exposed }))
     }
 
     /// Returns what a file becomes. As with `scp`, a new one gets the original's mode, and an old one keeps its own.
