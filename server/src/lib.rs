@@ -36,7 +36,6 @@ mod store;
 mod transfers;
 
 use std::collections::HashMap;
-use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -45,7 +44,7 @@ use std::time::Duration;
 
 use gossip_node::Agent;
 use server_base::certificate::Certificate;
-use server_base::folder::lock;
+use server_base::folder::{Lock, lock};
 use server_base::identity::Identity;
 use server_base::listener::{self, bind};
 use tokio::sync::{mpsc, watch};
@@ -275,7 +274,7 @@ fn start_own_work(app: &Arc<App>) -> JoinSet<()> {
 }
 
 /// Starts the thread that saves logs, and that of the driver, which holds the lock and is returned.
-fn start_threads(driver: Driver, lock: File, save: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, Error> {
+fn start_threads(driver: Driver, lock: Lock, save: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.map_err(|error| Error(format!("cannot start a runtime: {error}")))?;
     let no_thread = |error| Error(format!("cannot start a thread: {error}"));

@@ -15,12 +15,17 @@ impl Engine {
         Self::load_with(now, saved, BTreeMap::new())
     }
 
+    /// Declares that the jobs from now on are new, and no requests that an earlier server may have had.
+    pub(crate) fn begin_new_jobs(&mut self) {
+        self.last_loaded = Some(self.last_job);
+    }
+
     /// Like [`load`](Self::load), with the options that were saved for the open jobs.
     #[must_use]
     pub fn load_with(now: Now, saved: Saved, mut options: BTreeMap<JobId, JobOptions>) -> Self {
         let Saved { hosts, jobs, last_job, last_event } = saved;
         let hosts = hosts.into_iter().map(|row| (row.name.clone(), Host::new(now, row))).collect();
-        let mut engine = Self { hosts, last_job, last_loaded: last_job, last_event, ..Self::default() };
+        let mut engine = Self { hosts, last_job, last_event, ..Self::default() };
         for job in jobs {
             let options = options.remove(&job.job.id).unwrap_or_default();
             engine.load_job(now, job, options);

@@ -70,8 +70,8 @@ pub struct Engine {
     touched: BTreeSet<JobId>,
     open_tasks: usize,
     last_job: JobId,
-    /// The last job that came from the database. No earlier server can have run a later one.
-    last_loaded: JobId,
+    /// The last job that came from the database, if no earlier server can have run a later one.
+    last_loaded: Option<JobId>,
     last_event: u64,
     timers: Timers,
     effects: VecDeque<Effect>,

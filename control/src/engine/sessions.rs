@@ -85,7 +85,7 @@ impl Engine {
         self.watch(now, name);
         if is_old_database {
             let reason = format!("outcome unknown: the server's database is older than the last order of {name}");
-            self.fail_all(now, name, self.last_loaded, &reason);
+            self.fail_all(now, name, self.last_loaded.unwrap_or(self.last_job), &reason);
         }
 
         let open_orders = open_orders.into_iter().collect();

@@ -75,6 +75,7 @@ impl Fleet {
     pub fn resume(now: Now, engine: Engine, saved: Saved) -> Self {
         let Saved { updates, components, services, operations, batches, last_batch } = saved;
         let mut fleet = Self { engine, ..Self::default() };
+        fleet.engine.begin_new_jobs();
         fleet.add_services(services, operations);
         for row in components {
             fleet.components.entry(row.host.clone()).or_default().insert(row.component.name.clone(), row);

@@ -9,8 +9,19 @@ use rustix::fs::{FlockOperation, flock};
 
 use crate::Error;
 
+/// A data folder that this process has taken.
+#[derive(Debug)]
+pub struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough while a child that another thread starts still has the descriptor.
+        let _ = flock(&self.0, FlockOperation::Unlock);
+    }
+}
+
 /// Takes the data folder for this process, and creates it if it is missing.
-pub fn lock(data: &Path) -> Result<File, Error> {
+pub fn lock(data: &Path) -> Result<Lock, Error> {
     let folder = fs::DirBuilder::new().recursive(true).mode(0o700).create(data);
     folder.map_err(|error| Error(format!("cannot make the folder {}: {error}", data.display())))?;
     let path = data.join("lock");
@@ -30,7 +41,7 @@ pub fn lock(data: &Path) -> Result<File, Error> {
         writeln!(file, "{}", std::process::id())
     };
     write().map_err(wrong)?;
-    Ok(file)
+    Ok(Lock(file))
 }
 
 /// Writes a file that only its owner may read. It is there as a whole, or not at all.

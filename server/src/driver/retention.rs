@@ -32,6 +32,7 @@ impl Driver {
             jobs = self.store.clean(old, now).inspect_err(warn).unwrap_or_default();
             has_more = jobs.len() >= JOBS_MAX;
         }
+        jobs.extend(self.store.removed_newest_job().inspect_err(warn).unwrap_or_default());
         self.cleaned = (!has_more).then(Instant::now);
         let data = self.data.clone();
         // The disk may be slow, and nobody writes these logs any more.

@@ -5,7 +5,7 @@ use control::model::job::JobId;
 
 use super::Store;
 use super::database::{Database, Result, params};
-use super::rows::word;
+use super::rows::{number, word};
 use crate::driver::no_job;
 
 /// Statements that erase the job `?1`. Its events keep who did what where, and the state.
@@ -55,6 +55,13 @@ impl Store {
             ));
         }
         Ok(None)
+    }
+
+    /// Returns the newest job if it was removed. No clean-up deletes its row.
+    pub(crate) fn removed_newest_job(&self) -> Result<Option<JobId>> {
+        self.one("SELECT id FROM job WHERE id = (SELECT max(id) FROM job) AND is_removed = 1", &[], |row| {
+            number(row, 0)
+        })
     }
 
     /// Returns whether somebody has removed this job.

@@ -112,7 +112,7 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     assert_eq!(client.send("DELETE", "/api/batches/1", &[], NONE).await.0, 204);
     assert_eq!(client.send("GET", "/api/batches/1", &[], NONE).await.0, 404);
     until_async("the clean-up", async || {
-        column(&client.get("/api/jobs?batch=1").await, "id") == json!([4]) && !has_logs(data.path())
+        column(&client.get("/api/jobs?batch=1").await, "id") == json!([]) && !has_logs(data.path())
     })
     .await;
     assert_eq!(client.send("POST", "/api/batches", &key, &body).await.1["id"], 2);

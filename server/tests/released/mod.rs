@@ -174,6 +174,40 @@ async fn the_service_and_the_batch_in_schema_4_open_whole() {
     server.end().await;
 }
 
+/// The sample has schema 5, and the keys and the password of a demo that no longer exists.
+#[tokio::test]
+async fn a_backup_of_format_1_opens_whole() {
+    let data = tempfile::tempdir().unwrap();
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/backup-1.tar.gz");
+    let restored = server::restore(sample.as_ref(), data.path(), None).unwrap();
+    assert_eq!((restored.hosts, restored.last_job, restored.files), (3, 7, 34));
+    let renew = "UPDATE job SET ended_at = unixepoch() * 1000; UPDATE batch SET ended_at = unixepoch() * 1000";
+    Connection::open(data.path().join("hearsay.db")).unwrap().execute_batch(renew).unwrap();
+    let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    let client = Client::login(&server, data.path()).await;
+
+    assert_eq!(select(&client.get("/api/jobs").await, &["id"]), json!([[4], [3], [2], [1]]));
+    let options = &client.get("/api/jobs/4").await["stages"][0]["options"];
+    assert_eq!((&options["script"], &options["env_names"]), (&json!("echo \"größe $A\"; exit 3\n"), &json!(["A"])));
+    assert_eq!(client.text("GET", "/api/jobs/4/log", &[], &Value::Null).await.1, "größe ***\n");
+    let job = json!({ "stage": [{ "on": "h1", "exec": { "command": ["false"] } }] });
+    assert_eq!(client.send("POST", "/api/jobs", &["Idempotency-Key: k2"], &job).await.0, 409, "job 5 was removed");
+    let members = &client.get("/api/services").await[0]["members"];
+    assert_eq!(select(members, &["host", "role"]), json!([["h1", "hand"], ["h2", "head"]]));
+    let history = client.get("/api/services/demo/q/history").await;
+    assert_eq!(select(&history, &["kind"]), json!([["shrink"], ["promote"], ["add"]]));
+    let batches = client.get("/api/batches").await;
+    assert_eq!(select(&batches, &["state", "expand", "max_failures"]), json!([["SUCCESSFUL", true, 1]]));
+    assert_eq!(batches[0]["options"]["env_names"], json!(["B"]));
+    let schedule = json!([client.get("/api/schedules/nightly").await]);
+    assert_eq!(select(&schedule, &["cron", "zone", "paused"]), json!([["30 2 * * *", "Europe/Berlin", true]]));
+    assert_eq!(
+        select(&client.get("/api/webhooks").await, &["name", "origin", "events", "text_only"]),
+        json!([["chat", "http://127.0.0.1:9", ["batch.failed"], true]])
+    );
+    server.end().await;
+}
+
 async fn check_jobs(client: &Client) {
     assert_eq!(
         select(&client.get("/api/jobs").await, &["id", "name", "state", "reason", "author", "exclusive"]),

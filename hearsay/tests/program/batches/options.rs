@@ -93,10 +93,10 @@ fn standard_error_and_warnings_stay_out_of_the_output() {
 #[test]
 fn a_secret_is_masked_in_both_streams_and_never_shown() {
     let demo = Demo::up("1");
-    let line = "echo $A ${#A}; echo $A >&2; exit {}";
+    let line = "echo ${#A}; echo $A >&2; [ {} = 0 ] || { echo $A; exit 1; }";
     let ended =
         run(&demo, &["--count", "2", "--secret-env", "A=hunter2", "--stdout-only", "-I", "{}", "--shell", line]);
-    assert!(ended.out == "*** 7\n" && ended.error.contains("\n  *** 7\n  ***\n"), "{ended:?}");
+    assert!(ended.out == "7\n" && ended.error.contains("\n  7\n  ***\n  ***\n"), "{ended:?}");
     let shown = show(&demo, "1").to_string();
     assert!(shown.contains(r#""env_names":["A"]"#) && !shown.contains("hunter2"), "{shown}");
 }
