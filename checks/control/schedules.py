@@ -57,7 +57,7 @@ class Story:
 
 def steps(story: Story) -> None:
     # Berlin's clocks skip 02:30 on this day. The server notices each step by itself.
-    story.set_clock("2027-03-28T01:00:00")
+    story.set_clock("2027-03-28T00:59:58")
     story.expect_runs(1)
     story.kill()
     story.set_clock("2027-03-28T00:59:50")
@@ -82,7 +82,7 @@ def sqlite(scene: Scene) -> None:
     story.kill()
     shutil.copytree(data, backup)
     story.demo.up()
-    story.set_clock("2027-04-02T00:30:00")
+    story.set_clock("2027-04-02T00:29:58")
     story.expect_runs(4)
     story.kill()
     shutil.rmtree(data)

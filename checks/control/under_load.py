@@ -34,7 +34,7 @@ def load(demo: Demo, stop: threading.Event) -> None:
             demo.api("POST", "jobs", {"stage": stages})
             if number % 10 == 0:
                 command = ["sh", "-c", script(f"batch-{number}-$HEARSAY_ITEM")]
-                demo.api("POST", "batches", {"on": "all", "count": 30, "command": command})
+                demo.api("POST", "batches", {"on": "all", "count": 200, "command": command})
 
 
 def open_work(demo: Demo) -> list[object]:
