@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use clap::builder::StyledStr;
 use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser as _, Subcommand};
 
-use crate::{Arguments, CommandLine, agent, commands};
+use crate::{Arguments, CommandLine, admin, agent, commands};
 
 /// Most columns of a help text.
 pub(crate) const WIDTH_MAX: usize = 100;
@@ -28,12 +28,23 @@ enum OnlyAgent {
     Agent(agent::Sources),
 }
 
+/// So is `exec`, for which defining the others would take a tenth of a short job's time.
+#[derive(Debug, Subcommand)]
+enum OnlyExec {
+    Exec(Box<admin::exec::Arguments>),
+}
+
 /// Parses the command line. Prints help or an error and exits, if that is the result.
 pub(crate) fn parse() -> Arguments {
     if std::env::args_os().any(|word| word == "agent")
         && let Ok(CommandLine { api, json, command: OnlyAgent::Agent(sources) }) = CommandLine::try_parse()
     {
         return Arguments { api, json, command: commands::Command::Agent(sources) };
+    }
+    if std::env::args_os().any(|word| word == "exec")
+        && let Ok(CommandLine { api, json, command: OnlyExec::Exec(arguments) }) = CommandLine::try_parse()
+    {
+        return Arguments { api, json, command: commands::Command::Admin(admin::Command::Exec(arguments)) };
     }
     // Only a command line that ends in a text pays for the layout.
     Arguments::try_parse().unwrap_or_else(|_| {

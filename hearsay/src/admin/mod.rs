@@ -5,7 +5,7 @@ mod artifact;
 mod batch;
 mod content;
 mod demo;
-mod exec;
+pub(crate) mod exec;
 mod exposure;
 mod follow;
 mod get;
