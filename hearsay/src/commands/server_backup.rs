@@ -23,7 +23,7 @@ pub(super) enum Command {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The backup. Whoever has it can give orders to every host.
+    /// The backup. Anyone who has it can give orders to every host.
     file: PathBuf,
     /// The server's data folder. Default: /var/lib/hearsay/server.
     #[arg(long, value_name = "DIR")]

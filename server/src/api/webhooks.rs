@@ -1,4 +1,4 @@
-//! Webhooks. They tell of all clusters, so only an admin of all clusters sees or changes them.
+//! Webhooks. They report events of all clusters, so only an admin of all clusters sees or changes them.
 
 use std::sync::Arc;
 

@@ -41,7 +41,7 @@ struct Manifest {
     last_job: u64,
 }
 
-/// What a backup has.
+/// Summary of a backup.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Backup {
@@ -55,7 +55,7 @@ pub struct Backup {
     pub last_job: u64,
     /// Number of its files beside the database.
     pub files: u64,
-    /// What its user should know.
+    /// Warnings for the user.
     pub warnings: Vec<String>,
 }
 

@@ -37,8 +37,8 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     let contents = snapshot.contents().map_err(unreadable)?;
     if let Some(newer) = earlier.as_ref().map(|it| it.last_job).filter(|&newer| newer > contents.last_job) {
         return Err(Error(format!(
-            "{} has jobs up to {newer}, but the database {place} only up to {}. If that is the right one, move the file \
-             away",
+            "{} has jobs up to {newer}, but the database {place} only up to {}. If that is the right one, move the \
+             file away",
             file.display(),
             contents.last_job
         )));
@@ -201,7 +201,29 @@ impl<W: Write> Archive<'_, W> {
     }
 
     fn finish(mut self, database: &Path) -> io::Result<()> {
+        // SQLite does not report a failure to merge its log at the close, but then keeps that file.
+        if database.with_extension("db-wal").try_exists()? {
+            return Err(io::Error::other("the copy of the database is incomplete: check that the disk has room"));
+        }
         self.append_file(Path::new(OWN_DATABASE), File::open(database)?)?;
         self.tar.into_inner()?.finish()?.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_database_whose_log_was_not_merged_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let finish = || {
+            let (tar, data) = (Builder::new(GzEncoder::new(io::sink(), Compression::fast())), folder.path());
+            Archive { tar, data, last_job: 0, files: 0, artifacts: BTreeSet::new() }.finish(&data.join(OWN_DATABASE))
+        };
+        let store = Store::open(&Place::sqlite(folder.path())).unwrap();
+        assert!(finish().unwrap_err().to_string().contains("incomplete"));
+        drop(store);
+        finish().unwrap();
     }
 }

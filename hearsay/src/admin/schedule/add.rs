@@ -19,7 +19,7 @@ use crate::output;
 pub(crate) struct Arguments {
     /// Name of the schedule.
     name: String,
-    /// When it runs: minute, hour, day, month and weekday, or a word such as @daily. Default: only on request.
+    /// Its times: minute, hour, day, month and weekday, or a word such as @daily. Default: only on request.
     #[arg(long, value_name = "EXPR", requires = "zone")]
     cron: Option<String>,
     /// Time zone of --cron, such as Europe/Berlin or UTC.

@@ -1,4 +1,4 @@
-//! What the rollback of an update needs outlives `job rm` and a restore.
+//! An update can still be rolled back after `job rm` and a restore.
 
 use super::*;
 

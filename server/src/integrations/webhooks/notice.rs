@@ -1,5 +1,5 @@
-//! What a webhook says about an event: names, numbers and states. Commands, output and the reasons that quote output
-//! stay out, since they may have secrets.
+//! The message of a webhook about an event: names, numbers and states. Commands, output and the reasons that quote
+//! output stay out, since they may have secrets.
 
 use std::time::{Duration, UNIX_EPOCH};
 
