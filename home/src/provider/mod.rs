@@ -16,6 +16,7 @@ mod operator;
 mod options;
 mod place;
 mod registry;
+mod retention;
 mod secrets;
 mod series;
 mod sql;
@@ -207,7 +208,7 @@ impl Process {
         }
         if self.roles.contains(&Role::Telemetry) {
             routes = routes.merge(telemetry::router(context()));
-            self.tasks.spawn(telemetry::prune(context(), self.options.keep));
+            self.tasks.spawn(retention::prune(context(), self.options.keep));
             let (requests, shared) = (bus.subscribe(Subject::Erase, Some("telemetry".to_owned())).await?, context());
             self.tasks
                 .spawn(bus::serve(requests, move |home, erase| deletion::erase(Arc::clone(&shared), home, erase)));

@@ -1,23 +1,17 @@
-//! Telemetry: queries of history, its summaries, and its deletion by age.
+//! Telemetry: queries of history.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get;
 use gossip_node::http::{Parameters, Problem};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
-use tracing::{info, warn};
 
 use super::context::{Caller, Context};
-use super::place::Place;
-use super::series::{Keeper, Reader, Store};
-use super::sql::Rewrite;
+use super::series::Reader;
 use crate::api::web::{Later, json};
 use crate::clock;
-use crate::keep::Keep;
 use crate::model::history::{History, Query};
 use crate::model::rule::Points as _;
 use crate::model::settings::Role;
@@ -72,64 +66,4 @@ async fn consumption(caller: &Caller, query: consumption::Query) -> Result<Consu
         Err(unknown) if !reader.exists().await? => Err(unknown),
         _ => reader.consumption(periods).await,
     }
-}
-
-/// Keeps the summaries, and deletes old history and commands. Failures are logged where they occur.
-pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
-    let interval = Duration::from_millis(keep.readings().clamp(1000, 3_600_000) as u64);
-    // The first pass comes early, since a process may not live for a whole interval.
-    let mut passes = interval_at(Instant::now() + interval.min(Duration::from_secs(60)), interval);
-    passes.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let shards = context.shards.values().map(|shard| (shard.keeper.clone(), shard.place.as_deref()));
-    let displaced = context.displaced.iter().map(|store| (Keeper::new(Arc::clone(store), &context.database), None));
-    let stores: Vec<_> = displaced.chain(shards).collect();
-    for (keeper, place) in &stores {
-        let strangers = sweep(&context, &*keeper.store, *place).await.unwrap_or_default();
-        if !strangers.is_empty() {
-            warn!(
-                "a store has the history of {} homes that the database lacks, such as {:?}. --keep spares \
-                them, since they may be another provider's. To delete one: DELETE /api/homes/ID",
-                strangers.len(),
-                Vec::from_iter(strangers.iter().take(20))
-            );
-        }
-    }
-    loop {
-        passes.tick().await;
-        let now = clock::now().wall;
-        let [readings, summaries] = [keep.readings(), keep.summaries()].map(|age| now.saturating_sub(age));
-        for (keeper, place) in &stores {
-            if sweep(&context, &*keeper.store, *place).await.is_ok() {
-                let _ = keeper.pass(now, readings, summaries).await;
-            }
-        }
-        for home in context.database.homes().await.unwrap_or_default() {
-            let _ = context.database.prune_commands(&home.name, now).await;
-        }
-    }
-}
-
-/// Deletes what is certainly left of deleted homes. Returns the ids of the other homes that the database lacks.
-async fn sweep(context: &Context, store: &dyn Store, place: Option<&Place>) -> Result<BTreeSet<String>, Problem> {
-    // Its failure must not stop the deletion by age.
-    let _ = store.sweep().await;
-    // In this order, a new home is not taken for a deleted one.
-    let mut strangers = store.homes().await?;
-    let all = strangers.len();
-    for home in context.database.homes().await? {
-        strangers.remove(&home.id);
-    }
-    // An earlier release may have filled the store.
-    if let Some(place) = place.filter(|_| strangers.len() < all) {
-        place.record(&context.database).await?;
-    }
-    // A database in PostgreSQL may also be another provider's --series.
-    if place.is_none() && context.database.0.is_sqlite() && !strangers.is_empty() {
-        for id in std::mem::take(&mut strangers) {
-            store.erase(&id).await?;
-            info!("deleted the history that was left of the deleted home {id}");
-        }
-        context.database.0.scrub(Rewrite::IfSmall).await?;
-    }
-    Ok(strangers)
 }
