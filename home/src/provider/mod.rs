@@ -12,6 +12,7 @@ mod database;
 mod deletion;
 mod gateway;
 mod health;
+mod nats;
 mod operator;
 mod options;
 mod place;

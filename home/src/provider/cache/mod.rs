@@ -60,6 +60,11 @@ impl Cache {
         }
     }
 
+    /// Fails if the cache cannot take writes.
+    pub(super) async fn check(&self) -> Result<(), Problem> {
+        if let Self::Valkey(valkey) = self { valkey.check().await } else { Ok(()) }
+    }
+
     /// Takes a message. Returns false if earlier ones are missing.
     pub(super) async fn apply(&self, home: &str, live: &Live) -> Result<bool, Problem> {
         match self {

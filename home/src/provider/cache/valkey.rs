@@ -59,6 +59,11 @@ impl Valkey {
         format!("{}/{}", self.server.to_lowercase(), self.login.db())
     }
 
+    /// No home has an empty name.
+    pub(super) async fn check(&self) -> Result<(), Problem> {
+        self.query(self.call(script!(include_str!("check.lua")), "").ignore()).await
+    }
+
     pub(super) async fn apply(&self, home: &str, live: &Live) -> Result<bool, Problem> {
         let mut script = self.call(script!(include_str!("apply.lua")), home);
         let status = encode(&(live.ticks, live.connected, live.writable));

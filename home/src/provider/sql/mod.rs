@@ -134,18 +134,19 @@ pub(super) struct Sql {
     /// Its name in errors, such as "the database".
     name: Arc<str>,
     timeout: Duration,
+    is_history: bool,
     limits: Limits,
 }
 
 impl Sql {
     pub(super) fn sqlite(file: &Path, name: &str, limits: Limits) -> Self {
         let engine = Arc::new(Engine::Sqlite(sqlite::Pool::new(file)));
-        Self { engine, name: format!("{name} (SQLite)").into(), timeout: TIMEOUT, limits }
+        Self { engine, name: format!("{name} (SQLite)").into(), timeout: TIMEOUT, is_history: false, limits }
     }
 
     pub(super) fn postgres(url: &str, name: &str, limits: Limits) -> Result<Self, String> {
         let engine = Arc::new(Engine::Postgres(Box::new(postgres::Pool::new(url)?)));
-        Ok(Self { engine, name: format!("{name} (PostgreSQL)").into(), timeout: TIMEOUT, limits })
+        Ok(Self { engine, name: format!("{name} (PostgreSQL)").into(), timeout: TIMEOUT, is_history: false, limits })
     }
 
     pub(super) fn is_sqlite(&self) -> bool {
@@ -155,6 +156,11 @@ impl Sql {
     /// Names the servers and the database of PostgreSQL.
     pub(super) fn location(&self) -> Option<String> {
         if let Engine::Postgres(pool) = &*self.engine { Some(pool.target.location()) } else { None }
+    }
+
+    /// Returns the same database for history, which never takes the connections of keys and commands.
+    pub(super) fn for_history(&self) -> Self {
+        Self { is_history: true, ..self.clone() }
     }
 
     /// Returns the same database for long statements.
