@@ -229,6 +229,12 @@ impl Store for Influx {
         Ok(self.query(&query).await?.iter().filter_map(bucket).collect())
     }
 
+    async fn names(&self, home: &str) -> Result<BTreeSet<Name>, Problem> {
+        let rows = self.query(&format!("SHOW SERIES FROM readings, summaries WHERE home = '{}'", encode(home))).await?;
+        let tag = |key: &Json, tag: &str| decode(&key.as_str()?.split(',').find_map(|it| it.strip_prefix(tag))?.into());
+        Ok(rows.iter().filter_map(|row| tag(row.first()?, "device=").zip(tag(row.first()?, "point="))).collect())
+    }
+
     async fn ends(&self, home: &str) -> Result<BTreeMap<Name, i64>, Problem> {
         let query = format!("SELECT last(number) FROM readings WHERE home = '{}' GROUP BY device, point", encode(home));
         Ok(self.query(&query).await?.iter().filter_map(|row| Some((name(row)?, row[0].as_i64()? + 1))).collect())

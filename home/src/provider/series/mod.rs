@@ -61,6 +61,8 @@ pub(super) trait Store: Send + Sync {
     async fn readings(&self, home: &str, name: &Name, range: Range<i64>, most: usize) -> Timed<Value>;
     /// Returns what the readings of a range add to the buckets of a chart.
     async fn buckets(&self, home: &str, name: &Name, range: Range<i64>, chart: &Chart) -> Timed<Totals>;
+    /// Returns the points that have readings or summaries.
+    async fn names(&self, home: &str) -> Result<BTreeSet<Name>, Problem>;
     /// Returns the time after the newest reading of each point. A store may ignore texts.
     async fn ends(&self, home: &str) -> Result<BTreeMap<Name, i64>, Problem>;
     /// Returns the progress of the summaries of one point, or of all.

@@ -181,6 +181,13 @@ impl Store for SqlStore {
         Ok(self.read_long(select, cells).await?.iter().filter_map(bucket).collect())
     }
 
+    async fn names(&self, home: &str) -> Result<BTreeSet<Name>, Problem> {
+        let select = "SELECT device, point FROM home_series WHERE home = ?1 AND coalesce(
+            (SELECT max(at) FROM home_readings WHERE series = id),
+            (SELECT max(day) FROM home_summaries WHERE series = id)) IS NOT NULL";
+        Ok(self.read_long(select, cells![home]).await?.iter().map(name).collect())
+    }
+
     async fn ends(&self, home: &str) -> Result<BTreeMap<Name, i64>, Problem> {
         let select = "SELECT device, point, (SELECT max(at) FROM home_readings WHERE series = id) FROM home_series
             WHERE home = ?1";
