@@ -3,9 +3,10 @@ import { computed, watch } from './vendor/vue.js'
 import { sentence, session, useTask } from './api.js'
 import { recent, refreshRecent } from './commands.js'
 import { findPoint, link } from './house.js'
+import { PointName } from './point.js'
 import { skipped, useCurrent } from './stored.js'
 import { exactMoment, valueText } from './texts.js'
-import { More, PointName, Problem, usePaging } from './widgets.js'
+import { More, Problem, usePaging } from './widgets.js'
 
 const ENTRIES_PER_PAGE = 20
 const SKIPPED_INTERVAL = 10_000

@@ -3,6 +3,7 @@ import { computed, reactive, ref, watch } from './vendor/vue.js'
 import { access, call } from './parts.js'
 
 const STORED_KEY = 'hearsay-home-key'
+const OPERATOR_KEY = 'hearsay-home-operator-key'
 const TIMEOUT = 15_000
 
 access.refused = 'This key is not valid. It may have expired or been revoked.'
@@ -20,15 +21,19 @@ export const isManaged = computed(() => !isProvider.value && session.uplink !== 
 watch(() => session.server, server => { access.silent = `The ${server} does not respond.` }, { immediate: true })
 
 // Browsers can forbid storage. The key then lasts as long as the tab.
-function withStorage(use) {
+function withStorage(use, kind = 'localStorage') {
   try {
-    return use(localStorage)
+    return use(window[kind])
   } catch {
     return null
   }
 }
 
 export const storedKey = () => withStorage(storage => storage.getItem(STORED_KEY)) ?? ''
+
+// The operator's key can delete every home, so only its tab keeps it.
+export const operatorKey = () => withStorage(storage => storage.getItem(OPERATOR_KEY), 'sessionStorage') ?? ''
+export const keepOperatorKey = key => withStorage(storage => storage.setItem(OPERATOR_KEY, key), 'sessionStorage')
 
 function useKey(key, problem = '') {
   access.token = key
@@ -59,6 +64,11 @@ export const serverTime = () => Math.floor(clockOffset + performance.now())
 export const now = ref(0)
 setInterval(() => { now.value = serverTime() }, 1000)
 
+export function setServerTime(time) {
+  clockOffset = time - performance.now()
+  now.value = time
+}
+
 // The server's reasons begin in lower case and have no full stop.
 export const sentence = text => text.replace(/^./, first => first.toUpperCase()).replace(/[^.]$/, '$&.')
 
@@ -66,7 +76,7 @@ export const sleep = milliseconds => new Promise(resolve => setTimeout(resolve, 
 
 // Returns the response. An error has a `status` if the server responded, and may have a `field` with its `detail`.
 // 401 also signs out.
-export async function open(method, path, { body, accept, signal }) {
+export async function open(method, path, { body = undefined, accept = undefined, signal }) {
   const key = session.key
   try {
     return await call(method, `api/${path}`, body, accept, { signal, 'Content-Type': 'application/json' })
@@ -85,13 +95,21 @@ export async function request(method, path, body, timeout = TIMEOUT) {
   return response.json().catch(() => { throw new Error(access.silent) })
 }
 
+// A provider refuses a session to its operator, and to a suspended home. Only the operator may list the regions.
+async function redirectOperator(error) {
+  if (error.status === 403 && !session.role && await request('GET', 'regions').catch(() => null)) {
+    keepOperatorKey(session.key)
+    location.replace('operator')
+  }
+  throw error
+}
+
 export async function refreshSession() {
   const key = session.key
-  const { now: time, ...state } = await request('GET', 'session', undefined, 8000)
+  const { now: time, ...state } = await request('GET', 'session', undefined, 8000).catch(redirectOperator)
   if (key !== session.key) return
   if (!session.role) withStorage(storage => storage.setItem(STORED_KEY, key))
-  clockOffset = time - performance.now()
-  now.value = time
+  setServerTime(time)
   Object.assign(session, { outdated: '' }, state)
 }
 

@@ -1,5 +1,5 @@
 // The frame of the page. The address behind # is a key, or names a view, such as #/devices/lamp.
-import { computed, createApp, nextTick, ref, shallowRef, watch } from './vendor/vue.js'
+import { computed, createApp, nextTick, shallowRef, watch } from './vendor/vue.js'
 import { Activity } from './activity.js'
 import { isProvider, session, signIn, signOut, storedKey } from './api.js'
 import { Notice, pinned } from './attention.js'
@@ -12,10 +12,10 @@ import { link, thingOf } from './house.js'
 import { Install } from './install.js'
 import { Keys } from './keys.js'
 import { Place } from './place.js'
-import { Outcome, shownPoints } from './point.js'
+import { Outcome, PointName, shownPoints } from './point.js'
 import { Rules } from './rules.js'
 import { Scenes } from './scenes.js'
-import { PointName, Problem } from './widgets.js'
+import { SignIn } from './widgets.js'
 
 const OWNER = ['owner']
 // Views with one `tab` share an entry of the menu.
@@ -30,24 +30,6 @@ const VIEWS = [
   { path: 'keys', title: 'Keys', tab: 'Settings', component: Keys, roles: OWNER },
   { path: 'app', title: 'App', tab: 'Settings', component: Install },
 ].map(view => ({ tab: view.title, ...view }))
-
-const SignIn = {
-  components: { Problem },
-  setup: () => ({ text: ref(''), session, signIn }),
-  template: `
-    <form class="card fields sign-in" @submit.prevent="signIn(text)">
-      <h1>Hearsay Home</h1>
-      <problem :text="session.problem" />
-      <label>Key or link
-        <input v-model="text" name="key" type="password" autocomplete="current-password" required>
-        <small>
-          The owner's key is in the file <code>owner-key</code> in the module's data folder. Everyone else gets a link
-          from the owner.
-        </small>
-      </label>
-      <button>Sign in</button>
-    </form>`,
-}
 
 const words = shallowRef([])
 
@@ -139,7 +121,10 @@ createApp({
           {{ title }}
         </a>
       </div>
-      <sign-in v-if="!session.key" />
+      <sign-in v-if="!session.key" title="Hearsay Home" label="Key or link">
+        The owner's key is in the file <code>owner-key</code> in the module's data folder. Everyone else gets a link
+        from the owner.
+      </sign-in>
       <component v-else-if="link.isLoaded" :is="place.component" v-bind="place.props" :key="place.key" />
       <p v-else-if="!trouble" class="quiet">Loading…</p>
     </main>`,

@@ -4,7 +4,7 @@ import { isManaged, now, request, serverTime, session, useTask } from './api.js'
 import { Field, SaveForm, TitleField } from './forms.js'
 import { link, thingOf, things } from './house.js'
 import { DAY, HOUR, count, matcher, moment, nameOf } from './texts.js'
-import { Confirm, Managed, More, Problem, usePaging } from './widgets.js'
+import { Confirm, Managed, More, Problem, Secret, usePaging } from './widgets.js'
 
 const CHOICES_PER_PAGE = 20
 const NAMES_SHOWN = 10
@@ -62,37 +62,23 @@ const KeyForm = {
 }
 
 export const KeyLink = {
+  components: { Secret },
   props: { name: String, secret: String },
-  emits: ['done'],
-  setup(props) {
-    const [field, result] = [ref(), ref('')]
-    const address = `${location.origin}${location.pathname}#${props.secret}`
-    onMounted(() => field.value.focus())
-    async function copy() {
-      field.value.select()
-      // `navigator.clipboard` is missing on origins without TLS.
-      const isCopied = await navigator.clipboard?.writeText(address).then(() => true, () => false)
-      result.value = isCopied || document.execCommand('copy') ? 'Copied' : 'Copy the selected text.'
-    }
-    const isLocal = /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname)
-    return { field, result, address, copy, isLocal, session }
-  },
+  setup: props => ({
+    address: `${location.origin}${location.pathname}#${props.secret}`,
+    isLocal: /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname),
+    session,
+  }),
   template: `
-    <section class="card fields fresh">
-      <h2>Link for {{ name }}</h2>
-      <p><slot /> Anyone who has it can use the key.</p>
-      <textarea ref="field" name="link" :value="address" rows="3" readonly aria-label="Link"
-        @focus="field.select()"></textarea>
-      <p v-if="isLocal" class="quiet">
-        This address works only on this machine. For a phone, replace its host with the {{ session.server }}'s network
-        address.
-      </p>
-      <div class="buttons">
-        <button @click="copy">Copy link</button>
-        <button class="second" @click="$emit('done')">Done</button>
-        <span role="status">{{ result }}</span>
-      </div>
-    </section>`,
+    <secret :title="'Link for ' + name" noun="link" :text="address">
+      <slot /> Anyone who has it can use the key.
+      <template v-if="isLocal" #note>
+        <p class="quiet">
+          This address works only on this machine. For a phone, replace its host with the {{ session.server }}'s network
+          address.
+        </p>
+      </template>
+    </secret>`,
 }
 
 export const Keys = {

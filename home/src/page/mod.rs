@@ -1,8 +1,9 @@
 //! The web UI. Its files are a part of the program, and need no build step.
 
-use gossip_node::http::PageFile;
+use axum::Router;
+use gossip_node::http::{PageFile, page_routes};
 
-/// The files to serve with [`gossip_node::http::page_routes`].
+/// The files to serve with [`page_routes`].
 pub(crate) const FILES: &[PageFile] = &[
     ("/", "text/html", include_str!("index.html")),
     ("/home.css", "text/css", include_str!("home.css")),
@@ -47,17 +48,36 @@ pub(crate) const FILES: &[PageFile] = &[
     ("/vendor/uplot-license.txt", "text/plain", include_str!("vendor/uplot-license.txt")),
 ];
 
+const OPERATOR_FILES: &[PageFile] = &[
+    ("/operator", "text/html", include_str!("operator/index.html")),
+    ("/operator/operator.css", "text/css", include_str!("operator/operator.css")),
+    ("/operator/actions.js", "text/javascript", include_str!("operator/actions.js")),
+    ("/operator/app.js", "text/javascript", include_str!("operator/app.js")),
+    ("/operator/home.js", "text/javascript", include_str!("operator/home.js")),
+    ("/operator/list.js", "text/javascript", include_str!("operator/list.js")),
+    ("/operator/provider.js", "text/javascript", include_str!("operator/provider.js")),
+];
+
+/// Returns the routes of the operator's page, which a provider serves beside [`FILES`].
+pub(crate) fn operator() -> Router {
+    let own = page_routes::<()>(OPERATOR_FILES).filter(|(path, _)| path.starts_with("/operator"));
+    own.fold(Router::new(), |router, (path, route)| router.route(path, route))
+}
+
 #[cfg(test)]
 mod tests {
     use sha2::{Digest as _, Sha256};
 
-    use super::FILES;
+    use super::{FILES, OPERATOR_FILES, page_routes};
 
     #[test]
     fn each_imported_file_is_served() {
-        let served: Vec<_> = gossip_node::http::page_routes::<()>(FILES).map(|(path, _)| path).collect();
-        for (file, _, text) in FILES {
+        let files = [FILES, OPERATOR_FILES].concat();
+        let served: Vec<_> = page_routes::<()>(&files).map(|(path, _)| path.to_owned()).collect();
+        for (file, _, text) in &files {
+            let folder = if file.starts_with("/operator") { "/operator" } else { "" };
             for (path, _) in text.split(" from '.").skip(1).filter_map(|rest| rest.split_once('\'')) {
+                let path = path.strip_prefix('.').map_or_else(|| format!("{folder}{path}"), str::to_owned);
                 assert!(served.contains(&path), "{file} imports {path}");
             }
         }

@@ -168,3 +168,9 @@ export const Point = {
       <slot />
     </li>`,
 }
+
+export const PointName = {
+  props: { device: String, point: String },
+  setup: () => ({ pointTitle }),
+  template: `<b><bdi>{{ pointTitle(device, point) }}</bdi></b>`,
+}

@@ -1,7 +1,6 @@
-// Small parts that several views use.
-import { computed, nextTick, ref, watch } from './vendor/vue.js'
-import { session, useTask } from './api.js'
-import { pointTitle } from './house.js'
+// Small parts that several views use. The operator's page uses them too, so they must not import house.js.
+import { computed, nextTick, onMounted, ref, watch } from './vendor/vue.js'
+import { session, signIn, useTask } from './api.js'
 
 // Shows a long list in parts. A change of `reset` returns to the first part.
 export function usePaging(list, size, reset) {
@@ -69,8 +68,49 @@ export const Confirm = {
     </div>`,
 }
 
-export const PointName = {
-  props: { device: String, point: String },
-  setup: () => ({ pointTitle }),
-  template: `<b><bdi>{{ pointTitle(device, point) }}</bdi></b>`,
+// A secret to copy. `noun` says what it is.
+export const Secret = {
+  props: { title: String, noun: String, text: String },
+  emits: ['done'],
+  setup(props) {
+    const [field, result] = [ref(), ref('')]
+    onMounted(() => field.value.focus())
+    async function copy() {
+      field.value.select()
+      // `navigator.clipboard` is missing on origins without TLS.
+      const isCopied = await navigator.clipboard?.writeText(props.text).then(() => true, () => false)
+      result.value = isCopied || document.execCommand('copy') ? 'Copied' : 'Copy the selected text.'
+    }
+    return { field, result, copy }
+  },
+  template: `
+    <section class="card fields fresh">
+      <h2>{{ title }}</h2>
+      <p><slot /></p>
+      <textarea ref="field" :name="noun" :value="text" rows="3" readonly :aria-label="title"
+        @focus="field.select()"></textarea>
+      <slot name="note" />
+      <div class="buttons">
+        <button @click="copy">Copy {{ noun }}</button>
+        <button class="second" @click="$emit('done')">Done</button>
+        <span role="status">{{ result }}</span>
+      </div>
+    </section>`,
+}
+
+// The slot says where to find the key.
+export const SignIn = {
+  components: { Problem },
+  props: { title: String, label: String },
+  setup: () => ({ text: ref(''), session, signIn }),
+  template: `
+    <form class="card fields sign-in" @submit.prevent="signIn(text)">
+      <h1>{{ title }}</h1>
+      <problem :text="session.problem" />
+      <label>{{ label }}
+        <input v-model="text" name="key" type="password" autocomplete="current-password" required>
+        <small><slot /></small>
+      </label>
+      <button>Sign in</button>
+    </form>`,
 }
