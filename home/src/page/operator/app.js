@@ -52,15 +52,18 @@ const condition = computed(() => {
   return health.data ? 'Healthy' : 'Connecting'
 })
 
+// Behind a balancer, the health is that of the site that has responded.
+const site = computed(() => !health.failure && health.data?.site)
+
 createApp({
   components: { Home, List, Secret, SignIn },
-  setup: () => ({ session, chosen, health, listing, trouble, condition, outcomes, tokens, signOut }),
+  setup: () => ({ session, chosen, site, listing, trouble, condition, outcomes, tokens, signOut }),
   template: `
     <template v-if="session.key">
       <header>
         <span class="brand">Provider</span>
         <span :class="['link', { troubled: trouble, live: condition === 'Healthy' }]">{{ condition }}</span>
-        <span class="who">{{ health.data && !health.failure ? 'Site ' + health.data.site : '' }}</span>
+        <span class="who">{{ site && site !== 'default' ? 'Site ' + site : '' }}</span>
         <button class="plain" @click="signOut()">Sign out</button>
       </header>
       <div class="notices" role="status">

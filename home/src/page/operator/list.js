@@ -73,7 +73,7 @@ export const List = {
       <p v-if="!homes.length" class="quiet">Add a home, and start its module with the token that you get.</p>
       <template v-else>
         <div class="buttons finder">
-          <input v-model="view.search" name="search" type="search" placeholder="Name, region, version"
+          <input v-model="view.search" name="search" type="search" placeholder="Search"
             aria-label="Search homes" autocapitalize="none">
           <select :value="view.title" name="order" aria-label="Order" @change="sortBy($event.target.value)">
             <option v-for="{ title } in COLUMNS" :value="title">By {{ title.toLowerCase() }}</option>

@@ -19,9 +19,9 @@ const [INTERVAL_MIN, INTERVAL_MAX, TIMEOUT] = [3000, 30_000, 30_000]
 export const STATES = [
   { title: 'Partly deleted', tone: 'failed', applies: home => home.deleting },
   { title: 'Moving', tone: 'paused', applies: home => home.moving_to },
+  { title: 'Held back', tone: 'failed', applies: home => !home.suspended && home.connected && home.held },
+  { title: 'Offline', tone: 'failed', applies: home => !home.suspended && home.connected === false && home.last_contact },
   { title: 'Suspended', tone: 'paused', applies: home => home.suspended },
-  { title: 'Held back', tone: 'failed', applies: home => home.connected && home.held },
-  { title: 'Offline', tone: 'failed', applies: home => home.connected === false && home.last_contact },
   { title: 'Unknown', tone: 'unknown', applies: home => home.connected === null },
   { title: 'Connected', tone: 'done', applies: home => home.connected },
   { title: 'No contact', tone: '', applies: () => true },
@@ -36,7 +36,8 @@ export function bytesText(bytes) {
   return `${decimal(bytes / 1024 ** power)}\u00a0${BYTE_UNITS[power]}`
 }
 
-const rateText = rate => rate > 0 && rate < 0.1 ? '< 0.1' : decimal(rate)
+const rateText = rate => rate > 0 && rate < 0.1 ? '< 0.1' : rate.toFixed(1)
+const amountText = number => number < 1e7 ? decimal(number) : `${decimal(number / 1e6)}\u00a0M`
 
 /** A `sign` of -1 sorts the largest first. @param {string} title @param {(home: Home) => any} value */
 export const column = (title, value, format = it => it, sign = 1) =>
@@ -47,8 +48,8 @@ export const FACTS = [
   column('Version', home => home.version),
   column('Last contact', home => home.last_contact, ago),
   column('Readings/s', home => home.rate, rateText, -1),
-  column('Backlog', home => home.backlog, decimal, -1),
-  column('Readings', home => home.size?.readings, decimal, -1),
+  column('Backlog', home => home.backlog, amountText, -1),
+  column('Readings', home => home.size?.readings, amountText, -1),
   column('Size', home => home.size?.bytes, bytesText, -1),
 ]
 
