@@ -40,17 +40,19 @@ pub(crate) struct Apis {
 }
 
 impl Apis {
-    /// Serves REST. `own` is the self-signed certificate.
+    /// Serves REST until `stop`. `own` is the self-signed certificate.
     pub(crate) async fn serve_rest(
         &self,
         own: &Certificate,
         router: Router,
+        capacity: usize,
+        stop: impl Future<Output = ()> + Send + 'static,
         tasks: &mut JoinSet<()>,
     ) -> Result<Endpoint, Error> {
         let (certificate, (socket, address)) = (self.choose(self.http, own)?, bind(self.http, "--http").await?);
         let endpoint = Endpoint::web(address, certificate.as_ref());
         let certificate = certificate.map(|certificate| watch::channel(certificate).1);
-        tasks.spawn(listener::serve_with_fallback(socket, certificate, router, Some(web::plain_router())));
+        tasks.spawn(listener::serve_until(socket, certificate, router, Some(web::plain_router()), capacity, stop));
         Ok(endpoint)
     }
 
@@ -58,11 +60,12 @@ impl Apis {
         &self,
         own: &Certificate,
         backend: impl grpc::Backend,
+        stop: impl Future<Output = ()> + Send + 'static,
         tasks: &mut JoinSet<()>,
     ) -> Result<Endpoint, Error> {
         let (certificate, (socket, address)) = (self.choose(self.grpc, own)?, bind(self.grpc, "--grpc").await?);
         let endpoint = Endpoint::web(address, certificate.as_ref());
-        tasks.spawn(grpc::serve(socket, certificate, backend));
+        tasks.spawn(grpc::serve(socket, certificate, backend, stop));
         Ok(endpoint)
     }
 

@@ -57,8 +57,13 @@ pub(crate) trait Backend: Send + Sync + 'static {
     async fn history(&self, authorization: String, query: Query) -> Result<History, Problem>;
 }
 
-/// Serves the API, encrypted if there is a certificate.
-pub(crate) async fn serve(listener: TcpListener, certificate: Option<Certificate>, backend: impl Backend) {
+/// Serves the API, encrypted if there is a certificate. After `stop`, it finishes the open calls.
+pub(crate) async fn serve(
+    listener: TcpListener,
+    certificate: Option<Certificate>,
+    backend: impl Backend,
+    stop: impl Future<Output = ()>,
+) {
     let service = HomeServer::new(Service(backend)).max_decoding_message_size(REQUEST_MAX);
     let routes = Routes::new(service).into_axum_router().layer(middleware::from_fn(refuse_rest));
     let server = Server::builder()
@@ -77,11 +82,11 @@ pub(crate) async fn serve(listener: TcpListener, certificate: Option<Certificate
         }
     });
     let served = match certificate.map(|certificate| certificate.http2_acceptor()) {
-        None => server.serve_with_incoming(connections.map(Ok::<_, Infallible>)).await,
+        None => server.serve_with_incoming_shutdown(connections.map(Ok::<_, Infallible>), stop).await,
         Some(acceptor) => {
             let handshakes = connections.map(|stream| timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)));
             let encrypted = handshakes.buffer_unordered(HANDSHAKES_MAX).filter_map(async |done| done.ok()?.ok());
-            server.serve_with_incoming(encrypted.map(Ok::<_, Infallible>)).await
+            server.serve_with_incoming_shutdown(encrypted.map(Ok::<_, Infallible>), stop).await
         }
     };
     if let Err(error) = served {

@@ -122,6 +122,10 @@ impl Source for Home {
         items
     }
 
+    fn backlog(&self, after: i64) -> Option<i64> {
+        Some(self.produced - after)
+    }
+
     fn fill(&mut self, batch: &mut Batch) {
         self.produce();
         while !batch.is_full() && (batch.last() < self.produced || matches!(self.running, Some((_, None)))) {

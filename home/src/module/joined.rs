@@ -252,6 +252,10 @@ impl Source for Home<'_> {
         items
     }
 
+    fn backlog(&self, after: i64) -> Option<i64> {
+        self.store.readings_after(after).ok()
+    }
+
     fn fill(&mut self, batch: &mut Batch) {
         self.failure = self.store.fill(batch).err();
     }

@@ -6,6 +6,7 @@ mod notify;
 mod service;
 mod streams;
 
+use std::future::pending;
 use std::io::{self, IsTerminal as _};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,6 +14,7 @@ use std::thread;
 use std::time::Duration;
 
 use server_base::folder::lock;
+use server_base::listener::CONNECTIONS_MAX;
 use server_base::secret;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -110,8 +112,9 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let mut tasks = JoinSet::new();
     let serve = async {
         let own = &secrets.identity.certificate;
-        let http = options.apis.serve_rest(own, api::rest::router(home.clone()), &mut tasks).await?;
-        let grpc = options.apis.serve_grpc(own, home.clone(), &mut tasks).await?;
+        let routes = api::rest::router(home.clone());
+        let http = options.apis.serve_rest(own, routes, CONNECTIONS_MAX, pending(), &mut tasks).await?;
+        let grpc = options.apis.serve_grpc(own, home.clone(), pending(), &mut tasks).await?;
         let mqtt = match broker {
             Some(url) => use_broker(url, &options, &home, &sender, &mut tasks).await?,
             None => embed_broker(&options, &secrets, retained, &home, &sender, &mut tasks).await?,

@@ -83,7 +83,7 @@ impl Home {
             gauge(&mut text, "home_connected", "Whether the broker is connected.", [("", connected.into())]);
             gauge(&mut text, "home_streams", "Open streams.", [("", streams)]);
             if let Some(joined) = &driver.joined {
-                let backlog = (driver.store.last_reading().map_err(unreadable)? - joined.position()).max(0) as usize;
+                let backlog = driver.store.readings_after(joined.position()).map_err(unreadable)? as usize;
                 gauge(&mut text, "home_uplink", "Whether the provider responds.", [("", joined.is_heard().into())]);
                 gauge(&mut text, "home_uplink_backlog", "Readings that the provider lacks.", [("", backlog)]);
             }

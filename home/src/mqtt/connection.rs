@@ -141,6 +141,11 @@ impl Connection {
         Ok(())
     }
 
+    pub(crate) async fn unsubscribe(&mut self, filters: &[String]) -> io::Result<()> {
+        let topic_filters = filters.iter().map(|filter| filter.as_str().into()).collect();
+        self.send(Packet::Unsubscribe { packet_id: NonZeroU16::MAX, topic_filters }).await
+    }
+
     /// Waits for the next input. Cancelling it loses nothing.
     pub(crate) async fn receive(&mut self) -> io::Result<Incoming> {
         if let Some(early) = self.early.take() {

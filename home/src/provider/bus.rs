@@ -4,14 +4,15 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_nats::connection::State;
-use async_nats::{Client, HeaderMap, Request, RequestErrorKind};
+use async_nats::{Client, HeaderMap, Request, RequestErrorKind, Subscriber};
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
-use futures_util::{StreamExt as _, stream};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use gossip_node::http::Problem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::unavailable;
@@ -131,12 +132,21 @@ impl Bus {
         if let Self::Nats(.., id) = self { id.get().map_or("", String::as_str) } else { "" }
     }
 
+    pub(super) fn is_connected(&self) -> bool {
+        !matches!(self, Self::Nats(client, ..) if client.connection_state() != State::Connected)
+    }
+
+    /// Sends what is still buffered, before the process exits.
+    pub(super) async fn flush(&self) {
+        if let Self::Nats(client, ..) = self {
+            let _ = timeout(FAILURE_DELAY, client.flush()).await;
+        }
+    }
+
     /// Fails while NATS is not connected.
     pub(super) fn check(&self) -> Result<(), Problem> {
         match self {
-            Self::Nats(client, _, trouble, _) if client.connection_state() != State::Connected => {
-                Err(self.failure(lock(trouble)))
-            }
+            Self::Nats(_, _, trouble, _) if !self.is_connected() => Err(self.failure(lock(trouble))),
             _ => Ok(()),
         }
     }
@@ -149,18 +159,19 @@ impl Bus {
     }
 
     /// Returns the messages of all homes, without those of other providers.
-    /// Of the subscribers in one group, only one gets each.
+    /// Of the subscribers in one group, only one gets each. After `stop`, only those on their way follow.
     pub(super) async fn subscribe(
         &self,
         subject: Subject,
         group: Option<String>,
+        stop: impl Future<Output = ()> + Send + 'static,
     ) -> Result<BoxStream<'static, Message>, Problem> {
         let (client, limits, id) = match self {
             Self::Nats(client, limits, ..) => (client.clone(), limits.clone(), self.id().to_owned()),
             Self::Channels(subscribers) => {
                 let (sender, mut messages) = mpsc::channel(1024);
                 lock(subscribers).push((subject, sender));
-                return Ok(stream::poll_fn(move |context| messages.poll_recv(context)).boxed());
+                return Ok(stream::poll_fn(move |context| messages.poll_recv(context)).take_until(stop).boxed());
             }
         };
         let messages = match group {
@@ -182,7 +193,8 @@ impl Bus {
                 reply: message.reply.map(|subject| Reply::Nats(Box::new(client.clone()), subject, mark(&id))),
             })
         };
-        Ok(messages.map_err(|error| self.failure(error))?.map(take).filter_map(std::future::ready).boxed())
+        let messages = drain_after(messages.map_err(|error| self.failure(error))?, stop);
+        Ok(messages.map(take).filter_map(std::future::ready).boxed())
     }
 
     /// Sends a message that may be lost.
@@ -249,6 +261,17 @@ impl Bus {
     }
 }
 
+fn drain_after(subscriber: Subscriber, stop: impl Future<Output = ()>) -> impl Stream<Item = async_nats::Message> {
+    stream::unfold((subscriber, Box::pin(stop.fuse())), |(mut subscriber, mut stop)| async move {
+        loop {
+            tokio::select! {
+                () = &mut stop => subscriber.drain().await.ok()?,
+                message = subscriber.next() => return Some((message?, (subscriber, stop))),
+            }
+        }
+    })
+}
+
 fn mark(id: &str) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(MARK, id);
@@ -265,11 +288,12 @@ where
     T: DeserializeOwned,
     F: Future<Output = Result<Option<String>, Problem>> + Send + 'static,
 {
-    let room = Arc::new(Semaphore::new(REQUESTS_MAX));
+    let (room, mut tasks) = (Arc::new(Semaphore::new(REQUESTS_MAX)), JoinSet::new());
     while let Some(Message { home, payload, reply }) = requests.next().await {
         let permit = Arc::clone(&room).acquire_owned().await;
         let work = decode(&payload).map(|message| handle(home, message));
-        tokio::spawn(async move {
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(async move {
             let result = match work {
                 Ok(work) => work.await.map_err(|problem| problem.detail),
                 Err(error) => Err(format!("a message between roles cannot be read: {error}")),
@@ -288,6 +312,7 @@ where
             }
         });
     }
+    while tasks.join_next().await.is_some() {}
 }
 
 #[tokio::test]
@@ -297,7 +322,7 @@ async fn only_marks_of_other_providers_are_ignored() {
     let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let bus = Bus::nats(&format!("nats://{}", server.local_addr().unwrap()), Limits::new(&[])).await.unwrap();
     bus.identify("ours".to_owned());
-    let messages = bus.subscribe(Subject::Down, Some("group".to_owned())).await.unwrap();
+    let messages = bus.subscribe(Subject::Down, Some("group".to_owned()), std::future::pending()).await.unwrap();
     let (reader, mut writer) = server.accept().await.unwrap().0.into_split();
     let mut lines = BufReader::new(reader).lines();
     let mut expect = async |start: &str| loop {

@@ -9,11 +9,14 @@ use tokio::sync::watch;
 use super::Role;
 use crate::Error;
 
+const DRAINING: &str = "draining";
+
 /// Another live process.
 #[derive(Clone)]
 pub(super) struct Peer {
     pub(super) address: SocketAddr,
     pub(super) site: String,
+    pub(super) is_draining: bool,
     roles: String,
 }
 
@@ -40,6 +43,18 @@ pub(super) async fn join(
         .map_err(|error| Error(format!("cannot gossip with --internal, --join and --keyring: {error}")))
 }
 
+/// Asks gateways to prefer other replicas.
+pub(super) async fn announce_drain(agent: &Agent) -> Result<(), gossip_node::Error> {
+    let own = agent
+        .members()
+        .await?
+        .into_iter()
+        .find(|member| member.address == agent.address() && member.state == State::Alive);
+    let mut tags = own.map(|member| member.tags).unwrap_or_default();
+    tags.insert(DRAINING.to_owned(), "1".to_owned());
+    agent.set_tags(tags).await
+}
+
 /// Keeps a list of the other live processes.
 pub(super) async fn follow(agent: Agent, mut events: Events, peers: watch::Sender<Vec<Peer>>) {
     while let Ok(members) = agent.members().await {
@@ -48,6 +63,7 @@ pub(super) async fn follow(agent: Agent, mut events: Events, peers: watch::Sende
             Some(Peer {
                 address: member.address,
                 site: member.tags.remove("site")?,
+                is_draining: member.tags.contains_key(DRAINING),
                 roles: member.tags.remove("roles")?,
             })
         };

@@ -9,14 +9,18 @@ use axum::http::request::Parts;
 use gossip_node::http::Problem;
 use server_base::secret;
 
+use super::activity::Activity;
 use super::bus::Bus;
 use super::cache::Cache;
 use super::commander::Hub;
 use super::database::{Database, Home};
+use super::drain::Drain;
+use super::health::Health;
 use super::place::Place;
 use super::registry::configure;
 use super::secrets::OPERATOR_KEY;
 use super::series::{Shard, Store};
+use super::shares::{Reserve, Streams};
 use crate::api::automation::Access;
 use crate::api::{key_hash, web};
 use crate::clock;
@@ -42,6 +46,11 @@ pub(super) struct Context {
     pub(super) displaced: Option<Arc<dyn Store>>,
     pub(super) limits: Limits,
     pub(super) totals: Totals,
+    pub(super) activity: Activity,
+    pub(super) health: Health,
+    pub(super) drain: Drain,
+    pub(super) reserve: Reserve,
+    pub(super) streams: Streams,
 }
 
 /// The metrics of a process.
@@ -86,6 +95,7 @@ impl Context {
             return Err(unknown_key());
         };
         let key = settings.admit(&hash, clock::now().wall)?.clone();
+        home.check_active()?;
         Ok(Caller { context: Arc::clone(self), home, settings, key, hash })
     }
 

@@ -1,6 +1,7 @@
 //! The provider: access from outside and a second copy of history for many homes. Five roles run in one process, or
 //! in many. `docs/home/provider.md` is its guide.
 
+mod activity;
 mod bus;
 mod cache;
 mod catalog;
@@ -10,8 +11,10 @@ mod commander;
 mod context;
 mod database;
 mod deletion;
+mod drain;
 mod gateway;
 mod health;
+mod metrics;
 mod nats;
 mod operator;
 mod options;
@@ -20,18 +23,22 @@ mod registry;
 mod retention;
 mod secrets;
 mod series;
+mod shares;
 mod sql;
 mod telemetry;
 
 use std::fmt::Display;
 use std::future::ready;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::routing::any;
 use futures_util::StreamExt as _;
+use futures_util::stream::BoxStream;
 use gossip_node::Agent;
 use gossip_node::http::Problem;
+use serde::de::DeserializeOwned;
 use server_base::certificate::Certificate;
 use server_base::folder::lock;
 use server_base::{listener, secret};
@@ -46,15 +53,19 @@ use crate::mqtt::url::BrokerUrl;
 use crate::server::{self, Endpoint};
 use crate::trust::Trust;
 use crate::{Error, folder, store};
-use bus::{Bus, Probe, Subject};
+use bus::{Bus, Message, Probe, Subject};
 use collector::{Collector, embedded, external};
 use context::Context;
+use drain::Phase;
 use gateway::Gateway;
 use operator::Operator;
 pub(crate) use options::Options;
 
 /// The region whose history is in the database, unless `--series` names another store.
 const DEFAULT_REGION: &str = "default";
+
+/// Time in which gateways hear that a replica is draining.
+const GOSSIP_DELAY: Duration = Duration::from_millis(500);
 
 /// A task of a provider.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -81,7 +92,7 @@ fn unavailable(limits: &Limits, counter: &'static str, part: &str, reason: impl 
     Problem::new(503, "part unavailable", detail)
 }
 
-/// A process that is starting.
+/// A process with its tasks.
 struct Process {
     options: Options,
     roles: Vec<Role>,
@@ -89,11 +100,15 @@ struct Process {
     certificate: Certificate,
     /// Names the collectors' subscription at a broker. It is the same in all processes.
     share: String,
+    /// They end in the phase [`Phase::Closing`].
+    listeners: JoinSet<()>,
+    /// They end in the phase [`Phase::Leaving`].
+    workers: JoinSet<()>,
     tasks: JoinSet<()>,
     agent: Option<Agent>,
 }
 
-/// Runs a provider until SIGTERM or SIGINT. Stopping loses nothing, since modules repeat what has no response.
+/// Runs a provider until SIGTERM or SIGINT. Even a kill loses nothing, since modules repeat what has no response.
 pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let broker = options.broker.as_deref().map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
     options.keep.check();
@@ -105,21 +120,62 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let id = format!("{:.16}", secret::hash(&identity.public_pem()));
     context.cache.identify(id.clone());
     context.bus.identify(id);
+    activity::prepare(&context.database).await?;
     deletion::register(&context, &roles).await?;
     let (share, certificate) = (format!("{:.32}", secret::hash(&identity.pem)), identity.certificate);
-    let mut process = Process { options, roles, context, certificate, share, tasks: JoinSet::new(), agent: None };
+    let (listeners, workers, tasks) = Default::default();
+    let mut process = Process { options, roles, context, certificate, share, listeners, workers, tasks, agent: None };
     process.start(broker).await?;
-    let result = tokio::select! {
-        () = signalled => Ok(()),
-        _ = process.tasks.join_next() => Err(Error("a task failed: restart the provider".to_owned())),
+    let is_signalled = tokio::select! {
+        () = signalled => true,
+        Some(_) = process.listeners.join_next() => false,
+        Some(_) = process.workers.join_next() => false,
+        Some(_) = process.tasks.join_next() => false,
     };
+    if is_signalled {
+        info!("draining. A second signal stops the process at once");
+        let again = server::prepare()?;
+        tokio::select! {
+            () = process.drain() => {}
+            () = again => {}
+        }
+    }
     if let Some(agent) = process.agent {
         let _ = agent.stop().await;
     }
-    result
+    if is_signalled { Ok(()) } else { Err(Error("a task failed: restart the provider".to_owned())) }
 }
 
 impl Process {
+    async fn drain(&mut self) {
+        let mut delay = self.options.drain_delay;
+        if let Some(agent) = &self.agent {
+            let _ = cluster::announce_drain(agent).await;
+            delay = delay.max(GOSSIP_DELAY);
+        }
+        self.context.drain.run(delay, std::mem::take(&mut self.listeners), std::mem::take(&mut self.workers)).await;
+        self.context.bus.flush().await;
+    }
+
+    /// Completes the routes of a listener.
+    fn finish(&self, routes: Router) -> Router {
+        self.context.drain.release_clients(web::finish(routes, self.context.limits.clone()))
+    }
+
+    async fn subscribe(&self, subject: Subject, group: Option<&str>) -> Result<BoxStream<'static, Message>, Problem> {
+        self.context.bus.subscribe(subject, group.map(str::to_owned), self.context.drain.reached(Phase::Leaving)).await
+    }
+
+    /// Responds to requests from the bus.
+    fn respond<T, F>(&mut self, requests: BoxStream<'static, Message>, handle: fn(Arc<Context>, String, T) -> F)
+    where
+        T: DeserializeOwned + 'static,
+        F: Future<Output = Result<Option<String>, Problem>> + Send + 'static,
+    {
+        let context = Arc::clone(&self.context);
+        self.workers.spawn(bus::serve(requests, move |home, request| handle(Arc::clone(&context), home, request)));
+    }
+
     async fn start(&mut self, broker: Option<BrokerUrl>) -> Result<(), Error> {
         let mqtt = self.start_collector(broker).await?;
         let local = web::explain_others(self.start_services(mqtt.as_ref()).await?);
@@ -129,23 +185,31 @@ impl Process {
         let (context, roles) = (Arc::clone(&self.context), self.roles.as_slice().into());
         let gateway = Gateway { context, roles, local, peers: known, http: Http::new(Some(tls)), turn: Arc::default() };
         let (apis, mut routes, mut grpc) = (&self.options.apis, health::router(gateway.clone()), None);
+        let (observed, mut metrics) = (routes.clone().merge(metrics::router(gateway.clone())), None);
+        if let Some(address) = self.options.metrics {
+            let (socket, address) = server::bind(address, "--metrics").await?;
+            self.tasks.spawn(listener::serve(socket, None, self.finish(observed)));
+            metrics = Some(Endpoint::new("http", address));
+        } else {
+            routes = observed;
+        }
+        let closing = || self.context.drain.reached(Phase::Closing);
         if self.roles.contains(&Role::Gateway) {
             routes = routes.merge(web::files()).merge(gateway.clone().router());
-            grpc = Some(apis.serve_grpc(&self.certificate, gateway, &mut self.tasks).await?);
+            grpc = Some(apis.serve_grpc(&self.certificate, gateway, closing(), &mut self.listeners).await?);
         } else {
             let refuse = async || Problem::new(404, "no gateway", "this process has no gateway role: ask one that has");
             routes = routes.route("/api/{*path}", any(refuse));
         }
-        let routes = web::finish(routes, self.context.limits.clone());
-        let http = apis.serve_rest(&self.certificate, routes, &mut self.tasks).await?;
+        let (routes, capacity) = (self.finish(routes), self.options.shares.connections());
+        let http = apis.serve_rest(&self.certificate, routes, capacity, closing(), &mut self.listeners).await?;
         if grpc.is_some() {
             info!("web UI and REST API: {}", http.public().join(" or "));
             apis.explain_certificate(&http);
         }
         info!("the operator's key is in {}", self.options.data.join(secrets::OPERATOR_KEY).display());
-        let endpoints =
-            [("http", Some(&http)), ("grpc", grpc.as_ref()), ("mqtt", mqtt.as_ref()), ("internal", internal.as_ref())];
-        server::announce(&endpoints.into_iter().filter_map(|(name, it)| Some((name, it?))).collect::<Vec<_>>());
+        let all = [("http", Some(http)), ("grpc", grpc), ("mqtt", mqtt), ("internal", internal), ("metrics", metrics)];
+        server::announce(&all.iter().filter_map(|(name, it)| Some((*name, it.as_ref()?))).collect::<Vec<_>>());
         Ok(())
     }
 
@@ -155,19 +219,20 @@ impl Process {
         }
         // Any collector of a site reaches all modules of its broker.
         let group = broker.as_ref().map(|_| format!("collectors-{}", self.context.site));
-        let down = self.context.bus.subscribe(Subject::Down, group).await?;
-        let probes = self.context.bus.subscribe(Subject::Probe, None).await?;
-        self.tasks.spawn(bus::serve(probes, async |_, Probe {}| Ok(None)));
-        let collector = Collector::new(Arc::clone(&self.context));
+        let down = self.subscribe(Subject::Down, group.as_deref()).await?;
+        let probes = self.subscribe(Subject::Probe, None).await?;
+        self.respond(probes, |context, _, Probe {}| ready(health::check_broker(&context).map(|()| None)));
+        self.tasks.spawn(activity::record(Arc::clone(&self.context)));
+        let collector = Collector::new(Arc::clone(&self.context), self.options.shares);
         if let Some(url) = broker {
             let endpoint = Endpoint::external(&url);
             let client_id = format!("hearsayhome{:.12}", folder::random_text()?);
-            self.tasks.spawn(external::run(collector, url, client_id, self.share.clone(), down));
+            self.workers.spawn(external::run(collector, url, client_id, self.share.clone(), down));
             return Ok(Some(endpoint));
         }
         let (listener, address) =
             server::bind(self.options.mqtt.unwrap_or(([0, 0, 0, 0], 8883).into()), "--mqtt").await?;
-        self.tasks.spawn(embedded::run(collector, listener, self.certificate.acceptor(), down));
+        self.workers.spawn(embedded::run(collector, listener, self.certificate.acceptor(), down));
         Ok(Some(Endpoint::new(if address.ip().is_loopback() { "mqtt" } else { "mqtts" }, address)))
     }
 
@@ -185,34 +250,30 @@ impl Process {
 
     /// Starts registry, commander and telemetry, as far as this process has them. Returns their routes.
     async fn start_services(&mut self, mqtt: Option<&Endpoint>) -> Result<Router, Error> {
-        let (mut routes, bus, context) = (Router::new(), &self.context.bus, || Arc::clone(&self.context));
+        let shared = Arc::clone(&self.context);
+        let (mut routes, context) = (Router::new(), || Arc::clone(&shared));
         if self.roles.contains(&Role::Registry) {
             let uplinks = self.uplinks(mqtt);
             let certificate = self.options.broker.is_none().then(|| self.certificate.der.to_vec().into());
             let operator = Operator { context: context(), uplinks, certificate };
             routes = routes.merge(registry::router(context())).merge(operator.router());
-            let (requests, shared) = (bus.subscribe(Subject::Devices, Some("registry".to_owned())).await?, context());
-            self.tasks.spawn(bus::serve(requests, move |home, live| registry::take(Arc::clone(&shared), home, live)));
+            self.respond(self.subscribe(Subject::Devices, Some("registry")).await?, registry::take);
         }
         if self.roles.contains(&Role::Commander) {
             let (hub, group) = (Arc::clone(&self.context.hub), format!("commanders-{}", self.context.site));
             routes = routes.merge(commander::router(context(), Arc::clone(&hub))).merge(health::commander(context()));
-            self.tasks.spawn(hub.run(context(), bus.subscribe(Subject::Changed, None).await?));
-            if matches!(bus, Bus::Nats(..)) {
-                let (all, site) =
-                    (bus.subscribe(Subject::Forget, Some(group.clone())).await?, self.context.site.clone());
-                let (requests, shared) = (all.filter(move |it| ready(it.home == site)).boxed(), context());
-                self.tasks.spawn(bus::serve(requests, move |_, forget| deletion::forget(Arc::clone(&shared), forget)));
+            self.workers.spawn(hub.run(context(), self.subscribe(Subject::Changed, None).await?));
+            if matches!(shared.bus, Bus::Nats(..)) {
+                let (all, site) = (self.subscribe(Subject::Forget, Some(&group)).await?, shared.site.clone());
+                let requests = all.filter(move |it| ready(it.home == site)).boxed();
+                self.respond(requests, |context, _, forget| deletion::forget(context, forget));
             }
-            let (requests, shared) = (bus.subscribe(Subject::Live, Some(group)).await?, context());
-            self.tasks.spawn(bus::serve(requests, move |home, live| commander::take(Arc::clone(&shared), home, live)));
+            self.respond(self.subscribe(Subject::Live, Some(&group)).await?, commander::take);
         }
         if self.roles.contains(&Role::Telemetry) {
             routes = routes.merge(telemetry::router(context()));
             self.tasks.spawn(retention::prune(context(), self.options.keep));
-            let (requests, shared) = (bus.subscribe(Subject::Erase, Some("telemetry".to_owned())).await?, context());
-            self.tasks
-                .spawn(bus::serve(requests, move |home, erase| deletion::erase(Arc::clone(&shared), home, erase)));
+            self.respond(self.subscribe(Subject::Erase, Some("telemetry")).await?, deletion::erase);
         }
         Ok(routes)
     }
@@ -227,8 +288,9 @@ impl Process {
             return Ok(None);
         };
         let (socket, address) = server::bind(*address, "--internal").await?;
-        let routes = web::finish(routes, self.context.limits.clone());
-        self.tasks.spawn(listener::serve(socket, Some(watch::channel(self.certificate.clone()).1), routes));
+        let (tls, capacity) = (Some(watch::channel(self.certificate.clone()).1), self.options.shares.connections());
+        let closing = self.context.drain.reached(Phase::Closing);
+        self.listeners.spawn(listener::serve_until(socket, tls, self.finish(routes), None, capacity, closing));
         let (agent, events) = cluster::join(address, join, keyring, site, &self.roles).await?;
         self.tasks.spawn(cluster::follow(agent.clone(), events, peers));
         self.agent = Some(agent);

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
+use super::activity::Activity;
 use super::bus::Bus;
 use super::cache::{Cache, Valkey};
-use super::context::{Context, Totals};
+use super::context::Context;
 use super::database::Database;
 use super::place::{Place, Use};
 use super::series::{Influx, Shard, SqlStore, Store};
+use super::shares::{Reserve, Shares};
 use super::sql::Sql;
 use super::{DEFAULT_REGION, Role};
 use crate::keep::Keep;
@@ -21,7 +24,8 @@ use crate::server::Apis;
 use crate::store::PROVIDER_FILE;
 use crate::{DEFAULT_DATA, usage_error};
 
-const LIMITS: [&str; 17] = [
+const LIMITS: &[&str] = &[
+    "all_streams",
     "body_size",
     "broker",
     "bus",
@@ -30,12 +34,16 @@ const LIMITS: [&str; 17] = [
     "client_id",
     "connections",
     "database",
+    "disk",
     "key_taken",
     "malformed",
     "mqtt_login",
     "mqtt_rights",
     "open_commands",
+    "other_bus",
     "other_provider",
+    "quota_points",
+    "quota_rate",
     "replicas",
     "streams",
     "subscriber_queue",
@@ -49,6 +57,12 @@ pub(crate) struct Options {
     pub(super) data: PathBuf,
     #[command(flatten)]
     pub(super) apis: Apis,
+    /// Serve /metrics at this address instead of --http, without TLS; it has /health and /ready too
+    #[arg(long, env = "HEARSAY_HOME_METRICS", value_name = "IP:PORT")]
+    pub(super) metrics: Option<SocketAddr>,
+    /// Time after SIGTERM in which /ready and /health fail but requests are still taken, until balancers notice
+    #[arg(long, env = "HEARSAY_HOME_DRAIN_DELAY", value_name = "TIME", default_value = "0s", value_parser = delay)]
+    pub(super) drain_delay: Duration,
     /// Address at which modules connect; uses TLS outside loopback [default: 0.0.0.0:8883]
     #[arg(long, env = "HEARSAY_HOME_MQTT", value_name = "IP:PORT", conflicts_with = "broker")]
     pub(super) mqtt: Option<SocketAddr>,
@@ -66,6 +80,8 @@ pub(crate) struct Options {
     /// Store for the history of a region: postgres://… or, for InfluxDB 1, http://HOST:PORT/NAME; can be repeated
     #[arg(long, env = "HEARSAY_HOME_SERIES", value_name = "REGION=URL", value_delimiter = ' ', hide_env_values = true)]
     series: Vec<String>,
+    #[command(flatten)]
+    pub(super) shares: Shares,
     /// Roles of this process [default: all]
     #[arg(long, env = "HEARSAY_HOME_ROLES", value_delimiter = ',', ignore_case = true, help_heading = "Replicas")]
     roles: Vec<Role>,
@@ -95,6 +111,11 @@ pub(crate) struct Options {
 
 fn name(text: &str) -> Result<String, String> {
     check_id("", text.trim()).map(|()| text.trim().to_owned()).map_err(|problem| problem.detail)
+}
+
+fn delay(text: &str) -> Result<Duration, &'static str> {
+    let delay = humantime::parse_duration(text.trim()).ok().filter(|delay| delay.as_secs() <= 3600);
+    delay.ok_or("write a time of at most an hour, such as 5s")
 }
 
 fn seed(text: &str) -> Result<String, &'static str> {
@@ -138,7 +159,7 @@ impl Options {
 
     /// Returns the engines, which connect when they are used. Exits if a URL is not valid.
     pub(super) async fn context(&self) -> Context {
-        let limits = Limits::new(&LIMITS);
+        let limits = Limits::new(LIMITS);
         let sql = match &self.database {
             Some(url) => valid("--database", Sql::postgres(url.trim(), "the database", limits.clone())),
             None => Sql::sqlite(&self.data.join(PROVIDER_FILE), "the database", limits.clone()),
@@ -165,8 +186,24 @@ impl Options {
             Some(url) => valid("--nats", Bus::nats(url, limits.clone()).await),
             None => Bus::Channels(std::sync::Mutex::default()),
         };
-        let (site, totals) = (self.site.clone(), Totals::default());
-        Context { site, database, bus, hub: Arc::default(), cache, cache_place, shards, displaced, limits, totals }
+        let (hub, totals, health, drain) = Default::default();
+        Context {
+            site: self.site.clone(),
+            activity: Activity::new(self.nats.is_some()),
+            reserve: Reserve::new(self.shares, self.database.is_none().then(|| self.data.clone())),
+            streams: self.shares.streams(),
+            health,
+            drain,
+            database,
+            bus,
+            hub,
+            cache,
+            cache_place,
+            shards,
+            displaced,
+            limits,
+            totals,
+        }
     }
 }
 

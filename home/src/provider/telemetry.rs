@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::routing::get;
+use axum::{Extension, Router};
 use gossip_node::http::{Parameters, Problem};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::context::{Caller, Context};
 use super::series::Reader;
+use super::shares::Turns;
 use crate::api::web::{Later, json};
 use crate::clock;
 use crate::model::history::{History, Query};
@@ -17,32 +17,25 @@ use crate::model::rule::Points as _;
 use crate::model::settings::Role;
 use crate::model::summary::consumption::{self, Consumption};
 
-/// Most queries at a time in each region. The other connections stay free for readings and keys.
-const QUERIES_MAX: usize = 2;
+/// By region.
+type Regions = Extension<Arc<BTreeMap<String, Turns>>>;
 
 pub(super) fn router(context: Arc<Context>) -> Router {
-    let rooms = context.shards.keys().map(|region| (region.clone(), Semaphore::new(QUERIES_MAX)));
-    let rooms = Arc::new(rooms.collect::<BTreeMap<_, _>>());
-    let shared = Arc::clone(&rooms);
-    let history = move |caller: Caller, query: Later<Parameters<Query>>| async move {
-        let _permit = admit(&shared, &caller).await?;
-        json(history(&caller, query?.0).await)
+    let regions = context.shards.keys().map(|region| (region.clone(), Turns::default())).collect();
+    let history = async |caller: Caller, regions: Regions, query: Later<Parameters<Query>>| {
+        json(turns(&regions, &caller)?.take(&caller.home.id, history(&caller, query?.0)).await)
     };
-    let consumption = move |caller: Caller, query: Later<Parameters<consumption::Query>>| async move {
-        let _permit = admit(&rooms, &caller).await?;
-        json(consumption(&caller, query?.0).await)
+    let consumption = async |caller: Caller, regions: Regions, query: Later<Parameters<consumption::Query>>| {
+        json(turns(&regions, &caller)?.take(&caller.home.id, consumption(&caller, query?.0)).await)
     };
-    Router::new().route("/api/history", get(history)).route("/api/consumption", get(consumption)).with_state(context)
+    let routes = Router::new().route("/api/history", get(history)).route("/api/consumption", get(consumption));
+    routes.layer::<Regions>(Extension(Arc::new(regions))).with_state(context)
 }
 
-/// Checks the role of a caller, and waits for room in its region.
-async fn admit<'a>(
-    rooms: &'a BTreeMap<String, Semaphore>,
-    caller: &Caller,
-) -> Result<Option<SemaphorePermit<'a>>, Problem> {
+/// Checks the role of a caller, and returns the turns of its region.
+fn turns<'a>(regions: &'a Regions, caller: &Caller) -> Result<&'a Turns, Problem> {
     caller.key.require(Role::Member)?;
-    let Some(room) = rooms.get(&caller.home.region) else { return Ok(None) };
-    Ok(room.acquire().await.ok())
+    caller.context.shard(&caller.home.region).map(|_| &regions[&caller.home.region])
 }
 
 async fn history(Caller { context, home, .. }: &Caller, query: Query) -> Result<History, Problem> {

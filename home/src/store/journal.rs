@@ -17,8 +17,11 @@ impl Store {
         self.position = Some(position);
     }
 
-    pub(crate) fn last_reading(&self) -> Result<i64> {
-        self.connection.query_row("SELECT coalesce(max(n), 0) FROM readings", [], |row| row.get(0))
+    /// Returns how many readings follow a number. Deleted ones between them count too.
+    pub(crate) fn readings_after(&self, n: i64) -> Result<i64> {
+        let select =
+            "SELECT coalesce((SELECT max(n) FROM readings) - (SELECT min(n) FROM readings WHERE n > ?1) + 1, 0)";
+        self.connection.prepare_cached(select)?.query_row([n], |row| row.get(0))
     }
 
     /// Adds the committed readings that follow a batch to it, until it is full.

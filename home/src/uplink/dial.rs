@@ -26,6 +26,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shortest and longest pause after all uplinks have failed. A random part spreads the modules of a provider.
 const PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(8)];
 
+/// The pause is this fraction of the outage so far, so that a module is back soon after a failover.
+const PAUSE_DIVISOR: u32 = 16;
+
 /// A notification from the connection.
 pub(crate) enum Event {
     /// There is a new connection to a URL, with an empty queue of its own.
@@ -37,7 +40,7 @@ pub(crate) enum Event {
 
 /// Tries each address of each uplink in turn, starting with the first.
 pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
-    let mut pause = PAUSES[0];
+    let mut lost = Instant::now();
     loop {
         for url in token.urls() {
             let tell = async |error: io::Error| {
@@ -54,14 +57,14 @@ pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
                 let started = Instant::now();
                 let Err(error) = serve(&token, &url, address, &events).await;
                 if started.elapsed() > SILENCE_MAX {
-                    pause = PAUSES[0];
+                    lost = Instant::now();
                 }
                 tell(error).await;
             }
         }
         let random = secret::draw().map_or(0, |bytes| bytes[0]);
+        let pause = (lost.elapsed() / PAUSE_DIVISOR).clamp(PAUSES[0], PAUSES[1]);
         sleep(pause.mul_f64(0.5 + f64::from(random) / 510.0)).await;
-        pause = (2 * pause).min(PAUSES[1]);
     }
 }
 

@@ -80,6 +80,12 @@ pub(crate) struct Live {
     pub(crate) ticks: i64,
     #[serde(default = "first_level")]
     pub(crate) level: u32,
+    /// Version of the module's program.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) program: Option<String>,
+    /// Readings that the module has and the provider lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backlog: Option<i64>,
     /// Version of the module's settings.
     pub(crate) version: i64,
     /// True if the module is connected to its broker.

@@ -61,6 +61,8 @@ pub(crate) trait Source {
     fn is_urgent(&self) -> bool;
     /// Returns the changes since the last call, or everything. Each point and each command is in it at most once.
     fn changes(&mut self, full: bool) -> Vec<Item>;
+    /// Returns how many readings follow the one with a number, if that is known.
+    fn backlog(&self, after: i64) -> Option<i64>;
     /// Adds the readings that follow a batch to it, until it is full.
     fn fill(&mut self, batch: &mut Batch);
 }
@@ -180,6 +182,10 @@ impl Sender {
         if down.resend && !self.unseen.as_ref().is_some_and(|live| live.full) {
             self.wants_full = true;
         }
+        // The provider may lack readings too.
+        if down.resend && self.unstored.is_none() {
+            self.batch_sent = NEVER;
+        }
         if let Some(Stored { journal, after, last }) = &down.stored
             && (journal, *after) == (&self.journal, self.position)
             && let Some(sent) = self.unstored.take()
@@ -238,7 +244,8 @@ impl Sender {
         }
         (self.live_sent, self.status) = (now, source.status());
         let Status { version, connected, writable } = self.status;
-        self.unseen.clone().map(|live| Live { ticks: now, level: LEVEL, version, connected, writable, ..live })
+        let (program, backlog) = (Some(env!("CARGO_PKG_VERSION").to_owned()), source.backlog(self.position));
+        Some(Live { ticks: now, level: LEVEL, program, backlog, version, connected, writable, ..self.unseen.clone()? })
     }
 
     /// Returns the next message. Settings fill one alone.

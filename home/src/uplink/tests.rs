@@ -31,6 +31,10 @@ impl Source for Module {
         Vec::new()
     }
 
+    fn backlog(&self, after: i64) -> Option<i64> {
+        Some(self.0 - after)
+    }
+
     fn fill(&mut self, batch: &mut Batch) {
         while batch.last() < self.0 && !batch.is_full() {
             batch.push(batch.last() + 1, ("d".repeat(200), "p".to_owned(), batch.last() + 1, Value::Bool(true)));

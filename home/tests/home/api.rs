@@ -210,7 +210,8 @@ fn openapi_lists_exactly_the_routes_that_respond() {
     let mut listed = BTreeSet::new();
     let paths = document["paths"].as_object().unwrap();
     // Only a provider has these.
-    for (path, operations) in paths.iter().filter(|(path, _)| !path.starts_with("/api/homes")) {
+    for (path, operations) in paths.iter().filter(|(_, operations)| !operations.to_string().contains(r#"["operator"]"#))
+    {
         let path = Vec::from_iter(path.split('/').map(|it| if it.starts_with('{') { "*" } else { it })).join("/");
         for method in METHODS {
             let Some(operation) = operations.get(method.to_lowercase()) else { continue };

@@ -199,7 +199,7 @@ fn an_engine_that_closes_its_connections_is_named() {
         let (status, body) = provider.operator.text(method, path, "");
         assert!(status == 503 && body.contains(part), "{path}: {status}: {body}");
     }
-    assert_eq!(provider.operator.get("/api/homes"), json!([{ "name": "a", "region": "eu", "connected": null }]));
+    assert_fits(&provider.operator.get("/api/homes"), &json!([{ "name": "a", "region": "eu", "connected": null }]));
 }
 
 #[test]

@@ -79,9 +79,9 @@ fn a_backup_of_each_version_restores_whole() {
 fn a_backup_of_a_provider_of_version_1_restores_whole() {
     let (folder, shown) = restore("provider-1");
     let provider = Provider::open(folder);
-    assert_eq!(
-        provider.operator.get("/api/homes"),
-        json!([{ "name": "sample", "region": "default", "connected": false }])
+    assert_fits(
+        &provider.operator.get("/api/homes"),
+        &json!([{ "name": "sample", "region": "default", "connected": false }]),
     );
     let api = provider.operator.with_key(shown["owner-key"].as_str());
     assert_history_and_guest(&api, &shown);

@@ -1,8 +1,10 @@
 //! Connections of the API: a bounded number, of which idle ones end.
 
+use std::future::pending;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
@@ -21,12 +23,17 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use tracing::warn;
 
 use crate::Error;
 use crate::certificate::Certificate;
 
 /// Most connections at a time. Further ones wait.
-const CONNECTIONS_MAX: usize = 2048;
+#[doc(hidden)]
+pub const CONNECTIONS_MAX: usize = 2048;
+
+/// Time for a request that is on its way when the listener closes.
+const CLOSING_GRACE: Duration = Duration::from_millis(250);
 
 /// Time for a caller to begin an encrypted connection.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -69,11 +76,32 @@ pub async fn serve_with_fallback(
     router: Router,
     plain: Option<Router>,
 ) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let mut connections = JoinSet::new();
+    serve_until(listener, tls, router, plain, CONNECTIONS_MAX, pending()).await;
+}
+
+/// Like [`serve_with_fallback`], with at most `capacity` connections. After `stop`, it finishes the open requests.
+#[doc(hidden)]
+pub async fn serve_until(
+    listener: TcpListener,
+    tls: Option<watch::Receiver<Certificate>>,
+    router: Router,
+    plain: Option<Router>,
+    capacity: usize,
+    stop: impl Future<Output = ()>,
+) {
+    let (room, mut connections) = (Arc::new(Semaphore::new(capacity)), JoinSet::new());
+    let (open, mut stop, mut warned) = (watch::Sender::new(()), pin!(stop), None::<Instant>);
     loop {
-        let Ok(place) = Arc::clone(&room).acquire_owned().await else { return };
-        let Ok((stream, peer)) = listener.accept().await else {
+        if room.available_permits() == 0 && warned.is_none_or(|at| at.elapsed() >= IDLE_MAX) {
+            warn!("the API has {capacity} connections: further ones wait until one ends");
+            warned = Some(Instant::now());
+        }
+        let (place, accepted) = tokio::select! {
+            biased;
+            next = async { (Arc::clone(&room).acquire_owned().await, listener.accept().await) } => next,
+            () = &mut stop => break,
+        };
+        let Ok((stream, peer)) = accepted else {
             // This process may have too many open files.
             sleep(Duration::from_millis(100)).await;
             continue;
@@ -84,35 +112,38 @@ pub async fn serve_with_fallback(
         let _ = socket.set_tcp_user_timeout(Some(STUCK_MAX));
         let _ = socket.set_tcp_nodelay(true);
         let (tls, router) = (tls.as_ref().map(|current| current.borrow().acceptor.clone()), router.clone());
-        let plain = plain.clone().filter(|_| tls.is_some());
+        let (plain, open) = (plain.clone().filter(|_| tls.is_some()), open.subscribe());
         connections.spawn(async move {
             let _place = place;
             if let Some(plain) = plain {
                 let mut first = [0];
                 let Ok(Ok(1)) = timeout(HANDSHAKE_MAX, stream.peek(&mut first)).await else { return };
                 if first[0].is_ascii_uppercase() {
-                    return answer(stream, peer, plain, HANDSHAKE_MAX).await;
+                    return answer(stream, peer, plain, HANDSHAKE_MAX, open).await;
                 }
             }
             match tls {
-                None => answer(stream, peer, router, IDLE_MAX).await,
+                None => answer(stream, peer, router, IDLE_MAX, open).await,
                 Some(tls) => {
                     if let Ok(Ok(stream)) = timeout(HANDSHAKE_MAX, tls.accept(stream)).await {
-                        answer(stream, peer, router, IDLE_MAX).await;
+                        answer(stream, peer, router, IDLE_MAX, open).await;
                     }
                 }
             }
         });
         while connections.try_join_next().is_some() {}
     }
+    drop((listener, open));
+    while connections.join_next().await.is_some() {}
 }
 
-/// Answers the requests of a connection, until none comes for a while.
+/// Answers the requests of a connection, until none comes for a while or the sender of `open` is gone.
 async fn answer(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     peer: SocketAddr,
     router: Router,
     idle: Duration,
+    mut open: watch::Receiver<()>,
 ) {
     let mut server = http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(idle);
@@ -121,8 +152,17 @@ async fn answer(
         request.extensions_mut().insert(Peer(peer));
         router.call(request)
     });
+    let mut connection = pin!(server.serve_connection(TokioIo::new(stream), service));
+    let closing = async {
+        let _ = open.changed().await;
+        sleep(CLOSING_GRACE).await;
+    };
     // An error means that the caller is gone, or does not speak HTTP.
-    let _ = server.serve_connection(TokioIo::new(stream), service).await;
+    tokio::select! {
+        _ = &mut connection => return,
+        () = closing => connection.as_mut().graceful_shutdown(),
+    }
+    let _ = connection.await;
 }
 
 /// Reads a whole body before anything else sees the request, so that nobody waits for the rest of it.
@@ -138,8 +178,6 @@ pub async fn read_body(request: Request, next: Next) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use std::future::pending;
-
     use axum::routing::get;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
@@ -154,8 +192,8 @@ mod tests {
         let router = Router::new().route("/", get(async || "ok")).route("/silent", silent);
         for (path, ends) in [("/", true), ("/silent", false)] {
             let (mut client, server) = duplex(1024);
-            let server =
-                tokio::spawn(answer(server, ([127, 0, 0, 1], 1).into(), router.clone(), Duration::from_millis(100)));
+            let ((_listener, open), idle) = (watch::channel(()), Duration::from_millis(100));
+            let server = tokio::spawn(answer(server, ([127, 0, 0, 1], 1).into(), router.clone(), idle, open));
             client.write_all(format!("GET {path} HTTP/1.1\r\nhost: h\r\n\r\n").as_bytes()).await.unwrap();
             client.read_buf(&mut Vec::new()).await.unwrap();
             let patience = Duration::from_secs(if ends { 20 } else { 1 });

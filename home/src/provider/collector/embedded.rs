@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::codec::{Decoder as _, Encoder as _};
 
+use super::recent::Recent;
 use super::{Collector, Job, Out};
 use crate::lock;
 use crate::mqtt::packet;
@@ -48,9 +49,11 @@ struct Server {
     tls: TlsAcceptor,
     allows_plain: bool,
     sessions: Mutex<HashMap<String, mpsc::Sender<Out>>>,
+    recent: Recent,
 }
 
-/// Serves modules, and forwards the messages of `down` to them. A listener on loopback also takes plain connections.
+/// Serves modules, and forwards the messages of `down` to them, until those end.
+/// A listener on loopback also takes plain connections.
 pub(in crate::provider) async fn run(
     collector: Arc<Collector>,
     listener: TcpListener,
@@ -58,10 +61,12 @@ pub(in crate::provider) async fn run(
     mut down: BoxStream<'static, Message>,
 ) {
     let allows_plain = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
-    let server = Arc::new(Server { collector, tls, allows_plain, sessions: Mutex::default() });
+    let server =
+        Arc::new(Server { collector, tls, allows_plain, sessions: Mutex::default(), recent: Recent::default() });
     let (room, limits) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), &server.collector.context.limits);
     let forward = async {
         while let Some(Message { home, payload, .. }) = down.next().await {
+            server.recent.add(&home, &payload);
             if lock(&server.sessions).get(&home).is_some_and(|out| out.try_send(Out::Forward(payload)).is_err()) {
                 limits.exceed("subscriber_queue", format_args!("dropped a message: the home {home} reads too slowly"));
             }
@@ -85,6 +90,11 @@ pub(in crate::provider) async fn run(
         () = forward => {}
         () = accept => {}
     }
+    drop(listener);
+    let sessions: Vec<_> = lock(&server.sessions).values().cloned().collect();
+    for out in sessions.iter().filter(|out| out.try_send(Out::Close).is_ok()).collect::<Vec<_>>() {
+        out.closed().await;
+    }
 }
 
 impl Server {
@@ -100,7 +110,8 @@ impl Server {
         }
         context.totals.modules.fetch_add(1, Ordering::Relaxed);
         wire.codec.set_max_size((MESSAGE_MAX + SMALL) as u32);
-        let mut session = Session { collector: &self.collector, wire, home, login, out, is_subscribed: false };
+        let Self { collector, recent, .. } = self;
+        let mut session = Session { collector, recent, wire, home, login, out, is_subscribed: false };
         let result = session.run(queue).await;
         context.totals.modules.fetch_sub(1, Ordering::Relaxed);
         let mut sessions = lock(&self.sessions);
@@ -163,6 +174,7 @@ impl Server {
 
 struct Session<'a> {
     collector: &'a Arc<Collector>,
+    recent: &'a Recent,
     wire: Wire,
     home: String,
     login: Arc<str>,
@@ -201,6 +213,17 @@ impl Session<'_> {
         self.wire.write(Packet::Publish(packet(&down_topic(&self.home), payload, false))).await
     }
 
+    /// Sends the commands that came while the module was between two connections.
+    async fn repeat_commands(&mut self) -> io::Result<()> {
+        let missed = self.recent.missed(&self.collector.context.database, &self.home).await.unwrap_or_default();
+        if !missed.is_empty() && matches!(self.collector.home(&self.home, Some(&self.login)).await, Ok(Some(_))) {
+            for payload in missed {
+                self.publish(payload).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn handle(&mut self, packet: Packet) -> io::Result<()> {
         match packet {
             Packet::Publish(publish) => {
@@ -219,8 +242,9 @@ impl Session<'_> {
                 let (own, granted) = (down_topic(&self.home), SubscribeReturnCode::Success(QoS::AtMostOnce));
                 let judge = |filter: &str| if filter == own { granted } else { SubscribeReturnCode::Failure };
                 let status: Vec<_> = topic_filters.iter().map(|(filter, _)| judge(filter)).collect();
-                self.is_subscribed |= status.contains(&granted);
-                self.wire.write(Packet::SubscribeAck { packet_id, status }).await
+                let is_first = status.contains(&granted) && !std::mem::replace(&mut self.is_subscribed, true);
+                self.wire.write(Packet::SubscribeAck { packet_id, status }).await?;
+                if is_first { self.repeat_commands().await } else { Ok(()) }
             }
             Packet::PingRequest => self.wire.write(Packet::PingResponse).await,
             _ => Err(io::ErrorKind::ConnectionAborted.into()),

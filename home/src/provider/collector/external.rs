@@ -1,15 +1,14 @@
 //! The collector as a client of an existing broker, which checks the logins and rights of modules.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{BoxStream, Fuse};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 use tracing::info;
 
 use super::{Collector, Job, Out};
@@ -21,6 +20,9 @@ use crate::uplink::{MESSAGE_MAX, Topic, down_topic};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Time for the responses to the last messages of a collector that stops.
+const LINGER: Duration = Duration::from_millis(500);
+
 /// Most responses that wait for the broker: two for each of 10,000 modules.
 const QUEUE: usize = 20_000;
 
@@ -31,12 +33,14 @@ pub(in crate::provider) async fn run(
     url: BrokerUrl,
     client_id: String,
     group: String,
-    mut down: BoxStream<'static, Message>,
+    down: BoxStream<'static, Message>,
 ) {
     let filters = [Topic::Live, Topic::Readings].map(|topic| format!("$share/{group}/{}", topic.of("+"))).into();
     let target = Target { filters, ..Target::new(&url, &client_id) };
-    loop {
-        let Err(error) = serve(&collector, &target, &mut down).await;
+    let mut down = down.fuse();
+    while !down.is_done()
+        && let Err(error) = serve(&collector, &target, &mut down).await
+    {
         collector.context.totals.lacks_broker.store(true, Ordering::Relaxed);
         let detail = format!("no connection to the broker {url}: {error}. Check the broker and --broker");
         collector.context.limits.exceed("broker", detail);
@@ -45,19 +49,28 @@ pub(in crate::provider) async fn run(
     }
 }
 
+/// Returns after the end of `down`.
 async fn serve(
     collector: &Arc<Collector>,
     target: &Target<'_>,
-    down: &mut BoxStream<'static, Message>,
-) -> io::Result<Infallible> {
+    down: &mut Fuse<BoxStream<'static, Message>>,
+) -> io::Result<()> {
     let mut connection = Connection::open(target).await?;
     info!("connected to the broker {}", target.url);
     collector.context.totals.lacks_broker.store(false, Ordering::Relaxed);
-    let (out, mut queue) = mpsc::channel(QUEUE);
+    let ((out, mut queue), mut end) = (mpsc::channel(QUEUE), Instant::now());
     loop {
         let (home, payload) = tokio::select! {
             biased;
-            Some(Message { home, payload, .. }) = down.next() => (home, payload),
+            message = down.next(), if !down.is_done() => {
+                let Some(Message { home, payload, .. }) = message else {
+                    connection.unsubscribe(&target.filters).await?;
+                    end = Instant::now() + LINGER;
+                    continue;
+                };
+                (home, payload)
+            }
+            () = sleep_until(end), if down.is_done() => return Ok(()),
             Some(Out::Send(home, payload)) = queue.recv() => (home, payload),
             incoming = connection.receive() => {
                 match incoming? {

@@ -2,6 +2,7 @@
 
 pub(super) mod embedded;
 pub(super) mod external;
+mod recent;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -12,11 +13,13 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use gossip_node::http::Problem;
 use tokio::sync::mpsc;
+use tokio::time::sleep;
 
 use super::bus::Subject;
 use super::catalog::Place;
 use super::context::Context;
 use super::database::Home;
+use super::shares::{Quotas, Shares};
 use crate::model::extended::LEVEL;
 use crate::uplink::{Down, Live, Readings, Seen, TIME_MAX, Topic, decode, encode};
 use crate::{clock, lock};
@@ -40,13 +43,14 @@ struct Job {
 
 pub(super) struct Collector {
     context: Arc<Context>,
+    quotas: Quotas,
     /// The topics with a message in progress, each with the latest one that waits. A module repeats lost ones.
     busy: Mutex<HashMap<(String, Topic), Option<Job>>>,
 }
 
 impl Collector {
-    pub(super) fn new(context: Arc<Context>) -> Arc<Self> {
-        Arc::new(Self { context, busy: Mutex::default() })
+    pub(super) fn new(context: Arc<Context>, shares: Shares) -> Arc<Self> {
+        Arc::new(Self { quotas: Quotas::new(shares, context.limits.clone()), context, busy: Mutex::default() })
     }
 
     fn receive(self: &Arc<Self>, home: &str, topic: Topic, job: Job) {
@@ -88,7 +92,11 @@ impl Collector {
         let Some(home) = self.home(name, job.login.as_deref()).await? else { return Ok(None) };
         match topic {
             Topic::Live => self.live(home, &job.payload).await.map(Some),
-            Topic::Readings => self.readings(home, &job.payload).await.map(Some),
+            Topic::Readings => {
+                let hold =
+                    |problem: &Problem| self.context.activity.note(&home, |it| it.hold(Some(problem.detail.clone())));
+                self.readings(&home, &job.payload).await.inspect_err(hold).map(Some)
+            }
         }
     }
 
@@ -98,27 +106,50 @@ impl Collector {
         Problem::new(400, "not valid", format!("it cannot use a message: {reason}"))
     }
 
-    async fn readings(&self, home: Home, payload: &[u8]) -> Result<Down, Problem> {
-        let shard = self.context.shard(&home.region)?;
-        let _permit = shard.room.acquire_many(payload.len() as u32).await;
-        let mut batch: Readings = decode(payload).map_err(|reason| self.malformed(&home, &reason))?;
-        batch.check().map_err(|reason| self.malformed(&home, reason))?;
+    async fn readings(&self, home: &Home, payload: &[u8]) -> Result<Down, Problem> {
+        home.check_active()?;
+        let (context, size) = (&*self.context, payload.len() as u32);
+        let shard = context.shard(&home.region)?;
+        let mut _permit = shard.room.acquire_many(size).await;
+        let read = || decode::<Readings>(payload).map_err(|reason| self.malformed(home, &reason));
+        let mut batch = read()?;
+        batch.check().map_err(|reason| self.malformed(home, reason))?;
+        let (delay, slowed) = self.quotas.pace(home, &mut batch)?.unzip();
+        if let Some(delay) = delay {
+            // A batch that waits takes neither the room of other homes nor the memory that the room limits.
+            let (last, count) = (batch.last, batch.readings.len());
+            drop((_permit, batch));
+            sleep(delay).await;
+            _permit = shard.room.acquire_many(size).await;
+            batch = Readings { last, ..read()? };
+            batch.readings.truncate(count);
+        }
         // One reading from a wild clock must not hold up all later ones.
         let sent = batch.readings.len();
         batch.readings.retain(|(_, _, at, _)| (0..TIME_MAX).contains(at));
         let (count, after) = (batch.readings.len(), batch.after);
-        let error = (count < sent).then(|| self.malformed(&home, "readings outside the years 1970 to 2250").detail);
-        let stored = shard.save(home, batch).await?;
-        if stored.last > after {
-            self.context.totals.readings.fetch_add(count as u64, Ordering::Relaxed);
+        let error = (count < sent).then(|| self.malformed(home, "readings outside the years 1970 to 2250").detail);
+        if count > 0 {
+            context.reserve.check(context, shard).await?;
+            self.quotas.check_points(&*shard.store, home, &batch).await?;
         }
-        Ok(Down { stored: Some(stored), error, ..Down::default() })
+        let stored = shard.save(home.clone(), batch).await?;
+        context.activity.note(home, |tally| {
+            tally.hold(slowed.clone());
+            if stored.last > after {
+                tally.store(after, stored.last, count as i64);
+                context.totals.readings.fetch_add(count as u64, Ordering::Relaxed);
+            }
+        });
+        Ok(Down { stored: Some(stored), error: error.or(slowed), ..Down::default() })
     }
 
     async fn live(&self, mut home: Home, payload: &[u8]) -> Result<Down, Problem> {
         let (Context { bus, database, .. }, mut down) = (&*self.context, Down::default());
         let mut live: Live = decode(payload).map_err(|reason| self.malformed(&home, &reason))?;
         live.check().map_err(|reason| self.malformed(&home, reason))?;
+        self.context.activity.note(&home, |tally| tally.describe(live.program.take(), live.backlog.take()));
+        home.check_active()?;
         if mem::replace(&mut home.level, live.level) != live.level {
             database.set_level(&home).await?;
         }

@@ -11,6 +11,7 @@ use axum::{Extension, Router};
 use gossip_node::http::{Body, Problem, Segment};
 use tokio::time::sleep;
 
+use super::activity;
 use super::bus::{Changed, Probe, Subject};
 use super::cache::Presence;
 use super::context::{Caller, Context};
@@ -60,8 +61,14 @@ impl Caller {
     }
 
     async fn require_presence(&self) -> Result<Presence, Problem> {
+        if let Some(presence) = self.presence().await? {
+            return Ok(presence);
+        }
+        self.context.cache.check().await?;
+        self.context.bus.check()?;
+        activity::check_contact(&self.context, &self.home.name).await?;
         let detail = "the module has been silent for 30 s: check its power and its internet connection";
-        self.presence().await?.ok_or_else(|| Problem::new(503, "module not connected", detail))
+        Err(Problem::new(503, "module not connected", detail))
     }
 
     async fn devices(&self) -> Result<Vec<Device>, Problem> {
@@ -103,13 +110,19 @@ impl Caller {
         let now = clock::now().wall;
         let command = self.settings.timed(order.clone().into_command(id, State::Accepted, self.key.name.clone(), now));
         let deadline = presence.deadline(command.expires_at.saturating_sub(now));
-        if !database.accept(home, &command).await? {
+        let down = Down::command(command.clone(), presence.boot, deadline);
+        let is_new = database.accept(home, &command).await;
+        // A repeat of the request may find the command saved, and would not forward it.
+        if is_new.as_ref().is_err_and(|problem| problem.status == 502) {
+            bus.publish(Subject::Down, home, &down).await;
+        }
+        if !is_new? {
             let known = database.command(home, &command.id, now).await?.ok_or_else(no_command)?;
             return order.check_repeat(&known).map(|()| (known, false));
         }
         // In this order, streams get `accepted` before the module's result.
         bus.publish(Subject::Changed, home, &Changed { commands: vec![command.clone()], ..Changed::default() }).await;
-        bus.publish(Subject::Down, home, &Down::command(command.clone(), presence.boot, deadline)).await;
+        bus.publish(Subject::Down, home, &down).await;
         totals.commands.fetch_add(1, Ordering::Relaxed);
         Ok((command, true))
     }

@@ -18,6 +18,7 @@ use crate::model::status::Inquiry;
 use crate::model::view::{Device, STREAMS_MAX, Update, stream_too_slow, too_many_streams};
 use crate::provider::bus::{Changed, Message, Subject};
 use crate::provider::context::{Caller, Context};
+use crate::provider::drain::Phase;
 use crate::uplink::question::Question;
 use crate::uplink::{Down, decode};
 
@@ -51,7 +52,8 @@ struct Watcher {
     check_due: Instant,
     refresh_due: Instant,
     not_before: Instant,
-    _permit: OwnedSemaphorePermit,
+    /// Of the home and of the process.
+    _permits: [OwnedSemaphorePermit; 2],
 }
 
 impl Hub {
@@ -84,6 +86,8 @@ impl Hub {
         let ((notices, room), now) = (self.subscribe(&caller.home.name), Instant::now());
         let permit = room.try_acquire_owned().map_err(|_| too_many_streams());
         let permit = permit.inspect_err(|problem| caller.context.limits.exceed("streams", &problem.detail))?;
+        let Context { streams, limits, drain, .. } = &*caller.context;
+        let (permits, end) = ([permit, streams.admit(limits)?], drain.reached(Phase::Closing));
         let watcher = Watcher {
             caller,
             notices,
@@ -93,9 +97,9 @@ impl Hub {
             check_due: now + KEY_CHECK_INTERVAL,
             refresh_due: now,
             not_before: now,
-            _permit: permit,
+            _permits: permits,
         };
-        Ok(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))
+        Ok(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))).take_until(end))
     }
 
     /// Passes a request on to the module, and returns its response.

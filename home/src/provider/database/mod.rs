@@ -25,6 +25,15 @@ pub(super) struct Home {
     pub(super) marker: Marker,
     /// The level that its module last announced.
     pub(super) level: u32,
+    pub(super) is_suspended: bool,
+}
+
+impl Home {
+    /// Fails while the home is suspended.
+    pub(super) fn check_active(&self) -> Result<(), Problem> {
+        let detail = "the operator has suspended this home. Its module still works at home, and keeps its readings";
+        if self.is_suspended { Err(Problem::new(403, "home suspended", detail)) } else { Ok(()) }
+    }
 }
 
 /// Returns a query for the columns of [`Home`].
@@ -32,7 +41,8 @@ macro_rules! homes {
     ($rest:literal) => {
         concat!(
             "SELECT name, id, region, password_hash, version, catalog_boot, catalog_n,
-            (SELECT secret FROM home_secrets AS notes WHERE notes.name = 'level/' || home_homes.id)",
+            (SELECT secret FROM home_secrets AS notes WHERE notes.name = 'level/' || home_homes.id),
+            (SELECT secret FROM home_secrets AS notes WHERE notes.name = 'suspended/' || home_homes.id)",
             $rest
         )
     };
@@ -75,7 +85,7 @@ impl Database {
     /// Returns the home that has a key with this hash.
     pub(super) async fn home_of_key(&self, hash: &str) -> Result<Option<(Home, Settings)>, Problem> {
         let sql = homes!(", settings FROM home_keys JOIN home_homes ON name = home WHERE hash = ?1");
-        self.0.read(sql, cells![hash]).await?.first().map(|row| Ok((home(row), self.parse(row, 8)?))).transpose()
+        self.0.read(sql, cells![hash]).await?.first().map(|row| Ok((home(row), self.parse(row, 9)?))).transpose()
     }
 
     pub(super) async fn settings(&self, name: &str) -> Result<Option<Settings>, Problem> {
@@ -85,7 +95,7 @@ impl Database {
 
     pub(super) async fn catalog(&self, name: &str) -> Result<(Marker, Catalog), Problem> {
         let rows = self.0.read(homes!(", catalog FROM home_homes WHERE name = ?1"), cells![name]).await?;
-        rows.first().map_or_else(|| Ok(Default::default()), |row| Ok((home(row).marker, self.parse(row, 8)?)))
+        rows.first().map_or_else(|| Ok(Default::default()), |row| Ok((home(row).marker, self.parse(row, 9)?)))
     }
 
     /// Returns false if the name is taken.
@@ -108,6 +118,25 @@ impl Database {
 
     pub(super) async fn set_level(&self, home: &Home) -> Result<(), Problem> {
         self.0.write(vec![note(&level_of(home), &home.level.to_string())]).await.map(drop)
+    }
+
+    pub(super) async fn set_suspended(&self, home: &Home, is_suspended: bool) -> Result<(), Problem> {
+        // The lock on its row keeps the note from outliving the home.
+        let lock = "UPDATE home_homes SET id = ?2 WHERE name = ?1 AND id = ?2 RETURNING name";
+        let name = format!("suspended/{}", home.id);
+        let resume = || Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![&name]);
+        let change = if is_suspended { note(&name, "") } else { resume() };
+        self.0.write(vec![Statement::Required(lock, cells![&home.name, &home.id]), change]).await.map(drop)
+    }
+
+    /// Commits a change, with the locks and rights that a command needs.
+    pub(super) async fn test_write(&self, now: i64) -> Result<(), Problem> {
+        let nothing = [
+            "SELECT name FROM home_keys JOIN home_homes ON name = home WHERE hash = ''",
+            "INSERT INTO home_commands SELECT * FROM home_commands WHERE home = ''",
+        ];
+        let statements = nothing.into_iter().map(|sql| Statement::One(sql, cells![]));
+        self.0.write(statements.chain([note("health/tested", &now.to_string())]).collect()).await.map(drop)
     }
 
     pub(super) async fn set_password(&self, home: &Home, hash: &str) -> Result<(), Problem> {
@@ -183,5 +212,14 @@ fn home(row: &Row) -> Home {
     let (name, id, region, password_hash) = (row.text(0), row.text(1), row.text(2), row.text(3));
     let level = row.maybe_text(7).and_then(|level| level.parse().ok()).unwrap_or_else(first_level);
     let marker = Marker { boot: row.text(5), n: row.int(6) };
-    Home { name, id, region, password_hash, version: row.int(4), marker, level }
+    Home {
+        name,
+        id,
+        region,
+        password_hash,
+        version: row.int(4),
+        marker,
+        level,
+        is_suspended: row.maybe_text(8).is_some(),
+    }
 }

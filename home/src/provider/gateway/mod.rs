@@ -15,6 +15,7 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::Response;
 use axum::routing::any;
 use bytes::Bytes;
+use futures_util::StreamExt as _;
 use gossip_node::http::Problem;
 use tokio::sync::watch;
 use tonic::codegen::Service as _;
@@ -22,6 +23,7 @@ use tonic::codegen::Service as _;
 use super::Role;
 use super::cluster::Peer;
 use super::context::Context;
+use super::drain::Phase;
 use crate::http::{Failure, Http};
 
 /// Most replicas that one request tries.
@@ -49,6 +51,10 @@ pub(super) struct Gateway {
 }
 
 impl Call {
+    fn is_stream(&self) -> bool {
+        self.path.starts_with("/api/stream")
+    }
+
     fn request(&self, origin: &str) -> Result<Request, Problem> {
         let request = Request::builder().method(&self.method).uri(format!("{origin}{}", self.path));
         let mut request =
@@ -69,10 +75,20 @@ impl Gateway {
             let Ok(response) = self.local.clone().call(request).await;
             return Ok(response);
         }
+        if !call.is_stream() {
+            return self.send_to_replica(call).await;
+        }
+        let (permit, end) =
+            (self.context.streams.admit(&self.context.limits)?, self.context.drain.reached(Phase::Closing));
+        let end = async move { (end.await, permit) };
+        Ok(self.send_to_replica(call).await?.map(|body| Body::from_stream(body.into_data_stream().take_until(end))))
+    }
+
+    async fn send_to_replica(&self, call: &Call) -> Result<Response, Problem> {
         let mut peers: Vec<_> = self.peers.borrow().iter().filter(|peer| peer.has(call.role)).cloned().collect();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
         peers.rotate_left(turn);
-        peers.sort_by_key(|peer| peer.site != self.context.site);
+        peers.sort_by_key(|peer| (peer.is_draining, peer.site != self.context.site));
         let is_repeatable = !matches!(call.method, Method::POST | Method::DELETE);
         let (mut may_have_acted, mut reason) = (false, "no replica is alive".to_owned());
         let mut refusal: Option<(&str, Response)> = None;
@@ -109,9 +125,10 @@ impl Gateway {
     }
 
     async fn attempt(&self, call: &Call, request: Request) -> Result<Response, Failure> {
-        let is_long = call.role == Role::Telemetry || call.method == Method::DELETE;
+        let is_operation = call.path.starts_with("/api/homes/");
+        let is_long = is_operation || call.role == Role::Telemetry || call.method == Method::DELETE;
         let limit = Duration::from_secs(if is_long { 60 } else { 12 });
-        let mut response = if call.path.starts_with("/api/stream") {
+        let mut response = if call.is_stream() || (is_operation && call.method == Method::GET) {
             self.http.open(request, limit).await?
         } else {
             self.http.fetch(request, limit).await?.map(Body::from)
@@ -129,7 +146,7 @@ async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Res
         "devices" if !parts.method.is_safe() => Role::Registry,
         "scenes" if parts.uri.path().split('/').nth(4).is_some() => Role::Commander,
         "session" | "devices" | "commands" | "stream" | "status" | "skipped" => Role::Commander,
-        "homes" | "keys" | "rules" | "scenes" | "channels" | "place" | "settings" => Role::Registry,
+        "homes" | "regions" | "keys" | "rules" | "scenes" | "channels" | "place" | "settings" => Role::Registry,
         "history" | "consumption" => Role::Telemetry,
         _ => return Err(crate::api::web::no_route()),
     };

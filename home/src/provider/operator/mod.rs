@@ -1,5 +1,7 @@
 //! The operator's part of the registry: homes and their tokens.
 
+mod list;
+
 use std::sync::Arc;
 
 use axum::Router;
@@ -7,7 +9,6 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::routing::{delete, get, post};
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -15,7 +16,6 @@ use server_base::secret;
 use tracing::info;
 
 use super::bus::Subject;
-use super::cache::Presence;
 use super::catalog::Marker;
 use super::context::Context;
 use super::database::Home;
@@ -26,9 +26,6 @@ use crate::folder::random_text;
 use crate::model::{check_id, invalid};
 use crate::uplink::Down;
 use crate::uplink::token::Token;
-
-/// Most homes that a listing looks up in the cache at a time.
-const LOOKUPS_MAX: usize = 64;
 
 /// The operator, with the parts that all tokens share.
 #[derive(Clone)]
@@ -63,9 +60,12 @@ impl FromRequestParts<Self> for Operator {
 impl Operator {
     pub(super) fn router(self) -> Router {
         Router::new()
-            .route("/api/homes", get(list).post(add))
+            .route("/api/homes", get(list::list).post(add))
+            .route("/api/regions", get(regions))
             .route("/api/homes/{name}", delete(remove))
             .route("/api/homes/{name}/token", post(renew))
+            .route("/api/homes/{name}/suspend", post(suspend))
+            .route("/api/homes/{name}/resume", post(resume))
             .with_state(self)
     }
 
@@ -93,16 +93,22 @@ impl Operator {
     }
 }
 
-/// Without the cache, `connected` is null.
-async fn list(Operator { context, .. }: Operator) -> Reply {
-    let homes = context.database.homes().await?;
-    let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
-    let found: Vec<_> = stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await.unwrap_or_default();
-    let show = |(index, home): (usize, &Home)| {
-        let connected = found.get(index).map(|presence| presence.as_ref().is_some_and(Presence::is_fresh));
-        json!({ "name": home.name, "region": home.region, "connected": connected })
-    };
-    web::json(Ok(homes.iter().enumerate().map(show).collect::<Vec<_>>()))
+async fn regions(operator: Operator) -> Reply {
+    web::json(Ok(Vec::from_iter(operator.context.shards.keys())))
+}
+
+async fn suspend(operator: Operator, Segment(name): Segment) -> Reply {
+    operator.context.database.set_suspended(&operator.home(&name).await?, true).await?;
+    info!("suspended the home {name}");
+    Ok(deleted(()))
+}
+
+async fn resume(operator: Operator, Segment(name): Segment) -> Reply {
+    operator.context.database.set_suspended(&operator.home(&name).await?, false).await?;
+    // The module would otherwise wait for its next repeat.
+    operator.context.bus.publish(Subject::Down, &name, &Down::resend()).await;
+    info!("resumed the home {name}");
+    Ok(deleted(()))
 }
 
 async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) -> Reply {
@@ -116,7 +122,8 @@ async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) 
     }
     let (id, password) = (format!("{name}.{:.12}", random_text()?), random_text()?);
     let password_hash = secret::hash(&password);
-    let home = Home { name, id, region, password_hash, version: 0, marker: Marker::default(), level: 1 };
+    let home =
+        Home { name, id, region, password_hash, version: 0, marker: Marker::default(), level: 1, is_suspended: false };
     if !operator.context.database.add_home(&home).await? {
         return Err(Problem::new(409, "name taken", "a home has this name: use another").at("name"));
     }

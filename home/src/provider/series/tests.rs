@@ -24,7 +24,7 @@ async fn open(folder: &tempfile::TempDir) -> (Sql, Shard) {
 
 fn home(name: &str) -> Home {
     let [name, id, region, password_hash] = [name, name, "default", "hash"].map(str::to_owned);
-    Home { name, id, region, password_hash, version: 0, marker: Marker::default(), level: 1 }
+    Home { name, id, region, password_hash, version: 0, marker: Marker::default(), level: 1, is_suspended: false }
 }
 
 /// Returns a batch whose readings have these times.

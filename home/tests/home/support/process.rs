@@ -94,11 +94,15 @@ impl Process {
         Outcome { code: self.wait().code(), stdout: self.stdout(), stderr: self.stderr() }
     }
 
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
     /// Sends a signal and waits for the end.
     #[track_caller]
     pub(crate) fn end(&mut self, signal: Signal) -> ExitStatus {
         assert!(!self.has_ended(), "the program ended by itself");
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
+        self.signal(signal);
         self.wait()
     }
 }

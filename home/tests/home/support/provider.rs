@@ -15,7 +15,7 @@ use super::process::{Process, program};
 use super::relay::{Relay, Route};
 
 pub(crate) struct Provider {
-    process: Process,
+    pub(crate) process: Process,
     pub(crate) folder: TempDir,
     pub(crate) relay: Relay,
     pub(crate) ready: Value,
@@ -32,6 +32,10 @@ pub(crate) struct Household {
 impl Provider {
     pub(crate) fn start() -> Self {
         Self::open(tempfile::tempdir().unwrap())
+    }
+
+    pub(crate) fn with_flags(flags: &[&str]) -> Self {
+        Self::with(tempfile::tempdir().unwrap(), flags)
     }
 
     pub(crate) fn open(folder: TempDir) -> Self {

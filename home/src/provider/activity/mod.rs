@@ -1,0 +1,139 @@
+//! Collectors record what they hear of each module, for the operator and for a truthful reason when a command fails.
+
+mod tally;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use gossip_node::http::Problem;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::context::Context;
+use super::database::{Database, Home};
+use super::sql::{Cell, Row, Statement, cells};
+use crate::{clock, lock};
+pub(super) use tally::Report;
+use tally::{SILENCE_MAX, Tally};
+
+/// Milliseconds without a report after which a module is logged as lost.
+const LOST_AFTER: i64 = SILENCE_MAX + 10_000;
+
+/// Rounds of one second between two searches for lost modules.
+const SEARCH_ROUNDS: u64 = 5;
+
+const OTHER_BUS: &str = "some modules are connected to a process that shares the database but not the message bus, so \
+    commands cannot reach them from here: the operator must give all processes --nats and --cache, or stop one";
+
+pub(super) struct Activity {
+    /// It is the same in processes that can reach each other's modules.
+    bus: String,
+    started: i64,
+    /// By the home's name and id. Collectors must lock rows in one order.
+    tallies: Mutex<BTreeMap<(String, String), Tally>>,
+}
+
+impl Activity {
+    pub(super) fn new(has_nats: bool) -> Self {
+        let started = clock::now().wall;
+        let bus = if has_nats { "nats".to_owned() } else { format!("{}@{started}", std::process::id()) };
+        Self { bus, started, tallies: Mutex::default() }
+    }
+
+    /// Notes a message of a home's module.
+    pub(super) fn note(&self, home: &Home, update: impl FnOnce(&mut Tally)) {
+        let mut tallies = lock(&self.tallies);
+        let tally = tallies.entry((home.name.clone(), home.id.clone())).or_default();
+        tally.hear(clock::now());
+        update(tally);
+    }
+
+    fn due_rows(&self) -> Vec<Vec<Cell>> {
+        let (mut tallies, now) = (lock(&self.tallies), clock::now().ticks);
+        tallies.retain(|_, tally| !tally.is_silent(now));
+        let row = |((name, id), tally): (&(String, String), &mut Tally)| {
+            let Report { at, program, backlog, rate, held } = tally.report(now)?;
+            let [program, held] = [program, held].map(Cell::Text);
+            Some(cells![name, id, at, &self.bus, program, Cell::Int(backlog), Cell::Float(rate), held])
+        };
+        tallies.iter_mut().filter_map(row).collect()
+    }
+
+    /// Returns the time after which a report shows a connection. Earlier ones may be of this process's predecessor.
+    fn recent(&self, age: i64) -> i64 {
+        self.started.max(clock::now().wall - age)
+    }
+}
+
+pub(super) async fn prepare(database: &Database) -> Result<(), Problem> {
+    database.0.prepare("activity", include_str!("schema.sql")).await
+}
+
+/// Saves the reports of a collector, and logs lost modules. Failures are logged where they occur.
+pub(super) async fn record(context: Arc<Context>) {
+    let save = "WITH heard (home, id, at, bus, program, backlog, rate, held) AS ({rows})
+        INSERT INTO home_activity AS saved SELECT home, at, bus, program, backlog, rate, held, 0
+        FROM heard, home_homes WHERE name = home AND home_homes.id = heard.id AND password_hash <> '' ORDER BY home
+        ON CONFLICT (home) DO UPDATE SET at = excluded.at, bus = excluded.bus, rate = excluded.rate,
+            held = excluded.held, backlog = excluded.backlog, program = coalesce(excluded.program, saved.program)
+        WHERE excluded.at >= saved.at OR excluded.at < saved.at - 60000";
+    let mut working_since = clock::now().ticks;
+    for round in 1.. {
+        sleep(Duration::from_secs(1)).await;
+        let mut result = context.database.0.write(vec![Statement::Many(save, context.activity.due_rows())]).await.err();
+        if round % SEARCH_ROUNDS == 0 && result.is_none() {
+            let _ = check_bus(&context).await;
+            result = log_changes(&context.database, clock::now().ticks - working_since > LOST_AFTER).await.err();
+        }
+        if result.is_some() {
+            working_since = clock::now().ticks;
+        }
+    }
+}
+
+/// Logs each loss and each return once among all collectors. After an outage here, silence says nothing of a module.
+async fn log_changes(database: &Database, trusts_silence: bool) -> Result<(), Problem> {
+    let update = "UPDATE home_activity SET lost = CASE WHEN lost = 0 THEN at ELSE 0 END
+        WHERE (lost = 0 AND at < ?1) OR (lost > 0 AND at <> lost) RETURNING home, lost";
+    let before = if trusts_silence { clock::now().wall - LOST_AFTER } else { 0 };
+    for row in database.0.write(vec![Statement::One(update, cells![before])]).await? {
+        match row.int(1) {
+            0 => info!("the module of the home {} is back", row.text(0)),
+            _ => warn!("lost the module of the home {}: it has been silent for over 30 s", row.text(0)),
+        }
+    }
+    Ok(())
+}
+
+/// Fails while modules are connected to a process that this one cannot reach.
+pub(super) async fn check_bus(Context { database, activity, limits, .. }: &Context) -> Result<(), Problem> {
+    let select = "SELECT home FROM home_activity WHERE bus <> ?1 AND at > ?2 LIMIT 1";
+    let cells = cells![&activity.bus, activity.recent(SILENCE_MAX)];
+    if database.0.is_sqlite() || database.0.read(select, cells).await?.is_empty() {
+        return Ok(());
+    }
+    limits.exceed("other_bus", OTHER_BUS);
+    Err(Problem::new(503, "part unavailable", OTHER_BUS))
+}
+
+/// Fails if the provider is to blame that a commander has no sign of life of a module.
+pub(super) async fn check_contact(Context { database, activity, .. }: &Context, home: &str) -> Result<(), Problem> {
+    let select = "SELECT bus FROM home_activity WHERE home = ?1 AND at > ?2";
+    // A module's last readings can be one heartbeat later than its last sign of life.
+    let rows = database.0.read(select, cells![home, activity.recent(SILENCE_MAX - 12_000)]).await?;
+    let Some(bus) = rows.first().map(|row| row.text(0)) else { return Ok(()) };
+    let pending = "the module is connected, but the provider has not taken its state yet: try again";
+    Err(Problem::new(503, "part unavailable", if bus == activity.bus { pending } else { OTHER_BUS }))
+}
+
+/// Returns the last report of each home, by name.
+pub(super) async fn reports(database: &Database) -> Result<HashMap<String, Report>, Problem> {
+    let (select, now) = ("SELECT home, at, program, backlog, rate, held FROM home_activity", clock::now().wall);
+    let read = |row: &Row| {
+        let (at, [program, held]) = (row.int(1), [2, 5].map(|column| row.maybe_text(column).map(str::to_owned)));
+        let (rate, held) = if now - at < SILENCE_MAX { (row.maybe_float(4), held) } else { (Some(0.0), None) };
+        (row.text(0), Report { at, program, backlog: row.maybe_int(3), rate, held })
+    };
+    Ok(database.0.read(select, cells![]).await?.iter().map(read).collect())
+}

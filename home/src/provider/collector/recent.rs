@@ -1,0 +1,61 @@
+//! The latest commands of all homes. Every collector sees them, so a module that changes its collector misses none.
+//!
+//! A repeat is harmless: it has the original deadline, and a module publishes each id once.
+
+use std::collections::VecDeque;
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use gossip_node::http::Problem;
+
+use crate::model::command::{DEFAULT_LIFETIME, State};
+use crate::provider::database::Database;
+use crate::uplink::{Down, decode};
+use crate::{clock, lock};
+
+const COMMANDS_MAX: usize = 10_000;
+
+/// A larger message is no command.
+const SIZE_MAX: usize = 2048;
+
+#[derive(Clone)]
+struct Entry {
+    arrival: i64,
+    home: String,
+    id: String,
+    payload: Bytes,
+}
+
+/// Oldest first.
+#[derive(Default)]
+pub(super) struct Recent(Mutex<VecDeque<Entry>>);
+
+impl Recent {
+    /// Keeps a message for a module if it is a command.
+    pub(super) fn add(&self, home: &str, payload: &[u8]) {
+        let down = Some(payload).filter(|it| it.len() <= SIZE_MAX).and_then(|it| decode::<Down>(it).ok());
+        let Some(command) = down.and_then(|down| down.command).filter(|command| command.deadline > 0) else { return };
+        let (mut entries, arrival) = (lock(&self.0), clock::now().ticks);
+        while entries.len() >= COMMANDS_MAX || entries.front().is_some_and(|it| arrival - it.arrival > DEFAULT_LIFETIME)
+        {
+            entries.pop_front();
+        }
+        // The bus's message would keep its whole buffer.
+        let payload = Bytes::copy_from_slice(payload);
+        entries.push_back(Entry { arrival, home: home.to_owned(), id: command.id, payload });
+    }
+
+    /// Returns the commands after the last one that the module is known to have. An earlier one could undo that.
+    pub(super) async fn missed(&self, database: &Database, home: &str) -> Result<VecDeque<Bytes>, Problem> {
+        let (now, mut missed) = (clock::now(), VecDeque::new());
+        let is_wanted = |entry: &&Entry| entry.home == home && now.ticks - entry.arrival <= DEFAULT_LIFETIME;
+        let entries: Vec<_> = lock(&self.0).iter().rev().filter(is_wanted).cloned().collect();
+        for Entry { id, payload, .. } in entries {
+            if database.command(home, &id, now.wall).await?.is_none_or(|command| command.state != State::Accepted) {
+                break;
+            }
+            missed.push_front(payload);
+        }
+        Ok(missed)
+    }
+}

@@ -1,0 +1,37 @@
+//! The metrics of one process. They name no home.
+
+use std::sync::atomic::Ordering;
+
+use axum::Router;
+use axum::extract::State;
+use axum::response::Response;
+use axum::routing::get;
+use gossip_node::http::gauge;
+
+use super::Role;
+use super::gateway::Gateway;
+use crate::api::web;
+
+pub(super) fn router(gateway: Gateway) -> Router {
+    Router::new().route("/metrics", get(metrics)).with_state(gateway)
+}
+
+async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -> Response {
+    let (totals, mut text) = (&context.totals, String::new());
+    gauge(
+        &mut text,
+        "home_modules",
+        "Modules that are connected here.",
+        [("", totals.modules.load(Ordering::Relaxed))],
+    );
+    let count = |role| usize::from(roles.contains(&role)) + peers.borrow().iter().filter(|peer| peer.has(role)).count();
+    let replicas = Role::ALL.map(|role| (format!("role=\"{}\"", role.name()), count(role)));
+    gauge(&mut text, "home_replicas", "Live processes that this one knows, with itself.", replicas);
+    let totals = [
+        ("messages", "Messages from modules.", &totals.messages),
+        ("readings", "Readings committed, with repeats.", &totals.readings),
+        ("commands", "Commands forwarded to modules.", &totals.commands),
+    ];
+    context.limits.write_metrics(&mut text, &totals.map(|(name, about, it)| (name, about, it.load(Ordering::Relaxed))));
+    web::metrics(text)
+}

@@ -1,0 +1,36 @@
+//! The operator's list of homes.
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use serde_json::json;
+
+use super::Operator;
+use crate::api::web::{self, Reply};
+use crate::provider::activity::{self, Report};
+use crate::provider::cache::Presence;
+use crate::provider::database::Home;
+
+/// Most homes that a listing looks up in the cache at a time.
+const LOOKUPS_MAX: usize = 64;
+
+/// Without the cache, `connected` is null.
+pub(super) async fn list(Operator { context, .. }: Operator) -> Reply {
+    let (homes, mut reports) = (context.database.homes().await?, activity::reports(&context.database).await?);
+    let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
+    let found: Vec<_> = stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await.unwrap_or_default();
+    let show = |(index, home): (usize, &Home)| {
+        let Report { at, program, backlog, rate, held } = reports.remove(&home.name).unwrap_or_default();
+        json!({
+            "name": home.name,
+            "region": home.region,
+            "connected": found.get(index).map(|presence| presence.as_ref().is_some_and(Presence::is_fresh)),
+            "suspended": home.is_suspended,
+            "deleting": home.password_hash.is_empty(),
+            "last_contact": (at > 0).then_some(at),
+            "version": program,
+            "rate": rate.map(|rate| (rate * 100.0).round() / 100.0),
+            "backlog": backlog,
+            "held": held,
+        })
+    };
+    web::json(Ok(homes.iter().enumerate().map(show).collect::<Vec<_>>()))
+}

@@ -1,0 +1,84 @@
+//! Applies the optional quotas to the batches of each home.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use gossip_node::http::Problem;
+
+use super::pace::Pace;
+use super::{Shares, held};
+use crate::limits::Limits;
+use crate::provider::database::Home;
+use crate::provider::series::Store;
+use crate::uplink::Readings;
+use crate::{clock, lock};
+
+/// Homes beyond which a collector forgets what it can.
+const HOMES_MAX: usize = 20_000;
+
+pub(in crate::provider) struct Quotas {
+    shares: Shares,
+    limits: Limits,
+    /// By the home's id.
+    paces: Mutex<HashMap<String, Pace>>,
+    /// The hashes of each home's admitted points.
+    points: Mutex<HashMap<String, HashSet<u64>>>,
+    hasher: RandomState,
+}
+
+impl Quotas {
+    pub(in crate::provider) fn new(shares: Shares, limits: Limits) -> Self {
+        Self { shares, limits, paces: Mutex::default(), points: Mutex::default(), hasher: RandomState::new() }
+    }
+
+    /// Shortens a batch to the home's rate. Returns its delay with the reason, if it has one.
+    pub(in crate::provider) fn pace(
+        &self,
+        home: &Home,
+        batch: &mut Readings,
+    ) -> Result<Option<(Duration, String)>, Problem> {
+        let Some(rate) = self.shares.quota_rate else { return Ok(None) };
+        let (mut paces, now) = (lock(&self.paces), clock::now().ticks * 1000);
+        if paces.len() > HOMES_MAX {
+            paces.retain(|_, pace| !pace.is_rested(now));
+        }
+        let reason = || self.hold(home, "quota_rate", &format!("it has over {rate} a second (--quota-rate)"));
+        let delay = paces.entry(home.id.clone()).or_insert(Pace::RESTED).admit(rate.into(), batch, now);
+        let delay = delay.ok_or_else(reason)?;
+        Ok((delay > 0).then(|| (Duration::from_micros(delay as u64), reason().detail)))
+    }
+
+    /// Fails if a batch would add points beyond the quota.
+    pub(in crate::provider) async fn check_points(
+        &self,
+        store: &dyn Store,
+        home: &Home,
+        batch: &Readings,
+    ) -> Result<(), Problem> {
+        let Some(most) = self.shares.quota_points else { return Ok(()) };
+        let used = || batch.readings.iter().map(|(device, point, ..)| self.hasher.hash_one((device, point)));
+        if lock(&self.points).get(&home.id).is_some_and(|known| used().all(|hash| known.contains(&hash))) {
+            return Ok(());
+        }
+        let mut all: HashSet<_> = store.names(&home.id).await?.iter().map(|name| self.hasher.hash_one(name)).collect();
+        let stored = all.len();
+        all.extend(used());
+        if all.len() > stored.max(most as usize) {
+            let remedy = "The operator can raise that, or delete the history of former devices";
+            let reason = format!("it would have history of over {most} points (--quota-points). {remedy}");
+            return Err(self.hold(home, "quota_points", &reason));
+        }
+        let mut homes = lock(&self.points);
+        if homes.len() > HOMES_MAX {
+            homes.clear();
+        }
+        homes.insert(home.id.clone(), all);
+        Ok(())
+    }
+
+    fn hold(&self, home: &Home, counter: &'static str, reason: &str) -> Problem {
+        held(&self.limits, counter, &format!("the home {}", home.name), reason)
+    }
+}
