@@ -195,7 +195,7 @@ impl Process {
         }
         let closing = || self.context.drain.reached(Phase::Closing);
         if self.roles.contains(&Role::Gateway) {
-            routes = routes.merge(web::files()).merge(gateway.clone().router());
+            routes = routes.merge(web::files()).merge(crate::page::operator()).merge(gateway.clone().router());
             grpc = Some(apis.serve_grpc(&self.certificate, gateway, closing(), &mut self.listeners).await?);
         } else {
             let refuse = async || Problem::new(404, "no gateway", "this process has no gateway role: ask one that has");
@@ -205,6 +205,7 @@ impl Process {
         let http = apis.serve_rest(&self.certificate, routes, capacity, closing(), &mut self.listeners).await?;
         if grpc.is_some() {
             info!("web UI and REST API: {}", http.public().join(" or "));
+            info!("the operator's page is at /operator");
             apis.explain_certificate(&http);
         }
         info!("the operator's key is in {}", self.options.data.join(secrets::OPERATOR_KEY).display());

@@ -77,6 +77,7 @@ fn a_suspension_can_be_repeated_and_undone_and_ends_with_its_home() {
     let provider = Provider::start();
     let mut home = provider.join("smithers");
     let api = provider.api(&home.module);
+    assert_eq!([&api, &home.module.api].map(|server| server.text("GET", "/operator", "").0), [200, 404]);
     let twice = |verb| [0; 2].map(|_| provider.operator.status("POST", &format!("/api/homes/smithers/{verb}")));
     let stream = api.stream().unwrap();
     assert_eq!(twice("suspend"), [204; 2]);
