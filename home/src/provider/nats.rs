@@ -3,23 +3,31 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use async_nats::{Client, ConnectOptions, Event, ServerAddr};
-use server_base::address::Address;
+use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, ServerAddr};
+use nkeys::KeyPair;
+use server_base::address::{self, Address};
 use server_base::tls;
 
 use crate::limits::Limits;
 use crate::lock;
 
+/// A server is left after three of these without a message.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time for the handshake. The server that was left may be tried first, by its name and by its address.
+const HANDSHAKE: Duration = Duration::from_secs(2);
+
 /// Connects in the background, and again after each loss. Also returns the last reason why it is not connected.
 pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<Mutex<String>>), String> {
-    let address = Address::parse(&url.trim().replacen("tls://", "natss://", 1), "nats", [4222; 2], &["ca"])?;
+    let address = parse(url)?;
     let servers: Result<Vec<ServerAddr>, _> = address.servers.iter().map(|server| server.parse()).collect();
     let (trouble, is_tls) = (Arc::new(Mutex::new("no connection".to_owned())), address.is_tls);
     let (counters, last) = (limits.clone(), Arc::clone(&trouble));
-    let mut options = ConnectOptions::new()
+    let mut options = login(&address)?
         .name("hearsay-home")
         .retry_on_initial_connect()
-        .ping_interval(Duration::from_secs(2))
+        .ping_interval(PING_INTERVAL)
+        .connection_timeout(HANDSHAKE)
         .reconnect_delay_callback(|attempts| Duration::from_millis(100 * attempts.saturating_sub(1).min(10) as u64))
         .event_callback(move |event| {
             if !matches!(event, Event::Connected) {
@@ -32,13 +40,52 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
     if let Some(config) = tls::config(&address)? {
         options = options.require_tls(true).tls_client_config(Arc::unwrap_or_clone(config));
     }
-    options = match address.login {
-        Some((user, token)) if user.is_empty() => options.token(token),
-        Some((user, password)) => options.user_and_password(user, password),
-        None => options,
-    };
     let client = options.connect(servers.map_err(|error| error.to_string())?).await;
     Ok((client.map_err(|error| error.to_string())?, trouble))
+}
+
+/// NATS calls its scheme for TLS `tls`, and takes a login without a colon for a token.
+fn parse(list: &str) -> Result<Address, String> {
+    let usual = |url: &str| {
+        let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+        let scheme = if scheme.eq_ignore_ascii_case("tls") { "natss" } else { scheme };
+        let single = rest.split_once('@').map(|(login, _)| rest.replace(&format!(",{login}@"), ","));
+        let rest = single.as_deref().unwrap_or(rest);
+        let is_token = rest.rsplit_once('@').is_some_and(|(login, _)| !login.contains(':'));
+        format!("{scheme}://{}{rest}", if is_token { ":" } else { "" })
+    };
+    let list = Vec::from_iter(address::split(list).into_iter().map(usual)).join(",");
+    Address::parse(&list, "nats", [4222; 2], &["ca", "cert", "key", "creds"]).map_err(|it| it.replace("natss:", "tls:"))
+}
+
+fn login(address: &Address) -> Result<ConnectOptions, String> {
+    Ok(match (address.login.clone(), address.options.get("creds").cloned()) {
+        (Some(_), Some(_)) => return Err("give either a login or creds=FILE".to_owned()),
+        (Some((user, token)), None) if user.is_empty() => ConnectOptions::with_token(token),
+        (Some((user, password)), None) => ConnectOptions::with_user_and_password(user, password),
+        (None, Some(file)) => {
+            sign(&file, &[])?;
+            ConnectOptions::with_auth_callback(move |nonce| {
+                std::future::ready(sign(&file, &nonce).map_err(AuthError::new))
+            })
+        }
+        (None, None) => ConnectOptions::new(),
+    })
+}
+
+/// Answers a server's challenge. The file is read each time, since a JWT expires and is renewed.
+fn sign(file: &str, nonce: &[u8]) -> Result<Auth, String> {
+    let wrong = |problem: String| format!("creds={file}: {problem}. Name a credentials file, or one with an NKey seed");
+    let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
+    let line = |start| text.trim_start_matches('\u{feff}').lines().map(str::trim).find(|line| line.starts_with(start));
+    let key = line("SU").and_then(|seed| KeyPair::from_seed(seed).ok());
+    let key = key.ok_or_else(|| wrong("it has no valid seed of a user".to_owned()))?;
+    let mut auth = Auth::new();
+    auth.signature = Some(key.sign(nonce).map_err(|error| wrong(error.to_string()))?);
+    // In Base64, a JSON object begins like this.
+    auth.jwt = line("eyJ").map(str::to_owned);
+    auth.nkey = auth.jwt.is_none().then(|| key.public_key());
+    Ok(auth)
 }
 
 /// The client reports a refused connection and a certificate that is not trusted alike.
@@ -47,5 +94,42 @@ fn explain(event: &Event, is_tls: bool) -> String {
         "IO error" if is_tls => "no connection, or its certificate is not trusted (?ca=FILE)".to_owned(),
         "IO error" => "no connection".to_owned(),
         other => other.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_and_tokens_are_read() {
+        for (url, login) in [
+            ("nats://a:4222,nats://b:4222", None),
+            ("tls://u:p@a, TLS://u:p@b?ca=x", Some("u:p")),
+            ("nats://t@a:4222,nats://t@b", Some(":t")),
+            ("nats://t@a:4222,t@b", Some(":t")),
+            ("nats://:t@a,b", Some(":t")),
+        ] {
+            let address = parse(url).unwrap();
+            assert_eq!(address.servers, ["a:4222", "b:4222"], "{url}");
+            assert_eq!(address.login.map(|(user, secret)| format!("{user}:{secret}")).as_deref(), login, "{url}");
+        }
+        assert!(parse("a:4222").err().unwrap().ends_with("tls://"));
+    }
+
+    #[test]
+    fn credentials_sign_a_challenge() {
+        let (file, key) = (tempfile::NamedTempFile::new().unwrap(), KeyPair::new_user());
+        let answer = |text: &str| {
+            std::fs::write(&file, text).unwrap();
+            sign(file.path().to_str().unwrap(), b"nonce")
+        };
+        let auth = answer(&format!("---\r\neyJ.a.b\r\n---\r\n{}\r\n", key.seed().unwrap())).unwrap();
+        key.verify(b"nonce", &auth.signature.unwrap()).unwrap();
+        assert_eq!((auth.jwt.as_deref(), auth.nkey), (Some("eyJ.a.b"), None));
+        assert_eq!(answer(&key.seed().unwrap()).unwrap().nkey, Some(key.public_key()));
+        for damaged in ["", "SU", "SUAA", &key.seed().unwrap()[..40]] {
+            assert!(answer(damaged).err().unwrap().contains("no valid seed"));
+        }
     }
 }

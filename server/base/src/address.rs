@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
 
-/// `SCHEME[s]://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]…][/PATH][?NAME=VALUE&…]`
+/// `SCHEME[s]://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]…][/PATH][?NAME=VALUE&…]`, or several with commas.
 #[non_exhaustive]
 pub struct Address {
     /// True if the scheme has the `s`.
@@ -22,6 +22,28 @@ pub struct Address {
 impl Address {
     /// `ports` are the usual ones without and with TLS, and `known` the names of the options.
     pub fn parse(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
+        let mut all = split(url).into_iter().map(|url| Self::parse_one(url, scheme, ports, known));
+        let first = all.next().ok_or("the URL is empty")??;
+        all.try_fold(first, |all, next| all.join(next?))
+    }
+
+    /// Adds the next URL of a list. A login, a path or an option in any of them holds for all.
+    fn join(mut self, next: Self) -> Result<Self, String> {
+        let differences = [
+            ("scheme", self.is_tls != next.is_tls),
+            ("login", self.login.is_some() && next.login.is_some() && self.login != next.login),
+            ("path", !self.path.is_empty() && !next.path.is_empty() && self.path != next.path),
+            ("options", next.options.iter().any(|(name, new)| self.options.get(name).is_some_and(|old| old != new))),
+        ];
+        if let Some((part, _)) = differences.into_iter().find(|&(_, differs)| differs) {
+            return Err(format!("all servers of a list need the same {part}"));
+        }
+        self.servers.extend(next.servers);
+        self.options.extend(next.options);
+        Ok(Self { login: self.login.or(next.login), path: self.path.max(next.path), ..self })
+    }
+
+    fn parse_one(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
         let wrong_scheme = || format!("the URL must begin with {scheme}:// or, for TLS, {scheme}s://");
         let (given, rest) = url.trim().split_once("://").ok_or_else(wrong_scheme)?;
         let is_tls = match given.to_ascii_lowercase().strip_prefix(scheme) {
@@ -29,6 +51,10 @@ impl Address {
             Some("s") => true,
             _ => return Err(wrong_scheme()),
         };
+        // Each server may repeat the login.
+        let rest =
+            rest.split_once('@').map_or_else(|| rest.to_owned(), |(login, _)| rest.replace(&format!(",{login}@"), ","));
+        let rest = rest.as_str();
         // First, since a password that was not encoded may have any other separator.
         let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
         let login = login.map(|login| {
@@ -46,11 +72,26 @@ impl Address {
             let (name, value) = option.split_once('=').filter(|(name, _)| known.contains(name)).ok_or_else(unknown)?;
             options.insert(name.to_owned(), decode(value)?);
         }
-        if !is_tls && options.contains_key("ca") {
-            return Err(format!("`ca=` needs TLS: begin the URL with {scheme}s://"));
+        if let Some(name) = ["ca", "cert", "key"].into_iter().find(|&name| !is_tls && options.contains_key(name)) {
+            return Err(format!("`{name}=` needs TLS: begin the URL with {scheme}s://"));
         }
         Ok(Self { is_tls, login: login.transpose()?, servers, path: path.trim_end_matches('/').to_owned(), options })
     }
+}
+
+/// Divides a list of URLs at each comma that a scheme follows.
+pub fn split(list: &str) -> Vec<&str> {
+    let is_scheme =
+        |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'+');
+    let (mut urls, mut start) = (Vec::new(), 0);
+    for (comma, _) in list.match_indices(',') {
+        if list[comma + 1..].trim_start().split_once("://").is_some_and(|(scheme, _)| is_scheme(scheme)) {
+            urls.push(list[start..comma].trim());
+            start = comma + 1;
+        }
+    }
+    urls.push(list[start..].trim());
+    urls
 }
 
 fn decode(text: &str) -> Result<String, String> {
@@ -87,6 +128,14 @@ mod tests {
     }
 
     #[test]
+    fn a_list_may_repeat_the_scheme_and_the_login() {
+        for rest in ["u:p,q@a,kafka://u:p,q@b", "u:p,q@a, kafka://b", "a,kafka://u:p,q@b", "u:p,q@a,u:p,q@b"] {
+            let Address { servers, login, .. } = parse(&format!("kafka://{rest}")).unwrap();
+            assert_eq!((servers.join(" ").as_str(), login.unwrap().1.as_str()), ("a:9092 b:9092", "p,q"), "{rest}");
+        }
+    }
+
+    #[test]
     fn no_error_repeats_a_password() {
         for url in [
             "u:secret@b1",
@@ -97,6 +146,8 @@ mod tests {
             "kafka://u:secret@",
             "kafka://u:secret@b1:0",
             "kafka://u:secret@b1,",
+            "kafka://u:secret@b1,kafka://u:other@b2",
+            "kafkas://u:secret@b1,kafka://b2",
             "kafka://b1?password=secret",
             "kafka://u:secret@b1?ca=x",
         ] {

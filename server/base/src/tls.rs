@@ -10,7 +10,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::{ClientConfig, InconsistentKeys, RootCertStore};
 
 use super::address::Address;
 use crate::certificate::provider;
@@ -24,6 +25,7 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// Returns the settings of TLS if an address wants it. They trust the authorities in `ca=`, or those of the system.
+/// `cert=` and `key=` name the client's certificate.
 pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
     if !address.is_tls {
         return Ok(None);
@@ -39,7 +41,30 @@ pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
     } else if roots.add_parsable_certificates(base::pem::system_authorities()).0 == 0 {
         return Err("this system has no certificate authorities: install ca-certificates, or add ?ca=FILE".to_owned());
     }
-    with_roots(roots).map(Some)
+    let mut config = with_roots(roots)?;
+    match (address.options.get("cert"), address.options.get("key")) {
+        (Some(certificate), Some(key)) => {
+            Arc::make_mut(&mut config).client_auth_cert_resolver = identity(certificate, key)?
+        }
+        (None, None) => {}
+        _ => return Err("give both cert=FILE and key=FILE, which may be the same file".to_owned()),
+    }
+    Ok(Some(config))
+}
+
+/// Reads the PEM files of a client's certificate and key.
+pub(crate) fn identity(certificate: &str, key: &str) -> Result<Arc<SingleCertAndKey>, String> {
+    let chain = base::pem::read_certificates(certificate.as_ref());
+    let chain = chain.map_err(|error| format!("client certificate {certificate}: {error}. Name a PEM file"))?;
+    let wrong = |problem: &dyn Display| format!("client key {key}: {problem}. Name a PEM file without a passphrase");
+    let secret = std::fs::read(key).and_then(|bytes| base::pem::key(&bytes)).map_err(|error| wrong(&error))?;
+    let pair =
+        CertifiedKey::new(chain, provider().key_provider.load_private_key(secret).map_err(|error| wrong(&error))?);
+    // Other errors are left to the server: rustls cannot read X.509 version 1, which `openssl x509 -req` makes.
+    if pair.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
+        return Err(format!("the client key {key} does not belong to the certificate {certificate}"));
+    }
+    Ok(Arc::new(pair.into()))
 }
 
 /// Returns settings of TLS that trust the authorities in a PEM text.

@@ -1,5 +1,8 @@
 //! The latest values of each home, and the last sign of life of its module. Modules refill a cache that is lost.
 
+mod link;
+mod route;
+mod sentinel;
 mod valkey;
 
 use std::collections::HashMap;

@@ -1,24 +1,22 @@
 //! The cache in Valkey: one hash per home, so that an eviction takes all of it. Valkey's clock measures the silence,
 //! which makes the clocks of commanders irrelevant to deadlines.
 
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::OnceLock;
 
 use gossip_node::http::Problem;
-use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, FromRedisValue, Pipeline, RedisConnectionInfo};
-use server_base::address::Address;
-use server_base::tls;
+use redis::{FromRedisValue, Pipeline};
 use tokio::sync::Mutex;
-use tokio::time::timeout;
-use tokio_rustls::rustls::ClientConfig;
 
+use super::link::{Link, in_time};
+use super::route::Route;
+use super::sentinel::Primary;
 use super::{Presence, VALUES_MAX};
 use crate::limits::Limits;
 use crate::provider::unavailable;
 use crate::uplink::{Live, Sample, decode, encode};
 
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Milliseconds for replicas to confirm a deletion.
+const REPLICATION_MAX: u32 = 1500;
 
 /// The field of a value is the MessagePack array of device and point, which starts with this byte.
 const PAIR: u8 = 0x92;
@@ -33,56 +31,51 @@ macro_rules! script {
 pub(in crate::provider) struct Valkey {
     /// The provider's id, which is set before the first query.
     pub(super) provider: OnceLock<String>,
-    server: String,
-    tls: Option<Arc<ClientConfig>>,
-    login: RedisConnectionInfo,
-    connection: Mutex<Option<MultiplexedConnection>>,
+    route: Route,
+    /// With its server.
+    connection: Mutex<Option<(String, Link)>>,
     limits: Limits,
 }
 
 impl Valkey {
     pub(in crate::provider) fn new(url: &str, limits: Limits) -> Result<Self, String> {
-        let scheme = if url.trim().to_lowercase().starts_with("valkey") { "valkey" } else { "redis" };
-        let address = Address::parse(url, scheme, [6379; 2], &["ca"])?;
-        let [server] = &address.servers[..] else { return Err("name one server, the primary".to_owned()) };
-        let number = address.path.strip_prefix('/').map_or(Ok(0), str::parse::<u32>);
-        let number = number.map_err(|_| "its path must be the number of a database, such as /0")?;
-        let mut login = RedisConnectionInfo::default().set_db(number.into());
-        if let Some((user, password)) = &address.login {
-            login = if user.is_empty() { login } else { login.set_username(user) }.set_password(password);
-        }
-        let (provider, connection) = Default::default();
-        Ok(Self { provider, server: server.clone(), tls: tls::config(&address)?, login, connection, limits })
+        Ok(Self { provider: OnceLock::new(), route: Route::parse(url)?, connection: Mutex::default(), limits })
     }
 
     pub(in crate::provider) fn location(&self) -> String {
-        format!("{}/{}", self.server.to_lowercase(), self.login.db())
+        self.route.location.clone()
     }
 
     /// No home has an empty name.
     pub(super) async fn check(&self) -> Result<(), Problem> {
-        self.query(self.call(script!(include_str!("check.lua")), "").ignore()).await
+        self.query(&self.primary().await?, self.call(script!(include_str!("check.lua")), "").ignore()).await
     }
 
     pub(super) async fn apply(&self, home: &str, live: &Live) -> Result<bool, Problem> {
+        let primary = self.primary().await?;
         let mut script = self.call(script!(include_str!("apply.lua")), home);
         let status = encode(&(live.ticks, live.connected, live.writable));
         script.arg((&live.boot, live.n, live.full));
-        script.arg(&status[..]).arg((VALUES_MAX, live.removed.len()));
+        script.arg(&status[..]).arg((VALUES_MAX, primary.epoch.unwrap_or(-1), live.removed.len()));
         for point in &live.removed {
             script.arg(&encode(point)[..]);
         }
         for sample in &live.values {
             script.arg(&encode(&(&sample.0, &sample.1))[..]).arg(&encode(sample)[..]);
         }
-        self.query(&script).await.map(|(is_in_order,)| is_in_order)
+        self.query(&primary, &script).await.map(|(is_in_order,)| is_in_order)
     }
 
     pub(super) async fn presence(&self, home: &str) -> Result<Option<Presence>, Problem> {
-        type Fields = (Option<String>, Option<Vec<u8>>, Option<i64>);
-        let mut commands = self.call(script!("return redis.call('HMGET', key, 'boot', 'status', 'arrival')"), home);
-        commands.cmd("TIME");
-        let ((boot, status, arrival), (seconds, micros)): (Fields, (i64, i64)) = self.query(&commands).await?;
+        type Fields = (Option<String>, Option<Vec<u8>>, Option<i64>, Option<i64>);
+        let script = script!("return redis.call('HMGET', key, 'boot', 'status', 'arrival', 'epoch')");
+        let (primary, mut commands) = (self.primary().await?, self.call(script, home));
+        let ((boot, status, arrival, epoch), (seconds, micros)): (Fields, (i64, i64)) =
+            self.query(&primary, commands.cmd("TIME")).await?;
+        // A promoted replica may have lagged, and has another clock. An absent module is asked for all its values.
+        if epoch.zip(primary.epoch).is_some_and(|(written, now)| written < now) {
+            return Ok(None);
+        }
         let status = status.and_then(|status| decode(&status).ok());
         Ok(boot.zip(status).zip(arrival).map(|((boot, (ticks, connected, writable)), arrival)| {
             let silence = (seconds * 1000 + micros / 1000 - arrival).max(0);
@@ -92,14 +85,30 @@ impl Valkey {
 
     pub(super) async fn values(&self, home: &str) -> Result<Vec<Sample>, Problem> {
         let script = self.call(script!("return redis.call('HGETALL', key)"), home);
-        let (fields,): (Vec<(Vec<u8>, Vec<u8>)>,) = self.query(&script).await?;
+        let (fields,): (Vec<(Vec<u8>, Vec<u8>)>,) = self.query(&self.primary().await?, &script).await?;
         let values = fields.iter().filter(|(field, _)| field.first() == Some(&PAIR));
         Ok(values.filter_map(|(_, sample)| decode(sample).ok()).collect())
     }
 
     pub(super) async fn erase(&self, home: &str) -> Result<(), Problem> {
         let script = script!("return redis.call('DEL', KEYS[2], is_taken and KEYS[2] or KEYS[1])");
-        self.query(self.call(script, home).ignore()).await
+        let (primary, mut commands) = (self.primary().await?, self.call(script, home));
+        self.query::<()>(&primary, commands.ignore()).await?;
+        if primary.replicas == 0 {
+            return Ok(());
+        }
+        in_time(self.await_replicas(&primary)).await.map_err(|reason| self.failure(&reason))
+    }
+
+    /// Keeps a failover from bringing deleted values back.
+    async fn await_replicas(&self, Primary { server, replicas, .. }: &Primary) -> Result<(), String> {
+        // WAIT blocks its connection, and covers what precedes the last write on it.
+        let mut commands = self.call(script!(include_str!("check.lua")), "");
+        commands.ignore().cmd("WAIT").arg((replicas, REPLICATION_MAX));
+        match self.route.dialler.dial(server).await?.query::<(usize,)>(&commands).await? {
+            (count,) if count < *replicas => Err(format!("only {count} of {replicas} replicas confirm a deletion")),
+            _ => Ok(()),
+        }
     }
 
     fn call(&self, script: &str, home: &str) -> Pipeline {
@@ -110,33 +119,35 @@ impl Valkey {
     }
 
     /// Tries a second connection, since the first may have been closed long ago. All commands tolerate a repeat.
-    async fn query<T: FromRedisValue>(&self, commands: &Pipeline) -> Result<T, Problem> {
+    async fn query<T: FromRedisValue>(&self, primary: &Primary, commands: &Pipeline) -> Result<T, Problem> {
         let attempts = async {
-            if let Ok(response) = commands.query_async(&mut self.connect().await?).await {
+            if let Ok(response) = self.connect(&primary.server).await?.query(commands).await {
                 return Ok(response);
             }
             *self.connection.lock().await = None;
-            commands.query_async(&mut self.connect().await?).await.map_err(|error| error.to_string())
+            self.connect(&primary.server).await?.query(commands).await
         };
-        let result = timeout(TIMEOUT, attempts).await.unwrap_or_else(|_| Err("no response within 2 s".to_owned()));
-        result.map_err(|reason| {
+        in_time(attempts).await.map_err(|reason| {
             if let Ok(mut connection) = self.connection.try_lock() {
-                *connection = None;
+                connection.take_if(|(server, _)| *server == primary.server);
             }
-            unavailable(&self.limits, "cache", "the cache (Valkey)", reason)
+            self.failure(&reason)
         })
     }
 
-    async fn connect(&self) -> Result<MultiplexedConnection, String> {
+    async fn connect(&self, server: &str) -> Result<Link, String> {
         let mut shared = self.connection.lock().await;
-        if let Some(connection) = &*shared {
-            return Ok(connection.clone());
+        if let Some((_, link)) = shared.as_ref().filter(|(its, _)| its == server) {
+            return Ok(link.clone());
         }
-        let stream = tls::connect(&self.server, self.tls.as_ref()).await.map_err(|error| error.to_string())?;
-        let config = AsyncConnectionConfig::new().set_response_timeout(Some(TIMEOUT));
-        let greeted = MultiplexedConnection::new_with_config(&self.login, stream, config).await;
-        let (connection, driver) = greeted.map_err(|error| error.to_string())?;
-        tokio::spawn(driver);
-        Ok(shared.insert(connection).clone())
+        Ok(shared.insert((server.to_owned(), self.route.dialler.dial(server).await?)).1.clone())
+    }
+
+    async fn primary(&self) -> Result<Primary, Problem> {
+        self.route.primary().await.map_err(|reason| self.failure(&reason))
+    }
+
+    fn failure(&self, reason: &str) -> Problem {
+        unavailable(&self.limits, "cache", "the cache (Valkey)", reason)
     }
 }

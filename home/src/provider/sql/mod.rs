@@ -1,19 +1,53 @@
 //! SQLite or PostgreSQL behind one asynchronous interface. Statements have the parameters `?1`, `?2` and so on.
 
+mod pool;
 mod postgres;
 mod sqlite;
+#[cfg(test)]
+mod tests;
+mod transaction;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use gossip_node::http::Problem;
-use tokio::time::timeout;
 
 use crate::limits::Limits;
+pub(super) use transaction::Transaction;
 
 /// Time for a statement, including the wait for a connection.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Further time for a commit, so that few outcomes are unknown.
+const COMMIT_GRACE: Duration = Duration::from_secs(1);
+
+/// A kind of work with connections of its own. Only a holder of locks uses a second lane, so none waits for itself.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lane {
+    /// Keys, homes and commands.
+    Control,
+    /// The short statements of history.
+    Ingest,
+    /// Its long ones: three charts, and work in the background.
+    Bulk,
+    /// For [`Sql::locking`], which a region uses once or twice at a time.
+    Holders,
+    /// For [`Sql::await_sharers`].
+    Waiters,
+}
+
+impl Lane {
+    const ALL: [Self; 5] = [Self::Control, Self::Ingest, Self::Bulk, Self::Holders, Self::Waiters];
+
+    fn connections(self) -> usize {
+        match self {
+            Self::Control | Self::Bulk => 5,
+            Self::Ingest | Self::Waiters => 2,
+            Self::Holders => 16,
+        }
+    }
+}
 
 /// A parameter, or a column of a result. A null has a type too.
 #[derive(Debug, Clone)]
@@ -100,12 +134,36 @@ pub(super) enum Statement {
     Schema(&'static str),
 }
 
-/// Reason why a transaction failed.
+impl Statement {
+    fn is_empty(&self) -> bool {
+        matches!(self, Self::Many(_, rows) | Self::Append(_, rows) if rows.is_empty())
+    }
+}
+
+/// Reason why a transaction failed. It has changed nothing, unless that is [`Self::Unknown`].
+#[derive(Debug, Clone)]
 pub(super) enum Failure {
     Conflict,
     /// A unique value exists already.
     Taken,
+    /// Another connection may succeed.
+    Lost(String),
+    /// The commit has begun, and may take effect even later.
+    Unknown(String),
     Other(String),
+}
+
+impl Failure {
+    fn reason(self) -> String {
+        match self {
+            Self::Lost(reason) | Self::Unknown(reason) | Self::Other(reason) => reason,
+            Self::Conflict | Self::Taken => "another process changed it at the same time".to_owned(),
+        }
+    }
+}
+
+fn late(limit: Duration) -> String {
+    format!("no response within {} s", limit.as_secs())
 }
 
 /// When SQLite's file is rewritten after a deletion. All writes wait meanwhile.
@@ -124,10 +182,10 @@ pub(super) enum Lock {
 
 enum Engine {
     Sqlite(sqlite::Pool),
-    Postgres(Box<postgres::Pool>),
+    Postgres(pool::Pool),
 }
 
-/// A database. Clones share its connections.
+/// A database. Clones share its connections. A statement whose future is dropped is cancelled.
 #[derive(Clone)]
 pub(super) struct Sql {
     engine: Arc<Engine>,
@@ -145,8 +203,9 @@ impl Sql {
     }
 
     pub(super) fn postgres(url: &str, name: &str, limits: Limits) -> Result<Self, String> {
-        let engine = Arc::new(Engine::Postgres(Box::new(postgres::Pool::new(url)?)));
-        Ok(Self { engine, name: format!("{name} (PostgreSQL)").into(), timeout: TIMEOUT, is_history: false, limits })
+        let name = format!("{name} (PostgreSQL)").into();
+        let engine = Arc::new(Engine::Postgres(pool::Pool::new(url, Arc::clone(&name))?));
+        Ok(Self { engine, name, timeout: TIMEOUT, is_history: false, limits })
     }
 
     pub(super) fn is_sqlite(&self) -> bool {
@@ -155,7 +214,7 @@ impl Sql {
 
     /// Names the servers and the database of PostgreSQL.
     pub(super) fn location(&self) -> Option<String> {
-        if let Engine::Postgres(pool) = &*self.engine { Some(pool.target.location()) } else { None }
+        if let Engine::Postgres(pool) = &*self.engine { Some(pool.location()) } else { None }
     }
 
     /// Returns the same database for history, which never takes the connections of keys and commands.
@@ -183,23 +242,33 @@ impl Sql {
     }
 
     async fn run(&self, mut statements: Vec<Statement>, writes: bool) -> Result<Vec<Row>, Failure> {
-        statements.retain(|it| !matches!(it, Statement::Many(_, rows) | Statement::Append(_, rows) if rows.is_empty()));
-        let run = async {
-            match &*self.engine {
-                _ if statements.is_empty() => Ok(Vec::new()),
-                Engine::Sqlite(pool) => pool.run(statements, writes).await,
-                Engine::Postgres(pool) => pool.run(statements).await,
+        statements.retain(|statement| !statement.is_empty());
+        match &*self.engine {
+            _ if statements.is_empty() => Ok(Vec::new()),
+            Engine::Sqlite(pool) => pool.run(self.lane(), self.timeout, statements, writes).await,
+            // Otherwise the future of each caller would have the size of this one.
+            Engine::Postgres(pool) => {
+                Box::pin(transaction::run(pool, self.lane(), self.timeout, &statements, writes)).await
             }
-        };
-        self.in_time(run).await
+        }
     }
 
-    async fn in_time<T>(&self, run: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        let late = |_| Failure::Other(format!("no response within {} s", self.timeout.as_secs()));
-        timeout(self.timeout, run).await.map_err(late)?
+    fn lane(&self) -> Lane {
+        match self.is_history {
+            _ if self.timeout > TIMEOUT => Lane::Bulk,
+            true => Lane::Ingest,
+            false => Lane::Control,
+        }
+    }
+
+    /// Begins a transaction in PostgreSQL. Each of its statements has the whole timeout.
+    pub(super) async fn begin(&self) -> Result<Transaction, Failure> {
+        let Engine::Postgres(pool) = &*self.engine else { return Err(Failure::Other("this needs PostgreSQL".into())) };
+        Transaction::begin(pool, self.lane(), self.timeout).await
     }
 
     /// Runs `work` under locks on some names. SQLite has none, since only one process uses it.
+    /// The work is dropped if the locks are lost. It must not call this function.
     pub(super) async fn locking<T>(
         &self,
         kind: Lock,
@@ -207,16 +276,20 @@ impl Sql {
         work: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
         let Engine::Postgres(pool) = &*self.engine else { return work.await };
-        let holder = self.in_time(pool.hold(kind, names)).await.map_err(|failure| self.problem(failure))?;
-        let result = work.await;
+        let holder = Transaction::begin(pool, Lane::Holders, TIMEOUT).await;
+        let mut holder = holder.map_err(|failure| self.problem(failure))?;
+        holder.execute(transaction::locks(kind, names)).await.map_err(|failure| self.problem(failure))?;
+        let result = holder.lease.guard(Box::pin(work)).await;
         // After a failure the connection is closed, which releases the locks too.
-        let _ = self.in_time(pool.release(holder)).await;
-        result
+        let _ = holder.commit().await;
+        result.map_err(|lost| self.problem(Failure::Unknown(lost.reason())))?
     }
 
     /// Waits until no process is [`Self::locking`] a name.
     pub(super) async fn await_sharers(&self, name: &str) -> Result<(), Problem> {
-        if self.is_sqlite() { Ok(()) } else { self.write(postgres::await_sharers(name)).await.map(drop) }
+        let Engine::Postgres(pool) = &*self.engine else { return Ok(()) };
+        let wait = [transaction::locks(Lock::Exclusive, &[name])];
+        transaction::run(pool, Lane::Waiters, TIMEOUT, &wait, false).await.map(drop).map_err(|it| self.problem(it))
     }
 
     /// Removes the remains of deleted rows from SQLite's files. Returns false if fragments may be left.
@@ -227,11 +300,12 @@ impl Sql {
 
     /// Counts and explains a failure.
     pub(super) fn problem(&self, failure: Failure) -> Problem {
-        let reason = match failure {
-            Failure::Other(reason) => reason,
-            Failure::Conflict | Failure::Taken => "another process changed it at the same time".to_owned(),
+        let Failure::Unknown(reason) = failure else {
+            return super::unavailable(&self.limits, "database", &self.name, failure.reason());
         };
-        super::unavailable(&self.limits, "database", &self.name, reason)
+        let detail = format!("{} may or may not have saved a change: {reason}. Check before you repeat it", self.name);
+        self.limits.exceed("database", &detail);
+        Problem::new(502, "outcome unknown", detail)
     }
 
     /// Creates version 1 of the tables of a part, unless they exist. `schema` must tolerate a second run.

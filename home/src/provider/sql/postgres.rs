@@ -1,19 +1,14 @@
-//! A pool of connections to PostgreSQL. They keep no state, so a pooler may be in between.
+//! Statements, values and errors in PostgreSQL's terms.
 
 use std::pin::pin;
-use std::sync::Mutex;
 
-use server_base::postgres::{self, Target};
-use tokio::sync::Semaphore;
+use server_base::postgres;
 use tokio_postgres::Client;
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
-use tokio_postgres::error::SqlState;
+use tokio_postgres::error::{Severity, SqlState};
 use tokio_postgres::types::{ToSql, Type};
 
-use super::{Cell, Failure, Lock, Row, Statement, cells};
-use crate::lock;
-
-const CONNECTIONS_MAX: usize = 5;
+use super::{Cell, Failure, Row, Statement};
 
 /// PostgreSQL cannot store the character NUL. This one and `0` stand for it, and two of this for itself.
 const ESCAPE: char = '\u{ffff}';
@@ -21,96 +16,19 @@ const ESCAPE: char = '\u{ffff}';
 /// Makes processes that start together create the tables in turn. The number has no meaning.
 const SCHEMA_LOCK: &str = "SELECT pg_advisory_xact_lock(7490);";
 
-/// A process that vanishes within a transaction must not keep its locks, since another site takes its homes over.
-const BEGIN: &str = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL tcp_keepalives_idle = 10;
-    SET LOCAL tcp_keepalives_interval = 2; SET LOCAL tcp_keepalives_count = 3";
-
 type Parameter = (Box<dyn ToSql + Send + Sync>, Type);
 
-pub(super) struct Pool {
-    pub(super) target: Target,
-    idle: Mutex<Vec<Client>>,
-    room: Semaphore,
-}
-
-impl Pool {
-    pub(super) fn new(url: &str) -> Result<Self, String> {
-        if !url.starts_with("postgres://") && !url.starts_with("postgresql://") {
-            return Err("use a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned());
-        }
-        let target = Target::parse(url).map_err(|failure| failure.to_string())?;
-        Ok(Self { target, idle: Mutex::default(), room: Semaphore::new(CONNECTIONS_MAX) })
+pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Vec<Row>, Failure> {
+    if statement.is_empty() {
+        return Ok(Vec::new());
     }
-
-    /// A connection returns to the pool only after a success. Closing it rolls its transaction back.
-    pub(super) async fn run(&self, statements: Vec<Statement>) -> Result<Vec<Row>, Failure> {
-        let _permit = self.room.acquire().await;
-        let client = self.connect().await?;
-        let (is_transaction, mut found) = (statements.len() > 1, Vec::new());
-        if is_transaction {
-            client.batch_execute(BEGIN).await?;
-        }
-        for statement in statements {
-            found.extend(execute(&client, statement).await?);
-        }
-        if is_transaction {
-            client.batch_execute("COMMIT").await?;
-        }
-        lock(&self.idle).push(client);
-        Ok(found)
-    }
-
-    /// Returns a connection that holds locks. It takes no room, since its holder needs other connections.
-    pub(super) async fn hold(&self, kind: Lock, names: &[&str]) -> Result<Client, Failure> {
-        let client = self.connect().await?;
-        // The transaction is idle while its holder writes to a store, which has 50 s for each of three requests.
-        let limits = "SET LOCAL idle_in_transaction_session_timeout = '180s'; SET LOCAL lock_timeout = '5s'";
-        client.batch_execute(&format!("{BEGIN}; {limits}")).await?;
-        let take = match kind {
-            Lock::Shared => {
-                "SELECT count(pg_advisory_xact_lock_shared(7490, hashtext(name)))
-                FROM json_array_elements_text(?1::json) AS name"
-            }
-            Lock::Exclusive => {
-                "SELECT count(pg_advisory_xact_lock(7490, hashtext(name)))
-                FROM json_array_elements_text(?1::json) AS name"
-            }
-        };
-        execute(&client, Statement::One(take, cells![&serde_json::json!(names).to_string()])).await?;
-        Ok(client)
-    }
-
-    pub(super) async fn release(&self, client: Client) -> Result<(), Failure> {
-        client.batch_execute("COMMIT").await?;
-        lock(&self.idle).push(client);
-        Ok(())
-    }
-
-    async fn connect(&self) -> Result<Client, Failure> {
-        let idle = std::iter::from_fn(|| lock(&self.idle).pop()).find(|client| !client.is_closed());
-        match idle {
-            Some(client) => Ok(client),
-            None => self.target.connect().await.map_err(|failure| Failure::Other(failure.to_string())),
-        }
-    }
-}
-
-/// Returns the transaction that waits for the locks of [`Pool::hold`].
-pub(super) fn await_sharers(name: &str) -> Vec<Statement> {
-    vec![
-        Statement::One("SET LOCAL lock_timeout = '4s'", cells![]),
-        Statement::One("SELECT count(pg_advisory_xact_lock(7490, hashtext(?1)))", cells![name]),
-    ]
-}
-
-async fn execute(client: &Client, statement: Statement) -> Result<Vec<Row>, Failure> {
     let is_required = matches!(statement, Statement::Required(..));
     let (sql, parameters): (_, Vec<Parameter>) = match statement {
         Statement::One(sql, cells) | Statement::Required(sql, cells) => {
-            (sql.replace('?', "$"), cells.into_iter().map(scalar).collect())
+            (sql.replace('?', "$"), cells.iter().map(scalar).collect())
         }
         Statement::Many(sql, rows) => {
-            let columns: Vec<_> = (0..rows.first().map_or(0, Vec::len)).map(|column| array(&rows, column)).collect();
+            let columns: Vec<_> = (0..rows.first().map_or(0, Vec::len)).map(|column| array(rows, column)).collect();
             let marks: Vec<_> = (1..=columns.len()).map(|number| format!("${number}")).collect();
             (sql.replace("{rows}", &format!("SELECT * FROM unnest({})", marks.join(", "))), columns)
         }
@@ -136,11 +54,13 @@ async fn execute(client: &Client, statement: Statement) -> Result<Vec<Row>, Fail
     Ok(rows.iter().map(|it| row(it).map(Row)).collect::<Result<_, _>>()?)
 }
 
-async fn copy(client: &Client, table: &str, rows: Vec<Vec<Cell>>) -> Result<(), Failure> {
-    let kinds: Vec<_> = rows.iter().take(1).flatten().map(|cell| scalar(cell.clone()).1).collect();
+async fn copy(client: &Client, table: &str, rows: &[Vec<Cell>]) -> Result<(), Failure> {
+    let kinds: Vec<_> = rows.iter().take(1).flatten().map(|cell| scalar(cell).1).collect();
     let sink = client.copy_in(&format!("COPY {table} FROM STDIN (FORMAT binary)")).await?;
     let mut writer = pin!(BinaryCopyInWriter::new(sink, &kinds));
-    for mut row in rows {
+    let mut row = Vec::new();
+    for original in rows {
+        row.clone_from(original);
         for cell in &mut row {
             if let Cell::Text(Some(text)) = cell {
                 *text = escape(text);
@@ -159,10 +79,10 @@ fn as_sql(cell: &Cell) -> &(dyn ToSql + Sync) {
     }
 }
 
-fn scalar(cell: Cell) -> Parameter {
+fn scalar(cell: &Cell) -> Parameter {
     match cell {
-        Cell::Int(number) => (Box::new(number), Type::INT8),
-        Cell::Float(number) => (Box::new(number), Type::FLOAT8),
+        Cell::Int(number) => (Box::new(*number), Type::INT8),
+        Cell::Float(number) => (Box::new(*number), Type::FLOAT8),
         Cell::Text(text) => (Box::new(text.as_deref().map(escape)), Type::TEXT),
     }
 }
@@ -195,9 +115,13 @@ impl From<tokio_postgres::Error> for Failure {
         if error.code() == Some(&SqlState::UNIQUE_VIOLATION) {
             return Self::Taken;
         }
-        // The details of an error can quote a row.
-        let message = error.as_db_error().map(|error| error.message().to_owned());
-        Self::Other(message.unwrap_or_else(|| postgres::Failure::from(error).to_string()))
+        let Some(refusal) = error.as_db_error() else {
+            return Self::Lost(postgres::Failure::from(error).to_string());
+        };
+        // The details of an error can quote a row. Poolers report a lost server in the class 08.
+        let message = refusal.message().to_owned();
+        let goes_on = refusal.parsed_severity() == Some(Severity::Error) && !refusal.code().code().starts_with("08");
+        if goes_on { Self::Other(message) } else { Self::Lost(message) }
     }
 }
 

@@ -1,66 +1,159 @@
 //! One connection to SQLite that writes, and a few that read.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::path::Path;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
+use deadpool::unmanaged;
 use rusqlite::types::{Assign, ToSql, ValueRef};
 use rusqlite::{Connection, Error, ffi, params_from_iter};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Cell, Failure, Rewrite, Row, Statement, TIMEOUT};
+use super::{COMMIT_GRACE, Cell, Failure, Lane, Rewrite, Row, Statement, TIMEOUT, late};
 
-const READERS: usize = 4;
+/// Instructions of SQLite between two checks whether a statement is abandoned.
+const CHECK_INTERVAL: i32 = 1000;
+
+/// Most time between two rewrites, in which writes catch up and further deletions gather.
+const REST_MAX: Duration = Duration::from_secs(1);
 
 /// Most bytes in use for [`Rewrite::IfSmall`].
 const REWRITE_MAX: i64 = 32 << 20;
 
-type Slot = Arc<Mutex<Option<Connection>>>;
+/// Connections, which are opened at their first use.
+type Slots = unmanaged::Pool<Option<Connection>>;
 
 pub(super) struct Pool {
-    file: PathBuf,
-    writer: Slot,
-    readers: [Slot; READERS],
-    turn: AtomicUsize,
+    file: Arc<Path>,
+    writer: Slots,
+    /// History waits here first, so at most one of its writes is ahead of a command.
+    history: Arc<Mutex<()>>,
+    /// By [`Lane`].
+    readers: [Slots; 3],
+    /// The number of scrubs that have begun.
+    pub(super) scrubs: AtomicU64,
+    last_scrub: Arc<Mutex<Option<Scrub>>>,
+}
+
+/// A connection in use. It is freed before the next write of history may ask for it.
+struct Turn {
+    slot: unmanaged::Object<Option<Connection>>,
+    _history: Option<OwnedMutexGuard<()>>,
+}
+
+struct Scrub {
+    number: u64,
+    result: Result<bool, Failure>,
+    rests_until: Instant,
+}
+
+/// The first of a caller and its thread decides.
+#[derive(PartialEq, Eq)]
+enum Fate {
+    Abandoned,
+    Committing,
+}
+
+/// Abandons a transaction when it is dropped.
+struct Caller(Arc<OnceLock<Fate>>);
+
+impl Drop for Caller {
+    fn drop(&mut self) {
+        let _ = self.0.set(Fate::Abandoned);
+    }
 }
 
 impl Pool {
     pub(super) fn new(file: &Path) -> Self {
-        Self { file: file.to_owned(), writer: Slot::default(), readers: Default::default(), turn: AtomicUsize::new(0) }
+        let slots = |count: usize| Slots::from((0..count).map(|_| None));
+        let readers = [Lane::Control, Lane::Ingest, Lane::Bulk].map(|lane| slots(lane.connections()));
+        let (history, scrubs, last_scrub) = Default::default();
+        Self { file: file.into(), writer: slots(1), history, readers, scrubs, last_scrub }
     }
 
-    pub(super) async fn run(&self, statements: Vec<Statement>, writes: bool) -> Result<Vec<Row>, Failure> {
-        let free = || self.readers.iter().find_map(|reader| Arc::clone(reader).try_lock_owned().ok());
-        let mut slot = if writes {
-            Arc::clone(&self.writer).lock_owned().await
-        } else if let Some(reader) = free() {
-            reader
-        } else {
-            Arc::clone(&self.readers[self.turn.fetch_add(1, Ordering::Relaxed) % READERS]).lock_owned().await
-        };
-        let file = slot.is_none().then(|| self.file.clone());
-        let work = spawn_blocking(move || {
-            let connection = match slot.take() {
-                Some(connection) => connection,
-                None => open(&file.unwrap_or_default(), writes)?,
-            };
-            let connection = slot.insert(connection);
-            if !writes {
-                return run(connection, &statements);
+    async fn turn(&self, lane: Lane, writes: bool) -> Result<Turn, Failure> {
+        let gives_way = writes && lane != Lane::Control;
+        let history = if gives_way { Some(Arc::clone(&self.history).lock_owned().await) } else { None };
+        let slots = if writes { &self.writer } else { &self.readers[lane as usize] };
+        Ok(Turn { slot: slots.get().await.map_err(|error| Failure::Other(error.to_string()))?, _history: history })
+    }
+
+    pub(super) async fn run(
+        &self,
+        lane: Lane,
+        limit: Duration,
+        statements: Vec<Statement>,
+        writes: bool,
+    ) -> Result<Vec<Row>, Failure> {
+        let caller = Caller(Arc::default());
+        let mut work = pin!(async {
+            let (turn, file, fate) = (self.turn(lane, writes).await?, Arc::clone(&self.file), Arc::clone(&caller.0));
+            let work = spawn_blocking(move || turn.run(&file, &statements, writes, &fate));
+            work.await.map_err(|error| Failure::Other(error.to_string()))?
+        });
+        match timeout(limit, &mut work).await {
+            Ok(result) => result,
+            Err(_) if caller.0.set(Fate::Abandoned).is_ok() => Err(Failure::Other(late(limit))),
+            Err(_) => timeout(COMMIT_GRACE, work).await.unwrap_or_else(|_| Err(Failure::Unknown(late(limit)))),
+        }
+    }
+
+    /// A scrub serves all who asked before it began.
+    pub(super) async fn scrub(&self, rewrite: Rewrite) -> Result<bool, Failure> {
+        let earlier = self.scrubs.load(Ordering::SeqCst);
+        let mut last = Arc::clone(&self.last_scrub).lock_owned().await;
+        if let Some(Scrub { number, result, rests_until }) = &*last {
+            if *number > earlier && (rewrite == Rewrite::IfSmall || !matches!(result, Ok(false))) {
+                return result.clone();
             }
-            let transaction = connection.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate)?;
-            let rows = run(&transaction, &statements)?;
-            Ok(transaction.commit().map(|()| rows)?)
+            sleep_until(*rests_until).await;
+        }
+        let (turn, file) = (self.turn(Lane::Bulk, true).await?, Arc::clone(&self.file));
+        let (number, start) = (self.scrubs.fetch_add(1, Ordering::SeqCst) + 1, Instant::now());
+        let work = spawn_blocking(move || {
+            let result = scrub(&file, rewrite);
+            drop(turn);
+            let rests_until = Instant::now() + start.elapsed().min(REST_MAX);
+            last.insert(Scrub { number, result, rests_until }).result.clone()
         });
         work.await.map_err(|error| Failure::Other(error.to_string()))?
     }
+}
 
-    pub(super) async fn scrub(&self, rewrite: Rewrite) -> Result<bool, Failure> {
-        let (writer, file) = (Arc::clone(&self.writer).lock_owned().await, self.file.clone());
-        let work = spawn_blocking(move || (scrub(&file, rewrite), writer).0);
-        work.await.map_err(|error| Failure::Other(error.to_string()))?
+impl Turn {
+    fn run(
+        mut self,
+        file: &Path,
+        statements: &[Statement],
+        writes: bool,
+        fate: &Arc<OnceLock<Fate>>,
+    ) -> Result<Vec<Row>, Failure> {
+        let mut connection = Option::take(&mut self.slot).map_or_else(|| open(file, writes), Ok)?;
+        // Unlike an interrupt, this also stops a statement that has not begun yet.
+        let shared = Arc::clone(fate);
+        connection.progress_handler(CHECK_INTERVAL, Some(move || shared.get() == Some(&Fate::Abandoned)))?;
+        let result = if writes { write(&connection, statements, fate) } else { run(&connection, statements) };
+        // Closing the connection would roll back too.
+        if connection.is_autocommit() || connection.execute_batch("ROLLBACK").is_ok() {
+            *self.slot = Some(connection);
+        }
+        result
     }
+}
+
+fn write(connection: &Connection, statements: &[Statement], fate: &OnceLock<Fate>) -> Result<Vec<Row>, Failure> {
+    connection.execute_batch("BEGIN IMMEDIATE")?;
+    let rows = run(connection, statements)?;
+    fate.set(Fate::Committing).map_err(|_| Failure::Other("the statement was abandoned".to_owned()))?;
+    connection.execute_batch("COMMIT").map(|()| rows).map_err(|error| {
+        // The log has the whole transaction, so a recovery may find it.
+        let is_written = error.sqlite_error().is_some_and(|it| it.extended_code.get() == ffi::SQLITE_IOERR_FSYNC);
+        if is_written { Failure::Unknown(error.to_string()) } else { error.into() }
+    })
 }
 
 /// `secure_delete` overwrites a row, but neither its copies in the log nor those that remain when rows change pages.

@@ -1,22 +1,30 @@
-//! From the URL of a database to a connection, with libpq's meaning of `sslmode` and `sslrootcert`.
+//! From the URL of a database to a connection with the right one of its servers.
 //!
-//! `tls` is rustls as a transport for the driver. `verify` judges the server's certificate as libpq does.
+//! `url`, `security` and `role` give the parameters libpq's meaning. `session` is a connection to one address. `tls` is
+//! rustls as a transport for the driver. `verify` judges the server's certificate as libpq does.
 
+mod role;
+mod security;
+mod session;
 mod tls;
+mod url;
 mod verify;
 
 use std::error::Error as _;
-use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use percent_encoding::percent_decode_str;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
+use tokio::net::lookup_host;
 use tokio::time::timeout;
-use tokio_postgres::config::{Host, SslMode};
-use tokio_postgres::{Client, Config};
-use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_postgres::Client;
 
-use tls::Connector;
-use verify::Verifier;
+pub use role::Fit;
+pub use session::{Server, Session};
+use url::{Host, Url};
 
 /// Reason why PostgreSQL cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -32,169 +40,100 @@ impl From<tokio_postgres::Error> for Failure {
     }
 }
 
-/// Time for TCP to connect.
-const PATIENCE: Duration = Duration::from_secs(5);
-
-/// Time for the name server, TCP, TLS, the login and the first answer together, for each host of a URL.
+/// Time for TCP, TLS, the login and the first answer together, for each address, unless `connect_timeout` sets it.
 pub const HANDSHAKE: Duration = Duration::from_secs(10);
 
-/// Value of `sslrootcert` for the system's authorities.
-const SYSTEM: &str = "system";
+/// Time after which the next server is tried beside one that has not answered.
+const HEAD_START: Duration = Duration::from_millis(500);
 
-/// Values of `sslmode`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Mode {
-    Disable,
-    Allow,
-    Prefer,
-    Require,
-    VerifyCa,
-    VerifyFull,
-}
-
-/// A database, and the way to it.
+/// A database, and the ways to it.
 pub struct Target {
-    config: Config,
-    mode: Mode,
-    /// The value of `sslrootcert`.
-    roots: Option<String>,
+    url: Url,
+    /// The last server that was found, which is tried first.
+    good: Mutex<Option<Host>>,
 }
 
 impl Target {
     /// Reads a URL.
     pub fn parse(url: &str) -> Result<Self> {
-        // The driver knows neither `sslrootcert` nor all modes.
-        let (url, [mode, roots]) = take_parameters(url, ["sslmode", "sslrootcert"]);
-        let is_system = roots.as_deref() == Some(SYSTEM);
-        let mut mode = match mode.as_deref() {
-            None if is_system => Mode::VerifyFull,
-            Some("verify-full") => Mode::VerifyFull,
-            Some(_) if is_system => return Err(Failure("sslrootcert=system needs sslmode=verify-full".to_owned())),
-            Some("disable") => Mode::Disable,
-            Some("allow") => Mode::Allow,
-            None | Some("prefer") => Mode::Prefer,
-            Some("require") => Mode::Require,
-            Some("verify-ca") => Mode::VerifyCa,
-            Some(other) => {
-                return Err(Failure(format!(
-                    "sslmode {other:?} is none of disable, allow, prefer, require, verify-ca and verify-full"
-                )));
-            }
-        };
-        let mut config: Config = url.parse()?;
-        let addresses = config.get_hostaddrs().to_vec();
-        if config.get_hosts().is_empty() {
-            // The driver begins TLS only with a host.
-            for address in &addresses {
-                config.host(address.to_string());
-            }
-        } else if addresses.is_empty() && config.get_hosts().iter().all(|host| matches!(host, Host::Unix(_))) {
-            mode = Mode::Disable;
-        }
-        let (process, system) = (std::process::id(), rustix::system::uname());
-        config
-            .application_name(format!("process {process} on {}", system.nodename().to_string_lossy()))
-            .connect_timeout(PATIENCE)
-            .tcp_user_timeout(2 * PATIENCE)
-            .keepalives_idle(2 * PATIENCE)
-            .keepalives_interval(PATIENCE)
-            .keepalives_retries(3);
-        Ok(Self { config, mode, roots: roots.filter(|roots| !roots.is_empty()) })
+        Ok(Self { url: Url::parse(url)?, good: Mutex::default() })
     }
 
     /// Names the servers and the database, without the login.
     pub fn location(&self) -> String {
-        let (config, ports) = (&self.config, self.config.get_ports());
-        let server = |(index, host): (usize, &Host)| {
-            let port = ports.get(index).or(ports.first()).unwrap_or(&5432);
-            match host {
-                Host::Tcp(name) => format!("{}:{port}", name.to_lowercase()),
-                Host::Unix(folder) => format!("{}:{port}", folder.display()),
-            }
+        let server = |Host { name, port, .. }: &Host| {
+            format!("{}:{port}", if name.starts_with('/') { name.clone() } else { name.to_lowercase() })
         };
-        let mut servers: Vec<_> = config.get_hosts().iter().enumerate().map(server).collect();
+        let mut servers: Vec<_> = self.url.hosts.iter().map(server).collect();
         servers.sort();
-        format!("{}/{}", servers.join(","), config.get_dbname().or(config.get_user()).unwrap_or_default())
+        format!("{}/{}", servers.join(","), self.url.database())
     }
 
     /// Connects. The connection runs as a task of the current runtime.
     pub async fn connect(&self) -> Result<Client> {
-        let limit = HANDSHAKE * u32::try_from(self.config.get_hosts().len().max(1)).unwrap_or(1);
-        let connect = async {
-            let client = self.negotiate().await?;
-            // A pooler accepts a login at once, and lets the first statement wait for a free session.
-            client.batch_execute("SELECT 1").await?;
-            Ok(client)
-        };
-        timeout(limit, connect).await.unwrap_or_else(|_| {
-            Err(Failure(format!(
-                "no answer within {} s: check its host and port, and that a pooler has free sessions",
-                limit.as_secs()
-            )))
-        })
+        self.search().await.map(|(session, _)| session.into_client())
     }
 
-    async fn negotiate(&self) -> Result<Client> {
-        let connector = Connector::new(Verifier::new(self.authorities()?, self.mode == Mode::VerifyFull))?;
-        let attempt = async |mode| {
-            let (client, connection) = self.config.clone().ssl_mode(mode).connect(connector.clone()).await?;
-            tokio::spawn(connection);
-            Ok::<_, tokio_postgres::Error>(client)
-        };
-        let first = match self.mode {
-            Mode::Disable | Mode::Allow => SslMode::Disable,
-            Mode::Prefer => SslMode::Prefer,
-            Mode::Require | Mode::VerifyCa | Mode::VerifyFull => SslMode::Require,
-        };
-        let error = match attempt(first).await {
-            Ok(client) => return Ok(client),
-            Err(error) => error,
-        };
-        let (second, how) = match self.mode {
-            Mode::Allow if error.as_db_error().is_some() => (SslMode::Require, "with"),
-            Mode::Prefer if connector.was_used() => (SslMode::Disable, "without"),
-            _ => return Err(error.into()),
-        };
-        let both = |other| Failure(format!("{}; and {how} TLS: {}", Failure::from(error), Failure::from(other)));
-        attempt(second).await.map_err(both)
-    }
-
-    /// Reads the authorities, anew for each connection. Without any, the certificate is not checked.
-    fn authorities(&self) -> Result<Option<Vec<CertificateDer<'static>>>> {
-        let default = || Some(std::env::home_dir()?.join(".postgresql/root.crt")).filter(|file| file.exists());
-        let file = match self.roots.as_deref() {
-            _ if self.mode == Mode::Disable => return Ok(None),
-            Some(SYSTEM) => return Ok(Some(base::pem::system_authorities())),
-            named => named.map(PathBuf::from).or_else(default),
-        };
-        if file.is_none() && self.mode >= Mode::VerifyCa {
-            return Err(Failure("this sslmode needs an authority: add sslrootcert=FILE or sslrootcert=system".into()));
+    /// Connects to the server that fits best.
+    pub async fn search(&self) -> Result<(Session, Fit)> {
+        let good = self.good.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut hosts = self.url.hosts.clone();
+        if self.url.is_shuffled {
+            hosts.sort_by_cached_key(|_| SysRng.try_next_u32().ok());
         }
-        file.as_deref().map(read_authorities).transpose()
+        hosts.sort_by_key(|host| good.as_ref().is_none_or(|good| (&good.name, good.port) != (&host.name, host.port)));
+        let attempt = |host: Host| (Server(host.clone()).to_string(), self.search_host(host, good.as_ref()));
+        let (session, fit) = race(hosts.into_iter().map(attempt).collect()).await?;
+        *self.good.lock().unwrap_or_else(PoisonError::into_inner) = Some(session.server().0.clone());
+        Ok((session, fit))
+    }
+
+    /// Connects to a server that was found before. The inner error says why the URL no longer allows it.
+    pub async fn open(&self, server: &Server) -> Result<(Session, Result<Fit>)> {
+        let handshake = timeout(self.url.patience, Session::open(&self.url, server)).await;
+        handshake.map_err(|_| self.silence("its host and port, and that a pooler has free sessions"))?
+    }
+
+    async fn search_host(&self, host: Host, good: Option<&Host>) -> Result<(Session, Fit)> {
+        let mut addresses = vec![host.address];
+        if host.address.is_none() && !host.is_socket() {
+            let found = timeout(self.url.patience, lookup_host((&*host.name, host.port))).await;
+            let found =
+                found.map_err(|_| self.silence("the name server"))?.map_err(|error| Failure(error.to_string()))?;
+            addresses = found.map(|address| Some(address.ip())).collect();
+        }
+        addresses.sort_by_key(|&address| good.is_none_or(|good| good.address != address));
+        let attempt = |address: Option<std::net::IpAddr>| {
+            let server = Server(Host { address, ..host.clone() });
+            let open = async move { self.open(&server).await.and_then(|(session, fit)| Ok((session, fit?))) };
+            (address.map(|address| address.to_string()).unwrap_or_default(), open)
+        };
+        race(addresses.into_iter().map(attempt).collect()).await
+    }
+
+    fn silence(&self, suspects: &str) -> Failure {
+        Failure(format!("no answer within {} s: check {suspects}", self.url.patience.as_secs()))
     }
 }
 
-fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    base::pem::read_certificates(file).map_err(|error| {
-        Failure(format!("sslrootcert {}: {error}. Name a PEM file with the database's authority", file.display()))
-    })
-}
-
-/// Returns a URL without some parameters, and their last values.
-fn take_parameters<const N: usize>(url: &str, names: [&str; N]) -> (String, [Option<String>; N]) {
-    let mut values = [const { None }; N];
-    // As for the driver, a password may have a question mark.
-    let host = url.find('@').unwrap_or(0);
-    let Some(query) = url[host..].find('?').map(|mark| host + mark + 1) else { return (url.to_owned(), values) };
-    let mut others = Vec::new();
-    for parameter in url[query..].split('&') {
-        let (name, value) = parameter.split_once('=').unwrap_or_default();
-        match names.iter().position(|&known| known == name) {
-            Some(index) => values[index] = Some(percent_decode_str(value).decode_utf8_lossy().into_owned()),
-            None => others.push(parameter),
+/// Starts named attempts in turn, and returns the first with the best fit. A fallback waits for all others.
+async fn race<T>(attempts: Vec<(String, impl Future<Output = Result<(T, Fit)>>)>) -> Result<(T, Fit)> {
+    let (is_alone, mut waiting) = (attempts.len() == 1, attempts.into_iter());
+    let (mut running, mut fallback, mut reasons) = (FuturesUnordered::new(), None, Vec::new());
+    loop {
+        if let Some((name, attempt)) = waiting.next() {
+            running.push(async move { (name, attempt.await) });
+        }
+        match timeout(HEAD_START, running.next()).await {
+            Ok(Some((_, Ok(found @ (_, Fit::Best))))) => return Ok(found),
+            Ok(Some((_, Ok(found)))) => fallback = fallback.or(Some(found)),
+            Ok(Some((name, Err(reason)))) => {
+                reasons.push(if is_alone { reason.0 } else { format!("{name}: {reason}") })
+            }
+            Ok(None) => return fallback.ok_or_else(|| Failure(reasons.join("; "))),
+            Err(_) => {}
         }
     }
-    (format!("{}{}", &url[..query], others.join("&")), values)
 }
 
 #[cfg(test)]
@@ -203,37 +142,31 @@ mod tests {
 
     #[test]
     fn a_location_ignores_the_login_and_the_spelling() {
-        for url in ["postgres://u:secret@a,b:7/d", "postgresql://d@B:7,a:5432?sslmode=require"] {
-            assert_eq!(Target::parse(url).unwrap().location(), "a:5432,b:7/d");
+        for (rest, location) in [
+            ("u:secret@a,b:7/d", "a:5432,b:7/d"),
+            ("d@B:7,a:5432?sslmode=require", "a:5432,b:7/d"),
+            ("/?host=b,a&port=7,&dbname=d", "a:5432,b:7/d"),
+            ("/d?host=a&host=b&port=7", "a:7,b:7/d"),
+            ("[::1]/d?port=7", "::1:7/d"),
+            ("/d?hostaddr=127.0.0.1", "127.0.0.1:5432/d"),
+            ("%2FRun/d", "/Run:5432/d"),
+            ("/d", "/var/run/postgresql:5432/d"),
+        ] {
+            assert_eq!(Target::parse(&format!("postgresql://{rest}")).unwrap().location(), location);
         }
     }
 
-    #[test]
-    fn the_parameters_of_libpq_are_read_beside_those_of_the_driver() {
-        let target = Target::parse("postgres://u:a?b@h/d?sslrootcert=%2Fa%20b&port=7&sslmode=verify-ca").unwrap();
-        assert_eq!((target.mode, target.roots.as_deref()), (Mode::VerifyCa, Some("/a b")));
-        assert_eq!((target.config.get_password(), target.config.get_ports()), (Some(&b"a?b"[..]), &[5432, 7][..]));
-        for (url, mode) in [
-            ("postgres://h/d", Mode::Prefer),
-            ("postgres://h/d?sslrootcert=system", Mode::VerifyFull),
-            ("postgres:///d?host=/run/postgresql&sslmode=verify-full", Mode::Disable),
-            ("postgres:///d?hostaddr=127.0.0.1&sslmode=require", Mode::Require),
-        ] {
-            assert_eq!(Target::parse(url).unwrap().mode, mode, "{url}");
-        }
-    }
-
-    #[test]
-    fn mistakes_do_not_weaken_the_check() {
-        for (query, reason) in [
-            ("sslmode=verify_full", "is none of disable"),
-            ("sslmode=require&sslrootcert=system", "needs sslmode=verify-full"),
-            ("sslmode=require&sslrootcert=/no/such/file", "sslrootcert /no/such/file: "),
-            ("sslmode=verify-ca&sslrootcert=/dev/null", "no certificate in it"),
-            ("sslmod=require", "unknown option `sslmod`"),
-        ] {
-            let read = Target::parse(&format!("postgres://h/d?{query}")).and_then(|target| target.authorities());
-            assert!(read.as_ref().is_err_and(|error| error.0.contains(reason)), "{query}: {read:?}");
-        }
+    #[tokio::test]
+    async fn a_silent_server_does_not_hide_a_later_one() {
+        let attempt = async |name: &'static str| match name {
+            "silent" => std::future::pending().await,
+            "standby" => Ok((name, Fit::Fallback)),
+            "primary" => Ok((name, Fit::Best)),
+            _ => Err(Failure("refused".to_owned())),
+        };
+        let among = |names: &[&'static str]| race(names.iter().map(|&name| (name.to_owned(), attempt(name))).collect());
+        assert_eq!(among(&["silent", "standby", "a", "primary"]).await.unwrap().0, "primary");
+        assert_eq!(among(&["standby", "a"]).await.unwrap().0, "standby");
+        assert_eq!(among(&["a", "b"]).await.unwrap_err().0, "a: refused; b: refused");
     }
 }

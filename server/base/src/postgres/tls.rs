@@ -19,10 +19,6 @@ use x509_cert::Certificate;
 use x509_cert::der::Decode as _;
 use x509_cert::der::oid::db::rfc5912 as oid;
 
-use super::verify::Verifier;
-use super::{Failure, Result};
-use crate::certificate::provider;
-
 /// Begins TLS on the driver's sockets.
 #[derive(Clone)]
 pub(super) struct Connector {
@@ -35,12 +31,8 @@ pub(super) struct Connector {
 pub(super) struct Stream(client::TlsStream<Socket>);
 
 impl Connector {
-    pub(super) fn new(verifier: Verifier) -> Result<Self> {
-        let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-        let config = config.map_err(|error| Failure(format!("cannot set up TLS: {error}")))?;
-        let mut config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth();
-        config.alpn_protocols = vec![b"postgresql".to_vec()];
-        Ok(Self { connector: Arc::new(config).into(), host: String::new(), was_used: Arc::default() })
+    pub(super) fn new(config: ClientConfig) -> Self {
+        Self { connector: Arc::new(config).into(), host: String::new(), was_used: Arc::default() }
     }
 
     /// Returns true if a server has agreed to TLS with this connector or a copy of it.

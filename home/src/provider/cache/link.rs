@@ -1,0 +1,52 @@
+//! A connection to Valkey or to a Sentinel.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redis::aio::MultiplexedConnection;
+use redis::{AsyncConnectionConfig, FromRedisValue, Pipeline, RedisConnectionInfo};
+use server_base::tls;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_rustls::rustls::ClientConfig;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone)]
+pub(super) struct Dialler {
+    pub(super) tls: Option<Arc<ClientConfig>>,
+    /// The user may be empty.
+    pub(super) login: Option<(String, String)>,
+    pub(super) database: u32,
+}
+
+/// The socket closes with the last clone, even if the server is silent.
+#[derive(Clone)]
+pub(super) struct Link {
+    connection: MultiplexedConnection,
+    _driver: Arc<JoinSet<()>>,
+}
+
+impl Dialler {
+    pub(super) async fn dial(&self, server: &str) -> Result<Link, String> {
+        let mut login = RedisConnectionInfo::default().set_db(self.database.into());
+        if let Some((user, password)) = &self.login {
+            login = if user.is_empty() { login } else { login.set_username(user) }.set_password(password);
+        }
+        let stream = tls::connect(server, self.tls.as_ref()).await.map_err(|error| error.to_string())?;
+        let config = AsyncConnectionConfig::new().set_response_timeout(None);
+        let greeted = MultiplexedConnection::new_with_config(&login, stream, config).await;
+        let (connection, driver) = greeted.map_err(|error| error.to_string())?;
+        Ok(Link { connection, _driver: Arc::new(JoinSet::from_iter([driver])) })
+    }
+}
+
+impl Link {
+    pub(super) async fn query<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<T, String> {
+        commands.query_async(&mut self.connection).await.map_err(|error| error.to_string())
+    }
+}
+
+pub(super) async fn in_time<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    timeout(TIMEOUT, work).await.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs())))
+}

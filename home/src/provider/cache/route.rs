@@ -1,0 +1,90 @@
+//! From the URL of Valkey to its primary.
+
+use percent_encoding::percent_decode_str;
+use server_base::address::{self, Address};
+use server_base::tls;
+
+use super::link::Dialler;
+use super::sentinel::{Primary, Question, Sentinels};
+
+const OPTIONS: [&str; 5] = ["ca", "cert", "key", "sentinel_username", "sentinel_password"];
+
+pub(super) struct Route {
+    /// Names the servers and the database, whichever is the primary.
+    pub(super) location: String,
+    pub(super) dialler: Dialler,
+    way: Way,
+}
+
+enum Way {
+    Direct(String),
+    Sentinels(Box<Sentinels>),
+}
+
+impl Route {
+    pub(super) fn parse(url: &str) -> Result<Self, String> {
+        let given = url.trim().split("://").next().unwrap_or_default().to_lowercase();
+        let scheme = if given.starts_with("valkey") { "valkey" } else { "redis" };
+        if given.ends_with("+sentinel") {
+            return Self::parse_sentinels(url, scheme);
+        }
+        let address = Address::parse(url, scheme, [6379; 2], &OPTIONS[..3])?;
+        let [server] = &address.servers[..] else {
+            return Err("name one server, the primary, or use redis+sentinel://HOST,HOST/SERVICE".to_owned());
+        };
+        let database = address.path.strip_prefix('/').map_or(Ok(0), str::parse);
+        let database = database.map_err(|_| "its path must be the number of a database, such as /0")?;
+        let (location, way) = (format!("{}/{database}", server.to_lowercase()), Way::Direct(server.clone()));
+        Ok(Self { location, dialler: Dialler { tls: tls::config(&address)?, login: address.login, database }, way })
+    }
+
+    fn parse_sentinels(list: &str, scheme: &str) -> Result<Self, String> {
+        let plain = |url: &str| {
+            let (given, rest) = url.split_once("://").unwrap_or_default();
+            format!("{}://{rest}", given.to_lowercase().trim_end_matches("+sentinel"))
+        };
+        let list = Vec::from_iter(address::split(list).into_iter().map(plain)).join(",");
+        let address = Address::parse(&list, scheme, [26379; 2], &OPTIONS);
+        let mut address = address.map_err(|reason| reason.replace("://", "+sentinel://"))?;
+        let path = address.path.strip_prefix('/').unwrap_or_default();
+        let (service, database) = path.split_once('/').unwrap_or((path, "0"));
+        let database = database.parse().ok().filter(|_| !service.is_empty());
+        let database = database.ok_or("its path must be /SERVICE or /SERVICE/DB, such as /mymaster/0")?;
+        let service = percent_decode_str(service).decode_utf8_lossy().into_owned();
+        let login = match ["sentinel_username", "sentinel_password"].map(|name| address.options.remove(name)) {
+            [Some(_), None] => return Err("sentinel_username= needs sentinel_password=".to_owned()),
+            [user, password] => password.map(|password| (user.unwrap_or_default(), password)),
+        };
+        let mut servers: Vec<_> = address.servers.iter().map(|server| server.to_lowercase()).collect();
+        servers.sort();
+        let (location, tls) = (format!("{}/{service}/{database}", servers.join(",")), tls::config(&address)?);
+        let dialler = Dialler { tls: tls.clone(), login: address.login.clone(), database };
+        let question = Question { service, dialler: Dialler { tls, login, database: 0 }, spare_login: address.login };
+        Ok(Self { location, dialler, way: Way::Sentinels(Box::new(Sentinels::new(servers, question))) })
+    }
+
+    pub(super) async fn primary(&self) -> Result<Primary, String> {
+        match &self.way {
+            Way::Direct(server) => Ok(Primary { server: server.clone(), epoch: None, replicas: 0 }),
+            Way::Sentinels(sentinels) => sentinels.primary().await,
+        }
+    }
+}
+
+#[test]
+fn urls_give_a_location_or_a_remedy() {
+    for (url, expected) in [
+        ("redis://:secret@A", Ok("a:6379/0")),
+        ("redis+sentinel://u:secret@b,A:7/home", Ok("a:7,b:26379/home/0")),
+        ("valkey+sentinel://a:7,valkey+sentinel://b/home/2?sentinel_password=secret", Ok("a:7,b:26379/home/2")),
+        ("redis://:secret@a,b", Err("use redis+sentinel://")),
+        ("redis+sentinel://:secret@a", Err("/SERVICE")),
+        ("redis+sentinel://a/home?ca=x", Err("rediss+sentinel://")),
+        ("redis+sentinel://a/home?sentinel_username=u", Err("needs sentinel_password")),
+    ] {
+        match Route::parse(url) {
+            Ok(route) => assert_eq!(Ok(&*route.location), expected),
+            Err(error) => assert!(error.contains(expected.unwrap_err()) && !error.contains("secret"), "{error}"),
+        }
+    }
+}

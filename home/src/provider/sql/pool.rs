@@ -1,0 +1,284 @@
+//! The connections to PostgreSQL. They keep no state, so a pooler may be in between.
+//!
+//! A monitor finds the server and watches it. All connections belong to one [`Term`] of one server, and end together.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use deadpool::Runtime;
+use deadpool::managed::{self, Metrics, Object, PoolError, QueueMode, RecycleError, RecycleResult, Timeouts};
+use server_base::postgres::{self, Fit, Server, Session, Target};
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_postgres::Client;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::{Failure, Lane, TIMEOUT};
+
+/// Time between two probes, and for the response to one before the monitor looks for another server.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time until a search starts again, while a silent server keeps an earlier one waiting.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Least time after a search that has failed.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Time after which an unused connection is closed.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// The result of the last search, if one has ended.
+type Found = Option<Result<Arc<Term>, String>>;
+
+pub(super) struct Pool {
+    monitor: Arc<Monitor>,
+    /// Starts with the first statement.
+    task: OnceLock<JoinSet<()>>,
+}
+
+struct Monitor {
+    target: Arc<Target>,
+    name: Arc<str>,
+    found: watch::Sender<Found>,
+    /// Tells that a statement waits for a server.
+    demand: Notify,
+}
+
+/// The time for which a server is in use.
+struct Term {
+    /// By [`Lane`].
+    pools: Vec<managed::Pool<Dialler>>,
+    handshake: Duration,
+    end: CancellationToken,
+}
+
+#[derive(Clone)]
+struct Dialler {
+    target: Arc<Target>,
+    server: Server,
+    fit: Fit,
+    end: CancellationToken,
+}
+
+/// A connection in use. Unless it is released, it is closed, and counts until the server has ended its statement.
+pub(super) struct Lease {
+    place: Option<Object<Dialler>>,
+    end: CancellationToken,
+}
+
+impl Pool {
+    pub(super) fn new(url: &str, name: Arc<str>) -> Result<Self, String> {
+        let target = Arc::new(Target::parse(url).map_err(|failure| failure.to_string())?);
+        let monitor = Arc::new(Monitor { target, name, found: watch::Sender::new(None), demand: Notify::new() });
+        Ok(Self { monitor, task: OnceLock::new() })
+    }
+
+    pub(super) fn location(&self) -> String {
+        self.monitor.target.location()
+    }
+
+    /// Waits for a connection. The deadline moves by the first search, and by the time that a handshake takes.
+    pub(super) async fn lease(&self, lane: Lane, deadline: &mut Instant) -> Result<Lease, Failure> {
+        let term = self.term(deadline).await?;
+        let (start, latest) = (Instant::now(), *deadline + term.handshake);
+        let (pool, end) = (term.pools[lane as usize].clone(), term.end.clone());
+        let limits = Timeouts { wait: Some(latest.saturating_duration_since(start)), ..Timeouts::new() };
+        // A handshake outlasts an impatient caller, and serves the next one.
+        let get = tokio::spawn(async move { end.run_until_cancelled(pool.timeout_get(&limits)).await });
+        let got = timeout_at(latest, get).await;
+        *deadline = latest.min(*deadline + start.elapsed());
+        match got {
+            Ok(Ok(Some(Ok(place)))) => Ok(Lease { place: Some(place), end: term.end.clone() }),
+            Ok(Ok(Some(Err(PoolError::Backend(reason))))) => Err(Failure::Lost(reason.to_string())),
+            Ok(Ok(None | Some(Err(PoolError::Closed)))) => Err(lost()),
+            _ => Err(Failure::Other("no connection was free in time: it is silent, overloaded or locked".to_owned())),
+        }
+    }
+
+    async fn term(&self, deadline: &mut Instant) -> Result<Arc<Term>, Failure> {
+        let (start, mut found) = (Instant::now(), self.monitor.found.subscribe());
+        let last = found.borrow_and_update().clone();
+        let reason = match last {
+            Some(Ok(term)) if !term.end.is_cancelled() => return Ok(term),
+            Some(last) => Some(last.err().unwrap_or_else(|| "none of its servers responds".to_owned())),
+            None => None,
+        };
+        if let Some(reason) = reason {
+            self.monitor.demand.notify_one();
+            let _ = timeout_at((start + TIMEOUT).min(*deadline), found.changed())
+                .await
+                .map_err(|_| Failure::Other(reason))?;
+        } else {
+            self.task.get_or_init(|| JoinSet::from_iter([Arc::clone(&self.monitor).run()]));
+            let _ = found.changed().await;
+            *deadline += start.elapsed();
+        }
+        found.borrow().clone().ok_or_else(lost)?.map_err(Failure::Other)
+    }
+}
+
+fn lost() -> Failure {
+    Failure::Lost("the connection to its server is lost".to_owned())
+}
+
+impl Monitor {
+    async fn run(self: Arc<Self>) {
+        let (mut next, mut is_first) = (self.find().await, true);
+        loop {
+            let (session, fit) = next;
+            if !std::mem::take(&mut is_first) {
+                info!("{} uses the server {}", self.name, session.server());
+            }
+            let term = Arc::new(Term::new(&self.target, &session, fit));
+            self.found.send_replace(Some(Ok(Arc::clone(&term))));
+            let successor = tokio::select! {
+                successor = self.watch(&session, fit, &term) => successor,
+                better = self.find_at_least(Fit::Best), if fit < Fit::Best => Ok(better),
+                () = session.closed() => Err("the connection is lost".to_owned()),
+                () = term.end.cancelled() => Err("its role has changed".to_owned()),
+            };
+            term.end.cancel();
+            term.pools.iter().for_each(managed::Pool::close);
+            let reason = successor.as_ref().map_or_else(String::as_str, |_| "another connection serves better");
+            warn!("{} leaves the server {}: {reason}", self.name, session.server());
+            drop(session);
+            next = match successor {
+                Ok(successor) => successor,
+                Err(_) => self.find().await,
+            };
+        }
+    }
+
+    /// Ends with a successor or a reason. A slow server is left only for one that responds sooner.
+    async fn watch(&self, session: &Session, fit: Fit, term: &Term) -> Result<(Session, Fit), String> {
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            tokio::select! {
+                biased;
+                now = session.fit() => if now.map_err(|reason| reason.to_string())? != fit {
+                    return Err("its role has changed".to_owned());
+                },
+                successor = self.find_at_least(fit) => return Ok(successor),
+            }
+            for pool in &term.pools {
+                pool.retain(|_, metrics| metrics.last_used() < IDLE_MAX);
+            }
+        }
+    }
+
+    /// Searches whenever a statement waits, and tells it each failure.
+    async fn find(&self) -> (Session, Fit) {
+        loop {
+            match self.search().await {
+                Ok(found) => return found,
+                Err(reason) => drop(self.found.send_replace(Some(Err(reason.to_string())))),
+            }
+            sleep(PAUSE).await;
+            self.demand.notified().await;
+        }
+    }
+
+    async fn find_at_least(&self, least: Fit) -> (Session, Fit) {
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            if let Some(found) = self.search().await.ok().filter(|(_, fit)| *fit >= least) {
+                return found;
+            }
+        }
+    }
+
+    /// While one search waits for a silent server, short ones notice the promotion of a standby that it has passed.
+    async fn search(&self) -> Result<(Session, Fit), postgres::Failure> {
+        let short = async {
+            let mut end = Instant::now() + SEARCH_INTERVAL;
+            loop {
+                tokio::time::sleep_until(end).await;
+                end = Instant::now() + SEARCH_INTERVAL;
+                if let Ok(Ok(found)) = timeout_at(end, self.target.search()).await {
+                    return Ok(found);
+                }
+            }
+        };
+        tokio::select! {
+            found = self.target.search() => found,
+            found = short => found,
+        }
+    }
+}
+
+impl Term {
+    fn new(target: &Arc<Target>, session: &Session, fit: Fit) -> Self {
+        let end = CancellationToken::new();
+        let dialler = Dialler { target: Arc::clone(target), server: session.server().clone(), fit, end: end.clone() };
+        let pool = |lane: Lane| {
+            let builder = managed::Pool::builder(dialler.clone()).max_size(lane.connections());
+            builder.queue_mode(QueueMode::Lifo).runtime(Runtime::Tokio1).build().expect("the runtime is set")
+        };
+        Self { pools: Lane::ALL.map(pool).into(), handshake: session.handshake(), end }
+    }
+}
+
+impl managed::Manager for Dialler {
+    /// Empty after a [`Lease`] has closed it.
+    type Type = Option<Session>;
+    type Error = postgres::Failure;
+
+    async fn create(&self) -> Result<Self::Type, Self::Error> {
+        let (session, fit) = self.target.open(&self.server).await?;
+        // A proxy or a setting can give new connections another role than the monitor's has.
+        if !fit.as_ref().is_ok_and(|&fit| fit >= self.fit) {
+            self.end.cancel();
+        }
+        fit.map(|_| Some(session))
+    }
+
+    async fn recycle(&self, session: &mut Self::Type, _: &Metrics) -> RecycleResult<Self::Error> {
+        let is_open = session.as_ref().is_some_and(|session| !session.client().is_closed());
+        if is_open { Ok(()) } else { Err(RecycleError::message("closed")) }
+    }
+}
+
+impl Lease {
+    fn session(&self) -> &Session {
+        self.place.as_deref().and_then(Option::as_ref).expect("only the end of a lease takes its session")
+    }
+
+    pub(super) fn client(&self) -> &Client {
+        self.session().client()
+    }
+
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        if self.end.is_cancelled() || self.client().is_closed() { Err(lost()) } else { Ok(()) }
+    }
+
+    /// Runs `work` until the connection is lost, or its server is left.
+    pub(super) async fn guard<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
+        tokio::select! {
+            biased;
+            result = work => Ok(result),
+            _ = self.end.run_until_cancelled(self.session().closed()) => Err(lost()),
+        }
+    }
+
+    /// Returns a connection without a statement or a transaction to the pool.
+    pub(super) fn release(mut self) {
+        self.place = None;
+    }
+}
+
+impl Drop for Lease {
+    /// The connection is not used again, since a late cancellation could hit its next statement.
+    fn drop(&mut self) {
+        let (Some(mut place), Ok(runtime)) = (self.place.take(), tokio::runtime::Handle::try_current()) else { return };
+        let (Some(session), end) = (Option::take(&mut place), self.end.clone()) else { return };
+        runtime.spawn(async move {
+            let mut close = std::pin::pin!(session.close());
+            if end.run_until_cancelled(&mut close).await.is_none() {
+                let _ = timeout(TIMEOUT, close).await;
+            }
+            drop(place);
+        });
+    }
+}

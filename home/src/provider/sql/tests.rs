@@ -1,0 +1,175 @@
+//! Lanes, cancellation and outcomes, with SQLite and with a stand-in for PostgreSQL. `checks/provider` has the real one.
+
+use std::sync::Mutex;
+use std::sync::atomic::Ordering;
+
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+use super::*;
+use crate::lock;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+const ENDLESS: &str = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
+
+async fn sqlite() -> (TempDir, Sql) {
+    let folder = TempDir::new().unwrap();
+    let sql = Sql::sqlite(&folder.path().join("test.db"), "it", Limits::new(&["database"]));
+    sql.prepare("test", "CREATE TABLE notes (text TEXT)").await.unwrap();
+    (folder, sql)
+}
+
+fn note(text: &str) -> Statement {
+    Statement::One("INSERT INTO notes VALUES (?1)", cells![text])
+}
+
+async fn notes(sql: &Sql) -> Vec<String> {
+    sql.read("SELECT text FROM notes ORDER BY rowid", cells![]).await.unwrap().iter().map(|row| row.text(0)).collect()
+}
+
+fn start<F: Future>(future: F) -> std::pin::Pin<Box<F>> {
+    let mut future = Box::pin(future);
+    assert!((&mut future).now_or_never().is_none());
+    future
+}
+
+#[tokio::test]
+async fn charts_leave_room_and_end_when_they_are_abandoned() {
+    let (_folder, sql) = sqlite().await;
+    let charts = sql.for_history().with_timeout(HOUR);
+    let running: Vec<_> = (0..12).map(|_| start(charts.read(ENDLESS, cells![]))).collect();
+    notes(&sql).await;
+    notes(&sql.for_history()).await;
+    drop(running);
+    notes(&sql.with_timeout(2 * TIMEOUT)).await;
+}
+
+#[tokio::test]
+async fn a_command_overtakes_history_and_failed_writes_leave_nothing() {
+    let (_folder, sql) = sqlite().await;
+    let (history, endless) = (sql.for_history(), || vec![note("never"), Statement::One(ENDLESS, cells![])]);
+    assert_eq!(sql.with_timeout(Duration::from_millis(20)).write(endless()).await.err().unwrap().status, 503);
+    let running = start(history.write(endless()));
+    let waiting = [(&history, "a"), (&history, "b"), (&sql, "command")].map(|it| start(it.0.write(vec![note(it.1)])));
+    drop(running);
+    join_all(waiting).await;
+    assert_eq!(notes(&sql).await, ["command", "a", "b"]);
+}
+
+#[tokio::test]
+async fn deletions_share_only_a_rewrite_that_begins_after_them() {
+    let (_folder, sql) = sqlite().await;
+    let Engine::Sqlite(pool) = &*sql.engine else { unreachable!() };
+    for round in 1..=2 {
+        let writer = start(sql.write(vec![Statement::One(ENDLESS, cells![])]));
+        let scrubs: Vec<_> = (0..10).map(|_| start(sql.scrub(Rewrite::IfSmall))).collect();
+        drop(writer);
+        assert!(join_all(scrubs).await.into_iter().all(Result::unwrap));
+        assert_eq!(pool.scrubs.load(Ordering::SeqCst), round);
+    }
+}
+
+/// Speaks enough of PostgreSQL's protocol for statements without parameters and results.
+#[derive(Default)]
+struct Fake {
+    /// It does not respond to a query with this text.
+    hangs_at: Mutex<Option<&'static str>>,
+    /// It closes the connection at the next query with this text.
+    closes_at: Mutex<Option<&'static str>>,
+    log: watch::Sender<Vec<String>>,
+}
+
+impl Fake {
+    async fn start<const N: usize>() -> ([Arc<Self>; N], Sql) {
+        let (fakes, mut hosts) = (std::array::from_fn(|_| Arc::<Self>::default()), Vec::new());
+        for fake in fakes.clone() {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            hosts.push(listener.local_addr().unwrap().to_string());
+            tokio::spawn(async move {
+                while let Ok((socket, _)) = listener.accept().await {
+                    tokio::spawn(Arc::clone(&fake).serve(socket));
+                }
+            });
+        }
+        let url = format!("postgres://u@{}/d?sslmode=disable", hosts.join(","));
+        (fakes, Sql::postgres(&url, "it", Limits::new(&["database"])).unwrap())
+    }
+
+    async fn serve(self: Arc<Self>, mut socket: TcpStream) -> std::io::Result<()> {
+        if Self::body(&mut socket).await?.starts_with(&80_877_102_u32.to_be_bytes()) {
+            self.log.send_modify(|log| log.push("cancel".to_owned()));
+            return Ok(());
+        }
+        socket.write_all(b"R\0\0\0\x08\0\0\0\0").await?;
+        loop {
+            socket.write_all(b"Z\0\0\0\x05I").await?;
+            socket.read_u8().await?;
+            let query = String::from_utf8(Self::body(&mut socket).await?).unwrap();
+            self.log.send_modify(|log| log.push(query.clone()));
+            if lock(&self.closes_at).take_if(|text| query.contains(*text)).is_some() {
+                return Ok(());
+            }
+            if lock(&self.hangs_at).is_some_and(|text| query.contains(text)) {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    async fn body(socket: &mut TcpStream) -> std::io::Result<Vec<u8>> {
+        let mut body = vec![0; socket.read_u32().await? as usize - 4];
+        socket.read_exact(&mut body).await.map(|_| body)
+    }
+
+    fn count(&self, text: &str) -> usize {
+        self.log.borrow().iter().filter(|query| query.contains(text)).count()
+    }
+
+    async fn has_seen(&self, text: &str, count: usize) {
+        let mut changes = self.log.subscribe();
+        while self.count(text) < count {
+            tokio::time::timeout(10 * TIMEOUT, changes.changed()).await.expect(text).unwrap();
+        }
+    }
+}
+
+async fn status(sql: Sql, text: &'static str) -> u16 {
+    sql.write(vec![Statement::Schema(text)]).await.map_or_else(|problem| problem.status, |_| 200)
+}
+
+#[tokio::test]
+async fn only_a_write_that_was_not_committed_is_repeated() {
+    let ([server], sql) = Fake::start().await;
+    *lock(&server.closes_at) = Some("first");
+    assert_eq!((status(sql.clone(), "first").await, server.count("first")), (200, 2));
+    *lock(&server.closes_at) = Some("COMMIT");
+    assert_eq!((status(sql.clone(), "second").await, server.count("second")), (502, 1));
+    *lock(&server.hangs_at) = Some("third");
+    assert_eq!((status(sql.with_timeout(Duration::from_millis(50)), "third").await, server.count("COMMIT")), (503, 2));
+}
+
+#[tokio::test]
+async fn abandoned_statements_are_cancelled_and_count_until_they_end() {
+    let ([server], sql) = Fake::start().await;
+    *lock(&server.hangs_at) = Some("locked");
+    let tasks = [(); 2].map(|()| tokio::spawn(status(sql.for_history(), "locked")));
+    server.has_seen("locked", 2).await;
+    tasks.iter().for_each(tokio::task::JoinHandle::abort);
+    server.has_seen("cancel", 2).await;
+    assert_eq!(status(sql.for_history().with_timeout(Duration::from_millis(100)), "more").await, 503);
+    assert_eq!((status(sql, "command").await, server.count("more")), (200, 0));
+}
+
+#[tokio::test]
+async fn all_connections_to_a_silent_server_are_left_at_once() {
+    let ([first, second], sql) = Fake::start().await;
+    *lock(&second.hangs_at) = Some("");
+    assert_eq!(status(sql.clone(), "before").await, 200);
+    (*lock(&first.hangs_at), *lock(&second.hangs_at)) = (Some(""), None);
+    assert_eq!(join_all((0..12).map(|_| status(sql.with_timeout(10 * TIMEOUT), "after"))).await, [200; 12]);
+    assert_eq!(second.count("after"), 12);
+}

@@ -1,0 +1,60 @@
+//! The choice among servers by `target_session_attrs`.
+
+/// Values of `target_session_attrs`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wanted {
+    Any,
+    ReadWrite,
+    ReadOnly,
+    Primary,
+    Standby,
+    PreferStandby,
+}
+
+/// The rank of a server that a URL allows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fit {
+    /// It serves only while there is no better one.
+    Fallback,
+    /// No other would be preferred.
+    Best,
+}
+
+impl Wanted {
+    pub(super) const NAMES: [(&str, Self); 6] = [
+        ("any", Self::Any),
+        ("read-write", Self::ReadWrite),
+        ("read-only", Self::ReadOnly),
+        ("primary", Self::Primary),
+        ("standby", Self::Standby),
+        ("prefer-standby", Self::PreferStandby),
+    ];
+
+    /// Unlike in libpq, `any` prefers a server that takes writes, since all of our programs write.
+    pub(super) fn judge(self, is_standby: bool, is_read_only: bool) -> Result<Fit, &'static str> {
+        match self {
+            Self::Primary | Self::ReadWrite if is_standby => Err("a standby"),
+            Self::ReadWrite if is_read_only => Err("read-only"),
+            Self::ReadOnly if !is_read_only => Err("not read-only"),
+            Self::Standby if !is_standby => Err("not a standby"),
+            Self::Any | Self::Primary if is_read_only => Ok(Fit::Fallback),
+            Self::PreferStandby if !is_standby => Ok(Fit::Fallback),
+            _ => Ok(Fit::Best),
+        }
+    }
+}
+
+#[test]
+fn each_value_ranks_a_primary_a_read_only_primary_and_a_standby() {
+    let (best, fallback) = (Some(Fit::Best), Some(Fit::Fallback));
+    for (wanted, ranks) in [
+        (Wanted::Any, [best, fallback, fallback]),
+        (Wanted::ReadWrite, [best, None, None]),
+        (Wanted::ReadOnly, [None, best, best]),
+        (Wanted::Primary, [best, fallback, None]),
+        (Wanted::Standby, [None, None, best]),
+        (Wanted::PreferStandby, [fallback, fallback, best]),
+    ] {
+        assert_eq!([(false, false), (false, true), (true, true)].map(|it| wanted.judge(it.0, it.1).ok()), ranks);
+    }
+}

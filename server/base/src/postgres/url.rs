@@ -1,0 +1,254 @@
+//! The URL of a database, as libpq reads it.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use percent_encoding::percent_decode_str;
+use tokio_postgres::Config;
+
+use super::role::Wanted;
+use super::security::Security;
+use super::{Failure, HANDSHAKE, Result};
+
+/// Parameters whose repeats add up.
+const LISTS: [&str; 3] = ["host", "hostaddr", "port"];
+
+/// Parameters of libpq that cannot be honoured.
+const UNSUPPORTED: [&str; 6] = ["require_auth", "requirepeer", "service", "sslcrl", "sslcrldir", "sslpassword"];
+
+/// The folder of the socket in Debian and Red Hat.
+const SOCKETS: &str = "/var/run/postgresql";
+
+/// A server of a URL.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Host {
+    /// A name, an address, or the folder of a Unix socket.
+    pub(super) name: String,
+    pub(super) address: Option<IpAddr>,
+    pub(super) port: u16,
+}
+
+impl Host {
+    pub(super) fn is_socket(&self) -> bool {
+        self.address.is_none() && self.name.starts_with('/')
+    }
+}
+
+pub(super) struct Url {
+    pub(super) hosts: Vec<Host>,
+    /// The settings that all hosts share.
+    pub(super) config: Config,
+    pub(super) security: Security,
+    pub(super) wanted: Wanted,
+    /// Time for the handshake with one address.
+    pub(super) patience: Duration,
+    pub(super) is_shuffled: bool,
+    pub(super) passfile: Option<String>,
+}
+
+/// The parts of a URL, under the names that they have as parameters.
+pub(super) struct Parameters(BTreeMap<String, Vec<u8>>);
+
+impl Url {
+    pub(super) fn parse(url: &str) -> Result<Self> {
+        let mut given = Parameters::split(url)?;
+        if let Some(name) = UNSUPPORTED.into_iter().find(|name| given.take(name).is_some()) {
+            return Err(Failure(format!("the parameter {name} is not supported: omit it")));
+        }
+        given.choose("gssencmode", &[("disable", ()), ("prefer", ())])?;
+        given.choose("client_encoding", &[("UTF8", ()), ("UTF-8", ()), ("auto", ())])?;
+        let patience = match given.number("connect_timeout")? {
+            None => HANDSHAKE,
+            Some(0) => Duration::MAX,
+            Some(seconds) => Duration::from_secs(seconds),
+        };
+        Ok(Self {
+            hosts: given.hosts()?,
+            security: Security::read(&mut given)?,
+            wanted: given.choose("target_session_attrs", &Wanted::NAMES)?.unwrap_or(Wanted::Any),
+            patience,
+            is_shuffled: given.choose("load_balance_hosts", &[("disable", false), ("random", true)])? == Some(true),
+            passfile: given.take("passfile"),
+            config: given.into_config()?,
+        })
+    }
+
+    pub(super) fn database(&self) -> &str {
+        self.config.get_dbname().or(self.config.get_user()).unwrap_or_default()
+    }
+}
+
+impl Parameters {
+    fn split(url: &str) -> Result<Self> {
+        let rest = ["postgres://", "postgresql://"].into_iter().find_map(|scheme| url.strip_prefix(scheme));
+        let rest = rest.ok_or_else(|| Failure("use a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned()))?;
+        let (login, rest) = rest.split_once('@').filter(|(login, _)| !has_query(login)).unwrap_or(("", rest));
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let (servers, database) = rest.split_once('/').unwrap_or((rest, ""));
+        if servers.contains('@') {
+            return Err(Failure("write the login once, before the first host, and an `@` in it as %40".to_owned()));
+        }
+        if rest.contains("://") {
+            return Err(Failure("write the scheme once: postgres://USER:PASSWORD@HOST,HOST/NAME".to_owned()));
+        }
+        let (hosts, ports): (Vec<_>, Vec<_>) = servers.split(',').map(split_port).unzip();
+        let (hosts, ports) = (hosts.join(","), ports.join(","));
+        let mut all = BTreeMap::<_, Vec<u8>>::new();
+        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+            let pair = parameter.split_once('=').filter(|(name, _)| is_name(name));
+            let pair = pair.ok_or_else(|| Failure("write each parameter after `?` as NAME=VALUE".to_owned()))?;
+            let (name, value) = if pair == ("ssl", "true") { ("sslmode", "require") } else { pair };
+            let earlier = all.remove(name).filter(|_| LISTS.contains(&name));
+            let earlier = earlier.into_iter().flat_map(|list| list.into_iter().chain(*b","));
+            all.insert(name.to_owned(), earlier.chain(percent_decode_str(value)).collect());
+        }
+        let parts = [("user", user), ("password", password), ("dbname", database), ("host", &hosts), ("port", &ports)];
+        for (name, value) in parts {
+            all.entry(name.to_owned()).or_insert_with(|| percent_decode_str(value).collect());
+        }
+        // An unset variable must not turn the check of certificates off.
+        all.retain(|name, value| !value.is_empty() || name == "sslmode");
+        Ok(Self(all))
+    }
+
+    pub(super) fn take(&mut self, name: &str) -> Option<String> {
+        self.0.remove(name).map(|value| String::from_utf8_lossy(&value).into_owned())
+    }
+
+    pub(super) fn choose<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>> {
+        let Some(given) = self.take(name) else { return Ok(None) };
+        let chosen = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(&given));
+        chosen.map(|&(_, value)| Some(value)).ok_or_else(|| {
+            let words: Vec<_> = choices.iter().map(|&(word, _)| word).collect();
+            Failure(format!("{name} {given:?} is none of {}", words.join(", ")))
+        })
+    }
+
+    /// A negative number counts as 0.
+    fn number(&mut self, name: &str) -> Result<Option<u64>> {
+        let number = self.take(name).map(|text| text.trim().parse::<i32>()).transpose();
+        let number = number.map_err(|_| Failure(format!("{name} must be a whole number, without a unit")))?;
+        Ok(number.map(|number| number.try_into().unwrap_or(0)))
+    }
+
+    fn hosts(&mut self) -> Result<Vec<Host>> {
+        let lists = LISTS.map(|name| self.take(name));
+        let [names, addresses, ports] =
+            lists.each_ref().map(|it| Vec::from_iter(it.iter().flat_map(|it| it.split(','))));
+        let count = names.len().max(addresses.len()).max(1);
+        if [names.len(), addresses.len()].iter().any(|it| ![0, count].contains(it)) {
+            return Err(Failure("give one hostaddr for each host".to_owned()));
+        }
+        if ![0, 1, count].contains(&ports.len()) {
+            return Err(Failure("give one port for all hosts, or one for each".to_owned()));
+        }
+        let host = |index: usize| {
+            let [name, address, port] =
+                [&names, &addresses, &ports].map(|list| list.get(index).or(list.first()).filter(|it| !it.is_empty()));
+            let address = address.map(|address| address.parse::<IpAddr>()).transpose();
+            let address = address.map_err(|_| Failure("hostaddr must be an IP address".to_owned()))?;
+            let port = port.map_or(Some(5432), |port| port.parse().ok().filter(|&port| port > 0));
+            let port = port.ok_or_else(|| Failure("write each host as HOST:PORT, with a port up to 65535".into()))?;
+            let name = name.map(|&name| name.to_owned()).or_else(|| address.map(|address| address.to_string()));
+            Ok(Host { name: name.unwrap_or_else(|| SOCKETS.to_owned()), address, port })
+        };
+        (0..count).map(host).collect()
+    }
+
+    /// Leaves the remaining parameters to the driver, which refuses unknown ones.
+    fn into_config(mut self) -> Result<Config> {
+        let own =
+            || format!("process {} on {}", std::process::id(), rustix::system::uname().nodename().to_string_lossy());
+        let name = self.take("application_name").or(self.take("fallback_application_name")).unwrap_or_else(own);
+        // The driver has another unit for the first, and another name for the second.
+        let unacknowledged = Duration::from_millis(self.number("tcp_user_timeout")?.unwrap_or(10_000));
+        let probes = self.number("keepalives_count")?.filter(|&count| count > 0).unwrap_or(3);
+        let password = self.0.remove("password");
+        let mut text = format!("keepalives_idle=10 keepalives_interval=5 keepalives_retries={probes}");
+        for (name, value) in &self.0 {
+            text += &format!(" {name}='{}'", String::from_utf8_lossy(value).replace('\\', r"\\").replace('\'', r"\'"));
+        }
+        let mut config: Config = text.parse()?;
+        config.application_name(name).tcp_user_timeout(unacknowledged);
+        if let Some(password) = password {
+            config.password(password);
+        }
+        Ok(config)
+    }
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
+}
+
+/// Tells an `@` in a parameter from one after a password, which may have a slash or a question mark.
+fn has_query(text: &str) -> bool {
+    let query = text.split_once('/').and_then(|(_, path)| path.split_once('?'));
+    query.and_then(|(_, query)| query.split_once('=')).is_some_and(|(name, _)| is_name(name))
+}
+
+fn split_port(server: &str) -> (&str, &str) {
+    match server.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        Some((address, port)) => (address, port.strip_prefix(':').unwrap_or(port)),
+        None => server.split_once(':').unwrap_or((server, "")),
+    }
+}
+
+/// Returns the first password in the text of a `passfile` that is for a host, a port, a database and a user.
+pub(super) fn find_password(text: &str, wanted: [&str; 4]) -> Option<String> {
+    text.lines().find_map(|line| {
+        let (mut fields, mut characters) = (vec![String::new()], line.chars());
+        while let Some(character) = characters.next() {
+            match character {
+                ':' => fields.push(String::new()),
+                '\\' => fields.last_mut()?.push(characters.next().unwrap_or('\\')),
+                other => fields.last_mut()?.push(other),
+            }
+        }
+        let matches = fields.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
+        fields.into_iter().nth(4).filter(|_| matches)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_have_the_meaning_and_the_units_of_libpq() {
+        let query = "connect_timeout=2&tcp_user_timeout=1500&keepalives_count=9&application_name=x&options=-c%20a='b'";
+        let Url { config, patience, .. } = Url::parse(&format!("postgres://u:a?b/%ff@h/d?{query}")).unwrap();
+        assert_eq!((patience.as_secs(), config.get_tcp_user_timeout().unwrap().as_millis()), (2, 1500));
+        assert_eq!((config.get_keepalives_retries(), config.get_application_name()), (Some(9), Some("x")));
+        assert_eq!((config.get_password(), config.get_options()), (Some(&b"a?b/\xff"[..]), Some("-c a='b'")));
+        assert_eq!(Url::parse("postgres://h/d?user=a@b").unwrap().config.get_user(), Some("a@b"));
+    }
+
+    #[test]
+    fn mistakes_are_named_without_the_password() {
+        for (rest, reason) in [
+            ("secret@h/d", "as %40"),
+            ("a,postgres://u:secret@b/d", "the scheme once"),
+            ("h:0/d", "a port up to"),
+            ("a,b/d?port=1,2,3", "one port for all"),
+            ("a,b/d?hostaddr=::1", "one hostaddr"),
+            ("h/d?secret", "NAME=VALUE"),
+            ("h/d?connect_timeout=2s", "whole number"),
+            ("h/d?target_session_attrs=master", "none of any, read-write"),
+            ("h/d?gssencmode=require", "none of disable"),
+            ("h/d?sslpassword=secret", "not supported"),
+        ] {
+            let error = Url::parse(&format!("postgres://u:secret@{rest}")).err().expect(rest).0;
+            assert!(error.contains(reason) && !error.contains("secret"), "{rest}: {error}");
+        }
+    }
+
+    #[test]
+    fn the_first_matching_line_has_the_password() {
+        let text = "# h:*:*:u:no\nh:1:*:u:other\nh:*\nh:*:d:u:a\\:b\\\\\r\n*:*:*:*:last";
+        assert_eq!(find_password(text, ["h", "5432", "d", "u"]).unwrap(), "a:b\\");
+        assert_eq!(find_password(text, ["h", "5432", "d", "v"]).unwrap(), "last");
+    }
+}
