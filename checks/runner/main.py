@@ -7,7 +7,9 @@ import argparse
 import os
 import signal
 import sys
+import threading
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -48,24 +50,31 @@ class Run:
         self.store = Store(target / "checks", version_of(self.repository))
         self.interruption = Interruption()
         self.builds: list[Result] = []
+        self.jobs: int = options.jobs
+        self.building = threading.Lock()
 
     def execute(self, name: str, command: Sequence[str | Path]) -> Result:
         print(f"\n##### {name}", flush=True)
-        outcome = process.run(command, self.store.path(name, "log"), self.interruption)
+        outcome = process.run(command, self.store.path(name, "log"), self.interruption, self.jobs == 1)
         for leftover in outcome.leftovers:
             print(f"removed: {leftover}")
         if self.interruption.signal:
             return Result(name, "not run", outcome.seconds, "interrupted")
-        return judge(name, outcome, os.environ.get("HEARSAY_CI_STRICT") == "1")
+        result = judge(name, outcome, os.environ.get("HEARSAY_CI_STRICT") == "1")
+        if self.jobs > 1:
+            print(f"{name} {result.status} {result.detail}".rstrip(), flush=True)
+        return result
 
     def build(self, program: str) -> None:
-        path = self.programs_folder / program
-        self.builds.append(self.execute(f"programs/{program}", [LIBRARY / "build", program, path]))
-        self.programs[program] = path if self.builds[-1].status == "passed" else None
+        with self.building:
+            if program not in self.programs and not self.interruption.signal:
+                path = self.programs_folder / program
+                self.builds.append(self.execute(f"programs/{program}", [LIBRARY / "build", program, path]))
+                self.programs[program] = path if self.builds[-1].status == "passed" else None
 
     def check(self, check: Check) -> Result:
         for program in check.programs:
-            if program not in self.programs and not self.interruption.signal:
+            if program not in self.programs:
                 self.build(program)
         if self.interruption.signal:
             return Result(check.name, "not run")
@@ -104,11 +113,12 @@ def given_program(text: str) -> tuple[str, Path]:
 
 
 def parse(words: Sequence[str]) -> argparse.Namespace:
-    usage = "%(prog)s [--list | --resume] [--program NAME=PATH] [AREA | AREA/CHECK]... [-- ARGUMENT...]"
+    usage = "%(prog)s [--list | --resume] [--jobs N] [--program NAME=PATH] [AREA | AREA/CHECK]... [-- ARGUMENT...]"
     parser = argparse.ArgumentParser(".ci/long", usage, __doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="AREA | AREA/CHECK", help="default: all areas")
     parser.add_argument("--list", action="store_true", help="print the checks with their minutes and needs")
     parser.add_argument("--resume", action="store_true", help="leave out what has passed with the same sources")
+    parser.add_argument("--jobs", type=int, default=1, metavar="N", help="run N at a time, with output only in logs")
     parser.add_argument(
         "--program", action="append", default=[], type=given_program, metavar="NAME=PATH", help="use a built program"
     )
@@ -123,6 +133,8 @@ def main(words: list[str]) -> int:
     known = catalogue.programs(options.repository)
     if unknown := dict(options.program).keys() - known:
         raise UsageError(f"no check uses the program '{min(unknown)}', only: {' '.join(sorted(known))}")
+    if options.jobs < 1 or (options.jobs > 1 and any(check.area.startswith("benches/") for check in checks)):
+        raise UsageError("--jobs must be at least 1, and benchmarks need the machine for themselves")
     if options.list:
         show(checks)
         return 0
@@ -131,7 +143,9 @@ def main(words: list[str]) -> int:
     programs = labels.create()
     try:
         run = Run(options, words[end + 1 :], programs.folder)
-        results = [run.resume(check) if options.resume else run.check(check) for check in checks]
+        with ThreadPoolExecutor(options.jobs) as pool:
+            each = run.resume if options.resume else run.check
+            results = list(pool.map(each, checks) if options.jobs > 1 else map(each, checks))
     finally:
         programs.clean()
     results = run.builds + results

@@ -39,7 +39,7 @@ class Outcome:
     leftovers: list[str]
 
 
-def run(command: Sequence[str | Path], log: Path, interruption: Interruption) -> Outcome:
+def run(command: Sequence[str | Path], log: Path, interruption: Interruption, is_shown: bool) -> Outcome:
     """The output goes to a file, since a process that is left behind would keep a pipe open."""
     label, start = labels.create(), time.monotonic()
     environment = {**os.environ, "CHECK_LABEL": label.name, "TMPDIR": str(label.folder)}
@@ -63,8 +63,9 @@ def run(command: Sequence[str | Path], log: Path, interruption: Interruption) ->
                     process.wait(0.2)
                 has_ended, new = process.returncode is not None, source.read()
                 output += new
-                sys.stdout.buffer.write(new)
-                sys.stdout.flush()
+                if is_shown:
+                    sys.stdout.buffer.write(new)
+                    sys.stdout.flush()
                 if has_ended:
                     break
                 if interruption.signal and deadline is None:

@@ -94,6 +94,19 @@ fn the_table_tells_passed_failed_and_skipped_apart() {
 }
 
 #[test]
+fn jobs_run_side_by_side_and_count_for_a_later_run() {
+    if !can_run() {
+        return;
+    }
+    let meet = |other| format!("timeout 30 sh -c 'until grep -q {other} ran; do sleep 0.1; done'");
+    let tree = Tree::new(&[("a/one", &meet("two")), ("a/two", &meet("one")), ("b/bad", "exit 3")]);
+    let (code, output) = run(&mut tree.long(&["--jobs", "2"]));
+    assert_eq!(table(&output), ["a/one passed", "a/two passed", "b/bad failed"], "{output}");
+    assert_eq!((code, run(&mut tree.long(&["--resume", "a"])).0, tree.read("ran").lines().count()), (1, 0, 3));
+    assert_eq!(run(&mut tree.long(&["--jobs", "0"])).0, 2);
+}
+
+#[test]
 fn a_failure_or_skip_counts_although_the_script_goes_on() {
     if !can_run() {
         return;
