@@ -171,7 +171,14 @@ impl Bus {
             Self::Channels(subscribers) => {
                 let (sender, mut messages) = mpsc::channel(1024);
                 lock(subscribers).push((subject, sender));
-                return Ok(stream::poll_fn(move |context| messages.poll_recv(context)).take_until(stop).boxed());
+                let mut stop = Box::pin(stop.fuse());
+                let messages = stream::poll_fn(move |context| {
+                    if stop.poll_unpin(context).is_ready() {
+                        messages.close();
+                    }
+                    messages.poll_recv(context)
+                });
+                return Ok(messages.boxed());
             }
         };
         let messages = match group {
