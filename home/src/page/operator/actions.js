@@ -107,7 +107,7 @@ export const resync = plain('resync', 'Resynchronising', 'Resynchronisation requ
  */
 export const move = (name, region, consent) => perform(name, {
   pending: `Moving to ${region}…`,
-  failed: `The move to ${region} has not succeeded.`,
+  failed: `The move to ${region} is not done.`,
   unknown: `The move to ${region} may or may not have begun. It is safe to repeat.`,
 }, async outcome => {
   outcome.region = region
@@ -122,13 +122,13 @@ export const move = (name, region, consent) => perform(name, {
 
 const moved = region => done(`Its region is ${region} now.`)
 
-// The list shows how a move has ended.
+// The list shows how a move has ended, also one that had stalled.
 watch(() => listing.data, data => {
   for (const [name, outcome] of outcomes) {
     const [home, { tone, region }] = [data?.homes.find(it => it.name === name), outcome]
-    if (tone !== 'ongoing' || home?.moving_to) continue
-    const cancelled = { tone: 'failed', text: `The move to ${region} was cancelled.` }
-    Object.assign(outcome, home?.region === region ? moved(region) : cancelled)
+    if (!region || tone === 'pending' || tone === 'done' || home?.moving_to) continue
+    if (home?.region === region) Object.assign(outcome, moved(region))
+    else if (tone === 'ongoing') Object.assign(outcome, { tone: 'failed', text: 'The move was cancelled.' })
   }
 })
 

@@ -11,39 +11,38 @@ const Action = {
   template: `<section class="item"><div><h2>{{ title }}</h2><p class="quiet">{{ about }}</p></div><slot /></section>`,
 }
 
-// The flags that a refusal of a move can name as its remedy.
-const CONSENTS = {
-  without_history: 'Move without the history in its present region',
-  overwrite: 'Overwrite its history in the new region',
+// By the flag of the request.
+const WAYS = {
+  '': { title: 'With its history', effect: 'New readings wait at the module during the copy.' },
+  overwrite: { title: 'Overwrite history', effect: 'Any history that it has in the new region is lost.' },
+  without_history: { title: 'Without history', effect: 'Its history stays behind, except for what the module has.' },
 }
 
 const Move = {
   components: { Action, Confirm },
   props: { home: Object },
   setup(props) {
-    const outcome = computed(() => outcomes.get(props.home.name))
-    const [choice, agrees] = [ref(outcome.value?.region), ref(false)]
+    const choice = ref(outcomes.get(props.home.name)?.region)
     const others = computed(() => regions.data?.filter(region => region !== props.home.region) ?? [])
     const target = computed(() => others.value.includes(choice.value) ? choice.value : others.value[0])
-    const consent = computed(() => outcome.value?.tone === 'failed' && outcome.value.region === target.value &&
-      Object.keys(CONSENTS).find(flag => outcome.value.text.includes(flag)))
-    return { choice, agrees, others, target, consent, move, CONSENTS }
+    return { choice, way: ref(''), others, target, move, WAYS }
   },
+  // The region changes before the former store is emptied. From then on there is nothing to undo.
   template: `
     <action v-if="home.moving_to" title="Region" :about="'The move to ' + home.moving_to + ' is not finished.'">
       <button class="second" @click="move(home.name, home.moving_to)">Check progress</button>
-      <confirm label="Undo move" :subject="'of ' + home.name" :action="() => move(home.name, home.region)"
-        :question="'Keep ' + home.name + ' in ' + home.region + '?'" />
+      <confirm v-if="home.moving_to !== home.region" label="Undo move" :subject="'of ' + home.name"
+        :action="() => move(home.name, home.region)" :question="'Keep ' + home.name + ' in ' + home.region + '?'" />
     </action>
-    <action v-else-if="others.length" title="Region" about="Move its history to the store of another region.">
+    <action v-else-if="others.length" title="Region" about="Move it to the store of another region.">
       <select :value="target" name="region" aria-label="New region" @change="choice = $event.target.value">
         <option v-for="region in others">{{ region }}</option>
       </select>
-      <label v-if="consent" class="check">
-        <input v-model="agrees" name="consent" type="checkbox">{{ CONSENTS[consent] }}
-      </label>
-      <confirm label="Move" :subject="home.name" :action="() => move(home.name, target, agrees && consent)"
-        :question="'Move ' + home.name + ' from ' + home.region + ' to ' + target + '?'" />
+      <select v-model="way" name="way" aria-label="History">
+        <option v-for="({ title }, flag) in WAYS" :value="flag">{{ title }}</option>
+      </select>
+      <confirm label="Move" :subject="home.name" :action="() => move(home.name, target, way)"
+        :question="'Move ' + home.name + ' from ' + home.region + ' to ' + target + '? ' + WAYS[way].effect" />
     </action>`,
 }
 
@@ -99,7 +98,7 @@ export const Home = {
             <div v-for="{ title, text } in FACTS"><dt>{{ title }}</dt><dd><bdi>{{ text(home) }}</bdi></dd></div>
           </dl>
           <small>
-            <template v-if="home.last_contact">
+            <template v-if="home.backlog && home.last_contact">
               The backlog counts the readings that waited at the module on {{ exactMoment(home.last_contact) }}.
             </template>
             <template v-if="home.size">Stored readings were counted {{ ago(home.size.at) }}.</template>

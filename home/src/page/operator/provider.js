@@ -44,7 +44,7 @@ export const column = (title, value, format = it => it, sign = 1) =>
   ({ title, value, sign, text: home => (value(home) ?? null) === null ? '–' : format(value(home)) })
 
 export const FACTS = [
-  column('Region', home => home.moving_to ? `${home.region} → ${home.moving_to}` : home.region),
+  column('Region', home => [...new Set([home.region, home.moving_to ?? home.region])].join(' → ')),
   column('Version', home => home.version),
   column('Last contact', home => home.last_contact, ago),
   column('Readings/s', home => home.rate, rateText, -1),
