@@ -94,6 +94,7 @@ class Single(Module):
     def __init__(self, scene: Scene, *flags: object, name: str = "provider") -> None:
         self.scene, self.name, self.data, self.trust = scene, name, scene.folder / name, None
         self.gateway: Module = self
+        self.created = time.monotonic()
         self.command_line = [scene.program, "provider", "--data", self.data, *flags]
         self.command_line += ["--http=127.0.0.1:0", "--grpc=127.0.0.1:0"]
         if "--broker" not in flags:

@@ -24,6 +24,10 @@ use crate::uplink::{Down, decode};
 
 const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Most checks at a time, and the longest wait for a turn.
+const CHECKS_MAX: usize = 2;
+const TURN_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Shortest time between two reads of a home's devices.
 const COALESCE: Duration = Duration::from_millis(100);
 
@@ -39,8 +43,17 @@ type Notices = broadcast::Receiver<Arc<Changed>>;
 type Topic = (broadcast::Sender<Arc<Changed>>, Arc<Semaphore>);
 
 /// Passes notices from the bus to the streams of this process.
-#[derive(Default)]
-pub(in crate::provider) struct Hub(Mutex<HashMap<String, Topic>>);
+pub(in crate::provider) struct Hub {
+    topics: Mutex<HashMap<String, Topic>>,
+    /// Streams check their keys in turn, so that thousands of checks do not queue up ahead of a command.
+    checks: Semaphore,
+}
+
+impl Default for Hub {
+    fn default() -> Self {
+        Self { topics: Mutex::default(), checks: Semaphore::new(CHECKS_MAX) }
+    }
+}
 
 struct Watcher {
     caller: Caller,
@@ -67,7 +80,7 @@ impl Hub {
             if changed.deleted {
                 let _ = context.cache.erase(&home).await;
             }
-            let mut topics = lock(&self.0);
+            let mut topics = lock(&self.topics);
             if topics.get(&home).is_some_and(|(sender, _)| sender.send(Arc::new(changed)).is_err()) {
                 topics.remove(&home);
             }
@@ -75,7 +88,7 @@ impl Hub {
     }
 
     fn subscribe(&self, home: &str) -> (Notices, Arc<Semaphore>) {
-        let mut topics = lock(&self.0);
+        let mut topics = lock(&self.topics);
         let new = || (broadcast::Sender::new(256), Arc::new(Semaphore::new(STREAMS_MAX)));
         let (sender, room) = topics.entry(home.to_owned()).or_insert_with(new);
         (sender.subscribe(), Arc::clone(room))
@@ -176,8 +189,10 @@ impl Watcher {
 
     /// Checks the key, and finds the commands that have become unknown, for which there is no notice.
     async fn check(&mut self) -> Result<(), Problem> {
-        self.check_due = Instant::now() + KEY_CHECK_INTERVAL;
+        let hub = Arc::clone(&self.caller.context.hub);
+        let _turn = timeout_at(Instant::now() + TURN_TIMEOUT, hub.checks.acquire()).await;
         self.caller.renew().await?;
+        self.check_due = Instant::now() + KEY_CHECK_INTERVAL;
         for (id, shown) in self.open.clone() {
             let command = self.caller.command(&id).await?;
             if command.state != shown && (command.state == State::Unknown || self.notices.is_empty()) {
