@@ -3,6 +3,7 @@
 //! `url`, `security` and `role` give the parameters libpq's meaning. `session` is a connection to one address. `tls` is
 //! rustls as a transport for the driver. `verify` judges the server's certificate as libpq does.
 
+mod cancel;
 mod role;
 mod security;
 mod session;

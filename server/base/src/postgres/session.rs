@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{oneshot, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::{Client, Config, Connection, SimpleQueryMessage, Socket};
 
@@ -12,7 +12,7 @@ use super::role::{Fit, Wanted};
 use super::security::Mode;
 use super::tls::{Connector, Stream};
 use super::url::{Host, Url, find_password};
-use super::{Failure, HANDSHAKE, Result};
+use super::{Failure, HANDSHAKE, Result, cancel};
 
 /// Time for a connection to end by itself. The driver would wait for a silent server without limit.
 const LINGER: Duration = Duration::from_millis(20);
@@ -102,16 +102,10 @@ impl Session {
         let token = self.client.cancel_token();
         // Without a client, the driver disconnects after the last response.
         drop(self.client);
-        let cancel = async {
-            sleep(LINGER).await;
-            loop {
-                let _ = timeout(HANDSHAKE, token.cancel_query(self.connector.clone())).await;
-                sleep(CANCEL_INTERVAL).await;
-            }
-        };
-        tokio::select! {
-            () = self.running.closed() => {}
-            () = cancel => {}
+        let mut patience = LINGER;
+        while timeout(patience, self.running.closed()).await.is_err() {
+            let _ = timeout(HANDSHAKE, cancel::send(&token, &self.server.0, &self.connector)).await;
+            patience = CANCEL_INTERVAL;
         }
     }
 }

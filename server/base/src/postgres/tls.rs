@@ -35,6 +35,23 @@ impl Connector {
         Self { connector: Arc::new(config).into(), host: String::new(), was_used: Arc::default() }
     }
 
+    pub(super) fn to(&self, host: &str) -> Self {
+        Self { host: host.to_owned(), ..self.clone() }
+    }
+
+    pub(super) async fn encrypt<S: AsyncRead + AsyncWrite + Unpin>(
+        self,
+        socket: S,
+    ) -> io::Result<client::TlsStream<S>> {
+        let name = ServerName::try_from(self.host).map_err(io::Error::other)?;
+        self.connector.connect(name, socket).await.map_err(|error| {
+            match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+                Some(rustls::Error::General(reason)) => io::Error::other(reason.clone()),
+                _ => error,
+            }
+        })
+    }
+
     /// Returns true if a server has agreed to TLS with this connector or a copy of it.
     pub(super) fn was_used(&self) -> bool {
         self.was_used.load(Ordering::Relaxed)
@@ -47,7 +64,7 @@ impl MakeTlsConnect<Socket> for Connector {
     type Error = Infallible;
 
     fn make_tls_connect(&mut self, host: &str) -> std::result::Result<Self, Infallible> {
-        Ok(Self { host: host.to_owned(), ..self.clone() })
+        Ok(self.to(host))
     }
 }
 
@@ -58,15 +75,7 @@ impl TlsConnect<Socket> for Connector {
 
     fn connect(self, socket: Socket) -> Self::Future {
         self.was_used.store(true, Ordering::Relaxed);
-        Box::pin(async move {
-            let name = ServerName::try_from(self.host).map_err(io::Error::other)?;
-            self.connector.connect(name, socket).await.map(Stream).map_err(|error| {
-                match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-                    Some(rustls::Error::General(reason)) => io::Error::other(reason.clone()),
-                    _ => error,
-                }
-            })
-        })
+        Box::pin(async move { self.encrypt(socket).await.map(Stream) })
     }
 }
 
