@@ -15,6 +15,9 @@ pub(crate) const MQTT_PASSWORD: &str = "mqtt-password";
 const IDENTITY: &str = "identity.pem";
 pub(crate) const CERTIFICATE: &str = "certificate.pem";
 
+/// The file in a provider's folder that has its REST address on this machine.
+pub(crate) const URL: &str = "url";
+
 /// The files that a backup includes.
 pub(crate) const SECRETS: [&str; 3] = [OWNER_KEY, MQTT_PASSWORD, IDENTITY];
 

@@ -6,6 +6,7 @@ mod clock;
 mod demo;
 mod devices;
 mod folder;
+mod homes;
 mod house;
 mod http;
 mod keep;
@@ -41,6 +42,10 @@ use client::Client;
 
 const DEFAULT_DATA: &str = "./hearsay-home";
 
+/// `restore` reads it only on request, since a provider's environment has it.
+const DATABASE_VARIABLE: &str = "HEARSAY_HOME_DATABASE";
+const FROM_VARIABLE: &str = "-";
+
 /// Reason why a command failed, with the remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -75,6 +80,8 @@ enum Command {
     Module(module::Options),
     /// Serve many homes: access from outside, and a second copy of their history
     Provider(Box<provider::Options>),
+    /// List and manage the homes of a provider
+    Homes(homes::Options),
     /// List devices with their points and values
     Devices(client::Options),
     /// Set a point, and wait until the device confirms it
@@ -93,8 +100,14 @@ enum Command {
     },
     /// Write the database and the secrets to one new file, even while the server runs
     Backup(Backup),
-    /// Restore a backup into a folder that has no database
-    Restore(Backup),
+    /// Restore a backup into a folder that has no database, or a provider's into PostgreSQL
+    Restore {
+        #[command(flatten)]
+        backup: Backup,
+        /// Empty PostgreSQL database to fill in place of the folder; without a URL, that of HEARSAY_HOME_DATABASE
+        #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = FROM_VARIABLE)]
+        database: Option<String>,
+    },
     /// Measure a provider with simulated homes, which are deleted afterwards
     Load(load::Options),
 }
@@ -137,12 +150,17 @@ async fn run(command: Command) -> Result<(), Error> {
     match command {
         Command::Module(options) => module::run(options).await,
         Command::Provider(options) => provider::run(*options).await,
+        Command::Homes(options) => homes::run(options).await,
         Command::Load(options) => load::run(options).await,
         Command::Devices(options) => Client::new(&options)?.devices().await,
         Command::Set { set, options } => Client::new(&options)?.set(set).await,
         Command::History { history, options } => Client::new(&options)?.history(history).await,
         Command::Backup(Backup { file, data }) => store::backup::backup(&data, &file),
-        Command::Restore(Backup { file, data }) => store::backup::restore(&file, &data),
+        Command::Restore { backup, database: None } => store::backup::restore(&backup.file, &backup.data),
+        Command::Restore { backup, database: Some(url) } => {
+            let url = if url == FROM_VARIABLE { std::env::var(DATABASE_VARIABLE).unwrap_or_default() } else { url };
+            provider::restore(&backup.file, &url).await
+        }
     }
 }
 

@@ -1,7 +1,8 @@
 //! The command-line client. It uses gRPC.
 
-mod output;
+pub(crate) mod output;
 mod path;
+pub(crate) mod rest;
 
 use std::cell::Cell;
 use std::path::PathBuf;

@@ -151,18 +151,22 @@ fn value_cell(point: &Point) -> String {
     }
 }
 
+/// Returns a rough age, given in milliseconds.
+pub(crate) fn ago(age: i64) -> String {
+    match age.max(0) / 1000 {
+        seconds @ ..120 => format!("{seconds} s ago"),
+        seconds @ ..7200 => format!("{} min ago", seconds / 60),
+        seconds @ ..172_800 => format!("{} h ago", seconds / 3600),
+        seconds => format!("{} d ago", seconds / 86_400),
+    }
+}
+
 fn age_cell(point: &Point, now: i64) -> String {
-    let age = match point.at.map(|at| (now - at).max(0) / 1000) {
-        None => "never".to_owned(),
-        Some(seconds @ ..120) => format!("{seconds} s ago"),
-        Some(seconds @ ..7200) => format!("{} min ago", seconds / 60),
-        Some(seconds @ ..172_800) => format!("{} h ago", seconds / 3600),
-        Some(seconds) => format!("{} d ago", seconds / 86_400),
-    };
+    let age = point.at.map_or_else(|| "never".to_owned(), |at| ago(now - at));
     if point.available { age } else { format!("{age}, unavailable") }
 }
 
-fn table<const N: usize>(rows: &[[String; N]]) -> String {
+pub(crate) fn table<const N: usize>(rows: &[[String; N]]) -> String {
     // One long name must not push all other rows off the screen.
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).filter(|&n| n <= 48).max();
     let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or(0));
@@ -190,12 +194,12 @@ fn escape_controls(json: &Json) -> String {
     json.to_string().chars().map(escape).collect()
 }
 
-fn print_json(json: &Json) -> Result<(), Error> {
+pub(crate) fn print_json(json: &Json) -> Result<(), Error> {
     print(&(escape_controls(json) + "\n")).map(drop)
 }
 
 /// Returns false if the reader has gone, which is no error.
-fn print(text: &str) -> Result<bool, Error> {
+pub(crate) fn print(text: &str) -> Result<bool, Error> {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
         Ok(()) => Ok(true),

@@ -8,22 +8,18 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::{Method, Request, Uri, header};
+use axum::http::{Method, Uri};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::info;
 
+use crate::client::rest::Rest;
 use crate::folder::random_text;
-use crate::http::Http;
-use crate::trust::Trust;
 use crate::{Error, client, lock, server};
 use home::{Home, SWITCH, sensor};
 use report::Report;
-
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// Time for the homes to join, and for the provider to catch up after the run.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -73,7 +69,7 @@ pub(crate) struct Options {
 
 struct Test {
     options: Options,
-    http: Http,
+    rest: Rest,
     /// The names of this run's homes start with it.
     prefix: String,
 }
@@ -83,9 +79,8 @@ type Homes = [Arc<Mutex<Home>>];
 /// Runs a test, and deletes its homes even after a failure or a signal.
 pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let signalled = server::prepare()?;
-    let tls = (options.url.scheme_str() == Some("https")).then(|| Trust::read(&options.trust)).transpose()?;
-    let http = Http::new(tls.map(Trust::connector).transpose().map_err(|error| Error(error.to_string()))?);
-    let test = Test { options, http, prefix: format!("load-{:.8}-", random_text()?) };
+    let rest = Rest::new(&options.url, &options.trust)?;
+    let test = Test { options, rest, prefix: format!("load-{:.8}-", random_text()?) };
     let refused = |error| Error(format!("cannot list the homes with this URL and --key: {error}"));
     test.operate(Method::GET, "/api/homes", &Value::Null).await.map_err(refused)?;
     let result = tokio::select! {
@@ -110,24 +105,8 @@ async fn settle(homes: &Homes, is_done: impl Fn(&Home) -> bool) -> bool {
 }
 
 impl Test {
-    async fn call(&self, key: &str, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
-        let url = format!("{}{path}", self.options.url.to_string().trim_end_matches('/'));
-        let request = Request::builder().method(method).uri(url).header(header::AUTHORIZATION, format!("Bearer {key}"));
-        let request = request.body(if body.is_null() { Body::empty() } else { body.to_string().into() });
-        let response =
-            self.http.fetch(request.map_err(|error| Error(format!("invalid --key: {error}")))?, REQUEST_TIMEOUT);
-        let unreachable =
-            |reason| Error(format!("no response from {}: {reason}. Check the URL and --trust", self.options.url));
-        let response = response.await.map_err(|failure| unreachable(failure.reason))?;
-        let body = serde_json::from_slice(response.body()).unwrap_or(Value::Null);
-        if response.status().is_success() {
-            return Ok(body);
-        }
-        Err(Error(format!("status {}: {}", response.status().as_u16(), body["detail"].as_str().unwrap_or("no reason"))))
-    }
-
     async fn operate(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
-        self.call(base::text::strip_mark(&self.options.key).trim(), method, path, body).await
+        self.rest.call(&self.options.key, method, path, body).await
     }
 
     async fn measure(&self) -> Result<Report, Error> {
@@ -175,7 +154,8 @@ impl Test {
         let send = async |(index, (time, home)): (usize, (Instant, &Arc<Mutex<Home>>))| {
             sleep_until(time).await;
             let (id, key) = (format!("c{index}"), lock(home).key.clone());
-            self.call(&key, Method::PUT, &format!("/api/commands/{id}"), &order)
+            self.rest
+                .call(&key, Method::PUT, &format!("/api/commands/{id}"), &order)
                 .await
                 .map(|_| (id, time, Arc::clone(home)))
         };
@@ -204,7 +184,7 @@ impl Test {
             let ((device, point), mut from, mut found) = (sensor(index), json!(0), HashSet::new());
             while !from.is_null() {
                 let path = format!("/api/history?device={device}&point={point}&from={from}");
-                let page = self.call(&key, Method::GET, &path, &Value::Null).await?;
+                let page = self.rest.call(&key, Method::GET, &path, &Value::Null).await?;
                 found.extend(page["readings"].as_array().into_iter().flatten().filter_map(|it| it[1].as_i64()));
                 from = page["next"].clone();
             }

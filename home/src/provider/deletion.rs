@@ -1,17 +1,19 @@
 //! Deletes a home from every place that has its data. Each step tolerates a repeat.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use gossip_node::http::Problem;
 use tracing::{info, warn};
 
-use super::Role;
 use super::bus::{Bus, Changed, Erase, Forget, Subject};
 use super::context::Context;
 use super::database::Home;
-use super::place::{Place, Use};
-use super::series::{Shard, SqlStore, Store as _};
+use super::database::notes::{Left, Move};
+use super::place::{Place, Use, is_linked};
+use super::series::{Keeper, Shard, SqlStore};
 use super::sql::Rewrite;
+use super::{Role, moving};
 
 const REMEDY: &str = "name it again, if need be as another region";
 
@@ -32,10 +34,11 @@ pub(super) async fn register(context: &Context, roles: &[Role]) -> Result<(), Pr
             deleted, and modules refill the new store with those that they have"
         );
     }
-    for place in database.places().await? {
+    let places = database.places().await?;
+    for place in &places {
         if let Some(Use::Series(region)) = place.usage()
-            && shard_at(context, &place).is_none()
-            && !is_database(context, &place)
+            && shard_at(context, place, &places).is_none()
+            && !is_database(context, place, &places)
         {
             warn!("the former --series {region} at {} is not shown, pruned or deleted: {REMEDY}", place.address);
         }
@@ -46,20 +49,27 @@ pub(super) async fn register(context: &Context, roles: &[Role]) -> Result<(), Pr
 /// Deletes a home whose token is void. Its row goes last, so that it stays listed after a failure.
 pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> Result<(), Problem> {
     let Context { bus, cache, database, site, .. } = context;
-    let request = Erase { id: home.id.clone(), region: home.region.clone() };
-    // A response without a mark may be another provider's.
-    if let (_, false) = bus.exchange(Subject::Erase, &home.name, &request).await? {
-        erase_history(context, &request).await?;
+    // A move takes no further step, but its last one may have changed the region.
+    let current = moving::between_steps(context, home, database.home(&home.name)).await?;
+    let mut erased = Ok(());
+    for region in regions(context, current.as_ref().filter(|it| it.id == home.id).unwrap_or(home)).await? {
+        let request = Erase { id: home.id.clone(), region };
+        erased = erased.and(match bus.exchange(Subject::Erase, &home.name, &request).await {
+            // A response without a mark may be another provider's.
+            Ok((_, false)) => erase_history(context, &request).await,
+            other => other.map(drop),
+        });
     }
+    erased?;
     cache.erase(&home.name).await?;
     let places = database.places().await?;
     let is_remote = |other: &str| other != site && places.iter().any(|place| place.usage() == Some(Use::Site(other)));
     for place in &places {
         match place.usage() {
-            Some(Use::Cache(user)) if !is_remote(user) => require_cache(context, place)?,
+            Some(Use::Cache(user)) if !is_remote(user) => require_cache(context, place, &places)?,
             Some(Use::Site(other)) if other != site => {
                 let forgotten = bus.request(Subject::Forget, other, &Forget { home: home.name.clone() }).await;
-                let silent = |it: Problem| out_of_reach(place, &format!("at the site {other}, {}", it.detail));
+                let silent = |it: Problem| out_of_reach(&place.name, &format!("at the site {other}, {}", it.detail));
                 if let Some(reason) = forgotten.map_err(silent)? {
                     return Err(Problem::new(503, "part unavailable", reason));
                 }
@@ -81,7 +91,7 @@ pub(super) async fn delete_stranger(context: &Context, id: &str) -> Result<bool,
     let mut is_found = false;
     for shard in context.shards.values() {
         if shard.store.homes().await?.contains(id) {
-            shard.erase(id).await?;
+            shard.keeper.erase(id).await?;
             is_found = true;
         }
     }
@@ -94,12 +104,19 @@ pub(super) async fn delete_stranger(context: &Context, id: &str) -> Result<bool,
     Ok(is_found)
 }
 
-/// Makes deletions go on without some places, which are separated by commas. A site includes its caches.
+/// Makes deletions go on without some places, which are separated by commas. A site includes its caches, and a region
+/// that `--series` lacks its stores.
 pub(super) async fn retire(context: &Context, names: &str) -> Result<(), Problem> {
+    let mut users = Vec::new();
+    for name in names.split(',') {
+        users.extend(name.strip_prefix("site:").map(Use::Cache));
+        if let Some(region) = name.strip_prefix("region:").filter(|&it| !context.shards.contains_key(it)) {
+            context.database.save_secret(&retired(region), "", true).await?;
+            users.push(Use::Series(region));
+        }
+    }
     for place in context.database.places().await? {
-        let is_its_site =
-            |name: &str| name.strip_prefix("site:").is_some_and(|it| place.usage() == Some(Use::Cache(it)));
-        if names.split(',').any(|name| name == place.name || is_its_site(name)) {
+        if names.split(',').any(|name| name == place.name) || place.usage().is_some_and(|it| users.contains(&it)) {
             context.database.retire_place(&place.name).await?;
             info!("deletions no longer wait for {}", place.name);
         }
@@ -123,7 +140,7 @@ pub(super) async fn forget(context: Arc<Context>, Forget { home }: Forget) -> Re
     context.cache.erase(&home).await?;
     let places = context.database.places().await?;
     let mut caches = places.iter().filter(|place| place.usage() == Some(Use::Cache(&context.site)));
-    Ok(caches.find_map(|place| require_cache(&context, place).err()).map(|problem| problem.detail))
+    Ok(caches.find_map(|place| require_cache(&context, place, &places).err()).map(|problem| problem.detail))
 }
 
 async fn is_known(context: &Context, name: &str, id: &str) -> Result<bool, Problem> {
@@ -131,46 +148,80 @@ async fn is_known(context: &Context, name: &str, id: &str) -> Result<bool, Probl
 }
 
 async fn erase_history(context: &Context, Erase { id, region }: &Erase) -> Result<(), Problem> {
-    context.shard(region)?.erase(id).await?;
-    if let Some(store) = &context.displaced {
-        store.erase(id).await?;
+    let (keepers, reach) = stores(context, region).await?;
+    for keeper in keepers {
+        keeper.erase(id).await?;
     }
-    for place in context.database.places().await?.iter().filter(|place| place.usage() == Some(Use::Series(region))) {
-        if is_at(context.shard(region)?, place) {
-            continue;
-        }
-        if let Some(shard) = shard_at(context, place) {
-            shard.erase(id).await?;
-        } else if is_database(context, place) {
-            SqlStore::new(&context.database.0).erase(id).await?;
+    reach
+}
+
+/// Returns the regions that may have history of a home.
+pub(super) async fn regions(context: &Context, home: &Home) -> Result<BTreeSet<String>, Problem> {
+    let Left(mut regions) = context.database.note(home).await?.unwrap_or_default();
+    regions.extend(context.database.note(home).await?.into_iter().flat_map(|Move { from, to, .. }| [from, to]));
+    regions.insert(home.region.clone());
+    Ok(regions)
+}
+
+/// Returns the present and former stores of a region, and an error if one is out of reach.
+pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keeper>, Result<(), Problem>), Problem> {
+    let (Context { database, displaced, shards, .. }, places) = (context, context.database.places().await?);
+    let (own, former) = (shards.get(region), former_places(context, region, &places));
+    let mut keepers = Vec::from_iter(own.map(|shard| shard.keeper.clone()));
+    keepers.extend(displaced.iter().map(|store| Keeper::new(Arc::clone(store), database)));
+    let unnamed = || {
+        let reason = format!("the region {region} may have its history, but --series lacks it: name it again");
+        Err(out_of_reach(&format!("region:{region}"), &reason))
+    };
+    // The release a4a1164 has recorded no places.
+    let is_unknown = own.is_none() && former.is_empty() && database.secret(&retired(region)).await?.is_none();
+    let mut reach = if is_unknown { unnamed() } else { Ok(()) };
+    for place in former {
+        if let Some(shard) = shard_at(context, place, &places) {
+            keepers.push(shard.keeper.clone());
+        } else if is_database(context, place, &places) {
+            keepers.push(Keeper::new(Arc::new(SqlStore::new(&database.0)), database));
+        } else if own.is_none() {
+            reach = unnamed();
         } else {
             let reason = format!("the former --series {region} at {} may have its history: {REMEDY}", place.address);
-            return Err(out_of_reach(place, &reason));
+            reach = reach.and(Err(out_of_reach(&place.name, &reason)));
         }
     }
-    Ok(())
+    Ok((keepers, reach))
 }
 
-fn is_at(shard: &Shard, place: &Place) -> bool {
-    shard.place.as_ref().is_some_and(|own| own.address == place.address)
+/// Returns the stores that a region has had besides its present one.
+pub(super) fn former_places<'a>(context: &Context, region: &str, places: &'a [Place]) -> Vec<&'a Place> {
+    let is_present = |place| context.shards.get(region).is_some_and(|shard| is_at(shard, place, places));
+    places.iter().filter(|place| place.usage() == Some(Use::Series(region)) && !is_present(place)).collect()
 }
 
-fn shard_at<'a>(context: &'a Context, place: &Place) -> Option<&'a Shard> {
-    context.shards.values().find(|shard| is_at(shard, place))
+/// Names the note that a region is gone for good.
+fn retired(region: &str) -> String {
+    format!("retired/{region}")
 }
 
-fn is_database(context: &Context, place: &Place) -> bool {
-    context.database.0.location().is_some_and(|address| address == place.address)
+fn is_at(shard: &Shard, place: &Place, places: &[Place]) -> bool {
+    shard.place.as_ref().is_some_and(|own| is_linked(&own.address, &place.address, places))
 }
 
-fn require_cache(context: &Context, place: &Place) -> Result<(), Problem> {
-    if context.cache_place.as_ref().is_some_and(|own| own.address == place.address) {
+fn shard_at<'a>(context: &'a Context, place: &Place, places: &[Place]) -> Option<&'a Shard> {
+    context.shards.values().find(|shard| is_at(shard, place, places))
+}
+
+fn is_database(context: &Context, place: &Place, places: &[Place]) -> bool {
+    context.database.0.location().is_some_and(|address| is_linked(&address, &place.address, places))
+}
+
+fn require_cache(context: &Context, place: &Place, places: &[Place]) -> Result<(), Problem> {
+    if context.cache_place.as_ref().is_some_and(|own| is_linked(&own.address, &place.address, places)) {
         return Ok(());
     }
-    Err(out_of_reach(place, &format!("the former --cache at {} may have its values: empty it", place.address)))
+    Err(out_of_reach(&place.name, &format!("the former --cache at {} may have its values: empty it", place.address)))
 }
 
-fn out_of_reach(place: &Place, reason: &str) -> Problem {
-    let detail = format!("{reason}. If it is empty, gone for good or only renamed, add ?retire={}", place.name);
+fn out_of_reach(place: &str, reason: &str) -> Problem {
+    let detail = format!("{reason}. If it is empty, gone for good or only renamed, add ?retire={place}");
     Problem::new(503, "part unavailable", detail)
 }

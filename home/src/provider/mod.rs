@@ -15,15 +15,18 @@ mod drain;
 mod gateway;
 mod health;
 mod metrics;
+mod moving;
 mod nats;
 mod operator;
 mod options;
 mod place;
 mod registry;
+mod restore;
 mod retention;
 mod secrets;
 mod series;
 mod shares;
+mod sizes;
 mod sql;
 mod telemetry;
 
@@ -40,7 +43,7 @@ use gossip_node::Agent;
 use gossip_node::http::Problem;
 use serde::de::DeserializeOwned;
 use server_base::certificate::Certificate;
-use server_base::folder::lock;
+use server_base::folder::{lock, write_secret};
 use server_base::{listener, secret};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -60,6 +63,8 @@ use drain::Phase;
 use gateway::Gateway;
 use operator::Operator;
 pub(crate) use options::Options;
+pub(crate) use restore::restore;
+pub(crate) use secrets::OPERATOR_KEY;
 
 /// The region whose history is in the database, unless `--series` names another store.
 const DEFAULT_REGION: &str = "default";
@@ -207,8 +212,9 @@ impl Process {
             info!("web UI and REST API: {}", http.public().join(" or "));
             info!("the operator's page is at /operator");
             apis.explain_certificate(&http);
+            write_secret(&self.options.data.join(folder::URL), &format!("{}\n", http.url))?;
         }
-        info!("the operator's key is in {}", self.options.data.join(secrets::OPERATOR_KEY).display());
+        info!("the operator's key is in {}", self.options.data.join(OPERATOR_KEY).display());
         let all = [("http", Some(http)), ("grpc", grpc), ("mqtt", mqtt), ("internal", internal), ("metrics", metrics)];
         server::announce(&all.iter().filter_map(|(name, it)| Some((*name, it.as_ref()?))).collect::<Vec<_>>());
         Ok(())
@@ -256,7 +262,8 @@ impl Process {
         if self.roles.contains(&Role::Registry) {
             let uplinks = self.uplinks(mqtt);
             let certificate = self.options.broker.is_none().then(|| self.certificate.der.to_vec().into());
-            let operator = Operator { context: context(), uplinks, certificate };
+            let operator = Operator { context: context(), uplinks, certificate, moves: Arc::default() };
+            self.tasks.spawn(moving::run(context(), Arc::clone(&operator.moves)));
             routes = routes.merge(registry::router(context())).merge(operator.router());
             self.respond(self.subscribe(Subject::Devices, Some("registry")).await?, registry::take);
         }
@@ -274,6 +281,9 @@ impl Process {
         if self.roles.contains(&Role::Telemetry) {
             routes = routes.merge(telemetry::router(context()));
             self.tasks.spawn(retention::prune(context(), self.options.keep));
+            for region in shared.shards.keys() {
+                self.tasks.spawn(sizes::run(context(), self.options.keep, region.clone()));
+            }
             self.respond(self.subscribe(Subject::Erase, Some("telemetry")).await?, deletion::erase);
         }
         Ok(routes)

@@ -61,3 +61,33 @@ impl Place {
         Ok(())
     }
 }
+
+/// Returns whether two addresses lead to one database, directly or through recorded ones: a URL may gain and lose hosts.
+pub(super) fn is_linked(one: &str, other: &str, recorded: &[Place]) -> bool {
+    let (mut reached, mut rest) = (vec![one], Vec::from_iter(recorded.iter().map(|place| place.address.as_str())));
+    while let Some(address) = reached.pop() {
+        if overlap(address, other) {
+            return true;
+        }
+        reached.extend(rest.extract_if(.., |next| overlap(address, next)));
+    }
+    false
+}
+
+fn overlap(one: &str, other: &str) -> bool {
+    let has_common = |ours: &str, theirs: &str| ours.split(',').any(|host| theirs.split(',').any(|it| it == host));
+    one == other || split(one).zip(split(other)).is_some_and(|(a, b)| a.1 == b.1 && has_common(a.0, b.0))
+}
+
+/// Splits `HOST:PORT,HOST:PORT/DATABASE` after its last port. The host of a Unix socket has slashes too.
+fn split(address: &str) -> Option<(&str, &str)> {
+    let mut parts = address.match_indices('/').map(|(index, _)| address.split_at(index));
+    parts.find(|(hosts, _)| hosts.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok()))
+}
+
+#[test]
+fn addresses_with_a_common_host_are_one_place() {
+    let recorded = [Place::named(String::new(), "/run/a:1,b:1/d".to_owned())];
+    let others = ["/run/a:1/d", "b:1,c:1/d", "b:1/e", "b:2/d", "c:1/d"];
+    assert_eq!(others.map(|other| is_linked("/run/a:1/d", other, &recorded)), [true, true, false, false, false]);
+}

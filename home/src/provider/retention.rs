@@ -10,7 +10,7 @@ use tracing::{info, warn};
 
 use super::context::Context;
 use super::place::Place;
-use super::series::{Keeper, Store};
+use super::series::{Keeper, Pass, Store};
 use super::sql::Rewrite;
 use crate::clock;
 use crate::keep::Keep;
@@ -41,9 +41,11 @@ pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
         let [readings, summaries] = [keep.readings(), keep.summaries()].map(|age| now.saturating_sub(age));
         for (keeper, place) in &stores {
             if sweep(&context, &*keeper.store, *place).await.is_ok() {
-                let _ = keeper.pass(now, readings, summaries).await;
+                let store = place.map_or("", |place| &place.address);
+                let _ = keeper.pass(Pass { store, now, readings, summaries }).await;
             }
         }
+        let _ = context.database.sweep_notes().await;
         for home in context.database.homes().await.unwrap_or_default() {
             let _ = context.database.prune_commands(&home.name, now).await;
         }

@@ -1,9 +1,11 @@
 //! The provider's secrets. Its processes share them through the database, and each has copies in its folder.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use base::stored::is_missing;
 use gossip_node::http::Problem;
+use rusqlite::{Connection, OptionalExtension as _};
 use server_base::folder::write_secret;
 use server_base::identity::Identity;
 use tracing::warn;
@@ -13,8 +15,11 @@ use crate::Error;
 use crate::folder::{CERTIFICATE, MIN_KEY_LENGTH, random_text, read_or_create};
 use crate::store::PROVIDER_FILE;
 
-pub(super) const OPERATOR_KEY: &str = "operator-key";
+pub(crate) const OPERATOR_KEY: &str = "operator-key";
 const IDENTITY: &str = "identity";
+
+/// The name of SQLite's file after PostgreSQL has taken over.
+const FORMER_FILE: &str = "provider.db.replaced";
 
 /// Prepares the database. Returns the identity, and writes the certificate and the operator's key to the folder.
 ///
@@ -24,7 +29,16 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
     let (is_new, has_sqlite, folder) =
         (is_missing(&certificate), !is_missing(&data.join(PROVIDER_FILE)), data.display());
     if shares && has_sqlite {
-        return Err(Error(format!("--database would ignore the homes in {folder}: name a new folder with --data")));
+        leave_sqlite(data, database).await.map_err(|reason| {
+            let remedy = "Move them with `backup` and `restore --database`, or name a new folder with --data";
+            Error(format!("--database would ignore the homes in {folder}: {reason}. {remedy}"))
+        })?;
+    }
+    if !is_missing(&data.join(FORMER_FILE)) {
+        warn!(
+            "{FORMER_FILE} in {folder} has the homes as they were before --database, and no deletion reaches it. \
+            Delete it, or rename it to {PROVIDER_FILE} to return to that state"
+        );
     }
     let empty = || {
         Error(format!(
@@ -57,4 +71,41 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
     }
     write_secret(&certificate, &identity.public_pem())?;
     Ok(identity)
+}
+
+/// Renames the folder's database if PostgreSQL has its identity, homes and tokens. Otherwise a start or a backup without
+/// `--database` would use outdated data.
+async fn leave_sqlite(data: &Path, database: &Database) -> Result<(), Error> {
+    let (file, former) = (data.join(PROVIDER_FILE), data.join(FORMER_FILE));
+    if !database.exists_in_postgres().await? {
+        return Err(Error("PostgreSQL is empty".to_owned()));
+    }
+    let (identity, tokens) =
+        read_sqlite(&file).map_err(|error| Error(format!("cannot read {PROVIDER_FILE}: {error}")))?;
+    if identity != database.secret(IDENTITY).await? {
+        return Err(Error("PostgreSQL has another provider".to_owned()));
+    }
+    let restored: Tokens = database.homes().await?.into_iter().map(|home| (home.name, home.password_hash)).collect();
+    if let Some((name, _)) = tokens.symmetric_difference(&restored).next() {
+        return Err(Error(format!("the home {name} was added, deleted or given a new token after the backup")));
+    }
+    // The last connection deletes the log when it closes.
+    if !is_missing(&data.join("provider.db-wal")) {
+        return Err(Error(format!("another program has {PROVIDER_FILE} open")));
+    }
+    if !is_missing(&former) {
+        return Err(Error(format!("an earlier {FORMER_FILE} is in the way")));
+    }
+    std::fs::rename(file, former).map_err(|error| Error(format!("cannot rename {PROVIDER_FILE}: {error}")))
+}
+
+/// The names of homes with the hashes of their passwords.
+type Tokens = BTreeSet<(String, String)>;
+
+fn read_sqlite(file: &Path) -> rusqlite::Result<(Option<String>, Tokens)> {
+    let connection = Connection::open(file)?;
+    let identity =
+        connection.query_row("SELECT secret FROM home_secrets WHERE name = ?1", [IDENTITY], |row| row.get(0));
+    let mut select = connection.prepare("SELECT name, password_hash FROM home_homes")?;
+    Ok((identity.optional()?, select.query_map([], |row| row.try_into())?.collect::<Result<_, _>>()?))
 }

@@ -14,8 +14,8 @@ use server_base::folder::{lock, write_secret};
 use tracing::warn;
 
 use super::{FILE, PROVIDER_FILE, open_reader, version};
-use crate::Error;
 use crate::folder::{SECRETS, keep_replaced, read_text};
+use crate::{DATABASE_VARIABLE, Error};
 
 /// Writes a backup of a data folder, whether or not a server is running there.
 pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
@@ -57,6 +57,9 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
 /// Restores a backup into a folder that has no database.
 pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
     let (source, name, secrets) = open_backup(file)?;
+    if name == PROVIDER_FILE && std::env::var_os(DATABASE_VARIABLE).is_some() {
+        warn!("restoring to SQLite in {}: {DATABASE_VARIABLE} counts only with --database", data.display());
+    }
     let _lock = lock(data)?;
     let database = data.join(name);
     let failed = |error: &dyn Display| Error(format!("cannot restore into {}: {error}", data.display()));
@@ -110,7 +113,7 @@ fn database_name(database: &Connection, path: &Path) -> Result<Option<&'static s
 }
 
 /// Opens and checks a backup. Returns it with the name of its database and its secrets.
-fn open_backup(file: &Path) -> Result<(Connection, &'static str, Secrets), Error> {
+pub(crate) fn open_backup(file: &Path) -> Result<(Connection, &'static str, Secrets), Error> {
     let invalid = |error: &dyn Display| {
         Error(format!("cannot restore {}: {error}. Name a file that `hearsay-home backup` wrote", file.display()))
     };
@@ -131,21 +134,25 @@ fn open_backup(file: &Path) -> Result<(Connection, &'static str, Secrets), Error
 }
 
 /// An unfinished copy beside its final place. It is deleted unless it is published.
-struct Draft(PathBuf);
+pub(crate) struct Draft(PathBuf);
 
 impl Draft {
-    fn copy(source: &Connection, target: &Path) -> io::Result<Self> {
+    pub(crate) fn create(target: &Path) -> io::Result<(Self, File)> {
         // A relative name could be taken for a URI.
         let mut path = std::path::absolute(target)?.into_os_string();
         path.push(format!(".{}.new", std::process::id()));
-        OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-        let draft = Self(path.into());
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+        Ok((Self(path.into()), file))
+    }
+
+    fn copy(source: &Connection, target: &Path) -> io::Result<Self> {
+        let (draft, _) = Self::create(target)?;
         let name = draft.0.to_str().ok_or_else(|| io::Error::other("its path is not UTF-8"))?;
         source.execute("VACUUM INTO ?1", [name]).map_err(io::Error::other)?;
         Ok(draft)
     }
 
-    fn publish(self, target: &Path) -> io::Result<()> {
+    pub(crate) fn publish(self, target: &Path) -> io::Result<()> {
         File::open(&self.0)?.sync_all()?;
         // Unlike a rename, a link never replaces a file that appeared meanwhile. Some file systems have no links.
         fs::hard_link(&self.0, target)

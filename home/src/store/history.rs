@@ -69,7 +69,12 @@ impl Reader {
 }
 
 /// Passes on the time and the number of each selected reading that is no text.
-fn numbers(connection: &Connection, sql: &str, parameters: impl Params, mut take: impl FnMut(i64, f64)) -> Result<()> {
+pub(super) fn numbers(
+    connection: &Connection,
+    sql: &str,
+    parameters: impl Params,
+    mut take: impl FnMut(i64, f64),
+) -> Result<()> {
     let mut select = connection.prepare_cached(sql)?;
     let mut rows = select.query(parameters)?;
     while let Some(row) = rows.next()? {

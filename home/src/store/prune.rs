@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
-use rusqlite::{Connection, Result, TransactionBehavior};
+use rusqlite::{Connection, OptionalExtension as _, Result, TransactionBehavior};
 
 use super::{Store, retained, summaries};
 use crate::keep::Keep;
 use crate::model::command::ID_LIFETIME;
 use crate::model::summary::HOUR;
+use crate::model::summary::ahead::Ahead;
 use crate::model::{DAY, Now};
 
 /// Most rows that one transaction deletes, since commands wait for it.
@@ -62,6 +63,7 @@ impl Store {
 
     fn delete_old(&mut self, retention: &mut Retention, now: Now) -> Result<bool> {
         let transaction = self.connection.transaction()?;
+        summaries::repair(&transaction)?;
         if retention.since.is_none_or(|since| now.ticks - since >= HOUR) {
             let ceiling = |sql| {
                 let oldest = transaction.query_row(sql, [], |row| row.get::<_, Option<i64>>(0));
@@ -86,8 +88,42 @@ impl Store {
         )?;
         let before = retention.summaries_ceiling.min(now.wall.saturating_sub(retention.keep.summaries()));
         deleted += summaries::expire(&transaction, before, BATCH)?;
-        transaction.commit().map(|()| deleted >= BATCH)
+        let has_more = expire_ahead(&transaction, retention.keep, now.wall)?;
+        transaction.commit().map(|()| has_more || deleted >= BATCH)
     }
+}
+
+/// Deletes some of the history that has been far ahead for as long as it is kept. Returns whether more is due.
+fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
+    let int = |sql| connection.query_row(sql, [], |row| row.get::<_, Option<i64>>(0)).map(Option::unwrap_or_default);
+    let stored =
+        connection.query_row("SELECT json FROM states WHERE name = 'ahead'", [], |row| row.get(0)).optional()?;
+    let mut ahead: Ahead = stored.and_then(|json: String| serde_json::from_str(&json).ok()).unwrap_or_default();
+    let end = int("SELECT max((SELECT max(at) FROM readings WHERE point = points.id)) + 1 FROM points")?;
+    ahead.look(now, end, int("SELECT max(json ->> 'until') FROM progress")?);
+    let within = "SELECT n FROM points CROSS JOIN readings ON readings.point = points.id
+        WHERE readings.at >= ?1 AND readings.at < ?2";
+    let mut has_more = false;
+    if let Some(watch) = &mut ahead.readings {
+        let last = *watch.tally.get_or_insert(int("SELECT n FROM summarised")?);
+        if watch.age >= keep.readings() {
+            let delete = format!("DELETE FROM readings WHERE n IN ({within} AND +n <= ?3 LIMIT {BATCH})");
+            has_more = connection.execute(&delete, (watch.range.start, watch.range.end, last))? == BATCH;
+            ahead.readings.take_if(|_| !has_more);
+        }
+    }
+    if let Some(watch) = ahead.summaries.as_ref().filter(|watch| watch.age >= keep.summaries())
+        && !connection.prepare(within)?.exists((watch.range.start, watch.range.end))?
+    {
+        has_more |= !summaries::discard(connection, &watch.range, BATCH)?;
+        ahead.summaries.take_if(|_| !has_more);
+    }
+    if ahead == Ahead::default() {
+        connection.execute("DELETE FROM states WHERE name = 'ahead'", [])?;
+    } else {
+        connection.execute("REPLACE INTO states VALUES ('ahead', ?1)", [serde_json::json!(ahead).to_string()])?;
+    }
+    Ok(has_more)
 }
 
 /// Deletes the oldest readings if the disk is almost full and `new` ones need their pages. Returns whether it did.

@@ -2,12 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::Path;
 
-use rusqlite::types::{Type, ValueRef};
-use rusqlite::{Connection, Error, OptionalExtension as _, Result};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rusqlite::types::ValueRef;
+use rusqlite::{Connection, OptionalExtension as _, Result};
+use tracing::warn;
 
+use super::history::numbers;
+use crate::folder::keep_replaced;
 use crate::model::DAY;
-use crate::model::summary::{Damaged, Progress, Summaries, day_of, spans};
+use crate::model::summary::{DAYS_MAX, Progress, Summaries, day_of, spans};
 
 /// Most readings that one transaction adds, since commands wait for it.
 pub(super) const BATCH: usize = 50_000;
@@ -77,6 +83,31 @@ pub(super) fn expire(connection: &Connection, before: i64, most: usize) -> Resul
     Ok(points.len())
 }
 
+/// Deletes summaries within a range, for about `most` days. Returns whether that was all.
+pub(super) fn discard(connection: &Connection, range: &Range<i64>, mut most: usize) -> Result<bool> {
+    let mut select = connection.prepare("SELECT point FROM progress WHERE json ->> 'until' > ?1")?;
+    for point in select.query_map([range.start], |row| row.get(0))?.collect::<Result<Vec<i64>>>()? {
+        let mut summaries = load(connection, point, Some(range.clone()), DAYS_MAX)?;
+        let is_done = summaries.discard(range);
+        save(connection, point, &summaries)?;
+        most = most.saturating_sub(summaries.rows().filter(|(_, row)| row.is_empty()).count());
+        if !is_done || most == 0 {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Replaces each progress that statements cannot read.
+pub(super) fn repair(connection: &Connection) -> Result<()> {
+    let mut select = connection.prepare_cached(
+        "SELECT point FROM progress WHERE CASE WHEN json_valid(json)
+            THEN typeof(json ->> 'until') <> 'integer' OR typeof(json ->> 'oldest') NOT IN ('integer', 'null') ELSE 1 END",
+    )?;
+    let points: Vec<i64> = select.query_map([], |row| row.get(0))?.collect::<Result<_>>()?;
+    points.into_iter().try_for_each(|point| save(connection, point, &load(connection, point, None, 0)?))
+}
+
 /// Returns the summaries of a point, with the first days of each range.
 pub(super) fn load(
     connection: &Connection,
@@ -85,20 +116,53 @@ pub(super) fn load(
     most: usize,
 ) -> Result<Summaries> {
     let mut select = connection.prepare_cached("SELECT json FROM progress WHERE point = ?1")?;
-    let progress = select.query_row([point], |row| Ok(Progress::parse(row.get_ref(0)?.as_str()?)?));
+    let progress =
+        select.query_row([point], |row| Ok(Progress::parse(&String::from_utf8_lossy(bytes(row.get_ref(0)?)))));
     let mut summaries = Summaries::new(progress.optional()?.unwrap_or_default());
     let mut select = connection
         .prepare_cached("SELECT day, hours FROM summaries WHERE point = ?1 AND day >= ?2 AND day < ?3 ORDER BY day")?;
-    for Range { start, end } in ranges {
-        let rows = select.query((point, start, end))?;
-        rows.mapped(|row| Ok(summaries.load(row.get(0)?, row.get_ref(1)?.as_blob()?)?))
-            .take(most)
-            .collect::<Result<()>>()?;
+    let first = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
+    for (Range { start, end }, most) in first.into_iter().chain(ranges.into_iter().map(|range| (range, most))) {
+        let rows = select.query((point, start, end))?.mapped(|row| {
+            let (day, hours) = (row.get(0)?, bytes(row.get_ref(1)?));
+            if summaries.load(day, hours).is_err() {
+                summaries.rebuild(day, STANDARD.encode(hours), recompute(connection, point, day)?);
+            }
+            Ok(())
+        });
+        rows.take(most).collect::<Result<()>>()?;
     }
     Ok(summaries)
 }
 
+/// A value of another type reads as damaged.
+fn bytes(value: ValueRef<'_>) -> &[u8] {
+    value.as_bytes().unwrap_or(b"?")
+}
+
+/// Summarises a day again. The day before gives the meter its start.
+fn recompute(connection: &Connection, point: i64, day: i64) -> Result<Summaries> {
+    warn!(point, day, "the hourly summaries of a day are damaged: its remaining readings take their place");
+    let select = "SELECT at, value FROM readings
+        WHERE point = ?1 AND at >= ?2 AND at < ?3 AND +n <= (SELECT n FROM summarised) ORDER BY at";
+    let mut new = Summaries::default();
+    numbers(connection, select, (point, day - DAY, day + DAY), |at, number| new.add(at, number)).map(|()| new)
+}
+
+/// Keeps damaged rows in a file beside the database. A full disk must not stop the deletion that frees it.
+fn set_aside(connection: &Connection, point: i64, summaries: &Summaries) {
+    let Some(folder) = connection.path().and_then(|file| Path::new(file).parent()) else { return };
+    let text = serde_json::json!({ "point": point, "rows": summaries.damaged }).to_string();
+    match keep_replaced(folder, "summary", &text) {
+        Ok(file) => warn!("set a damaged hourly summary aside in {}", file.display()),
+        Err(error) => warn!("dropped a damaged hourly summary: {error}"),
+    }
+}
+
 fn save(connection: &Connection, point: i64, summaries: &Summaries) -> Result<()> {
+    if !summaries.damaged.is_empty() {
+        set_aside(connection, point, summaries);
+    }
     for (day, hours) in summaries.rows() {
         if hours.is_empty() {
             connection.prepare_cached("DELETE FROM summaries WHERE point = ?1 AND day = ?2")?.execute((point, day))?;
@@ -117,11 +181,5 @@ pub(super) fn number(value: ValueRef<'_>) -> Option<f64> {
         ValueRef::Integer(flag) => Some(flag as f64),
         ValueRef::Real(number) => Some(number),
         _ => None,
-    }
-}
-
-impl From<Damaged> for Error {
-    fn from(damaged: Damaged) -> Self {
-        Self::FromSqlConversionFailure(0, Type::Blob, damaged.into())
     }
 }

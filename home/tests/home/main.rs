@@ -10,6 +10,7 @@ mod deletion;
 mod durability;
 mod health;
 mod history;
+mod homes;
 mod mqtt5;
 mod provider;
 mod registry;

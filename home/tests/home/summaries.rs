@@ -318,3 +318,58 @@ fn a_retyped_meter_counts_in_the_zone_of_its_home() {
         assert_eq!(api.get(&path("gas", ""))["zone"], "Asia/Kolkata");
     }
 }
+
+/// Waits until module and provider have these numbers of readings and of days with summaries.
+#[track_caller]
+fn await_rows(module: &Module, provider: &Provider, rows: [i64; 2]) {
+    for (file, prefix) in [(module.file("home.db"), ""), (provider.folder.path().join("provider.db"), "home_")] {
+        becomes(&json!(rows), || json!(["readings", "summaries"].map(|it| count(&file, &format!("{prefix}{it}")))));
+    }
+}
+
+/// Returns a provider and a module that both have some readings of `meter`.
+fn joined_with(readings: &[(i64, f64)]) -> (Provider, Module) {
+    let provider = Provider::with(tempfile::tempdir().unwrap(), &KEEP_ALL);
+    let mut module = provider.join("a").module;
+    set_flags(&mut module, &KEEP_ALL);
+    insert(&mut module, "meter", readings);
+    becomes(&json!(readings.len()), || json!(count(&provider.folder.path().join("provider.db"), "home_readings")));
+    (provider, module)
+}
+
+fn restart_both(module: &mut Module, provider: &mut Provider, flags: &[&str]) {
+    provider.restart(flags);
+    set_flags(module, flags);
+    module.restart();
+}
+
+#[test]
+fn history_that_is_dated_far_ahead_expires_too() {
+    let (mut provider, mut module) = joined_with(&[(START, 1.0), (4 * START, 2.0), (5 * START, 3.0)]);
+    restart_both(&mut module, &mut provider, &KEEP_SUMMARIES);
+    await_rows(&module, &provider, [0, 3]);
+    restart_both(&mut module, &mut provider, &["--keep=1s"]);
+    await_rows(&module, &provider, [0, 0]);
+}
+
+#[test]
+fn damaged_summaries_are_set_aside_and_stop_no_deletion() {
+    // The late reading makes the provider summarise at once.
+    let readings = vec![(START, 1.0), (START + 2, 2.0), (START + 1, 3.0), (START + HOUR, 4.0)];
+    for damages in [["summaries SET hours = 'x'"; 2], ["progress SET json = '{'", "progress SET progress = '{'"]] {
+        let (mut provider, mut module) = joined_with(&readings[..3]);
+        await_rows(&module, &provider, [3, 1]);
+        let database = Connection::open(provider.folder.path().join("provider.db")).unwrap();
+        database.execute_batch(&format!("UPDATE home_{}", damages[1])).unwrap();
+        edit(&mut module, |database| database.execute_batch(&format!("UPDATE {}", damages[0])).unwrap());
+        insert(&mut module, "meter", &readings[3..]);
+        await_rows(&module, &provider, [4, 1]);
+        restart_both(&mut module, &mut provider, &KEEP_SUMMARIES);
+        await_rows(&module, &provider, [0, 1]);
+        assert_eq!(count(&provider.folder.path().join("provider.db"), "home_secrets WHERE name LIKE 'damaged/%'"), 1);
+        assert!(module.file("summary.replaced-1").exists());
+        for api in [&module.api, &provider.api(&module)] {
+            assert_fits(&buckets(api, "meter", (START, END, HOUR)), &plain_buckets(&readings, (START, END, HOUR)));
+        }
+    }
+}

@@ -8,15 +8,15 @@
 use bytes::{Buf as _, BufMut as _, TryGetError};
 
 use super::meter::Change;
-use super::{HOUR, hour_of};
+use super::{HOUR, day_of, hour_of};
 
 /// In every time zone, a day starts at a multiple of this.
 const QUARTER: i64 = HOUR / 4;
 
 const WORDS: usize = 11;
 
-#[derive(Debug, thiserror::Error)]
-#[error("an hourly summary is damaged")]
+/// A row cannot be read.
+#[derive(Debug)]
 pub(crate) struct Damaged;
 
 /// The statistics of some numbers.
@@ -62,9 +62,13 @@ impl Hour {
     }
 
     pub(super) fn add(&mut self, at: i64, number: f64, change: Change) {
-        let quarter = (at.rem_euclid(HOUR) / QUARTER) as usize;
         (self.first, self.last) = (self.first.min(at), self.last.max(at));
         self.totals.add(Totals::of(number));
+        self.count(at, change);
+    }
+
+    pub(super) fn count(&mut self, at: i64, change: Change) {
+        let quarter = (at.rem_euclid(HOUR) / QUARTER) as usize;
         self.seen |= 1 << quarter;
         self.changes[quarter].net += change.net;
         self.changes[quarter].increase += change.increase;
@@ -98,7 +102,9 @@ pub(super) fn decode(day: i64, mut row: &[u8]) -> Result<Vec<Hour>, Damaged> {
     while !row.is_empty() {
         hours.push(decode_hour(day, &mut row).map_err(|_| Damaged)?);
     }
-    Ok(hours)
+    let is_valid =
+        |hour: &Hour| day_of(hour.first) == day && hour_of(hour.last) == hour.start() && hour.first <= hour.last;
+    if hours.iter().all(is_valid) { Ok(hours) } else { Err(Damaged) }
 }
 
 fn decode_hour(day: i64, row: &mut &[u8]) -> Result<Hour, TryGetError> {

@@ -92,6 +92,17 @@ impl Database {
         self.0.write(vec![Statement::One(sql, cells![home, now - ID_LIFETIME])]).await.map(drop)
     }
 
+    /// Returns some commands in the order of their ids.
+    pub(in crate::provider) async fn commands_after(
+        &self,
+        home: &str,
+        id: &str,
+        now: i64,
+    ) -> Result<Vec<Command>, Problem> {
+        let sql = with_columns!("SELECT", "FROM home_commands WHERE home = ?1 AND id > ?2 ORDER BY id LIMIT 1000");
+        self.commands(&self.0.read(sql, cells![home, id]).await?, now)
+    }
+
     fn commands(&self, rows: &[Row], now: i64) -> Result<Vec<Command>, Problem> {
         let read = |row: &Row| {
             let (mut state, mut reason) = (State::parse(&row.text(6)).unwrap_or(State::Unknown), row.maybe_text(8));

@@ -2,6 +2,7 @@
 
 mod commands;
 mod deletion;
+pub(super) mod notes;
 
 use gossip_node::http::Problem;
 use serde::de::DeserializeOwned;

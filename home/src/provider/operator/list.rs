@@ -8,6 +8,7 @@ use crate::api::web::{self, Reply};
 use crate::provider::activity::{self, Report};
 use crate::provider::cache::Presence;
 use crate::provider::database::Home;
+use crate::provider::database::notes::{Move, Size};
 
 /// Most homes that a listing looks up in the cache at a time.
 const LOOKUPS_MAX: usize = 64;
@@ -15,6 +16,7 @@ const LOOKUPS_MAX: usize = 64;
 /// Without the cache, `connected` is null.
 pub(super) async fn list(Operator { context, .. }: Operator) -> Reply {
     let (homes, mut reports) = (context.database.homes().await?, activity::reports(&context.database).await?);
+    let (sizes, moves) = (context.database.notes::<Size>().await?, context.database.notes::<Move>().await?);
     let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
     let found: Vec<_> = stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await.unwrap_or_default();
     let show = |(index, home): (usize, &Home)| {
@@ -30,6 +32,8 @@ pub(super) async fn list(Operator { context, .. }: Operator) -> Reply {
             "rate": rate.map(|rate| (rate * 100.0).round() / 100.0),
             "backlog": backlog,
             "held": held,
+            "size": sizes.get(&home.id).map(|it| json!({ "readings": it.readings, "bytes": it.bytes, "at": it.at })),
+            "moving_to": moves.get(&home.id).map(|it| &it.to),
         })
     };
     web::json(Ok(homes.iter().enumerate().map(show).collect::<Vec<_>>()))

@@ -1,5 +1,7 @@
 //! The operator's part of the registry: homes and their tokens.
 
+mod export;
+mod history;
 mod list;
 
 use std::sync::Arc;
@@ -13,6 +15,7 @@ use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use server_base::secret;
+use tokio::sync::Notify;
 use tracing::info;
 
 use super::bus::Subject;
@@ -33,6 +36,8 @@ pub(super) struct Operator {
     pub(super) context: Arc<Context>,
     pub(super) uplinks: Vec<String>,
     pub(super) certificate: Option<Bytes>,
+    /// Wakes the task that moves homes.
+    pub(super) moves: Arc<Notify>,
 }
 
 #[derive(Deserialize)]
@@ -59,7 +64,7 @@ impl FromRequestParts<Self> for Operator {
 
 impl Operator {
     pub(super) fn router(self) -> Router {
-        Router::new()
+        history::router()
             .route("/api/homes", get(list::list).post(add))
             .route("/api/regions", get(regions))
             .route("/api/homes/{name}", delete(remove))
@@ -75,6 +80,14 @@ impl Operator {
             .home(name)
             .await?
             .ok_or_else(|| Problem::new(404, "no such home", "no home has this name"))
+    }
+
+    fn check_region(&self, region: &str) -> Result<(), Problem> {
+        let shards = &self.context.shards;
+        if shards.contains_key(region) {
+            return Ok(());
+        }
+        Err(invalid("region", format!("use one of {:?}, or add it with --series", Vec::from_iter(shards.keys()))))
     }
 
     fn credentials(self, Home { name, region, .. }: Home, password: &str) -> Value {
@@ -113,13 +126,8 @@ async fn resume(operator: Operator, Segment(name): Segment) -> Reply {
 
 async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) -> Reply {
     check_id("name", &name)?;
-    let (region, shards) = (region.unwrap_or_else(|| DEFAULT_REGION.to_owned()), &operator.context.shards);
-    if !shards.contains_key(&region) {
-        return Err(invalid(
-            "region",
-            format!("use one of {:?}, or add it with --series", Vec::from_iter(shards.keys())),
-        ));
-    }
+    let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
+    operator.check_region(&region)?;
     let (id, password) = (format!("{name}.{:.12}", random_text()?), random_text()?);
     let password_hash = secret::hash(&password);
     let home =

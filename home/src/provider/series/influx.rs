@@ -22,17 +22,20 @@ use serde_json::Value as Json;
 use server_base::address::Address;
 use server_base::tls;
 
-use super::{Cursor, Name, Store, Timed, Update};
+use super::{Count, Cursor, Name, Store, Timed, Update};
 use crate::http::Http;
 use crate::limits::Limits;
 use crate::model::DAY;
 use crate::model::point::Value;
-use crate::model::summary::{Chart, Damaged, Progress, Totals};
+use crate::model::summary::{Chart, Progress, Totals};
 use crate::provider::unavailable;
 use crate::trust::Connector;
 use crate::uplink::{Readings, TIME_MAX};
 
 const TIMEOUT: Duration = Duration::from_secs(50);
+
+/// Settings that make InfluxDB refuse new series, whichever home has used them up.
+const INDEX_LIMITS: [&str; 2] = ["max-values-per-tag", "max-series-per-database"];
 
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
 
@@ -46,6 +49,9 @@ struct Outcome {
     error: Option<String>,
     #[serde(default)]
     series: Vec<Series>,
+    /// True if another chunk must follow.
+    #[serde(default)]
+    partial: bool,
 }
 
 #[derive(Deserialize)]
@@ -54,6 +60,8 @@ struct Series {
     tags: BTreeMap<String, Json>,
     #[serde(default)]
     values: Vec<Vec<Json>>,
+    #[serde(default)]
+    partial: bool,
 }
 
 pub(in crate::provider) struct Influx {
@@ -100,22 +108,19 @@ impl Influx {
         }
         // The rest of an error can quote another home's readings.
         let text = String::from_utf8_lossy(response.body());
+        if let Some(limit) = INDEX_LIMITS.iter().find(|&limit| text.contains(limit)) {
+            return Err(format!(
+                "it has reached its {limit}, so a module with a new point keeps its readings. The operator must \
+                raise that setting or move homes to another region, and can limit homes with --quota-points"
+            ));
+        }
         let text = text.trim().trim_start_matches("{\"error\":").trim_end_matches('}');
         Err(format!("status {}: {text:.60}", response.status()))
     }
 
     async fn try_query(&self, query: &str) -> Result<Vec<Vec<Json>>, String> {
         // Without chunks, `max-row-limit` would cut the result short.
-        let body = self.post("query?epoch=ms&chunked=true", format!("q={}", encode(query))).await?;
-        let chunks: Result<Vec<Response>, _> = serde_json::Deserializer::from_slice(&body).into_iter().collect();
-        let mut rows = Vec::new();
-        for chunk in chunks.ok().filter(|chunks| !chunks.is_empty()).ok_or("it is not InfluxDB 1")? {
-            let outcome = chunk.results.into_iter().next().ok_or("it sent no result")?;
-            for Series { tags, values } in outcome.error.map_or(Ok(outcome.series), Err)? {
-                rows.extend(values.into_iter().map(|row| row.into_iter().chain(tags.values().cloned()).collect()));
-            }
-        }
-        Ok(rows)
+        rows(&self.post("query?epoch=ms&chunked=true", format!("q={}", encode(query))).await?)
     }
 
     /// Returns the rows of a query, each followed by the tags of its group. A missing database is created.
@@ -132,6 +137,9 @@ impl Influx {
     }
 
     async fn write(&self, lines: String) -> Result<(), Problem> {
+        if lines.is_empty() {
+            return Ok(());
+        }
         self.post("write?precision=ms", lines).await.map(drop).map_err(|reason| self.problem(reason))
     }
 
@@ -155,14 +163,37 @@ fn decode(text: &Json) -> Option<String> {
 
 /// Returns the condition for the rows of a point within a range.
 fn within(home: &str, (device, point): &Name, range: Range<i64>) -> String {
-    let [home, device, point] = [home, device, point].map(encode);
+    format!("{} AND device = '{}' AND point = '{}'", during(home, range), encode(device), encode(point))
+}
+
+/// Returns the condition for the rows of a home within a range.
+fn during(home: &str, range: Range<i64>) -> String {
     let [from, to] = [range.start, range.end].map(|time| time.clamp(0, TIME_MAX));
-    format!("home = '{home}' AND device = '{device}' AND point = '{point}' AND time >= {from}ms AND time < {to}ms")
+    format!("home = '{}' AND time >= {from}ms AND time < {to}ms", encode(home))
+}
+
+/// Reads the chunks of a response.
+fn rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
+    let chunks: Result<Vec<Response>, _> = serde_json::Deserializer::from_slice(body).into_iter().collect();
+    let (mut rows, mut is_partial) = (Vec::new(), false);
+    for chunk in chunks.ok().filter(|chunks| !chunks.is_empty()).ok_or("it is not InfluxDB 1")? {
+        let outcome = chunk.results.into_iter().next().ok_or("it sent no result")?;
+        is_partial = outcome.partial;
+        for Series { tags, values, partial } in outcome.error.map_or(Ok(outcome.series), Err)? {
+            is_partial |= partial;
+            rows.extend(values.into_iter().map(|row| row.into_iter().chain(tags.values().cloned()).collect()));
+        }
+    }
+    if is_partial { Err("it sent only a part of a result: set its max-row-limit to 0".to_owned()) } else { Ok(rows) }
 }
 
 /// Returns the point of a row that has one field, and is grouped by device and point.
 fn name(row: &[Json]) -> Option<Name> {
     decode(row.get(2)?).zip(decode(row.get(3)?))
+}
+
+fn cursor_line(home: &str, journal: &str, last: i64) -> String {
+    format!("cursors,home={} journal=\"{journal}\",last={last}i 0\n", encode(home))
 }
 
 fn write_reading(lines: &mut String, [home, device, point]: [&str; 3], at: i64, value: &Value) {
@@ -194,14 +225,17 @@ impl Store for Influx {
         Ok(homes.iter().map(|home| found.get(home).cloned()).collect())
     }
 
+    async fn set_cursor(&self, home: &str, (journal, last): &Cursor) -> Result<(), Problem> {
+        self.write(cursor_line(home, journal, *last)).await
+    }
+
     async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem> {
         let (mut readings, mut cursors) = (String::new(), String::new());
         for (home, _, batch) in batches {
             for (device, point, at, value) in &batch.readings {
                 write_reading(&mut readings, [home, device, point], *at, value);
             }
-            let home = encode(home);
-            let _ = writeln!(cursors, "cursors,home={home} journal=\"{}\",last={}i 0", batch.journal, batch.last);
+            cursors += &cursor_line(home, &batch.journal, batch.last);
         }
         self.write(readings).await?;
         self.write(cursors).await
@@ -240,12 +274,27 @@ impl Store for Influx {
         Ok(self.query(&query).await?.iter().filter_map(|row| Some((name(row)?, row[0].as_i64()? + 1))).collect())
     }
 
+    async fn end(&self, home: &str, from: i64) -> Result<Option<i64>, Problem> {
+        let later = during(home, from..TIME_MAX);
+        let rows =
+            self.query(&format!("SELECT number, text FROM readings WHERE {later} ORDER BY time DESC LIMIT 1")).await?;
+        Ok(rows.first().and_then(|row| Some(row.first()?.as_i64()? + 1)))
+    }
+
+    async fn count(&self, home: &str, range: Range<i64>) -> Result<Count, Problem> {
+        let rows = during(home, range);
+        let readings = self.query(&format!("SELECT count(number), count(text) FROM readings WHERE {rows}")).await?;
+        let days = self.query(&format!("SELECT count(hours) FROM summaries WHERE {rows} AND hours != ''")).await?;
+        let sum = |rows: Vec<Vec<Json>>| rows.iter().flat_map(|row| row.iter().skip(1)).filter_map(Json::as_i64).sum();
+        Ok(Count { readings: sum(readings), days: sum(days), bytes: None })
+    }
+
     async fn progress(&self, home: &str, only: Option<&Name>) -> Result<BTreeMap<Name, Progress>, Problem> {
         let points =
             only.map_or_else(|| format!("home = '{}' AND time = 0", encode(home)), |it| within(home, it, 0..1));
         let rows = self.query(&format!("SELECT progress FROM summaries WHERE {points} GROUP BY device, point")).await?;
-        let read = |row: &Vec<Json>| Some((name(row)?, Progress::parse(&decode(&row[1])?).ok()?));
-        Ok(rows.iter().map(read).collect::<Option<_>>().ok_or(Damaged)?)
+        let read = |row: &Vec<Json>| Some((name(row)?, Progress::parse(&decode(&row[1]).unwrap_or_default())));
+        Ok(rows.iter().filter_map(read).collect())
     }
 
     async fn days(&self, home: &str, name: &Name, range: Range<i64>, most: usize) -> Timed<String> {
@@ -253,7 +302,7 @@ impl Store for Influx {
         let rows =
             self.query(&format!("SELECT hours FROM summaries WHERE {days} AND hours != '' LIMIT {most}")).await?;
         let read = |row: &Vec<Json>| Some((row.first()?.as_i64()? - 1, row.get(1)?.as_str()?.to_owned()));
-        Ok(rows.iter().map(read).collect::<Option<_>>().ok_or(Damaged)?)
+        Ok(rows.iter().filter_map(read).collect())
     }
 
     /// A day is in the same shard as its readings, so the two are written together.
@@ -263,6 +312,8 @@ impl Store for Influx {
             let series = format!("summaries,device={},home={},point={}", encode(device), encode(home), encode(point));
             readings.iter().for_each(|(at, value)| write_reading(&mut lines, [home, device, point], *at, value));
             for (day, hours) in days {
+                // A damaged row of another store can have any character.
+                let hours = hours.replace(['"', '\\', '\n'], "?");
                 let _ = writeln!(lines, "{series} hours=\"{hours}\" {}", day + 1);
             }
             let _ = writeln!(marks, "{series} progress=\"{}\" 0", encode(&progress.json()));
@@ -277,8 +328,18 @@ impl Store for Influx {
         self.query(&delete).await.map(drop)
     }
 
+    async fn delete_readings(&self, home: &str, range: Range<i64>) -> Result<(), Problem> {
+        self.query(&format!("DELETE FROM readings WHERE {}", during(home, range))).await.map(drop)
+    }
+
+    async fn erase_device(&self, home: &str, device: &str) -> Result<(), Problem> {
+        let rows = format!("home = '{}' AND device = '{}'", encode(home), encode(device));
+        self.query(&format!("DELETE FROM readings, summaries WHERE {rows}")).await.map(drop)
+    }
+
+    /// InfluxDB 2 has no `DROP SERIES`. A series leaves the index with its last row.
     async fn erase(&self, home: &str) -> Result<(), Problem> {
-        let erase = format!("DROP SERIES FROM cursors, readings, summaries WHERE home = '{}'", encode(home));
+        let erase = format!("DELETE FROM cursors, readings, summaries WHERE home = '{}'", encode(home));
         self.query(&erase).await.map(drop)
     }
 
@@ -289,7 +350,7 @@ impl Store for Influx {
     /// The release a4a1164 erases a home without its summaries.
     async fn sweep(&self) -> Result<(), Problem> {
         for home in &self.homes_in("summaries").await? - &self.homes_in("cursors, readings").await? {
-            self.query(&format!("DROP SERIES FROM summaries WHERE home = '{}'", encode(&home))).await?;
+            self.query(&format!("DELETE FROM summaries WHERE home = '{}'", encode(&home))).await?;
         }
         Ok(())
     }
@@ -306,4 +367,11 @@ impl Store for Influx {
         self.query(&format!("DELETE FROM readings WHERE time < {until}ms{ours}")).await?;
         self.write(format!("pruned until={until}i 0")).await
     }
+}
+
+#[test]
+fn a_result_that_ends_with_a_partial_chunk_is_an_error() {
+    let chunk = |partial| serde_json::json!({ "results": [{ "series": [{ "values": [[1]], "partial": partial }] }] });
+    assert_eq!(rows(format!("{}\n{}", chunk(true), chunk(false)).as_bytes()).unwrap().len(), 2);
+    assert!(rows(chunk(true).to_string().as_bytes()).unwrap_err().contains("max-row-limit"));
 }

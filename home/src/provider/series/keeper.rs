@@ -1,46 +1,52 @@
-//! Keeps the hourly summaries of a store, and deletes old history.
+//! Keeps the hourly summaries of a store.
 //!
 //! A pass adds each point's readings in the order of time, whichever process saved them. Those that arrive out of that
 //! order are added by their collector: see [`super::late`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use gossip_node::http::Problem;
 use tokio::sync::Mutex;
+use tracing::warn;
 
+use super::locks::Locks;
 use super::reader::{ALL_DAYS, Reader};
-use super::{GROUP_BATCHES, Name, Store};
+use super::{Name, Store};
 use crate::model::DAY;
 use crate::model::point::Value;
-use crate::model::summary::{HOUR, Progress, Summaries, day_of, spans};
+use crate::model::summary::{DAYS_MAX, Progress, Summaries, spans};
+use crate::provider::database::notes::{SetAside, put};
 use crate::provider::database::{Database, Home};
 use crate::provider::sql::Lock;
 
 /// Most points whose summaries change in one transaction.
 pub(super) const POINTS_MAX: usize = 100;
 
-/// Days from which a transaction takes no further point.
-const DAYS_MAX: usize = 500;
+/// Most damaged rows that are kept of a home.
+const DAMAGED_MAX: usize = 20;
 
 /// A change of the summaries of a point.
+#[derive(Default)]
 pub(in crate::provider) struct Update {
     pub(super) name: Name,
     /// The progress that it starts from.
-    base: Progress,
+    pub(super) base: Progress,
     pub(super) progress: Progress,
     /// Rows in Base64. An empty one deletes its day.
     pub(super) days: Vec<(i64, String)>,
     /// Readings that are saved together with their summaries.
     pub(super) readings: Vec<(i64, Value)>,
+    /// The damaged rows that it replaces.
+    pub(super) damaged: Vec<(Option<i64>, String)>,
 }
 
 impl Update {
     pub(super) fn new(name: &Name, base: Progress, summaries: Summaries, readings: Vec<(i64, Value)>) -> Self {
         let days = summaries.rows().map(|(day, row)| (day, STANDARD.encode(row))).collect();
-        Self { name: name.clone(), base, progress: summaries.progress, days, readings }
+        Self { name: name.clone(), base, progress: summaries.progress, days, readings, damaged: summaries.damaged }
     }
 }
 
@@ -49,52 +55,24 @@ pub(in crate::provider) struct Keeper {
     pub(in crate::provider) store: Arc<dyn Store>,
     pub(super) database: Database,
     /// Held from the check of a home until its batch or its summaries are saved.
-    pub(super) writing: Arc<Mutex<()>>,
+    pub(super) locks: Arc<Locks>,
+    /// Allows one change at a time besides the batches, since each holds a connection for its lock.
+    turn: Arc<Mutex<()>>,
 }
 
 impl Keeper {
     pub(in crate::provider) fn new(store: Arc<dyn Store>, database: &Database) -> Self {
-        Self { store, database: database.clone(), writing: Arc::default() }
+        Self { store, database: database.clone(), locks: Arc::default(), turn: Arc::default() }
     }
 
-    pub(super) fn reader<'a>(&'a self, home: &'a Home, name: &'a Name) -> Reader<'a> {
+    pub(in crate::provider) fn reader<'a>(&'a self, home: &'a Home, name: &'a Name) -> Reader<'a> {
         Reader { store: &*self.store, home: &home.id, name }
-    }
-
-    /// Brings the summaries up to date, then deletes the `readings` and the `summaries` before these times. Homes that
-    /// the database lacks are spared.
-    pub(in crate::provider) async fn pass(&self, now: i64, readings: i64, summaries: i64) -> Result<(), Problem> {
-        let (present, mut homes) = (self.store.homes().await?, self.database.homes().await?);
-        homes.retain(|home| present.contains(&home.id));
-        let (mut ready, mut behind) = (BTreeSet::new(), Vec::new());
-        for home in &homes {
-            let cursor = self.store.cursors(&[&home.id]).await?.pop().flatten();
-            let ends = self.store.ends(&home.id).await?;
-            // The last hour stays open, so that a small step of a clock needs no collector to notice it.
-            let summarised = self.summarise(home, &ends, readings.max(now - HOUR)).await;
-            // A full disk must not stop the deletion of readings that earlier passes have added.
-            if summarised.is_err() && self.summarise(home, &ends, readings).await.is_err() {
-                continue;
-            }
-            let _ = self.expire(home, summaries).await;
-            if ends.values().any(|&end| end > readings) {
-                ready.insert(home.id.clone());
-            } else {
-                behind.push((home.id.as_str(), cursor));
-            }
-        }
-        // A module that is catching up may have sent more readings that are already due.
-        for group in behind.chunks(GROUP_BATCHES) {
-            let cursors = self.store.cursors(&Vec::from_iter(group.iter().map(|(id, _)| *id))).await?;
-            ready.extend(group.iter().zip(cursors).filter(|(old, new)| old.1 == *new).map(|(old, _)| old.0.to_owned()));
-        }
-        self.store.prune(readings, &(&self.store.homes().await? - &ready)).await
     }
 
     /// Adds the readings before a time to the summaries of some points, given the [`Store::ends`] of those.
     pub(super) async fn summarise(&self, home: &Home, ends: &BTreeMap<Name, i64>, until: i64) -> Result<(), Problem> {
         // InfluxDB can show the end of a batch before its start.
-        self.alone(home, async { Ok(()) }).await?;
+        self.change(home, async { Ok(()) }).await?;
         loop {
             let (mut progress, mut updates) = (self.store.progress(&home.id, None).await?, Vec::new());
             for (name, &end) in ends {
@@ -120,48 +98,70 @@ impl Keeper {
         }
     }
 
-    /// Deletes summaries before a time, but at most a day of the oldest, in case the clock has jumped.
-    async fn expire(&self, home: &Home, before: i64) -> Result<(), Problem> {
-        let all = self.store.progress(&home.id, None).await?;
-        let Some(oldest) = all.values().filter_map(|it| it.oldest).min().filter(|&oldest| oldest < before) else {
-            return Ok(());
-        };
-        let before = before.min(oldest + DAY);
-        if oldest < day_of(before) {
-            self.store.delete_days(&home.id, day_of(before)).await?;
-        }
-        let due = Vec::from_iter(all.into_iter().filter(|(_, it)| it.oldest.is_some_and(|oldest| oldest < before)));
-        for group in due.chunks(POINTS_MAX) {
-            let mut updates = Vec::new();
-            for (name, base) in group {
-                let days = day_of(before)..i64::MAX;
-                let mut summaries = self.reader(home, name).load(base.clone(), vec![days], 2).await?;
-                summaries.expire(before);
-                updates.push(Update::new(name, base.clone(), summaries, Vec::new()));
+    /// Saves updates, unless the home is being deleted or moved, or another process has changed one of the points.
+    pub(super) async fn commit(&self, home: &Home, updates: &[Update]) -> Result<(), Problem> {
+        let commit = async {
+            let mut progress = self.store.progress(&home.id, None).await?;
+            let mut is_stale = updates.iter().any(|it| progress.remove(&it.name).unwrap_or_default() != it.base);
+            // The deletion of a device does not show in a progress that was still empty.
+            let is_first = |it: &Update| it.base == Progress::default() && it.readings.is_empty();
+            if updates.iter().any(is_first) {
+                let names = self.store.names(&home.id).await?;
+                is_stale |= updates.iter().any(|it| is_first(it) && !it.days.is_empty() && !names.contains(&it.name));
             }
-            self.commit(home, &updates).await?;
+            if is_stale {
+                return Err(Problem::new(503, "busy", "another task changed the hourly summaries at the same time"));
+            }
+            self.set_aside(home, updates).await?;
+            self.store.update(&home.id, updates).await
+        };
+        self.change(home, commit).await
+    }
+
+    async fn set_aside(&self, home: &Home, updates: &[Update]) -> Result<(), Problem> {
+        for Update { name, damaged, .. } in updates.iter().filter(|it| !it.damaged.is_empty()) {
+            let SetAside(earlier) = self.database.note(home).await?.unwrap_or_default();
+            let rows = damaged.iter().map(|(day, row)| (name.clone(), *day, row.clone())).chain(earlier);
+            let note = put(home, &SetAside(rows.take(DAMAGED_MAX).collect()));
+            self.database.commit(vec![note]).await?;
+            warn!("set a damaged hourly summary of {name:?} aside, as damaged/{} in the table home_secrets", home.id);
         }
         Ok(())
     }
 
-    /// Saves updates, unless the home is being deleted or another process has changed one of the points.
-    pub(super) async fn commit(&self, home: &Home, updates: &[Update]) -> Result<(), Problem> {
-        let commit = async {
-            if !self.database.active(&[&home.name]).await?.contains(&home.id) {
-                return Err(super::no_home());
-            }
-            let mut progress = self.store.progress(&home.id, None).await?;
-            if updates.iter().any(|update| progress.remove(&update.name).unwrap_or_default() != update.base) {
-                return Err(Problem::new(503, "busy", "another task changed the hourly summaries at the same time"));
-            }
-            self.store.update(&home.id, updates).await
+    /// Runs `work` while no process writes to the history of a home, unless the home is being deleted or moved.
+    pub(in crate::provider) async fn change<T>(
+        &self,
+        home: &Home,
+        work: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        let _turn = self.turn.lock().await;
+        let checked = async {
+            super::admit(&self.database.active(&[&home.name]).await?, &home.id, &home.region)?;
+            work.await
         };
-        self.alone(home, commit).await
+        self.locking(&home.id, checked).await
     }
 
-    /// Runs `work` while no process writes to the history of a home.
-    async fn alone(&self, home: &Home, work: impl Future<Output = Result<(), Problem>>) -> Result<(), Problem> {
-        let _writing = self.writing.lock().await;
-        self.database.0.locking(Lock::Exclusive, &[&home.id], work).await
+    /// Runs `work` under a lock that excludes the other tasks of this keeper, and other processes.
+    pub(in crate::provider) async fn locking<T>(
+        &self,
+        name: &str,
+        work: impl Future<Output = Result<T, Problem>>,
+    ) -> Result<T, Problem> {
+        let _guard = self.locks.take(name).await;
+        self.database.0.locking(Lock::Exclusive, &[name], work).await
+    }
+
+    /// Waits for the batches and summaries that any process is saving for a home.
+    pub(in crate::provider) async fn await_writers(&self, id: &str) -> Result<(), Problem> {
+        drop(self.locks.take(id).await);
+        self.database.0.await_sharers(id).await
+    }
+
+    /// Deletes the history of a home for which this store takes no more batches.
+    pub(in crate::provider) async fn erase(&self, id: &str) -> Result<(), Problem> {
+        self.await_writers(id).await?;
+        self.store.erase(id).await
     }
 }

@@ -18,6 +18,7 @@ use crate::model::DAY;
 use crate::model::point::Value;
 use crate::model::summary::{HOUR, spans};
 use crate::provider::database::Home;
+use crate::provider::database::notes::Resync;
 use crate::uplink::Readings;
 
 /// Time for which the ends of a home serve although other collectors save some of its batches.
@@ -93,6 +94,8 @@ pub(super) async fn save(keeper: &Keeper, home: &Home, batch: &Readings, names: 
     let mut ends = keeper.store.ends(&home.id).await?;
     ends.retain(|name, _| names.contains(name));
     keeper.summarise(home, &ends, i64::MAX).await?;
+    let resync = keeper.database.note(home).await?;
+    let is_resync = resync.is_some_and(|Resync((journal, last))| journal == batch.journal && batch.after < last);
     let mut points: BTreeMap<_, Vec<(i64, &Value)>> = BTreeMap::new();
     for (device, point, at, value) in &batch.readings {
         points.entry((device, point)).or_default().push((*at, value));
@@ -100,19 +103,24 @@ pub(super) async fn save(keeper: &Keeper, home: &Home, batch: &Readings, names: 
     let (mut progress, mut updates) = (keeper.store.progress(&home.id, None).await?, Vec::new());
     for name in &names {
         let (reader, base) = (keeper.reader(home, name), progress.remove(name).unwrap_or_default());
-        let mut readings = points.remove(&(&name.0, &name.1)).unwrap_or_default();
+        let readings = points.remove(&(&name.0, &name.1)).unwrap_or_default();
         let times = Vec::from_iter(readings.iter().map(|&(at, _)| at));
         let (stored, mut seen) = (stored_times(reader, &times).await?, BTreeSet::new());
-        let mut summaries = reader.load(base.clone(), spans(times, DAY), ALL_DAYS).await?;
-        readings.retain(|&(at, _)| !summaries.has(at, &stored) && seen.insert(at));
-        if readings.is_empty() {
-            continue;
+        let mut summaries = reader.load(base.clone(), spans(times.iter().copied(), DAY), ALL_DAYS).await?;
+        let repeats: BTreeSet<_> = times.into_iter().filter(|&at| summaries.has(at, &stored)).collect();
+        let mut new = Vec::new();
+        for (at, value) in readings {
+            let is_repeat = repeats.contains(&at) || !seen.insert(at);
+            match number(value) {
+                Some(number) if is_resync => summaries.replay(at, number, is_repeat),
+                Some(number) if !is_repeat => summaries.add(at, number),
+                _ => {}
+            }
+            new.extend((!is_repeat).then(|| (at, value.clone())));
         }
-        for (at, number) in readings.iter().filter_map(|&(at, value)| Some((at, number(value)?))) {
-            summaries.add(at, number);
+        if !new.is_empty() || summaries.progress != base || !summaries.damaged.is_empty() {
+            updates.push(Update::new(name, base, summaries, new));
         }
-        let readings = readings.into_iter().map(|(at, value)| (at, value.clone())).collect();
-        updates.push(Update::new(name, base, summaries, readings));
     }
     for group in updates.chunks(POINTS_MAX) {
         keeper.commit(home, group).await?;

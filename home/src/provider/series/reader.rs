@@ -5,12 +5,14 @@ use std::ops::Range;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use gossip_node::http::Problem;
+use tracing::warn;
 
 use super::{Name, Store};
+use crate::model::DAY;
 use crate::model::history::{History, PAGE_MAX, Period};
 use crate::model::point::Value;
 use crate::model::summary::consumption::Consumption;
-use crate::model::summary::{Chart, Damaged, Progress, Summaries};
+use crate::model::summary::{Chart, Progress, Summaries};
 
 /// More days than a store can have.
 pub(super) const ALL_DAYS: usize = 1 << 20;
@@ -81,12 +83,33 @@ impl Reader<'_> {
         most: usize,
     ) -> Result<Summaries, Problem> {
         let mut summaries = Summaries::new(progress);
-        for range in days {
+        let first = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
+        for (range, most) in first.into_iter().chain(days.into_iter().zip(std::iter::repeat(most))) {
             for (day, row) in self.store.days(self.home, self.name, range, most).await? {
-                summaries.load(day, &STANDARD.decode(row).map_err(|_| Damaged)?)?;
+                if !STANDARD.decode(&row).is_ok_and(|bytes| summaries.load(day, &bytes).is_ok()) {
+                    let new = self.recompute(day, summaries.progress.until).await?;
+                    summaries.rebuild(day, row, new);
+                }
             }
         }
         Ok(summaries)
+    }
+
+    /// Summarises a day again. The day before gives the meter its start.
+    async fn recompute(self, day: i64, until: i64) -> Result<Summaries, Problem> {
+        let Self { home, name, .. } = self;
+        warn!(home, ?name, day, "the hourly summaries of a day are damaged: its remaining readings take their place");
+        let (mut new, mut rest) = (Summaries::default(), day - DAY..until.min(day + DAY));
+        while !rest.is_empty() {
+            self.numbers(&mut rest).await?.into_iter().for_each(|(at, number)| new.add(at, number));
+        }
+        Ok(new)
+    }
+
+    /// Returns the first stored summaries from a day on.
+    pub(in crate::provider) async fn summaries(self, from: i64, most: usize) -> Result<Summaries, Problem> {
+        let (progress, days) = (self.progress().await?.filter(|it| it.damaged.is_none()), from..i64::MAX);
+        self.load(progress.unwrap_or_default(), vec![days], most).await
     }
 }
 
@@ -96,11 +119,5 @@ pub(super) fn number(value: &Value) -> Option<f64> {
         Value::Bool(flag) => Some(f64::from(*flag)),
         Value::Number(number) => Some(*number),
         Value::Text(_) => None,
-    }
-}
-
-impl From<Damaged> for Problem {
-    fn from(damaged: Damaged) -> Self {
-        Self::new(503, "database failure", format!("{damaged}: restore a backup of the history"))
     }
 }

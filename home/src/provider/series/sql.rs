@@ -10,15 +10,46 @@ use async_trait::async_trait;
 use gossip_node::http::Problem;
 use tracing::info;
 
-use super::{Cursor, HOMES_MAX, Name, SERIES_MAX, Store, Timed, Update};
+use super::{Count, Cursor, HOMES_MAX, Name, SERIES_MAX, Store, Timed, Update};
 use crate::lock;
 use crate::model::DAY;
 use crate::model::point::Value;
-use crate::model::summary::{Chart, Progress, Totals};
+use crate::model::summary::{Chart, DAYS_MAX, Progress, Totals};
 use crate::provider::sql::{Cell, Failure, Rewrite, Row, Sql, Statement, cells};
 use crate::uplink::Readings;
 
 const LONG_TIMEOUT: Duration = Duration::from_secs(50);
+
+const ALWAYS: Range<i64> = i64::MIN..i64::MAX;
+
+const SET_CURSORS: &str = "INSERT INTO home_cursors {rows}
+    ON CONFLICT (home) DO UPDATE SET journal = excluded.journal, last = excluded.last";
+
+/// Bytes of a number with its index, in SQLite and in PostgreSQL.
+const READING_BYTES: [i64; 2] = [27, 90];
+
+/// A table whose rows are deleted in short transactions, since other homes and SQLite's log must bear them.
+struct Table {
+    /// Returns the number and the last time of the first rows of a series within a range.
+    measure: &'static str,
+    delete: &'static str,
+    /// Most rows in a transaction.
+    most: i64,
+}
+
+const READINGS: Table = Table {
+    measure: "SELECT count(*), max(at) FROM (
+        SELECT at FROM home_readings WHERE series = ?1 AND at >= ?2 AND at < ?3 ORDER BY at LIMIT ?4) AS due",
+    delete: "DELETE FROM home_readings WHERE series = ?1 AND at >= ?2 AND at <= ?3",
+    most: 10_000,
+};
+
+const DAYS: Table = Table {
+    measure: "SELECT count(*), max(day) FROM (
+        SELECT day FROM home_summaries WHERE series = ?1 AND day >= ?2 AND day < ?3 ORDER BY day LIMIT ?4) AS due",
+    delete: "DELETE FROM home_summaries WHERE series = ?1 AND day >= ?2 AND day <= ?3",
+    most: DAYS_MAX as i64,
+};
 
 /// The ids of a home's series, by device and point.
 type Ids = HashMap<String, HashMap<String, i64>>;
@@ -30,17 +61,23 @@ pub(in crate::provider) struct SqlStore {
     is_prepared: AtomicBool,
     /// The ids of a home hold while its cursor is the one that this process saved. A restore changes both.
     known: Mutex<HashMap<String, (Cursor, Ids)>>,
+    /// The id of each home's first series. A home that has moved away and back has other ids under the same cursor.
+    firsts: Mutex<HashMap<String, i64>>,
 }
 
 impl SqlStore {
     pub(in crate::provider) fn new(sql: &Sql) -> Self {
         let select_cursors = if sql.is_sqlite() {
-            "SELECT home, journal, last FROM home_cursors WHERE home IN (SELECT value FROM json_each(?1))"
+            "SELECT home, journal, last,
+                (SELECT id FROM home_series WHERE home = home_cursors.home ORDER BY device, point LIMIT 1)
+            FROM home_cursors WHERE home IN (SELECT value FROM json_each(?1))"
         } else {
-            "SELECT home, journal, last FROM home_cursors
-            WHERE home = ANY (ARRAY(SELECT json_array_elements_text(?1::json)))"
+            "SELECT home, journal, last,
+                (SELECT id FROM home_series WHERE home = home_cursors.home ORDER BY device, point LIMIT 1)
+            FROM home_cursors WHERE home = ANY (ARRAY(SELECT json_array_elements_text(?1::json)))"
         };
-        Self { sql: sql.clone(), select_cursors, is_prepared: AtomicBool::new(false), known: Mutex::default() }
+        let (is_prepared, known, firsts) = Default::default();
+        Self { sql: sql.for_history(), select_cursors, is_prepared, known, firsts }
     }
 
     /// Reads, after creating the tables at the start and after a failure: the store may have been replaced.
@@ -58,7 +95,32 @@ impl SqlStore {
         self.read(&self.sql.with_timeout(LONG_TIMEOUT), query, cells).await
     }
 
+    /// Deletes a range of each of some series.
+    async fn delete(&self, table: &Table, ranges: Vec<(i64, Range<i64>)>) -> Result<(), Problem> {
+        let (sql, mut statements, mut room) = (self.sql.with_timeout(LONG_TIMEOUT), Vec::new(), table.most);
+        for (id, Range { mut start, end }) in ranges {
+            while let Some(row) = self.read_long(table.measure, cells![id, start, end, room]).await?.pop()
+                && let Some(last) = row.maybe_int(1)
+            {
+                statements.push(Statement::One(table.delete, cells![id, start, last]));
+                (start, room) = (last + 1, room - row.int(0));
+                if room > 0 {
+                    break;
+                }
+                sql.write(std::mem::take(&mut statements)).await?;
+                room = table.most;
+            }
+        }
+        sql.write(statements).await.map(drop)
+    }
+
+    async fn empty_series(&self, ids: &[Row]) -> Result<(), Problem> {
+        self.delete(&READINGS, each(ids, &ALWAYS)).await?;
+        self.delete(&DAYS, each(ids, &ALWAYS)).await
+    }
+
     async fn delete_series(&self, ids: &[Row]) -> Result<(), Problem> {
+        self.empty_series(ids).await?;
         for chunk in ids.chunks(50) {
             let deletions = ["DELETE FROM home_readings WHERE series = ?1", "DELETE FROM home_series WHERE id = ?1"];
             let delete = |row: &Row| deletions.map(|delete| Statement::One(delete, cells![row.int(0)]));
@@ -91,6 +153,10 @@ impl SqlStore {
     }
 }
 
+fn each(ids: &[Row], range: &Range<i64>) -> Vec<(i64, Range<i64>)> {
+    ids.iter().map(|row| (row.int(0), range.clone())).collect()
+}
+
 fn find(ids: &Ids, device: &str, point: &str) -> Option<i64> {
     ids.get(device)?.get(point).copied()
 }
@@ -118,7 +184,20 @@ impl Store for SqlStore {
     async fn cursors(&self, homes: &[&str]) -> Result<Vec<Option<Cursor>>, Problem> {
         let rows = self.read(&self.sql, self.select_cursors, cells![&serde_json::json!(homes).to_string()]).await?;
         let found: HashMap<_, _> = rows.iter().map(|row| (row.text(0), (row.text(1), row.int(2)))).collect();
+        let mut firsts = lock(&self.firsts);
+        if firsts.len() > HOMES_MAX {
+            firsts.clear();
+        }
+        for row in &rows {
+            if row.maybe_int(3).is_none_or(|first| firsts.insert(row.text(0), first) != Some(first)) {
+                lock(&self.known).remove(&row.text(0));
+            }
+        }
         Ok(homes.iter().map(|home| found.get(*home).cloned()).collect())
+    }
+
+    async fn set_cursor(&self, home: &str, (journal, last): &Cursor) -> Result<(), Problem> {
+        self.sql.write(vec![Statement::Many(SET_CURSORS, vec![cells![home, journal, *last]])]).await.map(drop)
     }
 
     async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem> {
@@ -132,9 +211,7 @@ impl Store for SqlStore {
                 }
                 cursors.push(cells![*home, &batch.journal, batch.last]);
             }
-            let advance = "INSERT INTO home_cursors {rows}
-                ON CONFLICT (home) DO UPDATE SET journal = excluded.journal, last = excluded.last";
-            Ok::<_, Problem>(vec![insert(readings), Statement::Many(advance, cursors)])
+            Ok::<_, Problem>(vec![insert(readings), Statement::Many(SET_CURSORS, cursors)])
         };
         // Readings that follow their cursor are new, unless the module has been restored.
         let mut result = Err(Failure::Taken);
@@ -195,13 +272,35 @@ impl Store for SqlStore {
         Ok(rows.iter().filter_map(|row| Some((name(row), row.maybe_int(2)? + 1))).collect())
     }
 
+    async fn end(&self, home: &str, from: i64) -> Result<Option<i64>, Problem> {
+        Ok(self.ends(home).await?.into_values().max().filter(|&end| end > from))
+    }
+
+    async fn count(&self, home: &str, range: Range<i64>) -> Result<Count, Problem> {
+        let select = "SELECT device, point,
+                (SELECT count(*) FROM home_readings WHERE series = id AND at >= ?4 AND at < ?5),
+                (SELECT count(*) FROM home_summaries WHERE series = id AND day >= ?4 AND day < ?5),
+                (SELECT sum(octet_length(hours)) FROM home_summaries WHERE series = id AND day >= ?4 AND day < ?5)
+            FROM home_series WHERE home = ?1 AND (device, point) > (?2, ?3) ORDER BY device, point LIMIT 10";
+        let (mut after, mut readings, mut days, mut bytes) = (Name::default(), 0, 0, 0);
+        loop {
+            let rows = self.read_long(select, cells![home, &after.0, &after.1, range.start, range.end]).await?;
+            let Some(last) = rows.last() else { break };
+            after = name(last);
+            for row in &rows {
+                (readings, days, bytes) = (readings + row.int(2), days + row.int(3), bytes + row.int(4));
+            }
+        }
+        Ok(Count { readings, days, bytes: Some(bytes + readings * READING_BYTES[usize::from(!self.sql.is_sqlite())]) })
+    }
+
     async fn progress(&self, home: &str, only: Option<&Name>) -> Result<BTreeMap<Name, Progress>, Problem> {
         let all = "SELECT device, point, progress FROM home_series JOIN home_progress ON series = id WHERE home = ?1";
         let one = "SELECT device, point, progress FROM home_series LEFT JOIN home_progress ON series = id
             WHERE home = ?1 AND device = ?2 AND point = ?3";
         let (select, cells) = only.map_or((all, cells![home]), |(device, point)| (one, cells![home, device, point]));
-        let read = |row: &Row| Ok((name(row), row.maybe_text(2).map(Progress::parse).transpose()?.unwrap_or_default()));
-        self.read(&self.sql, select, cells).await?.iter().map(read).collect()
+        let read = |row: &Row| (name(row), row.maybe_text(2).map(Progress::parse).unwrap_or_default());
+        Ok(self.read(&self.sql, select, cells).await?.iter().map(read).collect())
     }
 
     async fn days(&self, home: &str, (device, point): &Name, range: Range<i64>, most: usize) -> Timed<String> {
@@ -213,7 +312,9 @@ impl Store for SqlStore {
     }
 
     async fn update(&self, home: &str, updates: &[Update]) -> Result<(), Problem> {
-        let new = updates.iter().filter(|it| !it.readings.is_empty()).map(|it| cells![home, &it.name.0, &it.name.1]);
+        // A copy can have a point without readings.
+        let new = updates.iter().filter(|it| !it.readings.is_empty() || it.base == Progress::default());
+        let new = new.map(|it| cells![home, &it.name.0, &it.name.1]);
         let find = vec![
             Statement::Many(
                 "INSERT INTO home_series (home, device, point) {rows} ON CONFLICT DO NOTHING",
@@ -249,6 +350,20 @@ impl Store for SqlStore {
         let delete = "DELETE FROM home_summaries
             WHERE series IN (SELECT id FROM home_series WHERE home = ?1) AND day < ?2";
         self.sql.with_timeout(LONG_TIMEOUT).write(vec![Statement::One(delete, cells![home, before])]).await.map(drop)
+    }
+
+    async fn delete_readings(&self, home: &str, range: Range<i64>) -> Result<(), Problem> {
+        let series = self.read_long("SELECT id FROM home_series WHERE home = ?1", cells![home]).await?;
+        self.delete(&READINGS, each(&series, &range)).await
+    }
+
+    /// The empty series stay, since collectors remember their ids.
+    async fn erase_device(&self, home: &str, device: &str) -> Result<(), Problem> {
+        let select = "SELECT id FROM home_series WHERE home = ?1 AND device = ?2";
+        let series = self.read_long(select, cells![home, device]).await?;
+        self.empty_series(&series).await?;
+        let delete = |row: &Row| Statement::One("DELETE FROM home_progress WHERE series = ?1", cells![row.int(0)]);
+        self.sql.with_timeout(LONG_TIMEOUT).write(series.iter().map(delete).collect()).await.map(drop)
     }
 
     /// The cursor goes first, so that a module refills what a failed attempt has deleted.
@@ -305,10 +420,10 @@ impl Store for SqlStore {
             let delete = |row: &Row| {
                 let before = before.min(row.maybe_int(3)?);
                 let end = before.min(row.maybe_int(1).filter(|&oldest| oldest < before)? + DAY);
-                Some(Statement::One("DELETE FROM home_readings WHERE series = ?1 AND at < ?2", cells![row.int(0), end]))
+                Some((row.int(0), i64::MIN..end))
             };
             let ours = rows.iter().filter(|row| !spared.contains(&row.text(2)));
-            self.sql.with_timeout(LONG_TIMEOUT).write(ours.filter_map(delete).collect()).await?;
+            self.delete(&READINGS, ours.filter_map(delete).collect()).await?;
         }
     }
 }

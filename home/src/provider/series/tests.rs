@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Shard, SqlStore, Update};
+use super::{Pass, Shard, SqlStore, Update};
 use crate::limits::Limits;
 use crate::model::history::{History, Period};
 use crate::model::point::Value;
@@ -31,6 +31,10 @@ fn home(name: &str) -> Home {
 fn batch(journal: &str, after: i64, times: &[i64]) -> Readings {
     let readings = times.iter().map(|&at| ("d".to_owned(), "p".to_owned(), at, Value::Bool(true))).collect();
     Readings { journal: journal.to_owned(), after, last: after + times.len() as i64, readings }
+}
+
+fn at(now: i64, readings: i64, summaries: i64) -> Pass<'static> {
+    Pass { store: "", now, readings, summaries }
 }
 
 async fn times(sql: &Sql) -> Vec<i64> {
@@ -72,7 +76,7 @@ async fn a_batch_that_is_on_its_way_does_not_outlive_the_deletion_of_its_home() 
     let save = async |name: &str, at| shard.enqueue(home(name), batch("1", 0, &[at])).await.is_ok();
     let delete = async {
         shard.keeper.database.set_password(&home("a"), "").await.unwrap();
-        shard.erase("a").await.unwrap();
+        shard.keeper.erase("a").await.unwrap();
     };
     tokio::join!(save("a", 1), delete);
     assert_eq!(tokio::join!(save("a", 2), save("b", 3)), (false, true));
@@ -87,7 +91,7 @@ async fn pruning_spares_the_homes_of_another_provider() {
         shard.save(home(name), batch("1", 0, &[at])).await.unwrap();
     }
     sql.write(vec![Statement::Schema("DELETE FROM home_homes WHERE name = 'b'")]).await.unwrap();
-    shard.keeper.pass(9, 9, 0).await.unwrap();
+    shard.keeper.pass(at(9, 9, 0)).await.unwrap();
     assert_eq!(times(&sql).await, [2]);
 }
 
@@ -96,7 +100,7 @@ async fn a_reading_is_summarised_once_after_a_lost_progress_and_beside_another_p
     let folder = tempfile::tempdir().unwrap();
     let ((sql, shard), home, name) = (open(&folder).await, home("a"), ("d".to_owned(), "p".to_owned()));
     shard.save(home.clone(), batch("1", 0, &[1, 2, 3])).await.unwrap();
-    shard.keeper.pass(9 * HOUR, 0, 0).await.unwrap();
+    shard.keeper.pass(at(9 * HOUR, 0, 0)).await.unwrap();
     let stale = Update::new(&name, Progress::default(), Summaries::default(), Vec::new());
     assert_eq!(shard.keeper.commit(&home, &[stale]).await.unwrap_err().status, 503);
 
@@ -105,8 +109,40 @@ async fn a_reading_is_summarised_once_after_a_lost_progress_and_beside_another_p
     let mut off = batch("1", 3, &[4]);
     off.readings[0].3 = Value::Bool(false);
     shard.save(home.clone(), off).await.unwrap();
-    shard.keeper.pass(9 * HOUR, HOUR, 0).await.unwrap();
+    shard.keeper.pass(at(9 * HOUR, HOUR, 0)).await.unwrap();
     assert!(times(&sql).await.is_empty());
     let chart = shard.keeper.reader(&home, &name).history(Period { from: 0, to: HOUR, step: Some(HOUR) }).await;
     assert_eq!(chart.unwrap(), History::Buckets { buckets: vec![(0, 0.0, 0.75, 1.0)] });
+}
+
+#[tokio::test]
+async fn a_home_whose_history_is_busy_holds_up_no_other() {
+    let folder = tempfile::tempdir().unwrap();
+    let (sql, shard) = open(&folder).await;
+    let (busy, save) = (home("a"), |name, at| shard.enqueue(home(name), batch("1", 0, &[at])));
+    tokio::try_join!(shard.keeper.change(&busy, save("b", 1)), save("a", 2)).unwrap();
+    assert_eq!(times(&sql).await, [1, 2]);
+}
+
+#[tokio::test]
+async fn a_clock_that_is_behind_deletes_no_reading_before_its_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let (sql, shard) = open(&folder).await;
+    let left = async |hour: i64| {
+        shard.keeper.pass(at(hour * HOUR, (hour - 2) * HOUR, (hour - 2) * HOUR)).await.unwrap();
+        times(&sql).await.len()
+    };
+    shard.save(home("a"), batch("1", 0, &[9000 * HOUR])).await.unwrap();
+    assert_eq!([left(0).await, left(1).await], [1, 1]);
+    shard.save(home("a"), batch("1", 1, &[5000 * HOUR])).await.unwrap();
+    assert_eq!([left(2).await, left(3).await, left(4).await, left(5).await], [2, 2, 2, 0]);
+}
+
+#[tokio::test]
+async fn a_deletion_in_several_transactions_takes_exactly_its_range() {
+    let folder = tempfile::tempdir().unwrap();
+    let (sql, shard) = open(&folder).await;
+    shard.save(home("a"), batch("1", 0, &Vec::from_iter(0..=25_000))).await.unwrap();
+    shard.store.delete_readings("a", 1..25_000).await.unwrap();
+    assert_eq!(times(&sql).await, [0, 25_000]);
 }

@@ -49,6 +49,9 @@ impl Lane {
     }
 }
 
+pub(super) const VERSIONS: &str =
+    "CREATE TABLE IF NOT EXISTS home_versions (part TEXT PRIMARY KEY, version BIGINT NOT NULL)";
+
 /// A parameter, or a column of a result. A null has a type too.
 #[derive(Debug, Clone)]
 pub(super) enum Cell {
@@ -154,7 +157,7 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    fn reason(self) -> String {
+    pub(super) fn reason(self) -> String {
         match self {
             Self::Lost(reason) | Self::Unknown(reason) | Self::Other(reason) => reason,
             Self::Conflict | Self::Taken => "another process changed it at the same time".to_owned(),
@@ -317,11 +320,9 @@ impl Sql {
                 "its tables have version {version}, and this release reads version 1: use a newer hearsay-home"
             )))),
             None => {
-                let versions =
-                    "CREATE TABLE IF NOT EXISTS home_versions (part TEXT PRIMARY KEY, version BIGINT NOT NULL)";
                 let note =
                     Statement::One("INSERT INTO home_versions VALUES (?1, 1) ON CONFLICT DO NOTHING", cells![part]);
-                self.write(vec![Statement::Schema(versions), Statement::Schema(schema), note]).await.map(drop)
+                self.write(vec![Statement::Schema(VERSIONS), Statement::Schema(schema), note]).await.map(drop)
             }
         }
     }

@@ -1,0 +1,69 @@
+//! Calls the REST API of a provider.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::http::{Method, Request, Response, Uri, header};
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::Error;
+use crate::http::{Failure, Http};
+use crate::trust::Trust;
+
+/// Longer than a gateway waits for a role.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(70);
+
+const RESPONSE_MAX: usize = 64 << 20;
+
+pub(crate) struct Rest {
+    origin: String,
+    http: Http,
+}
+
+impl Rest {
+    pub(crate) fn new(url: &Uri, trust: &[PathBuf]) -> Result<Self, Error> {
+        let tls = (url.scheme_str() == Some("https")).then(|| Trust::read(trust)).transpose()?;
+        let http = Http::new(tls.map(Trust::connector).transpose().map_err(|error| Error(error.to_string()))?);
+        Ok(Self { origin: url.to_string().trim_end_matches('/').to_owned(), http })
+    }
+
+    /// Returns a successful response whose body is still to come.
+    pub(crate) async fn open(
+        &self,
+        key: &str,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> Result<Response<Body>, Error> {
+        let request = Request::builder().method(&method).uri(format!("{}{path}", self.origin));
+        let request = request.header(header::AUTHORIZATION, format!("Bearer {}", base::text::strip_mark(key).trim()));
+        let request = request.body(if body.is_null() { Body::empty() } else { body.to_string().into() });
+        let request = request.map_err(|error| Error(format!("invalid --key: {error}")))?;
+        let response = self.http.open(request, TIMEOUT).await.map_err(|Failure { was_sent, reason }| {
+            let may_have_acted = was_sent && !method.is_safe();
+            let remedy =
+                if may_have_acted { "The request may have been carried out" } else { "Check the URL and --trust" };
+            Error(format!("no response from {}: {reason}. {remedy}", self.origin))
+        })?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let problem = self.read(response).await.unwrap_or_default();
+        Err(Error(format!("status {}: {}", status.as_u16(), problem["detail"].as_str().unwrap_or("no reason"))))
+    }
+
+    /// Returns the JSON of a successful response, which is null only for the status 204.
+    pub(crate) async fn call(&self, key: &str, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
+        let response = self.open(key, method, path, body).await?;
+        if response.status() == 204 { Ok(Value::Null) } else { self.read(response).await }
+    }
+
+    async fn read(&self, response: Response<Body>) -> Result<Value, Error> {
+        let bytes = timeout(TIMEOUT, to_bytes(response.into_body(), RESPONSE_MAX)).await.ok().and_then(Result::ok);
+        let json = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        json.ok_or_else(|| Error(format!("the response of {} is incomplete or no JSON: check the URL", self.origin)))
+    }
+}

@@ -1,0 +1,56 @@
+//! Downloads an export, and checks that it is complete.
+
+use std::fmt::Display;
+use std::io::{self, Write};
+use std::path::Path;
+
+use axum::http::Method;
+use base::stored::is_missing;
+use futures_util::StreamExt as _;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::Operator;
+use crate::client::rest::TIMEOUT;
+use crate::store::backup::Draft;
+use crate::{Error, server};
+
+/// More bytes than the last line has.
+const TAIL: usize = 1024;
+
+pub(super) async fn save(operator: &Operator, name: &str, file: Option<&Path>) -> Result<(), Error> {
+    let Some(file) = file.filter(|file| file.as_os_str() != "-") else {
+        return download(operator, name, io::stdout()).await.map(drop);
+    };
+    let failed = |error: &dyn Display| Error(format!("cannot write {}: {error}", file.display()));
+    if !is_missing(file) {
+        return Err(failed(&"the file exists. Name another, or delete it"));
+    }
+    let signalled = server::prepare()?;
+    let (draft, output) = Draft::create(file).map_err(|error| failed(&error))?;
+    let end = tokio::select! {
+        end = download(operator, name, output) => end?,
+        () = signalled => return Err(Error("interrupted".to_owned())),
+    };
+    draft.publish(file).map_err(|error| failed(&error))?;
+    let [readings, hours, commands] = ["readings", "hours", "commands"].map(|field| &end[field]);
+    let result = format!("exported {readings} readings, {hours} hourly summaries and {commands} commands");
+    operator.done(&Value::Null, name, &result)
+}
+
+/// Returns the last line.
+async fn download(operator: &Operator, name: &str, mut output: impl Write) -> Result<Value, Error> {
+    let response =
+        operator.rest.open(&operator.key, Method::GET, &format!("/api/homes/{name}/export"), &Value::Null).await?;
+    let incomplete = || Error("the export is incomplete: see the provider's log, and repeat it".to_owned());
+    let (mut chunks, mut tail) = (response.into_body().into_data_stream(), Vec::new());
+    while let Some(chunk) = timeout(TIMEOUT, chunks.next()).await.map_err(|_| incomplete())? {
+        let chunk = chunk.map_err(|_| incomplete())?;
+        let written = output.write_all(&chunk).and_then(|()| output.flush());
+        written.map_err(|error| Error(format!("cannot write the export: {error}")))?;
+        tail.extend_from_slice(&chunk);
+        tail.drain(..tail.len().saturating_sub(TAIL));
+    }
+    let last = String::from_utf8_lossy(&tail).lines().next_back().and_then(|line| line.parse::<Value>().ok());
+    last.filter(|line| line["type"] == "end").ok_or_else(incomplete)
+}

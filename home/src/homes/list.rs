@@ -1,0 +1,80 @@
+//! The table of homes. A provider of the release a4a1164 lacks most fields.
+
+use serde_json::Value;
+
+use crate::client::output::{ago, print, print_json, table};
+use crate::client::printable;
+use crate::{Error, clock};
+
+const COLUMNS: [&str; 10] =
+    ["NAME", "REGION", "STATE", "CONTACT", "VERSION", "RATE", "BACKLOG", "READINGS", "SIZE", "NOTE"];
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+pub(super) enum Order {
+    Name,
+    Contact,
+    Rate,
+    Backlog,
+    Size,
+}
+
+impl Order {
+    /// Homes with a higher rank come first.
+    fn rank(self, home: &Value) -> f64 {
+        let rank = match self {
+            Self::Name => None,
+            Self::Contact => home["last_contact"].as_f64().map(|at| -at),
+            Self::Rate => home["rate"].as_f64(),
+            Self::Backlog => home["backlog"].as_f64(),
+            Self::Size => home["size"]["readings"].as_f64(),
+        };
+        rank.unwrap_or(f64::MIN)
+    }
+}
+
+pub(super) fn show(homes: Value, order: Option<Order>, json: bool) -> Result<(), Error> {
+    let (Value::Array(mut homes), order) = (homes, order.unwrap_or(Order::Name)) else {
+        return Err(super::unexpected());
+    };
+    homes.sort_by(|one, other| order.rank(other).total_cmp(&order.rank(one)));
+    if json {
+        return print_json(&homes.into());
+    }
+    if homes.is_empty() {
+        super::say("No homes. Create one with: hearsay-home homes add NAME");
+        return Ok(());
+    }
+    let (mut rows, now) = (vec![COLUMNS.map(str::to_owned)], clock::now().wall);
+    rows.extend(homes.iter().map(|home| row(home, now)));
+    print(&table(&rows)).map(drop)
+}
+
+fn row(home: &Value, now: i64) -> [String; 10] {
+    let text = |field: &str| home[field].as_str().map(str::to_owned);
+    let state = match home["connected"].as_bool() {
+        _ if home["deleting"] == true => "deleting",
+        _ if home["suspended"] == true => "suspended",
+        Some(true) => "connected",
+        Some(false) => "offline",
+        None => "unknown",
+    };
+    let note = text("moving_to").map(|region| format!("moving to {region}")).or_else(|| text("held"));
+    let cells = [
+        text("name"),
+        text("region"),
+        Some(state.to_owned()),
+        home["last_contact"].as_i64().map(|at| ago(now.saturating_sub(at))),
+        text("version"),
+        home["rate"].as_f64().map(|rate| format!("{rate:.1}/s")),
+        home["backlog"].as_i64().map(|count| count.to_string()),
+        home["size"]["readings"].as_i64().map(|count| count.to_string()),
+        home["size"]["bytes"].as_f64().map(bytes),
+        Some(note.unwrap_or_default()),
+    ];
+    cells.map(|cell| printable(cell.as_deref().unwrap_or("-")))
+}
+
+fn bytes(count: f64) -> String {
+    let unit = [(1e9, "GB"), (1e6, "MB"), (1e3, "kB")].into_iter().find(|&(size, _)| count >= size);
+    unit.map_or_else(|| format!("{count} B"), |(size, unit)| format!("{:.1} {unit}", count / size))
+}

@@ -1,0 +1,137 @@
+//! `hearsay-home homes`: the operator's commands. `docs/home/homes.md` is their guide.
+
+mod export;
+mod list;
+mod options;
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::time::Duration;
+
+use axum::http::Method;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use crate::client::output::{print, print_json};
+use crate::client::printable;
+use crate::client::rest::Rest;
+use crate::{Error, usage_error};
+pub(crate) use options::Options;
+use options::{Action, Deletion};
+
+/// The words of the API in its errors, and the flags for them.
+const FLAGS: [(&str, &str); 3] = [
+    ("add ?retire=", "add --retire "),
+    ("with without_history", "with --without-history"),
+    ("with overwrite", "with --overwrite"),
+];
+
+struct Operator {
+    rest: Rest,
+    key: String,
+    json: bool,
+}
+
+pub(crate) async fn run(options: Options) -> Result<(), Error> {
+    let (rest, key) = options.connect()?;
+    let operator = Operator { rest, key, json: options.json };
+    let result = operator.act(options.action.unwrap_or(Action::List { sort: None }), options.sort).await;
+    result.map_err(|Error(text)| Error(FLAGS.iter().fold(text, |text, (word, flag)| text.replace(word, flag))))
+}
+
+/// Prints a line that is no part of the result.
+fn say(text: &str) {
+    let _ = writeln!(io::stderr(), "{}", printable(text));
+}
+
+impl Operator {
+    async fn call(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
+        self.rest.call(&self.key, method, &format!("/api/homes{path}"), body).await
+    }
+
+    async fn act(&self, action: Action, order: Option<list::Order>) -> Result<(), Error> {
+        let post =
+            async |name: &str, verb: &str| self.call(Method::POST, &format!("/{name}/{verb}"), &Value::Null).await;
+        match action {
+            Action::List { sort } => {
+                list::show(self.call(Method::GET, "", &Value::Null).await?, sort.or(order), self.json)
+            }
+            Action::Add { home, region } => {
+                self.token(&self.call(Method::POST, "", &json!({ "name": home.name, "region": region })).await?)
+            }
+            Action::Token(home) => self.token(&post(&home.name, "token").await?),
+            Action::Suspend(home) => self.done(&post(&home.name, "suspend").await?, &home.name, "suspended"),
+            Action::Resume(home) => self.done(&post(&home.name, "resume").await?, &home.name, "resumed"),
+            Action::Resync(home) => {
+                self.done(&post(&home.name, "resync").await?, &home.name, "asked to send everything again")
+            }
+            Action::Export { home, file } => export::save(self, &home.name, file.as_deref()).await,
+            Action::Move { home, region, without_history, overwrite } => {
+                let body = json!({ "region": region, "without_history": without_history, "overwrite": overwrite });
+                loop {
+                    let response = self.call(Method::POST, &format!("/{}/move", home.name), &body).await?;
+                    let Some(readings) = response["readings"].as_i64() else {
+                        return self.done(&response, &home.name, &format!("in the region {region}"));
+                    };
+                    say(&format!("Copied {readings} readings. The move goes on if you interrupt this."));
+                    self.follow(&home.name, &region).await?;
+                }
+            }
+            Action::Delete(deletion) => self.delete(deletion).await,
+        }
+    }
+
+    /// Pauses, and fails if a move has been cancelled: a repeat would start it again.
+    async fn follow(&self, name: &str, region: &str) -> Result<(), Error> {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        let homes = self.call(Method::GET, "", &Value::Null).await?;
+        let is_bound = |home: &Value| home["name"] == name && (home["moving_to"] == region || home["region"] == region);
+        let goes_on = homes.as_array().is_some_and(|homes| homes.iter().any(is_bound));
+        if goes_on { Ok(()) } else { Err(Error("another request has cancelled the move".to_owned())) }
+    }
+
+    fn token(&self, credentials: &Value) -> Result<(), Error> {
+        let token = credentials["token"].as_str().ok_or_else(unexpected)?;
+        if self.json {
+            return print_json(credentials);
+        }
+        say("Start the home's module with --provider and this token. It is shown only once, and replaces any other.");
+        print(&format!("{}\n", printable(token))).map(drop)
+    }
+
+    fn done(&self, response: &Value, name: &str, result: &str) -> Result<(), Error> {
+        match response {
+            Value::Null if self.json => print_json(&json!({ "name": name, "result": result })),
+            Value::Null => print(&format!("{name}: {}\n", printable(result))).map(drop),
+            _ => Err(unexpected()),
+        }
+    }
+
+    async fn delete(&self, Deletion { home, device, yes, retire, rewrite }: Deletion) -> Result<(), Error> {
+        let history = device.as_ref().map(|device| format!("the history of the device {device:?}"));
+        if !yes {
+            confirm(&home.name, history.as_deref().unwrap_or("the token, the settings and the history"))?;
+        }
+        let route = if device.is_some() { "/history" } else { "" };
+        let query = [("device", device), ("retire", retire), ("rewrite", rewrite.then(|| "true".to_owned()))];
+        let pair = |(name, value): (_, Option<String>)| {
+            Some(format!("{name}={}", utf8_percent_encode(&value?, NON_ALPHANUMERIC)))
+        };
+        let path = format!("/{}{route}?{}", home.name, Vec::from_iter(query.into_iter().filter_map(pair)).join("&"));
+        let result = history.map_or_else(|| "deleted".to_owned(), |history| format!("deleted {history}"));
+        self.done(&self.call(Method::DELETE, &path, &Value::Null).await?, &home.name, &result)
+    }
+}
+
+fn unexpected() -> Error {
+    Error("the response is not that of a provider: check --url".to_owned())
+}
+
+fn confirm(name: &str, data: &str) -> Result<(), Error> {
+    let warning = format!("This deletes {data} of the home {name} for good");
+    if !io::stdin().is_terminal() {
+        usage_error(&format!("{warning}: confirm it with --yes"));
+    }
+    let _ = write!(io::stderr(), "{warning}.\nType the home's name to confirm: ");
+    let answer = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+    if answer.trim() == name { Ok(()) } else { Err(Error("the name differs, so nothing was deleted".to_owned())) }
+}

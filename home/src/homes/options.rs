@@ -1,0 +1,136 @@
+//! The command line of `hearsay-home homes`.
+
+use std::path::PathBuf;
+
+use axum::http::Uri;
+
+use super::list::Order;
+use crate::client::parse_url;
+use crate::client::rest::Rest;
+use crate::folder::{CERTIFICATE, URL, read_text};
+use crate::model::check_id;
+use crate::provider::OPERATOR_KEY;
+use crate::{DEFAULT_DATA, Error};
+
+/// Options of `hearsay-home homes`.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    #[command(subcommand)]
+    pub(super) action: Option<Action>,
+    /// Order of the list: the largest number or the oldest contact comes first [default: name]
+    #[arg(long, value_name = "COLUMN", ignore_case = true)]
+    pub(super) sort: Option<Order>,
+    /// Print JSON
+    #[arg(long, global = true, env = "HEARSAY_HOME_JSON", value_parser = crate::switch())]
+    pub(super) json: bool,
+    /// Folder of a provider on this machine, which has the defaults for --url, --key and --trust
+    #[arg(long, global = true, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA)]
+    #[arg(help_heading = "Provider")]
+    data: PathBuf,
+    /// REST address of the provider, such as https://127.0.0.1:7490
+    #[arg(long, global = true, env = "HEARSAY_HOME_URL", value_parser = parse_url, help_heading = "Provider")]
+    url: Option<Uri>,
+    /// The operator's key; the variable keeps it out of the process list
+    #[arg(long, global = true, env = "HEARSAY_HOME_KEY", hide_env_values = true, help_heading = "Provider")]
+    key: Option<String>,
+    /// Certificates to trust besides the system's, such as the provider's certificate.pem
+    #[arg(long, global = true, env = "HEARSAY_HOME_TRUST", value_name = "PEM", help_heading = "Provider")]
+    trust: Vec<PathBuf>,
+}
+
+#[derive(clap::Subcommand)]
+pub(super) enum Action {
+    /// List the homes; this is the default
+    List {
+        /// Order: the largest number or the oldest contact comes first [default: name]
+        #[arg(long, value_name = "COLUMN", ignore_case = true)]
+        sort: Option<Order>,
+    },
+    /// Create a home, and print the token for its module
+    Add {
+        #[command(flatten)]
+        home: Home,
+        /// Region of its history [default: default]
+        #[arg(long)]
+        region: Option<String>,
+    },
+    /// Print a new token, which locks out the module that has the old one
+    Token(Home),
+    /// Refuse a home's keys and its module, which keeps its readings
+    Suspend(Home),
+    /// End a suspension
+    Resume(Home),
+    /// Write settings, descriptions, commands and history as JSON Lines
+    Export {
+        #[command(flatten)]
+        home: Home,
+        /// New file, which appears only when it is complete [default: standard output]
+        file: Option<PathBuf>,
+    },
+    /// Ask the module to send all its readings, descriptions and values again
+    Resync(Home),
+    /// Move the history to another region, and wait for the end
+    Move {
+        #[command(flatten)]
+        home: Home,
+        /// The new region; the present one cancels a move
+        region: String,
+        /// Change only the region, such as after its store was lost
+        #[arg(long, conflicts_with = "overwrite")]
+        without_history: bool,
+        /// Replace earlier history of the home in the new region
+        #[arg(long)]
+        overwrite: bool,
+    },
+    /// Delete a home, or the history of one device
+    Delete(Deletion),
+}
+
+#[derive(clap::Args)]
+pub(super) struct Home {
+    /// Name of the home
+    #[arg(value_parser = name)]
+    pub(super) name: String,
+}
+
+#[derive(clap::Args)]
+pub(super) struct Deletion {
+    #[command(flatten)]
+    pub(super) home: Home,
+    /// Delete only the history of the device with this id
+    #[arg(long, value_name = "ID")]
+    pub(super) device: Option<String>,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    pub(super) yes: bool,
+    /// Go on without places that are gone for good, as an error names them
+    #[arg(long, value_name = "PLACES")]
+    pub(super) retire: Option<String>,
+    /// Rewrite even a large SQLite file, so that it keeps no fragment; all writes wait
+    #[arg(long, conflicts_with = "device")]
+    pub(super) rewrite: bool,
+}
+
+/// Also takes the id of a history without a home, which has a dot.
+fn name(text: &str) -> Result<String, String> {
+    text.splitn(2, '.').try_for_each(|part| check_id("", part)).map(|()| text.to_owned()).map_err(|it| it.detail)
+}
+
+impl Options {
+    /// Returns the provider and the key.
+    pub(super) fn connect(&self) -> Result<(Rest, String), Error> {
+        let read = |name: &str, flag: &str| {
+            let file = self.data.join(name);
+            read_text(&file).map_err(|error| {
+                Error(format!(
+                    "cannot read {}: {error}. Name a provider's folder with --data, or use {flag}",
+                    file.display()
+                ))
+            })
+        };
+        let key = self.key.clone().map_or_else(|| read(OPERATOR_KEY, "--url and --key"), Ok)?;
+        let url = self.url.clone().map_or_else(|| parse_url(&read(URL, "--url")?).map_err(Error), Ok)?;
+        let own = Some(self.data.join(CERTIFICATE)).filter(|file| self.trust.is_empty() && read_text(file).is_ok());
+        Ok((Rest::new(&url, &own.map_or_else(|| self.trust.clone(), |file| vec![file]))?, key))
+    }
+}

@@ -1,0 +1,60 @@
+//! Readings that a module sends again from the start. Those that were missing must not count consumption twice.
+
+use serde::{Deserialize, Serialize};
+
+use super::Summaries;
+use super::meter::{Change, Meter};
+
+/// The place of the last such reading, relative to those that the summaries had.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Replay {
+    /// Older readings have a meter of their own. The time is that of the former oldest.
+    Before(Box<Meter>, i64),
+    /// The reading after a gap has counted the gap's consumption already.
+    Among,
+}
+
+impl Summaries {
+    /// Takes the next reading of a resynchronisation.
+    pub(crate) fn replay(&mut self, at: i64, number: f64, is_repeat: bool) {
+        let oldest = self.progress.oldest.unwrap_or(i64::MIN);
+        let state = match self.progress.replay.take() {
+            None | Some(Replay::Among) if at < oldest && !is_repeat => Some(Replay::Before(Box::default(), oldest)),
+            state => state,
+        };
+        self.progress.replay = match state {
+            Some(Replay::Before(mut meter, end)) if at < end => {
+                if !is_repeat {
+                    self.progress.oldest = Some(oldest.min(at));
+                    self.hour_mut(at).add(at, number, meter.read(at, number));
+                }
+                Some(Replay::Before(meter, end))
+            }
+            // The first reading of a point counted nothing.
+            Some(Replay::Before(mut meter, end)) if at == end && !self.progress.is_cut && self.hour(at).is_some() => {
+                self.hour_mut(at).count(at, meter.read(at, number));
+                Some(Replay::Among)
+            }
+            _ if is_repeat => Some(Replay::Among),
+            Some(_) if at < self.progress.until => {
+                self.hour_mut(at).add(at, number, Change::default());
+                Some(Replay::Among)
+            }
+            _ => return self.add(at, number),
+        };
+    }
+}
+
+#[test]
+fn the_total_is_right_whichever_readings_were_missing() {
+    for present in 0..64 {
+        let (mut summaries, has) = (Summaries::default(), |at: i64| present & (1 << at) != 0);
+        (0..6).filter(|&at| has(at)).for_each(|at| summaries.add(at, 100.0 + at as f64));
+        (0..6).for_each(|at| summaries.replay(at, 100.0 + at as f64, has(at)));
+        (0..6).for_each(|at| summaries.replay(at, 100.0 + at as f64, true));
+        summaries.add(6, 106.0);
+        let hour = summaries.hour(0).unwrap();
+        assert_eq!((hour.totals.count, hour.quarters().map(|it| it.1.increase).sum()), (7, 6.0), "{present:b}");
+    }
+}

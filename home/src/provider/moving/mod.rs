@@ -1,0 +1,218 @@
+//! Moves the history of a home to another region. A note has the state, so any registry takes the next step.
+//!
+//! The history is copied while it cannot change; the module keeps new readings. Then one transaction changes the region.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gossip_node::http::Problem;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use super::context::Context;
+use super::database::Home;
+use super::database::notes::{Left, Move, Phase, Size, clear, put, set_region};
+use super::series::{Cursor, Position, is_same, no_cursor};
+use super::sql::{Rewrite, Statement};
+use super::{DEFAULT_REGION, deletion};
+
+/// Time between two searches for moves that have failed, or whose process has ended.
+const INTERVAL: Duration = Duration::from_secs(3);
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Request {
+    pub(super) region: String,
+    /// Changes only the region: nothing is copied or deleted.
+    #[serde(default)]
+    pub(super) without_history: bool,
+    /// Deletes earlier history of the home in the new region.
+    #[serde(default)]
+    pub(super) overwrite: bool,
+}
+
+impl Move {
+    fn new(from: &str, to: &str, phase: Phase) -> Self {
+        Self { from: from.to_owned(), to: to.to_owned(), phase, position: Position::default(), error: None }
+    }
+
+    /// Returns the error for a request that must wait for its end.
+    pub(super) fn conflict(&self) -> Problem {
+        let Self { from, to, .. } = self;
+        let or = if self.phase == Phase::Clean { String::new() } else { format!(", or move it to {from} to cancel") };
+        Problem::new(409, "moving", format!("the home is moving to {to}: wait for the end{or}"))
+    }
+}
+
+/// Runs `work` while no process takes a step of a home's move.
+pub(super) async fn between_steps<T>(
+    context: &Context,
+    home: &Home,
+    work: impl Future<Output = Result<T, Problem>>,
+) -> Result<T, Problem> {
+    context.shard(DEFAULT_REGION)?.keeper.locking(&format!("move/{}", home.id), work).await
+}
+
+/// Starts a move, unless it is done or under way. A move to the home's own region cancels another.
+pub(super) async fn start(context: &Context, home: &Home, request: &Request) -> Result<(), Problem> {
+    let (database, &Request { ref region, without_history, overwrite }) = (&context.database, request);
+    match database.note::<Move>(home).await? {
+        Some(current) if current.to == *region && !without_history => return Ok(()),
+        None if home.region != *region && !without_history => check(context, home, request).await?,
+        _ => {}
+    }
+    let decide = async {
+        let mut statements = match database.note::<Move>(home).await? {
+            None if home.region == *region => return Ok(()),
+            _ if without_history => {
+                let left = Left(deletion::regions(context, home).await?);
+                info!("the home {} goes to the region {region} without its history", home.name);
+                vec![put(home, &left), clear::<Move>(home), clear::<Size>(home)]
+            }
+            None => vec![put(home, &Move::new(&home.region, region, Phase::Start { overwrite }))],
+            Some(current) if current.to == *region => return Ok(()),
+            Some(current) if home.region != *region => return Err(current.conflict()),
+            Some(Move { phase: Phase::Start { overwrite: false }, .. }) => vec![clear::<Move>(home)],
+            Some(current) => vec![put(home, &Move::new(&current.to, region, Phase::Clean))],
+        };
+        statements.push(set_region(home, if without_history { region } else { &home.region }));
+        database.commit(statements).await
+    };
+    between_steps(context, home, decide).await
+}
+
+/// Fails unless both stores respond and the move would destroy nothing.
+async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), Problem> {
+    let Some(source) = context.shards.get(&home.region) else {
+        let remedy = "name it again, or leave the history behind with without_history";
+        return Err(Problem::new(
+            409,
+            "region retired",
+            format!("--series lacks the region {}: {remedy}", home.region),
+        ));
+    };
+    source.store.cursor(&home.id).await?;
+    let target = &*context.shard(&request.region)?.store;
+    if target.names(&home.id).await?.is_empty()
+        || request.overwrite
+        || source.keeper.change(home, is_same(&home.id, target, &*source.store)).await?
+    {
+        return Ok(());
+    }
+    Err(occupied(&request.region))
+}
+
+fn occupied(region: &str) -> Problem {
+    let remedy = "replace it with overwrite, or return to it with without_history";
+    Problem::new(409, "history exists", format!("the region {region} has earlier history of the home: {remedy}"))
+}
+
+/// Takes the steps of all moves in turn.
+pub(super) async fn run(context: Arc<Context>, started: Arc<Notify>) {
+    loop {
+        let mut has_advanced = false;
+        for id in context.database.notes::<Move>().await.unwrap_or_default().into_keys() {
+            if let Ok(Some(home)) = context.database.home(id.split('.').next().unwrap_or_default()).await {
+                has_advanced |= between_steps(&context, &home, Box::pin(step(&context, &home))).await == Ok(true);
+            }
+        }
+        if !has_advanced {
+            let _ = timeout(INTERVAL, started.notified()).await;
+        }
+    }
+}
+
+/// Returns whether the move has advanced.
+async fn step(context: &Context, home: &Home) -> Result<bool, Problem> {
+    let database = &context.database;
+    let home = database.home(&home.name).await?.filter(|it| it.id == home.id && !it.password_hash.is_empty());
+    let Some(home) = &home else { return Ok(false) };
+    let Some(before) = database.note::<Move>(home).await? else { return Ok(false) };
+    let state = Move { error: None, ..before.clone() };
+    let result = match &before.phase {
+        Phase::Start { overwrite } => prepare(context, home, state, *overwrite).await,
+        Phase::Copy { cursor } => copy(context, home, state, cursor).await,
+        Phase::Clean => clean(context, home, state).await,
+    };
+    // A lock ends with its connection, so another process may have gone on.
+    if database.note(home).await?.as_ref() != Some(&before) {
+        return Ok(true);
+    }
+    match result {
+        Ok(statements) => database.commit(statements).await.map(|()| true),
+        Err(Problem { detail, .. }) if before.error.as_ref() == Some(&detail) => Ok(false),
+        Err(Problem { detail, .. }) => {
+            warn!("the move of the home {} to {} waits: {detail}", home.name, before.to);
+            database.commit(vec![put(home, &Move { error: Some(detail), ..before })]).await.map(|()| false)
+        }
+    }
+}
+
+/// The statements that complete a step.
+type Outcome = Result<Vec<Statement>, Problem>;
+
+async fn prepare(context: &Context, home: &Home, state: Move, overwrite: bool) -> Outcome {
+    let (source, target) = (context.shard(&state.from)?, context.shard(&state.to)?);
+    source.keeper.await_writers(&home.id).await?;
+    let has_history = !target.store.names(&home.id).await?.is_empty();
+    if let Some(place) = &target.place {
+        place.record(&context.database).await?;
+    }
+    if is_same(&home.id, &*target.store, &*source.store).await? {
+        return finish(context, home, &state).await;
+    }
+    if has_history && !overwrite {
+        return Err(occupied(&state.to));
+    }
+    target.keeper.erase(&home.id).await?;
+    // The module sends again whatever a collector of the release a4a1164 saves after this cursor.
+    let cursor = source.store.cursor(&home.id).await?.unwrap_or_else(no_cursor);
+    target.store.set_cursor(&home.id, &cursor).await?;
+    Ok(vec![put(home, &Move { phase: Phase::Copy { cursor }, ..state })])
+}
+
+async fn copy(context: &Context, home: &Home, mut state: Move, cursor: &Cursor) -> Outcome {
+    let (source, target) = (context.shard(&state.from)?, context.shard(&state.to)?);
+    context.reserve.check(context, target).await?;
+    if !state.position.advance(&home.id, &*source.store, &*target.store).await? {
+        return Ok(vec![put(home, &state)]);
+    }
+    if !state.position.is_in(&home.id, &*target.store).await? {
+        let error = format!("the region {} lacks a part of the copy, so the move starts again", state.to);
+        let again = Move::new(&state.from, &state.to, Phase::Start { overwrite: true });
+        warn!(home = home.name, "{error}");
+        return Ok(vec![put(home, &Move { error: Some(error), ..again })]);
+    }
+    target.store.set_cursor(&home.id, cursor).await?;
+    Ok(vec![set_region(home, &state.to), put(home, &Move { phase: Phase::Clean, ..state })])
+}
+
+async fn clean(context: &Context, home: &Home, state: Move) -> Outcome {
+    // This process may have other flags than the one that made the copy.
+    if let Some(former) = context.shards.get(&state.from)
+        && !is_same(&home.id, &*former.store, &*context.shard(&state.to)?.store).await?
+    {
+        former.keeper.erase(&home.id).await?;
+        if former.place.is_none() {
+            context.database.0.scrub(Rewrite::IfSmall).await?;
+        }
+    }
+    finish(context, home, &state).await
+}
+
+/// Ends a move. The former region stays noted if it has a store that was not emptied.
+async fn finish(context: &Context, home: &Home, Move { from, to, .. }: &Move) -> Outcome {
+    let (Left(mut left), places) =
+        (context.database.note(home).await?.unwrap_or_default(), context.database.places().await?);
+    if context.shards.contains_key(from) && deletion::former_places(context, from, &places).is_empty() {
+        left.remove(from);
+    } else {
+        left.insert(from.clone());
+    }
+    info!("the home {} is in the region {to}", home.name);
+    Ok(vec![set_region(home, to), put(home, &Left(left)), clear::<Move>(home), clear::<Size>(home)])
+}

@@ -1,0 +1,134 @@
+//! Moves between SQLite files, step by step. The regions `eu` and `alias` share one.
+
+use std::sync::Arc;
+
+use clap::{Args as _, FromArgMatches as _};
+use gossip_node::http::Problem;
+
+use super::{Request, start, step};
+use crate::model::DAY;
+use crate::model::point::Value;
+use crate::model::summary::Progress;
+use crate::provider::context::Context;
+use crate::provider::database::Home;
+use crate::provider::series::{Cursor, Pass, Shard, SqlStore};
+use crate::provider::sql::{Sql, Statement};
+use crate::provider::{Options, deletion};
+use crate::uplink::Readings;
+
+/// More readings and more days than one step copies.
+const COUNT: i64 = 6000;
+
+type Content = (Vec<(i64, Value)>, Vec<(i64, String)>, Option<Progress>, Option<Cursor>);
+
+struct Scene {
+    context: Context,
+    _folder: tempfile::TempDir,
+}
+
+impl Scene {
+    async fn start() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let flags = ["provider", "--data", folder.path().to_str().unwrap()];
+        let flags = Options::augment_args(clap::Command::new("provider")).get_matches_from(flags);
+        let mut context = Options::from_arg_matches(&flags).unwrap().context().await;
+        context.database.prepare().await.unwrap();
+        for region in ["eu", "alias"] {
+            let store = SqlStore::new(&Sql::sqlite(&folder.path().join("eu.db"), region, context.limits.clone()));
+            context.shards.insert(region.to_owned(), Shard::start(Arc::new(store), None, &context.database));
+        }
+        let add = "INSERT INTO home_homes VALUES ('a', 'a.1', 'default', 'hash', 0, '', 0, '{}', '{}')";
+        context.database.commit(vec![Statement::Schema(add)]).await.unwrap();
+        let scene = Self { context, _folder: folder };
+        for (after, last) in [(0, 1), (1, COUNT)] {
+            scene.save(scene.home().await, after, last).await.unwrap();
+        }
+        let pass = Pass { store: "", now: COUNT * DAY, readings: 0, summaries: 0 };
+        scene.context.shards["default"].keeper.pass(pass).await.unwrap();
+        scene
+    }
+
+    async fn home(&self) -> Home {
+        self.context.database.home("a").await.unwrap().unwrap()
+    }
+
+    async fn save(&self, home: Home, after: i64, last: i64) -> Result<i64, Problem> {
+        let readings = (after..last).map(|n| ("d".to_owned(), "p".to_owned(), n * DAY / 10, Value::Number(n as f64)));
+        let batch = Readings { journal: "1".to_owned(), after, last, readings: readings.collect() };
+        Ok(self.context.shards[&home.region].save(home, batch).await?.last)
+    }
+
+    async fn request(&self, region: &str, without_history: bool, overwrite: bool) -> Result<(), Problem> {
+        start(&self.context, &self.home().await, &Request { region: region.to_owned(), without_history, overwrite })
+            .await
+    }
+
+    async fn go(&self, region: &str, steps: usize) {
+        self.request(region, false, false).await.unwrap();
+        for _ in 0..steps {
+            step(&self.context, &self.home().await).await.unwrap();
+        }
+    }
+
+    async fn content(&self, region: &str) -> Content {
+        let (store, name) = (&self.context.shards[region].store, ("d".to_owned(), "p".to_owned()));
+        (
+            store.readings("a.1", &name, 0..i64::MAX, 99_999).await.unwrap(),
+            store.days("a.1", &name, 0..i64::MAX, 99_999).await.unwrap(),
+            store.progress("a.1", None).await.unwrap().remove(&name),
+            store.cursor("a.1").await.unwrap(),
+        )
+    }
+
+    async fn assert_only_in(&self, region: &str, content: &Content) {
+        assert!(self.home().await.region == region && self.content(region).await == *content);
+        assert!(self.content(if region == "default" { "eu" } else { "default" }).await == Content::default());
+    }
+}
+
+#[tokio::test]
+async fn a_history_moves_whole_also_within_a_store_and_back() {
+    let scene = Scene::start().await;
+    let content = scene.content("default").await;
+    for region in ["eu", "alias", "default"] {
+        let outdated = scene.home().await;
+        for steps in [0, 9] {
+            scene.go(region, steps).await;
+            assert_eq!(scene.save(outdated.clone(), COUNT, COUNT + 1).await.unwrap_err().title, "moving");
+        }
+        scene.assert_only_in(region, &content).await;
+    }
+    assert_eq!(scene.save(scene.home().await, COUNT, COUNT + 1).await, Ok(COUNT + 1));
+    assert_eq!(scene.content("default").await.0.len(), content.0.len() + 1);
+}
+
+#[tokio::test]
+async fn a_half_move_is_cancelled_or_starts_again_after_a_loss() {
+    let scene = Scene::start().await;
+    let content = scene.content("default").await;
+    scene.go("eu", 2).await;
+    assert_eq!(
+        Vec::from_iter(deletion::regions(&scene.context, &scene.home().await).await.unwrap()),
+        ["default", "eu"]
+    );
+    assert_eq!(scene.request("alias", false, false).await.unwrap_err().status, 409);
+    scene.go("default", 1).await;
+    scene.assert_only_in("default", &content).await;
+    scene.go("eu", 2).await;
+    scene.context.shards["eu"].store.erase("a.1").await.unwrap();
+    scene.go("eu", 9).await;
+    scene.assert_only_in("eu", &content).await;
+}
+
+#[tokio::test]
+async fn earlier_history_is_replaced_only_on_request() {
+    let scene = Scene::start().await;
+    let earlier = scene.content("default").await;
+    scene.request("eu", true, false).await.unwrap();
+    scene.save(scene.home().await, 0, 2).await.unwrap();
+    assert_eq!(scene.request("default", false, false).await.unwrap_err().title, "history exists");
+    assert!(scene.content("default").await == earlier);
+    scene.request("default", false, true).await.unwrap();
+    scene.go("default", 9).await;
+    assert_eq!(scene.content("default").await.0.len(), 2);
+}

@@ -1,0 +1,128 @@
+//! Streams the data of a home as JSON Lines. `docs/home/homes.md` has the format.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::header;
+use axum::response::IntoResponse as _;
+use futures_util::stream;
+use gossip_node::http::Problem;
+use serde_json::{Value, json};
+use tokio::sync::{Mutex, mpsc};
+use tracing::{info, warn};
+
+use crate::api::web::Reply;
+use crate::clock;
+use crate::model::history::PAGE_MAX;
+use crate::model::settings::Settings;
+use crate::provider::context::Context;
+use crate::provider::database::Home;
+use crate::provider::series::Name;
+
+/// Days of summaries in a line.
+const DAYS: usize = 31;
+
+struct Export {
+    context: Arc<Context>,
+    home: Home,
+    /// All exports together run one query at a time, which leaves connections for charts.
+    turn: Arc<Mutex<()>>,
+    lines: mpsc::Sender<io::Result<String>>,
+}
+
+pub(super) async fn start(context: Arc<Context>, home: Home, turn: Arc<Mutex<()>>) -> Reply {
+    let names = context.shard(&home.region)?.store.names(&home.id).await?;
+    let headers = [
+        (header::CONTENT_TYPE, "application/x-ndjson".to_owned()),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}.jsonl\"", home.name)),
+    ];
+    let (lines, mut queue) = mpsc::channel(2);
+    let export = Export { context, home, turn, lines };
+    tokio::spawn(async move {
+        match export.write(names).await {
+            Ok(()) => info!("exported the home {}", export.home.name),
+            Err(Problem { detail, .. }) => {
+                warn!("the export of the home {} is incomplete: {detail}", export.home.name);
+                // An error breaks the response off, so that no client takes it for a whole one.
+                let _ = export.lines.send(Err(io::Error::other(detail))).await;
+            }
+        }
+    });
+    Ok((headers, Body::from_stream(stream::poll_fn(move |task| queue.poll_recv(task)))).into_response())
+}
+
+impl Export {
+    async fn line(&self, line: Value) -> Result<(), Problem> {
+        self.lines.send(Ok(format!("{line}\n"))).await.map_err(|_| Problem::new(503, "closed", "the client has left"))
+    }
+
+    async fn in_turn<T>(&self, query: impl Future<Output = T>) -> T {
+        let _turn = self.turn.lock().await;
+        query.await
+    }
+
+    async fn write(&self, names: BTreeSet<Name>) -> Result<(), Problem> {
+        let (database, Home { name, region, .. }, now) = (&self.context.database, &self.home, clock::now().wall);
+        self.line(json!({ "type": "home", "version": 1, "name": name, "region": region, "at": now })).await?;
+        self.line(without_secrets(database.settings(name).await?.unwrap_or_default())).await?;
+        let (_, catalog) = database.catalog(name).await?;
+        self.line(json!({ "type": "descriptions", "devices": catalog })).await?;
+        let (mut after, mut commands, mut readings, mut hours) = (String::new(), 0, 0, 0);
+        while let page @ [.., last] = &database.commands_after(name, &after, now).await?[..] {
+            (after, commands) = (last.id.clone(), commands + page.len());
+            self.line(json!({ "type": "commands", "commands": page })).await?;
+        }
+        for name in &names {
+            // In this order, a reading that expires meanwhile is in the summaries.
+            readings += self.readings(name).await?;
+            hours += self.summaries(name).await?;
+            self.check().await?;
+        }
+        self.check().await?;
+        self.line(json!({ "type": "end", "commands": commands, "readings": readings, "hours": hours })).await
+    }
+
+    /// Fails if the store may have been emptied.
+    async fn check(&self) -> Result<(), Problem> {
+        let Home { name, id, region, .. } = &self.home;
+        match self.context.database.home(name).await? {
+            Some(home) if (&home.id, &home.region) == (id, region) && !home.password_hash.is_empty() => Ok(()),
+            _ => Err(Problem::new(409, "changed", "the home has been moved or deleted")),
+        }
+    }
+
+    async fn readings(&self, name: &Name) -> Result<usize, Problem> {
+        let (store, mut from, mut count) = (&self.context.shard(&self.home.region)?.store, 0, 0);
+        loop {
+            let page = self.in_turn(store.readings(&self.home.id, name, from..i64::MAX, PAGE_MAX)).await?;
+            let Some((last, _)) = page.last() else { return Ok(count) };
+            (from, count) = (last + 1, count + page.len());
+            self.line(json!({ "type": "readings", "device": name.0, "point": name.1, "readings": page })).await?;
+        }
+    }
+
+    async fn summaries(&self, name: &Name) -> Result<usize, Problem> {
+        let reader = self.context.shard(&self.home.region)?.keeper.reader(&self.home, name);
+        let (mut from, mut count) = (0, 0);
+        loop {
+            let summaries = self.in_turn(reader.summaries(from, DAYS)).await?;
+            let (Some(last), hours) = (summaries.last_day(), summaries.export()) else { return Ok(count) };
+            (from, count) = (last + 1, count + hours.len());
+            self.line(json!({ "type": "summaries", "device": name.0, "point": name.1, "hours": hours })).await?;
+        }
+    }
+}
+
+/// Leaves out the hashes of keys, and the addresses and tokens of channels.
+fn without_secrets(Settings { labels, mut rules, keys, extended, .. }: Settings) -> Value {
+    rules.extend(extended.rules);
+    let channels = extended.channels.into_iter().map(|(name, channel)| {
+        (name, json!({ "kind": if channel.ntfy.is_some() { "ntfy" } else { "webhook" }, "alerts": channel.alerts }))
+    });
+    json!({
+        "type": "settings", "labels": labels, "devices": extended.devices, "rules": rules, "scenes": extended.scenes,
+        "place": extended.place, "channels": Value::from_iter(channels), "keys": Vec::from_iter(keys.values()),
+    })
+}

@@ -1,0 +1,143 @@
+//! The operator's routes for the history of a home.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
+use axum::routing::{delete, get, post};
+use axum::{Json, Router};
+use gossip_node::http::{Body, Parameters, Problem, Segment};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+use tracing::info;
+
+use super::{Operator, export};
+use crate::api::web::{Reply, deleted};
+use crate::model::{check_text, invalid};
+use crate::provider::bus::Subject;
+use crate::provider::database::Home;
+use crate::provider::database::notes::{Move, Resync, SetAside, Size, clear, put};
+use crate::provider::series::no_cursor;
+use crate::provider::sql::Rewrite;
+use crate::provider::{deletion, moving};
+use crate::uplink::Down;
+
+/// Time for which a request awaits the end of its move.
+const MOVE_WAIT: Duration = Duration::from_secs(5);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Selection {
+    device: String,
+    retire: Option<String>,
+}
+
+pub(super) fn router() -> Router<Operator> {
+    let turn = Arc::default();
+    let export = move |operator: Operator, Segment(name): Segment| async move {
+        let home = operator.living(&name).await?;
+        export::start(operator.context, home, turn).await
+    };
+    Router::new()
+        .route("/api/homes/{name}/export", get(export))
+        .route("/api/homes/{name}/resync", post(resync))
+        .route("/api/homes/{name}/move", post(relocate))
+        .route("/api/homes/{name}/history", delete(erase))
+}
+
+impl Operator {
+    /// Returns a home that is not being deleted.
+    async fn living(&self, name: &str) -> Result<Home, Problem> {
+        let deleting = || Problem::new(409, "being deleted", "the home is being deleted: repeat its deletion");
+        Some(self.home(name).await?).filter(|home| !home.password_hash.is_empty()).ok_or_else(deleting)
+    }
+
+    /// Returns a home that is neither being deleted nor moving.
+    async fn settled(&self, name: &str) -> Result<Home, Problem> {
+        let home = self.living(name).await?;
+        self.context.database.note::<Move>(&home).await?.map_or(Ok(home), |current| Err(current.conflict()))
+    }
+}
+
+async fn resync(operator: Operator, Segment(name): Segment) -> Reply {
+    let (home, context) = (operator.settled(&name).await?, &operator.context);
+    let (shard, database) = (context.shard(&home.region)?, &context.database);
+    let rewind = async {
+        let Some(cursor) = shard.store.cursor(&home.id).await?.filter(|it| *it != no_cursor()) else { return Ok(()) };
+        // An earlier request may still be under way.
+        if database.note(&home).await?.is_none_or(|Resync((journal, last))| journal != cursor.0 || last < cursor.1) {
+            database.commit(vec![put(&home, &Resync(cursor))]).await?;
+        }
+        shard.store.set_cursor(&home.id, &no_cursor()).await
+    };
+    shard.keeper.change(&home, rewind).await?;
+    database.outdate_catalog(&home).await?;
+    context.bus.publish(Subject::Down, &name, &Down::resend()).await;
+    info!("asked the module of the home {name} for all that it has");
+    Ok(deleted(()))
+}
+
+async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Body<moving::Request>) -> Reply {
+    let (home, context, end) = (operator.living(&name).await?, &operator.context, Instant::now() + MOVE_WAIT);
+    operator.check_region(&request.region)?;
+    if request.without_history && request.overwrite {
+        return Err(invalid("overwrite", "nothing is copied with without_history: omit one of them"));
+    }
+    Box::pin(moving::start(context, &home, &request)).await?;
+    operator.moves.notify_one();
+    if request.without_history {
+        context.bus.publish(Subject::Down, &name, &Down::resend()).await;
+    }
+    while let Some(current) = context.database.note::<Move>(&home).await?.filter(|it| it.to == request.region) {
+        if Instant::now() >= end {
+            if let Some(error) = current.error {
+                return Err(Problem::new(
+                    503,
+                    "part unavailable",
+                    format!("the move waits, and goes on later: {error}"),
+                ));
+            }
+            let progress = json!({ "region": current.to, "readings": current.position.readings });
+            return Ok((StatusCode::ACCEPTED, Json(progress)).into_response());
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    if operator.living(&name).await?.region != request.region {
+        return Err(Problem::new(409, "cancelled", "another request has cancelled the move"));
+    }
+    Ok(deleted(()))
+}
+
+async fn erase(operator: Operator, Segment(name): Segment, Parameters(query): Parameters<Selection>) -> Reply {
+    let (home, context, device) = (operator.settled(&name).await?, &operator.context, &query.device);
+    if device.is_empty() {
+        return Err(invalid("device", "name the id of a device"));
+    }
+    check_text("device", device)?;
+    if let Some(places) = &query.retire {
+        deletion::retire(context, places).await?;
+    }
+    let (mut keepers, mut is_found) = (Vec::new(), false);
+    for region in deletion::regions(context, &home).await? {
+        let (more, reach) = deletion::stores(context, &region).await?;
+        keepers.extend(reach.map(|()| more)?);
+    }
+    for keeper in keepers {
+        is_found |= keeper.store.names(&home.id).await?.iter().any(|(its, _)| its == device);
+        // Most of it goes without the lock, for which batches would wait.
+        keeper.store.erase_device(&home.id, device).await?;
+        keeper.change(&home, keeper.store.erase_device(&home.id, device)).await?;
+    }
+    let SetAside(mut damaged) = context.database.note(&home).await?.unwrap_or_default();
+    damaged.retain(|((its, _), ..)| its != device);
+    context.database.commit(vec![put(&home, &SetAside(damaged)), clear::<Size>(&home)]).await?;
+    context.database.0.scrub(Rewrite::IfSmall).await?;
+    if !is_found {
+        let detail = format!("the home has no history of a device {device:?}: its export has the ids");
+        return Err(Problem::new(404, "no such device", detail).at("device"));
+    }
+    info!("deleted the history of the device {device:?} of the home {name}");
+    Ok(deleted(()))
+}

@@ -1,0 +1,74 @@
+//! Copies the history of a home between two stores, in steps that tolerate a repeat.
+
+use gossip_node::http::Problem;
+use serde::{Deserialize, Serialize};
+
+use super::keeper::{POINTS_MAX, Update};
+use super::{GROUP_READINGS, Name, Store, no_cursor};
+use crate::folder::random_text;
+use crate::model::summary::DAYS_MAX;
+
+/// The progress of a copy.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(in crate::provider) struct Position {
+    /// Earlier points are complete.
+    point: Name,
+    next_reading: i64,
+    next_day: i64,
+    /// The number of readings that have been copied.
+    pub(in crate::provider) readings: i64,
+    days: i64,
+}
+
+impl Position {
+    /// Copies the next rows. Returns whether they were the last.
+    pub(in crate::provider) async fn advance(
+        &mut self,
+        home: &str,
+        from: &dyn Store,
+        to: &dyn Store,
+    ) -> Result<bool, Problem> {
+        let mut names = from.names(home).await?.split_off(&self.point);
+        let (mut updates, mut room) = (Vec::new(), (GROUP_READINGS, DAYS_MAX));
+        while let Some(name) = names.first().cloned() {
+            if name != self.point {
+                (self.point, self.next_reading, self.next_day) = (name.clone(), 0, 0);
+            }
+            if room.0 == 0 || room.1 == 0 || updates.len() == POINTS_MAX {
+                break;
+            }
+            let progress = from.progress(home, Some(&name)).await?.remove(&name).unwrap_or_default();
+            let readings = from.readings(home, &name, self.next_reading..i64::MAX, room.0).await?;
+            let days = from.days(home, &name, self.next_day..i64::MAX, room.1).await?;
+            self.next_reading = readings.last().map_or(self.next_reading, |(at, _)| at + 1);
+            self.next_day = days.last().map_or(self.next_day, |(day, _)| day + 1);
+            self.readings += readings.len() as i64;
+            self.days += days.iter().filter(|(_, row)| !row.is_empty()).count() as i64;
+            room = (room.0.saturating_sub(readings.len()), room.1.saturating_sub(days.len()));
+            if room.0 > 0 && room.1 > 0 {
+                names.pop_first();
+            }
+            if !readings.is_empty() || !days.is_empty() {
+                updates.push(Update { name, progress, days, readings, ..Update::default() });
+            }
+        }
+        to.update(home, &updates).await.map(|()| names.is_empty())
+    }
+
+    /// Returns whether a store has as many rows as were copied.
+    pub(in crate::provider) async fn is_in(&self, home: &str, store: &dyn Store) -> Result<bool, Problem> {
+        let count = store.count(home, 0..i64::MAX).await?;
+        Ok(count.readings >= self.readings && count.days >= self.days)
+    }
+}
+
+/// Returns whether two stores are one, which their addresses cannot tell. It briefly changes the cursor in the first.
+pub(in crate::provider) async fn is_same(home: &str, one: &dyn Store, other: &dyn Store) -> Result<bool, Problem> {
+    let (cursor, mark) = (one.cursor(home).await?, (random_text()?, 0));
+    one.set_cursor(home, &mark).await?;
+    let (seen, kept) = (other.cursor(home).await?, one.cursor(home).await?);
+    if kept != Some(mark) {
+        return Err(Problem::new(503, "busy", "another task changed the history at the same time"));
+    }
+    one.set_cursor(home, &cursor.unwrap_or_else(no_cursor)).await.map(|()| seen == kept)
+}

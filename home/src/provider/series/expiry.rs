@@ -1,0 +1,139 @@
+//! A keeper's pass over its store, which deletes history by age.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use gossip_node::http::Problem;
+use tracing::{info, warn};
+
+use super::keeper::{Keeper, POINTS_MAX, Update};
+use super::{GROUP_BATCHES, Name};
+use crate::model::DAY;
+use crate::model::summary::ahead::{Ahead, horizon};
+use crate::model::summary::{DAYS_MAX, HOUR, Progress, day_of};
+use crate::provider::database::Home;
+use crate::provider::database::notes::{Watches, put};
+
+/// The inputs of a pass.
+#[derive(Clone, Copy)]
+pub(in crate::provider) struct Pass<'a> {
+    /// The address of the store, which is empty for the database.
+    pub(in crate::provider) store: &'a str,
+    pub(in crate::provider) now: i64,
+    /// Readings before this time are due.
+    pub(in crate::provider) readings: i64,
+    pub(in crate::provider) summaries: i64,
+}
+
+impl Keeper {
+    /// Brings the summaries up to date, then deletes what is due. Homes that the database lacks are spared.
+    pub(in crate::provider) async fn pass(&self, pass: Pass<'_>) -> Result<(), Problem> {
+        let (present, mut homes) = (self.store.homes().await?, self.database.homes().await?);
+        homes.retain(|home| present.contains(&home.id));
+        let (mut ready, mut behind, mut failures) = (BTreeSet::new(), Vec::new(), Vec::new());
+        for home in &homes {
+            let cursor = self.store.cursor(&home.id).await?;
+            let ends = self.store.ends(&home.id).await?;
+            // The last hour stays open, so that a small step of a clock needs no collector to notice it.
+            let summarised = self.summarise(home, &ends, pass.readings.max(pass.now - HOUR)).await;
+            // A full disk must not stop the deletion of readings that earlier passes have added.
+            if summarised.is_err()
+                && let Err(problem) = self.summarise(home, &ends, pass.readings).await
+            {
+                failures.push((&home.name, problem));
+                continue;
+            }
+            failures.extend(self.expire(home, pass).await.err().map(|problem| (&home.name, problem)));
+            if ends.values().any(|end| *end > pass.readings) {
+                ready.insert(home.id.clone());
+            } else {
+                behind.push((home.id.as_str(), cursor));
+            }
+        }
+        if let Some((home, Problem { detail, .. })) = failures.first() {
+            warn!("old history of {} homes stays until the next pass, such as of {home}: {detail}", failures.len());
+        }
+        // A module that is catching up may have sent more readings that are already due.
+        for group in behind.chunks(GROUP_BATCHES) {
+            let cursors = self.store.cursors(&Vec::from_iter(group.iter().map(|(id, _)| *id))).await?;
+            ready.extend(group.iter().zip(cursors).filter(|(old, new)| old.1 == *new).map(|(old, _)| old.0.to_owned()));
+        }
+        self.store.prune(pass.readings, &(&self.store.homes().await? - &ready)).await
+    }
+
+    async fn expire(&self, home: &Home, pass: Pass<'_>) -> Result<(), Problem> {
+        let all = self.store.progress(&home.id, None).await?;
+        for (name, base) in all.iter().filter(|(_, it)| it.damaged.is_some()) {
+            let summaries = self.reader(home, name).load(base.clone(), Vec::new(), 0).await?;
+            self.commit(home, &[Update::new(name, base.clone(), summaries, Vec::new())]).await?;
+        }
+        let summarised = all.values().map(|it| it.until).max().unwrap_or(0);
+        self.expire_summaries(home, all, pass.summaries).await?;
+        let mut watches: Watches = self.database.note(home).await?.unwrap_or_default();
+        let ahead = watches.0.entry(pass.store.to_owned()).or_default();
+        let before = ahead.clone();
+        ahead.look(pass.now, self.store.end(&home.id, horizon(pass.now)).await?.unwrap_or(0), summarised);
+        self.expire_ahead(home, ahead, pass).await?;
+        if *ahead == before { Ok(()) } else { self.database.commit(vec![put(home, &watches)]).await }
+    }
+
+    /// Deletes summaries before a time, but at most a day of the oldest, in case the clock has jumped.
+    async fn expire_summaries(&self, home: &Home, all: BTreeMap<Name, Progress>, before: i64) -> Result<(), Problem> {
+        let Some(oldest) = all.values().filter_map(|it| it.oldest).min().filter(|&oldest| oldest < before) else {
+            return Ok(());
+        };
+        let before = before.min(oldest + DAY);
+        if oldest < day_of(before) {
+            self.store.delete_days(&home.id, day_of(before)).await?;
+        }
+        let due = Vec::from_iter(all.into_iter().filter(|(_, it)| it.oldest.is_some_and(|oldest| oldest < before)));
+        for group in due.chunks(POINTS_MAX) {
+            let mut updates = Vec::new();
+            for (name, base) in group {
+                let days = day_of(before)..i64::MAX;
+                let mut summaries = self.reader(home, name).load(base.clone(), vec![days], 2).await?;
+                summaries.expire(before);
+                updates.push(Update::new(name, base.clone(), summaries, Vec::new()));
+            }
+            self.commit(home, &updates).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the history that has been far ahead for as long as it is kept.
+    async fn expire_ahead(&self, home: &Home, ahead: &mut Ahead, pass: Pass<'_>) -> Result<(), Problem> {
+        if let Some(watch) = ahead.readings.as_mut().filter(|it| it.tally.is_none()) {
+            watch.tally = Some(self.store.count(&home.id, watch.range.clone()).await?.readings);
+        }
+        if let Some(watch) = ahead.readings.take_if(|it| it.age >= pass.now - pass.readings) {
+            // With new readings in the range, its time starts again.
+            let count = self.store.count(&home.id, watch.range.clone()).await?.readings;
+            if Some(count) <= watch.tally {
+                let mut ends = self.store.ends(&home.id).await?;
+                ends.retain(|_, end| *end > watch.range.start);
+                self.summarise(home, &ends, watch.range.end).await?;
+                self.store.delete_readings(&home.id, watch.range).await?;
+                info!("deleted {count} readings of the home {} that were dated far ahead", home.name);
+            }
+        }
+        if let Some(watch) = ahead.summaries.as_ref().filter(|it| it.age >= pass.now - pass.summaries)
+            && self.store.count(&home.id, watch.range.clone()).await?.readings == 0
+        {
+            self.discard(home, &watch.range).await?;
+            ahead.summaries = None;
+        }
+        Ok(())
+    }
+
+    async fn discard(&self, home: &Home, range: &Range<i64>) -> Result<(), Problem> {
+        for (name, base) in self.store.progress(&home.id, None).await? {
+            let mut is_done = base.until <= range.start;
+            while !is_done {
+                let mut summaries = self.reader(home, &name).load(base.clone(), vec![range.clone()], DAYS_MAX).await?;
+                is_done = summaries.discard(range);
+                self.commit(home, &[Update::new(&name, base.clone(), summaries, Vec::new())]).await?;
+            }
+        }
+        Ok(())
+    }
+}

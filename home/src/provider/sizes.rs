@@ -1,0 +1,66 @@
+//! Counts the history of homes in the background, so that their list needs no store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use gossip_node::http::Problem;
+use tokio::time::{Instant, sleep};
+
+use super::context::Context;
+use super::database::notes::{Size, put};
+use super::series::Cursor;
+use crate::clock;
+use crate::keep::Keep;
+use crate::model::DAY;
+use crate::model::summary::HOUR;
+
+/// Time after which a round starts no further count.
+const ROUND: Duration = Duration::from_secs(1);
+
+/// A pause is this many times as long as its round, within the limits below.
+const REST: u32 = 20;
+const PAUSES: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(300)];
+
+pub(super) async fn run(context: Arc<Context>, keep: Keep, region: String) {
+    let mut spent = Duration::ZERO;
+    loop {
+        sleep((spent * REST).clamp(PAUSES[0], PAUSES[1])).await;
+        let start = Instant::now();
+        // Failures are logged where they occur.
+        let _ = round(&context, &region, keep.readings().min(HOUR)).await;
+        spent = start.elapsed();
+    }
+}
+
+/// Counts the homes whose sizes are most outdated. That of a silent home holds for a `lifetime`.
+async fn round(context: &Context, region: &str, lifetime: i64) -> Result<(), Problem> {
+    let (database, store, now) = (&context.database, &context.shard(region)?.store, clock::now().wall);
+    let (mut homes, sizes, mut due) = (database.homes().await?, database.notes::<Size>().await?, Vec::new());
+    homes.retain(|home| home.region == region && !home.password_hash.is_empty());
+    for group in homes.chunks(200) {
+        let cursors = store.cursors(&Vec::from_iter(group.iter().map(|home| home.id.as_str()))).await?;
+        for (home, cursor) in group.iter().zip(cursors) {
+            let size = sizes.get(&home.id);
+            if size.is_none_or(|size| size.cursor != cursor || (now - size.at).abs() >= lifetime) {
+                due.push((size.map_or(f64::MAX, |size| urgency(size, cursor.as_ref(), now)), home, cursor));
+            }
+        }
+    }
+    due.sort_by(|one, other| one.0.total_cmp(&other.0));
+    let (end, mut notes) = (Instant::now() + ROUND, Vec::new());
+    while let Some((_, home, cursor)) = due.pop().filter(|_| notes.len() < 500 && Instant::now() < end) {
+        let at = clock::now().wall;
+        if let Ok(count) = store.count(&home.id, 0..i64::MAX).await {
+            notes.push((&home.id, put(home, &Size { readings: count.readings, bytes: count.bytes, at, cursor })));
+        }
+    }
+    // Replicas must lock rows in one order.
+    notes.sort_by_key(|&(id, _)| id);
+    database.0.for_history().write(notes.into_iter().map(|(_, note)| note).collect()).await.map(drop)
+}
+
+/// A history that has doubled is as urgent as one that was counted a day ago.
+fn urgency(size: &Size, cursor: Option<&Cursor>, now: i64) -> f64 {
+    let [before, after] = [size.cursor.as_ref(), cursor].map(|cursor| cursor.map_or(0, |(_, last)| *last));
+    after.abs_diff(before) as f64 / (size.readings + 1000) as f64 + now.abs_diff(size.at) as f64 / DAY as f64
+}

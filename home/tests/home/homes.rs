@@ -1,0 +1,161 @@
+//! The operator's command and the routes for history. `checks/provider/homes.py` has the other engines.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+
+use rusqlite::Connection;
+use serde_json::{Value, json};
+
+use crate::support::house::{LEVEL, POWER, switch_on};
+use crate::support::process::{Outcome, Process, program, run};
+use crate::support::provider::{Household, Provider};
+use crate::support::relay::{Relay, Route};
+use crate::support::{assert_fits, becomes, column, items};
+
+fn homes(provider: &Provider, arguments: &str) -> Outcome {
+    run(program().arg("homes").args(arguments.split_whitespace()).arg("--data=.").current_dir(&provider.folder))
+}
+
+fn list(provider: &Provider, arguments: &str) -> Value {
+    homes(provider, &format!("--json {arguments}")).success().parse().unwrap()
+}
+
+fn edit(provider: &Provider, sql: &str) {
+    Connection::open(provider.folder.path().join("provider.db")).unwrap().execute_batch(sql).unwrap();
+}
+
+/// Returns a provider with the home `b`, which has three readings.
+fn used() -> (Provider, Household) {
+    let provider = Provider::start();
+    let mut home = provider.join("b");
+    home.devices.levels("b-meter", [1, 2, 4]);
+    becomes(&json!([1, 2, 4]), || provider.api(&home.module).history("b-meter", LEVEL));
+    (provider, home)
+}
+
+#[test]
+fn the_command_adds_lists_suspends_and_deletes() {
+    let (provider, _home) = used();
+    let token = homes(&provider, "add a").success();
+    assert!(token.starts_with("home1_") && token != homes(&provider, "token a").success());
+    homes(&provider, "add a").failure(1, "a home has this name");
+    homes(&provider, "token a/../b").failure(2, "use 1 to 64");
+    homes(&provider, "--key=wrong").failure(1, "status 401");
+    let sizes = json!([{ "name": "b", "size": { "readings": 3 } }, { "name": "a", "size": { "readings": 0 } }]);
+    becomes(&sizes, || list(&provider, "list --sort size"));
+    for (verb, state) in [("suspend", "suspended"), ("resume", "offline")] {
+        homes(&provider, &format!("{verb} a")).success();
+        assert!(homes(&provider, "").success().contains(&format!("\na     default  {state}")));
+    }
+    homes(&provider, "delete b").failure(2, "--yes");
+    homes(&provider, "delete b --yes --device=").failure(1, "name the id");
+    homes(&provider, "delete b --yes").success();
+    assert_eq!(column(&list(&provider, ""), "name"), json!(["a"]));
+    assert!(!provider.has_on_disk("size/b."));
+}
+
+#[test]
+fn only_the_operator_reaches_the_routes() {
+    let (provider, home) = used();
+    for (method, route) in [("GET", "export"), ("POST", "resync"), ("POST", "move"), ("DELETE", "history?device=d")] {
+        assert_eq!(provider.api(&home.module).status(method, &format!("/api/homes/b/{route}")), 403);
+    }
+}
+
+#[test]
+fn an_export_has_everything_but_secrets() {
+    let (provider, home) = used();
+    let (api, closed) = (provider.api(&home.module), Relay::start(Route::Close));
+    let channel = json!({ "ntfy": format!("http://{}/secret", closed.address), "token": "secret" });
+    api.expect(201, "PUT", "/api/channels/phone", &channel);
+    switch_on(&api, "c1", "b-lamp");
+    homes(&provider, "export b b.jsonl").success();
+    homes(&provider, "export b b.jsonl").failure(1, "the file exists");
+    let text = fs::read_to_string(provider.folder.path().join("b.jsonl")).unwrap();
+    let expected = json!([
+        { "type": "home", "version": 1, "name": "b" },
+        { "type": "settings", "keys": [{ "name": "owner" }], "channels": { "phone": { "kind": "ntfy" } } },
+        { "type": "descriptions", "devices": { "b-lamp": { POWER: {} } } },
+        { "type": "commands", "commands": [{ "id": "c1" }] },
+        { "type": "readings", "device": "b-meter", "readings": api.readings("b-meter", LEVEL) },
+        { "type": "end", "readings": 3, "commands": 1 },
+    ]);
+    assert_fits(&text.lines().map(|line| line.parse::<Value>().unwrap()).collect(), &expected);
+    assert!(!text.contains("secret") && !text.contains(&server_base::secret::hash(api.key.as_ref().unwrap())));
+}
+
+#[test]
+fn a_truncated_export_leaves_no_file() {
+    let (folder, server) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = format!("--url=http://{}", server.local_addr().unwrap());
+    let command =
+        Process::start(program().args(["homes", "export", "a", "file", "--key=k", &url]).current_dir(&folder));
+    let (mut socket, _) = server.accept().unwrap();
+    BufReader::new(&socket).lines().find(|line| line.as_ref().unwrap().is_empty());
+    socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{}\n").unwrap();
+    command.finish().failure(1, "incomplete");
+    assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
+}
+
+#[test]
+fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
+    let (provider, mut home) = used();
+    let api = provider.api(&home.module);
+    home.devices.meter("other");
+    home.devices.levels("other", [7]);
+    api.await_point("other", LEVEL, &json!({ "value": 7 }));
+    becomes(&json!([7]), || api.history("other", LEVEL));
+    homes(&provider, "delete b --device b-meter --yes").success();
+    homes(&provider, "delete b --device b-meter --yes").failure(1, "status 404");
+    home.devices.levels("b-meter", [8, 16]);
+    becomes(&json!([8, 16]), || api.history("b-meter", LEVEL));
+    assert_fits(&api.history("other", LEVEL), &json!([7]));
+    for loss in ["UPDATE home_homes SET catalog = '{}'", "DELETE FROM home_readings WHERE number = 2"] {
+        edit(&provider, loss);
+        homes(&provider, "resync b").success();
+        becomes(&json!([1, 2, 4, 8, 16]), || api.history("b-meter", LEVEL));
+        api.await_point("b-meter", LEVEL, &json!({ "value": 16 }));
+    }
+    home.devices.levels("b-meter", [32]);
+    becomes(&json!([1, 2, 4, 8, 16, 32]), || api.history("b-meter", LEVEL));
+    let periods = &api.get(&format!("/api/consumption?device=b-meter&point={LEVEL}"))["periods"];
+    assert_eq!(items(periods).iter().filter_map(|it| it["amount"].as_f64()).sum::<f64>(), 31.0);
+}
+
+#[test]
+fn a_home_leaves_a_retired_region_only_on_request() {
+    let ((mut provider, _home), closed) = (used(), Relay::start(Route::Close));
+    provider.restart(&[&format!("--series=eu=http://{}/home", closed.address)]);
+    homes(&provider, "move b eu").failure(1, "InfluxDB");
+    homes(&provider, "move b moon").failure(1, "use one of");
+    assert_fits(&list(&provider, ""), &json!([{ "region": "default", "moving_to": null }]));
+    homes(&provider, "add c --region eu").success();
+    homes(&provider, "add d --region eu").success();
+    provider.restart(&[]);
+    homes(&provider, "move c default").failure(1, "--without-history");
+    homes(&provider, "move c default --without-history").success();
+    homes(&provider, "delete c --yes").failure(1, "--retire region:eu");
+    homes(&provider, "delete d --yes --retire region:eu").success();
+    homes(&provider, "delete c --yes").success();
+}
+
+#[test]
+fn restore_takes_postgres_only_from_its_flag() {
+    let ((provider, home), folder, closed) = (used(), tempfile::tempdir().unwrap(), Relay::start(Route::Close));
+    let url = format!("postgres://u:secret@{}/d", closed.address);
+    let call =
+        |arguments: &[&str]| run(program().args(arguments).current_dir(&folder).env("HEARSAY_HOME_DATABASE", &url));
+    call(&["backup", "provider", "--data", provider.folder.path().to_str().unwrap()]).success();
+    call(&["backup", "module", "--data", home.module.data().to_str().unwrap()]).success();
+    call(&["restore", "module", "--database", &url]).failure(1, "a module's backup");
+    call(&["restore", "provider", "--database="]).failure(2, "invalid --database");
+    let refused = call(&["restore", "provider", "--database"]);
+    refused.failure(1, "PostgreSQL");
+    assert!(!refused.stderr.contains("secret"));
+    call(&["restore", "provider"]).success();
+    assert!(folder.path().join("hearsay-home/provider.db").exists());
+    let newer = "INSERT INTO home_versions VALUES ('later', 1)";
+    Connection::open(folder.path().join("provider")).unwrap().execute_batch(newer).unwrap();
+    call(&["restore", "provider", "--database"]).failure(1, "use a newer");
+}
