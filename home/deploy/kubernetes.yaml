@@ -5,9 +5,13 @@ kind: List
 items:
   - apiVersion: apps/v1
     kind: Deployment
-    metadata: {name: hearsay-home-gateway}
+    metadata: {name: hearsay-home-gateway, labels: &app {app: hearsay-home}}
     spec:
       replicas: 2
+      strategy: &strategy
+        rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+      # Gateways and balancers learn of a new pod before an old one goes.
+      minReadySeconds: 5
       selector:
         matchLabels: &gateway {app: hearsay-home, role: gateway}
       template:
@@ -15,6 +19,8 @@ items:
         spec: &pod
           automountServiceAccountToken: false
           enableServiceLinks: false
+          # More than --drain-delay and the 20 seconds that a process may take after it.
+          terminationGracePeriodSeconds: 40
           securityContext: &user
             runAsNonRoot: true
             runAsUser: 65534
@@ -26,7 +32,7 @@ items:
               maxSkew: 1
               whenUnsatisfiable: ScheduleAnyway
               labelSelector: {matchLabels: {app: hearsay-home}}
-              matchLabelKeys: [role]
+              matchLabelKeys: [role, pod-template-hash]
           containers:
             - name: provider
               image: hearsay-home
@@ -38,6 +44,10 @@ items:
                 - --internal=$(POD_IP):7492
                 - --join=hearsay-home-gossip:7492
                 - --keyring=/secrets/keyring
+                - --metrics=0.0.0.0:7493
+                - --drain-delay=10s
+              ports:
+                - {name: metrics, containerPort: 7493}
               env:
                 - name: ROLE
                   valueFrom: {fieldRef: {fieldPath: "metadata.labels['role']"}}
@@ -55,17 +65,19 @@ items:
                   valueFrom: {secretKeyRef: {name: hearsay-home, key: cache}}
                 - name: HEARSAY_HOME_UPLINK
                   valueFrom: {secretKeyRef: {name: hearsay-home, key: uplink}}
+              # No probe uses /health: all pods share the engines, so all would fail together.
               readinessProbe:
-                httpGet: {scheme: HTTPS, port: 7490, path: /health}
-                periodSeconds: 5
-                timeoutSeconds: 5
-              # Not /health, since a restart does not repair an engine.
-              livenessProbe:
-                tcpSocket: {port: 7490}
-              # A process listens only after it has prepared the database.
-              startupProbe:
-                tcpSocket: {port: 7490}
+                httpGet: &ready {port: metrics, path: /ready}
                 periodSeconds: 2
+                timeoutSeconds: 5
+              livenessProbe:
+                httpGet: *ready
+                timeoutSeconds: 5
+              # A process is ready only after it has prepared the database.
+              startupProbe:
+                httpGet: *ready
+                periodSeconds: 2
+                timeoutSeconds: 5
                 failureThreshold: 150
               resources:
                 requests: {cpu: 50m, memory: 64Mi}
@@ -86,9 +98,11 @@ items:
 
   - apiVersion: apps/v1
     kind: Deployment
-    metadata: {name: hearsay-home-registry}
+    metadata: {name: hearsay-home-registry, labels: *app}
     spec:
       replicas: 2
+      strategy: *strategy
+      minReadySeconds: 5
       selector:
         matchLabels: &registry {app: hearsay-home, role: registry}
       template:
@@ -97,9 +111,11 @@ items:
 
   - apiVersion: apps/v1
     kind: Deployment
-    metadata: {name: hearsay-home-commander}
+    metadata: {name: hearsay-home-commander, labels: *app}
     spec:
       replicas: 2
+      strategy: *strategy
+      minReadySeconds: 5
       selector:
         matchLabels: &commander {app: hearsay-home, role: commander}
       template:
@@ -108,9 +124,11 @@ items:
 
   - apiVersion: apps/v1
     kind: Deployment
-    metadata: {name: hearsay-home-telemetry}
+    metadata: {name: hearsay-home-telemetry, labels: *app}
     spec:
       replicas: 2
+      strategy: *strategy
+      minReadySeconds: 5
       selector:
         matchLabels: &telemetry {app: hearsay-home, role: telemetry}
       template:
@@ -119,21 +137,48 @@ items:
 
   - apiVersion: apps/v1
     kind: Deployment
-    metadata: {name: hearsay-home-collector}
+    metadata: {name: hearsay-home-collector, labels: *app}
     spec:
       replicas: 2
+      strategy: *strategy
+      minReadySeconds: 5
       selector:
         matchLabels: &collector {app: hearsay-home, role: collector}
       template:
         metadata: {labels: *collector}
         spec: *pod
 
+  - apiVersion: policy/v1
+    kind: PodDisruptionBudget
+    metadata: {name: hearsay-home-gateway}
+    spec: {maxUnavailable: 1, unhealthyPodEvictionPolicy: AlwaysAllow, selector: {matchLabels: *gateway}}
+
+  - apiVersion: policy/v1
+    kind: PodDisruptionBudget
+    metadata: {name: hearsay-home-registry}
+    spec: {maxUnavailable: 1, unhealthyPodEvictionPolicy: AlwaysAllow, selector: {matchLabels: *registry}}
+
+  - apiVersion: policy/v1
+    kind: PodDisruptionBudget
+    metadata: {name: hearsay-home-commander}
+    spec: {maxUnavailable: 1, unhealthyPodEvictionPolicy: AlwaysAllow, selector: {matchLabels: *commander}}
+
+  - apiVersion: policy/v1
+    kind: PodDisruptionBudget
+    metadata: {name: hearsay-home-telemetry}
+    spec: {maxUnavailable: 1, unhealthyPodEvictionPolicy: AlwaysAllow, selector: {matchLabels: *telemetry}}
+
+  - apiVersion: policy/v1
+    kind: PodDisruptionBudget
+    metadata: {name: hearsay-home-collector}
+    spec: {maxUnavailable: 1, unhealthyPodEvictionPolicy: AlwaysAllow, selector: {matchLabels: *collector}}
+
   - apiVersion: v1
     kind: Service
     metadata: {name: hearsay-home-gossip}
     spec:
       clusterIP: None
-      # A gateway becomes ready only after it has found a commander through this name.
+      # Pods join each other through this name before they are ready.
       publishNotReadyAddresses: true
       selector: {app: hearsay-home}
       ports:
