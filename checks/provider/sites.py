@@ -11,41 +11,33 @@ import os
 import re
 import shutil
 import ssl
-import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
 from home.scene import POWER, Module, make_certificate
-from lib.harness import Process, Scene, equal, expect, main, run, until
+from lib.harness import Scene, equal, expect, main, run, until
+from lib.machines import HOSTS, HUB, Machine, isolate, network
+from provider.clusters import DEPLOY, ENCODED_PASSWORD, PASSWORD, start_nats
 from provider.engines import Influx, Postgres
 from provider.roles import PATIENCE, Home, Provider, Replica, Single, add_home, flowing, is_healthy, works
 
-DEPLOY = Path(__file__).resolve().parents[2] / "home/deploy"
-# The sites have the addresses of haproxy.cfg. Modules, HAProxy and the stores are outside them, at HUB.
-HOSTS, HUB = ["10.0.0.1", "10.0.0.2", "10.0.0.3"], "10.0.0.254"
 FAILOVER_MAX = 45
-PASSWORD, ENCODED_PASSWORD = "p@ss/w%rd", "p%40ss%2Fw%25rd"
 
 
 class Database(Postgres):
-    """A PostgreSQL that the sites reach at `shared`, with a password. With a primary, it is its standby."""
+    """A PostgreSQL outside the sites, which reach it at `shared`, with a password."""
 
-    def __init__(self, scene: Scene, primary: Postgres | None = None) -> None:
-        self.primary = primary
+    def __init__(self, scene: Scene) -> None:
         super().__init__(scene)
         self.shared = f"postgres://hearsay:{ENCODED_PASSWORD}@{HUB}:{self.port}"
-        if not primary:
-            self.sql(f"ALTER ROLE hearsay PASSWORD '{PASSWORD}'")
+        self.sql(f"ALTER ROLE hearsay PASSWORD '{PASSWORD}'")
+        for name in ("home", "eu"):
+            self.sql(f"CREATE DATABASE {name}")
 
     def prepare(self) -> list[object]:
         command = super().prepare()
-        if self.primary:
-            shutil.rmtree(self.folder)
-            flags = "--write-recovery-conf --checkpoint fast --no-sync".split()
-            run("pg_basebackup", *flags, "--dbname", self.primary.url, "--pgdata", self.folder)
-            run("chown", "-R", "nobody", self.folder)
         with (self.folder / "pg_hba.conf").open("a") as rules:
             rules.write("host all all 10.0.0.0/24 scram-sha-256\n")
         return [*command, f"--listen_addresses=127.0.0.1,{HUB}"]
@@ -66,74 +58,47 @@ class Endpoint(Replica):
 
 
 class Site(Endpoint):
-    """A namespace with a Valkey, a node of NATS, and a provider with all roles."""
+    """A machine with a Valkey, a node of NATS, and a provider with all roles."""
 
-    def __init__(self, sites: "Sites", host: str) -> None:
-        super().__init__(host, sites.authority)
-        self.sites, self.scene, self.name = sites, sites.scene, f"site{host[-1]}"
-        self.data = self.scene.folder / self.name
-        # The namespace has no name, and ends with its processes.
-        holder = self.scene.spawn("namespace", "unshare", "--net", "sh", "-c", "echo && exec sleep infinity")
-        expect(holder.line(), "cannot create a namespace")
-        self.inside = ["nsenter", f"--net=/proc/{holder.child.pid}/ns/net"]
-        mac = f"02:00:00:00:00:0{host[-1]}"
-        run(*f"ip link add {self.name} type veth peer name eth0 address {mac} netns {holder.child.pid}".split())
-        self.scene.callback(run, "ip", "link", "delete", self.name)
-        run(*f"ip link set {self.name} master hub up".split())
-        # A failed ARP request would tell modules that the site is gone.
-        run(*f"ip neighbour replace {host} lladdr {mac} dev hub nud permanent".split())
-        run(*self.inside, "sh", "-ec", f"ip link set lo up; ip address add {host}/24 dev eth0; ip link set eth0 up")
-        routes = ",".join(f"nats://{other}:6222" for other in HOSTS if other != host)
-        cluster = ["--cluster_name", "home", "--cluster", f"nats://{host}:6222", "--routes", routes]
-        self.engines = [
-            self.serve("nats", 4222, "nats-server", "-a", host, *cluster),
-            self.serve("valkey", 6379, "valkey-server", "--bind", "127.0.0.1", "--save", "", "--loglevel", "warning"),
-        ]
+    def __init__(self, sites: "Sites", machine: Machine) -> None:
+        super().__init__(machine.host, sites.authority)
+        self.sites, self.scene, self.machine, self.name = sites, sites.scene, machine, machine.name
+        self.data, self.inside = self.scene.folder / self.name, machine.inside
+        self.boot()
+
+    def boot(self) -> None:
+        start_nats(self.machine)
+        self.machine.serve("valkey", 6379, "valkey-server", "--bind", "127.0.0.1", "--save", "")
         self.start()
-
-    def serve(self, name: str, port: int, *command: object) -> Process:
-        process = self.scene.spawn(f"{self.name}-{name}", *self.inside, *command)
-        until(lambda: bool(self.sockets("listening", port)), True, f"{name} listens at {self.name}", PATIENCE)
-        return process
-
-    def sockets(self, state: str, port: int) -> int:
-        return len(run(*self.inside, "ss", "-Htn", "state", state, f"sport = :{port}").splitlines())
 
     def start(self) -> None:
         flags = [*self.sites.flags, "--site", self.name, "--data", self.data, "--cache", "redis://127.0.0.1:6379"]
         flags += ["--nats", f"nats://{self.host}:4222"]
         self.launch([*self.inside, self.scene.program, "provider", *flags], "operator-key", self.sites.stores)
+        self.machine.processes.append(self.process)
         is_healthy(self)
 
-    def vanish(self) -> None:
-        """Drops all packets first, so that no peer learns of the end of the processes."""
-        run("ip", "link", "set", self.name, "down")
-        self.process.kill()
-        for engine in self.engines:
-            engine.child.kill()
+    def modules(self) -> int:
+        return self.machine.sockets("established", 8883)
 
 
 class Sites(Provider):
-    """Three sites. The region `default` is in the database `home`, and `eu` in the database `eu`."""
+    """A site on each machine. Modules and HAProxy are outside them."""
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: Scene, machines: list[Machine], database_url: str, eu_url: str) -> None:
         self.scene = scene
-        run(*"ip link add hub address 02:00:00:00:00:fe type bridge".split())
-        scene.callback(run, "ip", "link", "delete", "hub")
-        run("sh", "-ec", f"ip address add {HUB}/24 dev hub; ip link set hub up")
-        self.use(Database(scene))
-        for name in ("home", "eu"):
-            self.database.sql(f"CREATE DATABASE {name}")
+        self.stores = {"HEARSAY_HOME_DATABASE": database_url, "HEARSAY_HOME_SERIES": f"eu={eu_url}"}
         names = ",".join(f"IP:{host}" for host in [*HOSTS, HUB])
         self.authority, certificate, key = make_certificate(scene, "provider", names)
         self.flags = ["--certificate", certificate, "--certificate-key", key]
         self.flags += [f"--uplink=mqtts://{host}:8883" for host in HOSTS]
-        self.all = [Site(self, host) for host in HOSTS]
+        self.all = [Site(self, machine) for machine in machines]
         self.gateway = self.all[0]
 
-    def use(self, database: Database) -> None:
-        self.database, url = database, database.shared
-        self.stores = {"HEARSAY_HOME_DATABASE": f"{url}/home", "HEARSAY_HOME_SERIES": f"eu={url}/eu"}
+
+def on_one_database(scene: Scene) -> tuple[Sites, Database]:
+    machines, database = network(scene), Database(scene)
+    return Sites(scene, machines, f"{database.shared}/home", f"{database.shared}/eu"), database
 
 
 def served(homes: list[Home], endpoints: Sequence[Endpoint]) -> None:
@@ -155,7 +120,7 @@ def balanced(sites: Sites, proxy: Endpoint, home: Home) -> None:
 
 def lost_site(scene: Scene) -> None:
     """the modules of a lost site move to another one without a gap, and HAProxy serves REST and gRPC"""
-    sites = Sites(scene)
+    sites, _ = on_one_database(scene)
     homes = [*sites.homes(), Home(sites, "third", "default")]
     haproxy = scene.spawn("haproxy", "haproxy", "-db", "-f", DEPLOY / "haproxy.cfg")
     until(lambda: bool(run("ss", "-Htln", "sport = :7491")), True, "HAProxy listens")
@@ -163,8 +128,8 @@ def lost_site(scene: Scene) -> None:
     served(homes, sites.all)
     balanced(sites, proxy, homes[0])
 
-    lost = max(sites.all, key=lambda site: site.sockets("established", 8883))
-    others, moving = [site for site in sites.all if site is not lost], lost.sockets("established", 8883)
+    lost = max(sites.all, key=Site.modules)
+    others, moving = [site for site in sites.all if site is not lost], lost.modules()
     expect(moving, "no site has a module")
     # HAProxy gives each of these streams to the site that has the fewest.
     connections = [proxy.send("GET", "/api/stream", key=homes[0].module.key) for _ in HOSTS]
@@ -175,7 +140,7 @@ def lost_site(scene: Scene) -> None:
     with flowing(homes):
         time.sleep(2)
         start = time.monotonic()
-        lost.vanish()
+        lost.machine.vanish()
         for home in homes:
             home.plug.report(-1234.5)
         for home in homes:
@@ -183,12 +148,11 @@ def lost_site(scene: Scene) -> None:
         seconds = time.monotonic() - start
         print(f"   {moving} of {len(homes)} modules moved; all new values arrived after {seconds:.1f} s", flush=True)
         expect(seconds <= FAILOVER_MAX, f"the modules took more than {FAILOVER_MAX} s")
-        equal(sum(site.sockets("established", 8883) for site in others), len(homes), "modules at the other sites")
+        equal(sum(site.modules() for site in others), len(homes), "modules at the other sites")
     served(homes, others)
 
-    name = "abc"[HOSTS.index(lost.host)]
     for api in ("rest", "grpc"):
-        expect(f"{api}/{name} is DOWN" in haproxy.log.read_text(), f"HAProxy has not noticed the loss for {api}")
+        expect(f"{api}/{lost.name} is DOWN" in haproxy.log.read_text(), f"HAProxy has not noticed the loss for {api}")
     balanced(sites, proxy, homes[0])
     served(homes, [proxy])
     homes[0].plug.report(-6789.5)
@@ -197,21 +161,21 @@ def lost_site(scene: Scene) -> None:
 
 def lost_transaction(scene: Scene) -> None:
     """the locks of a site that is lost within a transaction do not stop the history"""
-    sites = Sites(scene)
+    sites, database = on_one_database(scene)
     home = Home(sites, "first", "eu")
     home.recovers()
-    lost = max(sites.all, key=lambda site: site.sockets("established", 8883))
+    lost = max(sites.all, key=Site.modules)
     home.gateway = next(site for site in sites.all if site is not lost)
     sessions = "SELECT count(*) FROM pg_stat_activity WHERE "
     # This lock holds the site's next transaction open until the site is gone.
     lock = "BEGIN; LOCK home_cursors IN EXCLUSIVE MODE; SELECT pg_sleep(600)"
-    scene.spawn("lock", "psql", f"{sites.database.shared}/eu", "-c", lock)
-    until(lambda: sites.database.sql(f"{sessions} wait_event = 'PgSleep'"), "1", "the lock is held")
+    scene.spawn("lock", "psql", f"{database.shared}/eu", "-c", lock)
+    until(lambda: database.sql(f"{sessions} wait_event = 'PgSleep'"), "1", "the lock is held")
     home.plug.report(-1)
     waiting = f"{sessions} wait_event_type = 'Lock' AND client_addr = '{lost.host}'"
-    until(lambda: sites.database.sql(waiting), "1", "the site waits for the lock")
-    lost.vanish()
-    sites.database.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+    until(lambda: database.sql(waiting), "1", "the site waits for the lock")
+    lost.machine.vanish()
+    database.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
     home.recovers()
 
 
@@ -228,13 +192,13 @@ def carries(stream: http.client.HTTPResponse, text: bytes) -> bool:
 
 def restored(scene: Scene) -> None:
     """after a restore from another site, old tokens work and modules refill the later readings"""
-    sites = Sites(scene)
+    sites, database = on_one_database(scene)
     homes = sites.homes()
     for home in homes:
         home.recovers()
     (away := scene.folder / "away").mkdir()
-    sites.all[2].serve("rclone", 8080, "rclone", "serve", "webdav", "--addr", f"{HOSTS[2]}:8080", away)
-    remote = {"RCLONE_CONFIG_AWAY_TYPE": "webdav", "RCLONE_CONFIG_AWAY_URL": f"http://{HOSTS[2]}:8080", "NO_PROXY": "*"}
+    sites.all[2].machine.serve("rclone", 8080, "rclone", "serve", "webdav", "--addr", f"{HOSTS[2]}:8080", away)
+    remote = {"RCLONE_CONFIG_AWAY_TYPE": "webdav", "RCLONE_CONFIG_AWAY_URL": f"http://{HOSTS[2]}:8080"}
     backup = run(DEPLOY / "backup.sh", "away:backups", env={**remote, **sites.stores}).strip()
     expect(re.fullmatch(r"away:backups/\d{4}-\d\d-\d\dT\d{6}Z", backup), f"the name of the backup: {backup}")
     for home in homes:
@@ -247,11 +211,11 @@ def restored(scene: Scene) -> None:
         run(*site.inside, "bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/6379; echo FLUSHALL >&3; head -1 <&3 | grep OK")
     run("rclone", "copy", backup, scene.folder / "fetched", env=remote)
     for name, file in (("home", "database.dump"), ("eu", "series-eu.dump")):
-        url = f"{sites.database.shared}/{name}"
+        url = f"{database.shared}/{name}"
         count = ["psql", url, "-Atc", "SELECT count(*) FROM home_readings"]
         before = int(run(*count))
-        sites.database.sql(f"DROP DATABASE {name} WITH (FORCE)")
-        sites.database.sql(f"CREATE DATABASE {name}")
+        database.sql(f"DROP DATABASE {name} WITH (FORCE)")
+        database.sql(f"CREATE DATABASE {name}")
         run("pg_restore", "--exit-on-error", "--no-owner", "--dbname", url, scene.folder / "fetched" / file)
         expect(0 < int(run(*count)) < before, f"{file} must have the earlier readings only")
     for site in sites.all:
@@ -296,35 +260,6 @@ def other_stores(scene: Scene) -> None:
     equal([it.name for it in scene.folder.glob("partial/*-incomplete/*")], ["provider.backup"], "the files")
 
 
-def promoted(scene: Scene) -> None:
-    """after a standby is promoted, modules refill the readings that it had not received"""
-    sites = Sites(scene)
-    primary, standby = sites.database, Database(scene, sites.database)
-    homes = sites.homes()
-    with flowing(homes):
-        for home in homes:
-            home.recovers()
-        position = primary.sql("SELECT pg_current_wal_flush_lsn()")
-        until(lambda: standby.sql(f"SELECT pg_last_wal_replay_lsn() >= '{position}'"), "t", "the standby follows")
-        standby.sql("ALTER SYSTEM SET primary_conninfo = ''")
-        standby.sql("SELECT pg_reload_conf()")
-        until(lambda: primary.sql("SELECT count(*) FROM pg_stat_replication"), "0", "the standby is cut off")
-        for home in homes:
-            home.plug.report(-1)
-            home.equal_history(POWER)
-        primary.end()
-        equal(standby.sql("SELECT pg_promote()"), "t", "the promotion")
-        sites.use(standby)
-        for site in sites.all:
-            site.process.stop()
-            site.start()
-    served(homes, sites.all)
-
-
 if __name__ == "__main__":
-    # The addresses and ports are fixed, so the checks get a network of their own.
-    if not os.environ.get("SITES_ISOLATED"):
-        os.environ["SITES_ISOLATED"] = "1"
-        os.execvp("unshare", ["unshare", "--net", sys.executable, *sys.argv])
-    run("ip", "link", "set", "lo", "up")
-    main(lost_site, lost_transaction, restored, other_stores, promoted)
+    isolate()
+    main(lost_site, lost_transaction, restored, other_stores)
