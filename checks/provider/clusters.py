@@ -145,12 +145,12 @@ class Sentinels:
         return ""
 
     def await_replicas(self) -> None:
-        def known() -> list[tuple[int, int]]:
-            views = [self.ask(it, 26379, "SENTINEL REPLICAS home\r\nSENTINEL SENTINELS home") for it in self.machines]
-            return [(it.count("master-link-status\n$2\nok\n"), it.count("flags\n$8\nsentinel\n")) for it in views]
+        def known() -> list[tuple[int, bool]]:
+            views = [self.ask(it, 26379, "SENTINEL REPLICAS home\r\nSENTINEL CKQUORUM home") for it in self.machines]
+            return [(it.count("master-link-status\n$2\nok\n"), "OK 3 usable" in it) for it in views]
 
         until(lambda: self.ask(self.primary, 6379, "INFO replication").count("state=online"), 2, "the replicas", 90)
-        until(known, [(2, 2)] * len(self.machines), "the replicas and peers that each Sentinel knows", 90)
+        until(known, [(2, True)] * len(self.machines), "the replicas and peers that each Sentinel knows", 90)
 
     def await_promotion(self) -> float:
         others = [machine for machine in self.machines if machine is not self.primary]

@@ -153,7 +153,7 @@ def nats(scene: Scene) -> None:
 
 
 def valkey(scene: Scene) -> None:
-    """Valkey's primary goes silent with the first Sentinel and returns, and then the next primary dies"""
+    """Valkey's primary goes silent with the first Sentinel and returns, the next hands over, and the third dies"""
     sentinels = Sentinels(scene, network(scene))
     flags = ["--database", Postgres(scene).url, "--nats", Nats(scene).url, "--cache", sentinels.url]
     homes = crossed(scene, *flags)
@@ -165,6 +165,11 @@ def valkey(scene: Scene) -> None:
         starts(scene, homes[0], *flags)
         lost.reconnect()
         sentinels.await_replicas()
+        equal(sentinels.ask(lost, 26379, "SENTINEL FAILOVER home"), "+OK\n", "the response to a planned failover")
+        start, promotion = time.monotonic(), sentinels.await_promotion()
+        # The former primary takes writes until Sentinel has made it a replica.
+        sentinels.await_replicas()
+        traffic.recovers("planned failover", start, promotion)
         sentinels.primary.kill()
         traffic.recovers("killed primary", time.monotonic(), sentinels.await_promotion())
 
@@ -196,7 +201,7 @@ def whole_site(scene: Scene) -> None:
         patroni.start_patroni(lost.machine)
         lost.boot()
         patroni.await_standbys()
-        expect(patroni.status(lost.machine, "replica"), "the former primary is not a standby")
+        until(lambda: patroni.status(lost.machine, "replica"), True, "the former primary is a standby")
         print(f"   the site serves and is a standby {time.monotonic() - start:.1f} s after its return")
         traffic.recovers("its return", start)
     served(homes, sites.all)
