@@ -20,7 +20,7 @@ export const STATES = [
   { title: 'Partly deleted', tone: 'failed', applies: home => home.deleting },
   { title: 'Moving', tone: 'paused', applies: home => home.moving_to },
   { title: 'Held back', tone: 'failed', applies: home => !home.suspended && home.connected && home.held },
-  { title: 'Offline', tone: 'failed', applies: home => !home.suspended && home.connected === false && home.last_contact },
+  { title: 'Offline', tone: 'failed', applies: it => !it.suspended && it.connected === false && it.last_contact },
   { title: 'Suspended', tone: 'paused', applies: home => home.suspended },
   { title: 'Unknown', tone: 'unknown', applies: home => home.connected === null },
   { title: 'Connected', tone: 'done', applies: home => home.connected },
