@@ -4,6 +4,7 @@ import contextlib
 import os
 import shutil
 import socket
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -111,6 +112,22 @@ def postgres_url(servers: str, path: str) -> str:
 
 def start_nats(machine: Machine) -> None:
     machine.serve("nats", 4222, "nats-server", "-c", DEPLOY / "nats.conf", env={"ADDRESS": machine.host})
+
+
+def keep_routes_busy(scene: Scene) -> None:
+    """Sends messages between all NATS servers, as many homes would. NATS 2.9 does not ping a route while it sends."""
+    clients, done = [scene.enter_context(socket.create_connection((it, 4222), 5)) for it in HOSTS], threading.Event()
+    for client in clients:
+        client.sendall(b'CONNECT {"verbose":false}\r\nSUB noise 1\r\n')
+
+    def send() -> None:
+        while not done.wait(0.3):
+            for client in clients:
+                with contextlib.suppress(OSError):
+                    client.sendall(b"PONG\r\nPUB noise 0\r\n\r\n")
+
+    threading.Thread(target=send).start()
+    scene.callback(done.set)
 
 
 class Sentinels:

@@ -9,13 +9,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from home.scene import POWER, Module
-from lib.harness import Scene, equal, expect, main, run, until
-from lib.machines import HOSTS, Machine, isolate, network
-from provider.clusters import DEPLOY, Patroni, Sentinels, postgres_url, start_nats
+from lib.harness import Scene, equal, expect, is_listening, main, run, until
+from lib.machines import HOSTS, HUB, Machine, isolate, network
+from provider.clusters import DEPLOY, Patroni, Sentinels, keep_routes_busy, postgres_url, start_nats
 from provider.engines import Nats, Postgres, Valkey
 from provider.recovery import loaded
 from provider.roles import PATIENCE, Home, Single, works
-from provider.sites import Sites, served
+from provider.sites import Endpoint, Sites, served
 
 SERVERS = ",".join(HOSTS)
 
@@ -145,8 +145,13 @@ def nats(scene: Scene) -> None:
         (lost := in_use()).kill()
         traffic.recovers("killed server", time.monotonic())
         start_nats(lost)
+        keep_routes_busy(scene)
+        traffic.works()
         (lost := in_use()).silence()
-        traffic.recovers("silent server", time.monotonic())
+        start = time.monotonic()
+        # Only a share of the messages goes to the silent server, so a short run of successes proves little.
+        time.sleep(25)
+        traffic.recovers("silent server", start)
         starts(scene, homes[0], *flags)
         lost.reconnect()
         traffic.recovers("its return", time.monotonic())
@@ -175,7 +180,7 @@ def valkey(scene: Scene) -> None:
 
 
 def whole_site(scene: Scene) -> None:
-    """a site loses power together with the primary, and returns as a standby"""
+    """a site loses power together with the primary, and returns as a standby; the second home uses HAProxy"""
     machines = network(scene)
     patroni = Patroni(scene, machines, "home", "eu")
     query = "?target_session_attrs=primary&connect_timeout=2"
@@ -189,6 +194,9 @@ def whole_site(scene: Scene) -> None:
         site.start()
         home.gateway = site
         works(home, "/api/devices/plug")
+    scene.background("proxy", "haproxy", "-db", "-f", DEPLOY / "haproxy.cfg")
+    until(lambda: is_listening(7490), True, "HAProxy listens")
+    homes[1].gateway = Endpoint(HUB, sites.authority)
     with loaded(homes) as traffic:
         equal((patroni.primary, lost.modules()), (lost.machine, len(homes)), "the primary, and the site's modules")
         lost.machine.vanish()

@@ -1,6 +1,7 @@
 """Steady commands and readings for homes, and the comparison of what the provider says with what devices received."""
 
 import contextlib
+import http.client
 import itertools
 import threading
 import time
@@ -8,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
+from typing import Any
 
 from home.scene import Entity, Household
 from lib.harness import equal, expect, poll
@@ -44,9 +46,16 @@ class Commands:
         self.household.add("dial", Entity("number", "level", 0, {"min": 0, "max": 1_000_000}))
         works(home, "/api/devices/dial")
 
+    def request(self, number: int, method: str = "GET", order: object = None) -> tuple[int, Any]:
+        """A connection that a proxy closes leaves the outcome unknown, like the status 502."""
+        try:
+            return self.home.remote(f"/api/commands/n{number}", method, order)
+        except (OSError, http.client.HTTPException) as error:
+            return 502, {"detail": repr(error)}
+
     def send(self, number: int) -> Attempt:
         start, order = time.monotonic(), {"device": "dial", "point": "number.level", "value": number}
-        status, content = self.home.remote(f"/api/commands/n{number}", "PUT", order)
+        status, content = self.request(number, "PUT", order)
         result = content.get("state") or content["detail"]
         while result in ("accepted", "sent") and time.monotonic() < start + CONFIRM_MAX:
             time.sleep(0.2)
@@ -54,7 +63,7 @@ class Commands:
         return Attempt(number, start, time.monotonic(), status, result)
 
     def state(self, number: int) -> str:
-        status, content = self.home.remote(f"/api/commands/n{number}")
+        status, content = self.request(number)
         return "absent" if status == 404 else str(content.get("state") or content["detail"])
 
     def finished(self) -> list[Attempt]:
