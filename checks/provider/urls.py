@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks the usual URLs of PostgreSQL beside psql, and those of NATS and Valkey Sentinel."""
 # programs: hearsay-home
-# needs: deb:initdb=postgresql deb:nats-server conda:valkey-server apt:openssl isolated
+# needs: deb:initdb=postgresql deb:nats-server conda:valkey-server apt:openssl namespaces isolated
 # minutes: 2
 
 import base64
@@ -17,7 +17,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from home.scene import make_certificate
-from lib.harness import Scene, equal, expect, free_port, free_ports, is_listening, main, run, until
+from lib.harness import Scene, equal, expect, free_port, free_ports, is_listening, main, relay, run, until
 from provider.engines import Nats, Postgres, Valkey
 from provider.pool import configure, sessions, sql
 from provider.roles import PATIENCE, Home, Single, add_home, names
@@ -86,6 +86,27 @@ def hosts(scene: Scene) -> None:
     sql(standby.url, "SELECT pg_promote()")
     until(lambda: provider.request("POST", "/api/homes", {"name": "second"})[0], 201, "a write", 10)
     until(lambda: sessions(primary), 0, "connections to the former primary")
+
+
+def addresses(scene: Scene) -> None:
+    """the second address of a name is reached, and a deletion knows a store whose URL has gained a host"""
+    postgres, file = Postgres(scene), scene.folder / "hosts"
+    port = relay(scene, "127.0.0.2", postgres.port)
+    scene.enter_context(socket.create_server(("127.0.0.1", port)))
+    file.write_text("127.0.0.1 db\n127.0.0.2 db\n")
+    provider = Single(scene)
+    private = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', file]
+    command = [*private, *provider.command_line]
+
+    def restart(servers: str) -> None:
+        provider.process.stop()
+        provider.launch([*command, f"--series=eu=postgres://hearsay@{servers}/postgres"], "operator-key")
+
+    restart(f"db:{port}")
+    Home(provider, "first", "eu").recovers()
+    restart(f"127.0.0.1:{free_port()},db:{port}")
+    provider.call("DELETE", "/api/homes/first", status=204)
+    equal(sql(postgres.url, "SELECT count(*) FROM home_readings"), "0", "the readings of a deleted home")
 
 
 def certificates(scene: Scene) -> None:
@@ -252,4 +273,4 @@ def sentinel(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(hosts, certificates, nats, sentinel)
+    main(hosts, addresses, certificates, nats, sentinel)

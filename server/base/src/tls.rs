@@ -44,7 +44,7 @@ pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
     let mut config = with_roots(roots)?;
     match (address.options.get("cert"), address.options.get("key")) {
         (Some(certificate), Some(key)) => {
-            Arc::make_mut(&mut config).client_auth_cert_resolver = identity(certificate, key)?
+            Arc::make_mut(&mut config).client_auth_cert_resolver = identity(certificate, key)?;
         }
         (None, None) => {}
         _ => return Err("give both cert=FILE and key=FILE, which may be the same file".to_owned()),

@@ -129,7 +129,7 @@ async fn race<T>(attempts: Vec<(String, impl Future<Output = Result<(T, Fit)>>)>
             Ok(Some((_, Ok(found @ (_, Fit::Best))))) => return Ok(found),
             Ok(Some((_, Ok(found)))) => fallback = fallback.or(Some(found)),
             Ok(Some((name, Err(reason)))) => {
-                reasons.push(if is_alone { reason.0 } else { format!("{name}: {reason}") })
+                reasons.push(if is_alone { reason.0 } else { format!("{name}: {reason}") });
             }
             Ok(None) => return fallback.ok_or_else(|| Failure(reasons.join("; "))),
             Err(_) => {}
