@@ -197,6 +197,34 @@ def index_limits(scene: Scene) -> None:
     noisy.recovers()
 
 
+class CountingPostgres(Postgres):
+    def prepare(self) -> list[object]:
+        return [*super().prepare(), "--shared_preload_libraries=pg_stat_statements"]
+
+
+def plans(scene: Scene) -> None:
+    """a month's chart reads hardly more pages of PostgreSQL with ten times the homes"""
+    url = CountingPostgres(scene).url
+    home = Home(Single(scene, "--database", url), "first", "default")
+    home.start -= 30 * DAY
+    upload(home, counter(range(home.start, home.start + 30 * DAY, HOUR // 2), steps_back=False))
+    psql(url, "CREATE EXTENSION pg_stat_statements")
+    original, pages = psql(url, f"SELECT id FROM home_series WHERE point = '{POWER}'"), []
+    for numbers in ("2, 30", "31, 300"):
+        clone = f"""WITH new AS (
+                INSERT INTO home_series (home, device, point)
+                SELECT 'h.' || n, 'plug', '{POWER}' FROM generate_series({numbers}) AS n RETURNING id
+            ), days AS (
+                INSERT INTO home_summaries SELECT id, day, hours FROM new, home_summaries WHERE series = {original}
+            ) INSERT INTO home_readings SELECT id, at, flag, number FROM new, home_readings WHERE series = {original}"""
+        psql(url, f"{clone}; ANALYZE; SELECT pg_stat_statements_reset()")
+        home.equal_page(home.history_path(**{"from": home.start // HOUR * HOUR}, step=2 * HOUR))
+        used = "SELECT sum(shared_blks_hit + shared_blks_read) FROM pg_stat_statements WHERE query LIKE '%point = $3%'"
+        pages.append(int(psql(url, used)))
+    print(f"pages with 30 and 300 homes: {pages}")
+    expect(pages[1] < 2 * pages[0], "the chart reads the rows of other homes")
+
+
 def restore(scene: Scene) -> None:
     """a provider goes from SQLite to PostgreSQL with all history and the same tokens"""
     postgres, provider, backup = Postgres(scene), Single(scene), scene.folder / "backup"
@@ -243,4 +271,4 @@ def samples(scene: Scene) -> None:
 
 
 if __name__ == "__main__":
-    main(stores, kills, old_history, index_limits, restore, samples)
+    main(stores, kills, old_history, index_limits, plans, restore, samples)

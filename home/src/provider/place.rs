@@ -62,7 +62,7 @@ impl Place {
     }
 }
 
-/// Returns whether two addresses lead to one database, directly or through recorded ones: a URL may gain and lose hosts.
+/// Returns whether two addresses lead to one database, also through recorded ones: a URL may gain and lose hosts.
 pub(super) fn is_linked(one: &str, other: &str, recorded: &[Place]) -> bool {
     let (mut reached, mut rest) = (vec![one], Vec::from_iter(recorded.iter().map(|place| place.address.as_str())));
     while let Some(address) = reached.pop() {

@@ -73,7 +73,7 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
     Ok(identity)
 }
 
-/// Renames the folder's database if PostgreSQL has its identity, homes and tokens. Otherwise a start or a backup without
+/// Renames the folder's database if PostgreSQL has its identity, homes and tokens. Otherwise a start or backup without
 /// `--database` would use outdated data.
 async fn leave_sqlite(data: &Path, database: &Database) -> Result<(), Error> {
     let (file, former) = (data.join(PROVIDER_FILE), data.join(FORMER_FILE));

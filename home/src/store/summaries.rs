@@ -102,7 +102,8 @@ pub(super) fn discard(connection: &Connection, range: &Range<i64>, mut most: usi
 pub(super) fn repair(connection: &Connection) -> Result<()> {
     let mut select = connection.prepare_cached(
         "SELECT point FROM progress WHERE CASE WHEN json_valid(json)
-            THEN typeof(json ->> 'until') <> 'integer' OR typeof(json ->> 'oldest') NOT IN ('integer', 'null') ELSE 1 END",
+            THEN typeof(json ->> 'until') <> 'integer' OR typeof(json ->> 'oldest') NOT IN ('integer', 'null')
+            ELSE 1 END",
     )?;
     let points: Vec<i64> = select.query_map([], |row| row.get(0))?.collect::<Result<_>>()?;
     points.into_iter().try_for_each(|point| save(connection, point, &load(connection, point, None, 0)?))

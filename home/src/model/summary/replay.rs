@@ -2,32 +2,42 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Summaries;
 use super::meter::{Change, Meter};
+use super::{Progress, Summaries};
 
 /// The place of the last such reading, relative to those that the summaries had.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Replay {
+    /// None has arrived yet.
+    Expected,
     /// Older readings have a meter of their own. The time is that of the former oldest.
     Before(Box<Meter>, i64),
     /// The reading after a gap has counted the gap's consumption already.
     Among,
 }
 
+impl Progress {
+    /// Starts a resynchronisation of a point that has history. An unfinished one goes on where it was.
+    pub(crate) fn expect_replay(&mut self) {
+        if !matches!(self.replay, Some(Replay::Before(..))) {
+            self.replay = Some(Replay::Expected);
+        }
+    }
+}
+
 impl Summaries {
     /// Takes the next reading of a resynchronisation.
     pub(crate) fn replay(&mut self, at: i64, number: f64, is_repeat: bool) {
-        let oldest = self.progress.oldest.unwrap_or(i64::MIN);
+        let oldest = self.progress.oldest.unwrap_or(self.progress.until);
         let state = match self.progress.replay.take() {
-            None | Some(Replay::Among) if at < oldest && !is_repeat => Some(Replay::Before(Box::default(), oldest)),
+            Some(Replay::Expected) if at < oldest && !is_repeat => Some(Replay::Before(Box::default(), oldest)),
             state => state,
         };
         self.progress.replay = match state {
             Some(Replay::Before(mut meter, end)) if at < end => {
                 if !is_repeat {
-                    self.progress.oldest = Some(oldest.min(at));
-                    self.hour_mut(at).add(at, number, meter.read(at, number));
+                    self.insert(at, number, meter.read(at, number));
                 }
                 Some(Replay::Before(meter, end))
             }
@@ -38,11 +48,16 @@ impl Summaries {
             }
             _ if is_repeat => Some(Replay::Among),
             Some(_) if at < self.progress.until => {
-                self.hour_mut(at).add(at, number, Change::default());
+                self.insert(at, number, Change::default());
                 Some(Replay::Among)
             }
             _ => return self.add(at, number),
         };
+    }
+
+    fn insert(&mut self, at: i64, number: f64, change: Change) {
+        self.progress.oldest = Some(self.progress.oldest.map_or(at, |oldest| oldest.min(at)));
+        self.hour_mut(at).add(at, number, change);
     }
 }
 
@@ -51,6 +66,7 @@ fn the_total_is_right_whichever_readings_were_missing() {
     for present in 0..64 {
         let (mut summaries, has) = (Summaries::default(), |at: i64| present & (1 << at) != 0);
         (0..6).filter(|&at| has(at)).for_each(|at| summaries.add(at, 100.0 + at as f64));
+        summaries.progress.expect_replay();
         (0..6).for_each(|at| summaries.replay(at, 100.0 + at as f64, has(at)));
         (0..6).for_each(|at| summaries.replay(at, 100.0 + at as f64, true));
         summaries.add(6, 106.0);

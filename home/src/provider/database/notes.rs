@@ -125,3 +125,11 @@ impl Database {
         self.commit(vec![Statement::One(sql, cells![&home.name])]).await
     }
 }
+
+#[test]
+fn stored_notes_open_whole() {
+    let sample: serde_json::Value = include_str!("../../../tests/samples/provider-notes-1.json").parse().unwrap();
+    let stored = serde_json::json!(Vec::from_iter(KINDS.iter().chain(&["phases"]).map(|kind| &sample[kind])));
+    let read = <(Vec<Move>, Left, Size, Resync, Watches, SetAside, Vec<Phase>)>::deserialize(&stored).unwrap();
+    assert_eq!(serde_json::json!(read), stored);
+}

@@ -1,15 +1,17 @@
 //! Moves the history of a home to another region. A note has the state, so any registry takes the next step.
 //!
-//! The history is copied while it cannot change; the module keeps new readings. Then one transaction changes the region.
+//! The history is copied while it cannot change; the module keeps new readings. Then the region changes.
 
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use gossip_node::http::Problem;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -22,6 +24,9 @@ use super::{DEFAULT_REGION, deletion};
 
 /// Time between two searches for moves that have failed, or whose process has ended.
 const INTERVAL: Duration = Duration::from_secs(3);
+
+/// Most steps that a process takes at a time.
+const STEPS_MAX: usize = 2;
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -111,17 +116,26 @@ fn occupied(region: &str) -> Problem {
     Problem::new(409, "history exists", format!("the region {region} has earlier history of the home: {remedy}"))
 }
 
-/// Takes the steps of all moves in turn.
+/// Gives each move a task, so that a silent store does not hold up moves between others.
 pub(super) async fn run(context: Arc<Context>, started: Arc<Notify>) {
+    let (mut tasks, room) = (HashMap::<_, JoinHandle<_>>::new(), Arc::new(Semaphore::new(STEPS_MAX)));
     loop {
-        let mut has_advanced = false;
+        tasks.retain(|_, task| !task.is_finished());
         for id in context.database.notes::<Move>().await.unwrap_or_default().into_keys() {
-            if let Ok(Some(home)) = context.database.home(id.split('.').next().unwrap_or_default()).await {
-                has_advanced |= between_steps(&context, &home, Box::pin(step(&context, &home))).await == Ok(true);
-            }
+            let name = id.split('.').next().unwrap_or_default().to_owned();
+            tasks.entry(id).or_insert_with(|| tokio::spawn(drive(Arc::clone(&context), name, Arc::clone(&room))));
         }
-        if !has_advanced {
-            let _ = timeout(INTERVAL, started.notified()).await;
+        let _ = timeout(INTERVAL, started.notified()).await;
+    }
+}
+
+/// Takes steps until the end or a failure, which is logged where it occurs.
+async fn drive(context: Arc<Context>, name: String, room: Arc<Semaphore>) {
+    let Ok(Some(home)) = context.database.home(&name).await else { return };
+    loop {
+        let _permit = room.acquire().await;
+        if between_steps(&context, &home, Box::pin(step(&context, &home))).await != Ok(true) {
+            return;
         }
     }
 }

@@ -18,8 +18,7 @@ use crate::api::web::{Reply, deleted};
 use crate::model::{check_text, invalid};
 use crate::provider::bus::Subject;
 use crate::provider::database::Home;
-use crate::provider::database::notes::{Move, Resync, SetAside, Size, clear, put};
-use crate::provider::series::no_cursor;
+use crate::provider::database::notes::{Move, SetAside, Size, clear, put};
 use crate::provider::sql::Rewrite;
 use crate::provider::{deletion, moving};
 use crate::uplink::Down;
@@ -63,17 +62,8 @@ impl Operator {
 
 async fn resync(operator: Operator, Segment(name): Segment) -> Reply {
     let (home, context) = (operator.settled(&name).await?, &operator.context);
-    let (shard, database) = (context.shard(&home.region)?, &context.database);
-    let rewind = async {
-        let Some(cursor) = shard.store.cursor(&home.id).await?.filter(|it| *it != no_cursor()) else { return Ok(()) };
-        // An earlier request may still be under way.
-        if database.note(&home).await?.is_none_or(|Resync((journal, last))| journal != cursor.0 || last < cursor.1) {
-            database.commit(vec![put(&home, &Resync(cursor))]).await?;
-        }
-        shard.store.set_cursor(&home.id, &no_cursor()).await
-    };
-    shard.keeper.change(&home, rewind).await?;
-    database.outdate_catalog(&home).await?;
+    context.shard(&home.region)?.keeper.rewind(&home).await?;
+    context.database.outdate_catalog(&home).await?;
     context.bus.publish(Subject::Down, &name, &Down::resend()).await;
     info!("asked the module of the home {name} for all that it has");
     Ok(deleted(()))

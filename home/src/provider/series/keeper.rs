@@ -14,11 +14,11 @@ use tracing::warn;
 
 use super::locks::Locks;
 use super::reader::{ALL_DAYS, Reader};
-use super::{Name, Store};
+use super::{Name, Store, no_cursor};
 use crate::model::DAY;
 use crate::model::point::Value;
 use crate::model::summary::{DAYS_MAX, Progress, Summaries, spans};
-use crate::provider::database::notes::{SetAside, put};
+use crate::provider::database::notes::{Resync, SetAside, put};
 use crate::provider::database::{Database, Home};
 use crate::provider::sql::Lock;
 
@@ -116,6 +116,27 @@ impl Keeper {
             self.store.update(&home.id, updates).await
         };
         self.change(home, commit).await
+    }
+
+    /// Makes the module of a home send its readings again from the first.
+    pub(in crate::provider) async fn rewind(&self, home: &Home) -> Result<(), Problem> {
+        let Self { store, database, .. } = self;
+        let rewind = async {
+            let Some(cursor) = store.cursor(&home.id).await?.filter(|it| *it != no_cursor()) else { return Ok(()) };
+            // An earlier request may still be under way.
+            if database.note(home).await?.is_none_or(|Resync((journal, last))| journal != cursor.0 || last < cursor.1) {
+                database.commit(vec![put(home, &Resync(cursor))]).await?;
+            }
+            let mut points: BTreeMap<_, _> =
+                store.ends(&home.id).await?.into_keys().map(|name| (name, Progress::default())).collect();
+            points.extend(store.progress(&home.id, None).await?);
+            points.retain(|_, progress| progress.damaged.is_none());
+            points.values_mut().for_each(Progress::expect_replay);
+            let updates = points.into_iter().map(|(name, progress)| Update { name, progress, ..Update::default() });
+            store.update(&home.id, &Vec::from_iter(updates)).await?;
+            store.set_cursor(&home.id, &no_cursor()).await
+        };
+        self.change(home, rewind).await
     }
 
     async fn set_aside(&self, home: &Home, updates: &[Update]) -> Result<(), Problem> {

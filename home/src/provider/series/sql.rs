@@ -26,7 +26,7 @@ const SET_CURSORS: &str = "INSERT INTO home_cursors {rows}
     ON CONFLICT (home) DO UPDATE SET journal = excluded.journal, last = excluded.last";
 
 /// Bytes of a number with its index, in SQLite and in PostgreSQL.
-const READING_BYTES: [i64; 2] = [27, 90];
+const READING_BYTES: [i64; 2] = [29, 90];
 
 /// A table whose rows are deleted in short transactions, since other homes and SQLite's log must bear them.
 struct Table {
@@ -295,8 +295,9 @@ impl Store for SqlStore {
     }
 
     async fn progress(&self, home: &str, only: Option<&Name>) -> Result<BTreeMap<Name, Progress>, Problem> {
-        let all = "SELECT device, point, progress FROM home_series JOIN home_progress ON series = id WHERE home = ?1";
-        let one = "SELECT device, point, progress FROM home_series LEFT JOIN home_progress ON series = id
+        let all = "SELECT device, point, CAST(progress AS TEXT) FROM home_series JOIN home_progress ON series = id
+            WHERE home = ?1";
+        let one = "SELECT device, point, CAST(progress AS TEXT) FROM home_series LEFT JOIN home_progress ON series = id
             WHERE home = ?1 AND device = ?2 AND point = ?3";
         let (select, cells) = only.map_or((all, cells![home]), |(device, point)| (one, cells![home, device, point]));
         let read = |row: &Row| (name(row), row.maybe_text(2).map(Progress::parse).unwrap_or_default());
@@ -304,7 +305,7 @@ impl Store for SqlStore {
     }
 
     async fn days(&self, home: &str, (device, point): &Name, range: Range<i64>, most: usize) -> Timed<String> {
-        let select = "SELECT day, hours FROM home_summaries
+        let select = "SELECT day, CAST(hours AS TEXT) FROM home_summaries
             WHERE series = (SELECT id FROM home_series WHERE home = ?1 AND device = ?2 AND point = ?3)
             AND day >= ?4 AND day < ?5 ORDER BY day LIMIT ?6";
         let rows = self.read_long(select, cells![home, device, point, range.start, range.end, most as i64]).await?;
