@@ -218,7 +218,7 @@ def plans(scene: Scene) -> None:
                 INSERT INTO home_summaries SELECT id, day, hours FROM new, home_summaries WHERE series = {original}
             ) INSERT INTO home_readings SELECT id, at, flag, number FROM new, home_readings WHERE series = {original}"""
         psql(url, f"{clone}; ANALYZE; SELECT pg_stat_statements_reset()")
-        home.equal_page(home.history_path(**{"from": home.start // HOUR * HOUR}, step=2 * HOUR))
+        home.equal_page(home.history_path(POWER, **{"from": home.start // HOUR * HOUR}, step=2 * HOUR))
         used = "SELECT sum(shared_blks_hit + shared_blks_read) FROM pg_stat_statements WHERE query LIKE '%point = $3%'"
         pages.append(int(psql(url, used)))
     print(f"pages with 30 and 300 homes: {pages}")

@@ -25,15 +25,15 @@ pub(super) async fn run(context: Arc<Context>, keep: Keep, region: String) {
     let mut spent = Duration::ZERO;
     loop {
         sleep((spent * REST).clamp(PAUSES[0], PAUSES[1])).await;
-        let start = Instant::now();
         // Failures are logged where they occur.
-        let _ = round(&context, &region, keep.readings().min(HOUR)).await;
-        spent = start.elapsed();
+        spent = round(&context, &region, keep.readings().min(HOUR)).await.unwrap_or(ROUND);
     }
 }
 
 /// Counts the homes whose sizes are most outdated. That of a silent home holds for a `lifetime`.
-async fn round(context: &Context, region: &str, lifetime: i64) -> Result<(), Problem> {
+/// Returns the time that it has spent on reading.
+async fn round(context: &Context, region: &str, lifetime: i64) -> Result<Duration, Problem> {
+    let start = Instant::now();
     let (database, store, now) = (&context.database, &context.shard(region)?.store, clock::now().wall);
     let (mut homes, sizes, mut due) = (database.homes().await?, database.notes::<Size>().await?, Vec::new());
     homes.retain(|home| home.region == region && !home.password_hash.is_empty());
@@ -54,9 +54,10 @@ async fn round(context: &Context, region: &str, lifetime: i64) -> Result<(), Pro
             notes.push((&home.id, put(home, &Size { readings: count.readings, bytes: count.bytes, at, cursor })));
         }
     }
+    let spent = start.elapsed();
     // Replicas must lock rows in one order.
     notes.sort_by_key(|&(id, _)| id);
-    database.0.for_history().write(notes.into_iter().map(|(_, note)| note).collect()).await.map(drop)
+    database.0.for_history().write(notes.into_iter().map(|(_, note)| note).collect()).await.map(|_| spent)
 }
 
 /// A history that has doubled is as urgent as one that was counted a day ago.

@@ -90,6 +90,19 @@ fn a_backup_of_a_provider_of_version_1_restores_whole() {
 }
 
 #[test]
+fn a_suspended_home_in_an_unfinished_move_opens_whole() {
+    // Its times stay, since rows of summaries belong to their days.
+    let (folder, dump) = (tempfile::tempdir().unwrap(), include_str!("../samples/provider-activity-1.sql"));
+    Connection::open(folder.path().join("provider.db")).unwrap().execute_batch(dump).unwrap();
+    let provider = Provider::with(folder, &["--keep=100y"]);
+    let home = json!({ "suspended": true, "version": "0.1.0", "moving_to": "eu", "size": { "readings": 4 } });
+    assert_fits(&provider.operator.get("/api/homes"), &json!([home]));
+    run(program().args(["homes", "move", "sample", "default", "--data"]).arg(provider.folder.path())).success();
+    let (_, export) = provider.operator.text("GET", "/api/homes/sample/export", "");
+    assert_fits(&export.lines().last().unwrap().parse().unwrap(), &json!({ "readings": 4, "hours": 2, "commands": 1 }));
+}
+
+#[test]
 fn stored_summaries_and_properties_restore_whole() {
     let (flags, (folder, _)) = (["--keep-summaries=100y"], restore("version-3"));
     let module = Module::open(folder, &flags);

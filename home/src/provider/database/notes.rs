@@ -116,7 +116,14 @@ impl Database {
     pub(in crate::provider) async fn sweep_notes(&self) -> Result<(), Problem> {
         let sql = "DELETE FROM home_secrets
             WHERE name LIKE ?1 || '/%' AND substr(name, length(?1) + 2) NOT IN (SELECT id FROM home_homes)";
-        self.commit(KINDS.iter().map(|&kind| Statement::One(sql, cells![kind])).collect()).await
+        self.commit(
+            KINDS
+                .iter()
+                .chain(&["suspended", "level", "replaced"])
+                .map(|&kind| Statement::One(sql, cells![kind]))
+                .collect(),
+        )
+        .await
     }
 
     /// Makes the collector ask a module for all descriptions and values, at its next message.

@@ -63,6 +63,7 @@ impl Operator {
 async fn resync(operator: Operator, Segment(name): Segment) -> Reply {
     let (home, context) = (operator.settled(&name).await?, &operator.context);
     context.shard(&home.region)?.keeper.rewind(&home).await?;
+    context.database.commit(vec![clear::<Size>(&home)]).await?;
     context.database.outdate_catalog(&home).await?;
     context.bus.publish(Subject::Down, &name, &Down::resend()).await;
     info!("asked the module of the home {name} for all that it has");
