@@ -1,4 +1,4 @@
-//! Lanes, cancellation and outcomes, with SQLite and with a stand-in for PostgreSQL. `checks/provider` has the real one.
+//! Lanes, cancellation and outcomes, with SQLite and with a stand-in for PostgreSQL.
 
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
