@@ -52,6 +52,10 @@ class Traffic:
         plug = self.idle.popleft()
         try:
             self.command(plug)
+        except Exception:
+            # A late delivery must not fail the following commands too.
+            plug.commands(10)
+            raise
         finally:
             self.idle.append(plug)
 
@@ -76,13 +80,15 @@ class Traffic:
         times: dict[str, list[float]] = collections.defaultdict(list)
 
         def repeat(client: Callable[[], None]) -> None:
-            while not ended.wait(0.2):
+            took = 0.0
+            # A slow machine gets fewer requests, since overload is not the subject.
+            while not ended.wait(min(0.1 + took, 5)):
                 start, clock = time.monotonic(), datetime.now(UTC).time()
                 try:
                     client()
                 except Exception as error:
                     failures.append(f"{clock} {client.__name__}, after {time.monotonic() - start:.1f} s: {error!r}")
-                times[client.__name__].append(time.monotonic() - start)
+                times[client.__name__].append(took := time.monotonic() - start)
 
         threads = [threading.Thread(target=repeat, args=(client,)) for client in clients]
         for thread in threads:
