@@ -49,6 +49,17 @@ impl Subject {
         format!("hearsay.{}.{home}", format!("{self:?}").to_lowercase())
     }
 
+    /// Returns the time until a request that commands depend on is sent again, and the room for such requests.
+    fn hedging(self) -> Option<(Duration, &'static Semaphore)> {
+        static PROBES: Semaphore = Semaphore::const_new(1024);
+        static LIVE: Semaphore = Semaphore::const_new(32);
+        match self {
+            Self::Probe => Some((Duration::from_millis(200), &PROBES)),
+            Self::Live => Some((FAILURE_DELAY + Duration::from_millis(100), &LIVE)),
+            _ => None,
+        }
+    }
+
     /// Returns the role that responds, and the time that it has.
     fn responder(self) -> (&'static str, Duration) {
         match self {
@@ -252,8 +263,8 @@ impl Bus {
                 self.deliver(subject, home, encode(message), Some(Reply::Channel(sender))).await;
                 return response.await.map(|payload| (true, payload)).map_err(|_| absent("is not running"));
             };
-            let request = Request::new().timeout(None).headers(mark(self.id())).payload(encode(message));
-            let response = client.send_request(subject.of(home), request);
+            let request = || Request::new().timeout(None).headers(mark(self.id())).payload(encode(message));
+            let response = super::nats::hedge(subject.hedging(), || client.send_request(subject.of(home), request()));
             response.await.map(|it| (sender(&it) == Some(self.id()), it.payload)).map_err(|error| match error.kind() {
                 RequestErrorKind::NoResponders => {
                     limits.exceed("replicas", format_args!("{role} is not running, or has another --nats"));

@@ -1,12 +1,16 @@
-//! From the URL of NATS to a client.
+//! From the URL of NATS to a client that outlasts the loss of a server.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, ServerAddr};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use nkeys::KeyPair;
 use server_base::address::{self, Address};
 use server_base::tls;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 use crate::limits::Limits;
 use crate::lock;
@@ -42,6 +46,22 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
     }
     let client = options.connect(servers.map_err(|error| error.to_string())?).await;
     Ok((client.map_err(|error| error.to_string())?, trouble))
+}
+
+/// Repeats a request at an interval until any copy has a response. A cluster keeps giving a share of a group's messages
+/// to the former clients of a silent server. The semaphore keeps repeats from multiplying an overload.
+pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, send: impl Fn() -> F) -> F::Output {
+    let Some((interval, room)) = repeats else { return send().await };
+    let (mut copies, mut permit) = (FuturesUnordered::from_iter([send()]), None);
+    loop {
+        if let Ok(Some(response)) = timeout(interval, copies.next()).await {
+            return response;
+        }
+        permit = permit.or_else(|| room.try_acquire().ok());
+        if permit.is_some() {
+            copies.push(send());
+        }
+    }
 }
 
 /// NATS calls its scheme for TLS `tls`, and takes a login without a colon for a token.
@@ -115,6 +135,20 @@ mod tests {
             assert_eq!(address.login.map(|(user, secret)| format!("{user}:{secret}")).as_deref(), login, "{url}");
         }
         assert!(parse("a:4222").err().unwrap().ends_with("tls://"));
+    }
+
+    #[tokio::test]
+    async fn a_lost_request_is_repeated_if_there_is_room() {
+        let (sent, interval) = (std::cell::Cell::new(0), Duration::from_millis(1));
+        let send = || async {
+            if sent.replace(sent.get() + 1) < 3 {
+                std::future::pending::<()>().await;
+            }
+        };
+        assert!(timeout(20 * interval, hedge(Some((interval, &Semaphore::new(0))), send)).await.is_err());
+        assert_eq!(sent.get(), 1);
+        hedge(Some((interval, &Semaphore::new(1))), send).await;
+        assert_eq!(sent.get(), 4);
     }
 
     #[test]
