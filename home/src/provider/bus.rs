@@ -52,10 +52,10 @@ impl Subject {
     /// Returns the time until a request that commands depend on is sent again, and the room for such requests.
     fn hedging(self) -> Option<(Duration, &'static Semaphore)> {
         static PROBES: Semaphore = Semaphore::const_new(1024);
-        static LIVE: Semaphore = Semaphore::const_new(32);
+        static LIVE: Semaphore = Semaphore::const_new(16);
         match self {
             Self::Probe => Some((Duration::from_millis(200), &PROBES)),
-            Self::Live => Some((FAILURE_DELAY + Duration::from_millis(100), &LIVE)),
+            Self::Live => Some((FAILURE_DELAY + Duration::from_millis(50), &LIVE)),
             _ => None,
         }
     }

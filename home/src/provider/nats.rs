@@ -21,6 +21,9 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for the handshake. The server that was left may be tried first, by its name and by its address.
 const HANDSHAKE: Duration = Duration::from_secs(2);
 
+/// Time between the repeats of a request. Two of three may be lost, so it needs dozens within its 4 s.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Connects in the background, and again after each loss. Also returns the last reason why it is not connected.
 pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<Mutex<String>>), String> {
     let address = parse(url)?;
@@ -48,15 +51,16 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
     Ok((client.map_err(|error| error.to_string())?, trouble))
 }
 
-/// Repeats a request at an interval until any copy has a response. A cluster keeps giving a share of a group's messages
+/// Repeats a request after a delay, until any copy has a response. A cluster keeps giving a share of a group's messages
 /// to the former clients of a silent server. The semaphore keeps repeats from multiplying an overload.
 pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, send: impl Fn() -> F) -> F::Output {
-    let Some((interval, room)) = repeats else { return send().await };
+    let Some((mut delay, room)) = repeats else { return send().await };
     let (mut copies, mut permit) = (FuturesUnordered::from_iter([send()]), None);
     loop {
-        if let Ok(Some(response)) = timeout(interval, copies.next()).await {
+        if let Ok(Some(response)) = timeout(delay, copies.next()).await {
             return response;
         }
+        delay = delay.min(REPEAT_INTERVAL);
         permit = permit.or_else(|| room.try_acquire().ok());
         if permit.is_some() {
             copies.push(send());
