@@ -40,6 +40,8 @@ pub(crate) struct Target<'a> {
     pub(crate) filters: Vec<String>,
     /// One of the addresses of the URL's host.
     pub(crate) address: Option<SocketAddr>,
+    /// A shorter time for TCP's handshake, if another address may serve better.
+    pub(crate) reach_timeout: Option<Duration>,
     /// The only certificate to trust, in place of the system's authorities.
     pub(crate) pinned: Option<&'a [u8]>,
     /// Time for which the broker may leave a write unacknowledged. The kernel then drops it instead of delivering it
@@ -51,7 +53,15 @@ impl<'a> Target<'a> {
     /// Returns a target with all topics on a local network.
     pub(crate) fn new(url: &'a BrokerUrl, client_id: &'a str) -> Self {
         let write_timeout = Duration::from_secs(3);
-        Self { url, client_id, filters: vec!["#".to_owned()], address: None, pinned: None, write_timeout }
+        Self {
+            url,
+            client_id,
+            filters: vec!["#".to_owned()],
+            address: None,
+            reach_timeout: None,
+            pinned: None,
+            write_timeout,
+        }
     }
 }
 
@@ -215,7 +225,10 @@ impl Connection {
 async fn connect(target: &Target<'_>) -> io::Result<Box<dyn Stream>> {
     let url = target.url;
     let stream = match target.address {
-        Some(address) => TcpStream::connect(address).await?,
+        Some(address) => {
+            let reached = timeout(target.reach_timeout.unwrap_or(CONNECT_TIMEOUT), TcpStream::connect(address)).await;
+            reached.map_err(|_| io::Error::other("it does not respond"))??
+        }
         None => TcpStream::connect((url.host.as_str(), url.port)).await?,
     };
     stream.set_nodelay(true)?;

@@ -23,6 +23,12 @@ const SILENCE_MAX: Duration = Duration::from_millis(HEARTBEAT as u64 + 12_000);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Time for TCP's handshake early in an outage, so that a silent site does not keep a module from the others.
+const REACH_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// Length of an outage after which the cause may be a slow line.
+const FAILOVER_MAX: Duration = Duration::from_secs(90);
+
 /// Shortest and longest pause after all uplinks have failed. A random part spreads the modules of a provider.
 const PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(8)];
 
@@ -53,9 +59,11 @@ pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
                     continue;
                 }
             };
+            let has_choice = token.uplinks.len() > 1 || addresses.len() > 1;
             for address in addresses {
+                let reach_timeout = (has_choice && lost.elapsed() < FAILOVER_MAX).then_some(REACH_TIMEOUT);
                 let started = Instant::now();
-                let Err(error) = serve(&token, &url, address, &events).await;
+                let Err(error) = serve(&token, &url, address, reach_timeout, &events).await;
                 if started.elapsed() > SILENCE_MAX {
                     lost = Instant::now();
                 }
@@ -86,11 +94,12 @@ async fn serve<T: From<Event>>(
     token: &Token,
     url: &BrokerUrl,
     address: SocketAddr,
+    reach_timeout: Option<Duration>,
     events: &mpsc::Sender<T>,
 ) -> io::Result<Infallible> {
     let (home, pinned) = (token.home.as_str(), token.certificate.as_deref());
-    let filters = vec![down_topic(home)];
-    let target = Target { url, client_id: home, filters, address: Some(address), pinned, write_timeout: WRITE_TIMEOUT };
+    let (filters, address, write_timeout) = (vec![down_topic(home)], Some(address), WRITE_TIMEOUT);
+    let target = Target { url, client_id: home, filters, address, reach_timeout, pinned, write_timeout };
     let mut connection = Connection::open(&target).await?;
     let tell = async |event: Event| events.send(event.into()).await.map_err(|_| io::Error::other("it is stopping"));
     let (sender, mut outbox) = mpsc::unbounded_channel();
