@@ -1,5 +1,6 @@
 //! SQLite or PostgreSQL behind one asynchronous interface. Statements have the parameters `?1`, `?2` and so on.
 
+mod checkpoint;
 mod pool;
 mod postgres;
 mod sqlite;

@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::checkpoint::{Checkpoints, LONG_READ};
 use super::{COMMIT_GRACE, Cell, Failure, Lane, Rewrite, Row, Statement, TIMEOUT, late};
 
 /// Instructions of SQLite between two checks whether a statement is abandoned.
@@ -25,13 +26,14 @@ const REST_MAX: Duration = Duration::from_secs(1);
 const REWRITE_MAX: i64 = 32 << 20;
 
 /// Connections, which are opened at their first use.
-type Slots = unmanaged::Pool<Option<Connection>>;
+pub(super) type Slots = unmanaged::Pool<Option<Connection>>;
 
 pub(super) struct Pool {
     file: Arc<Path>,
     writer: Slots,
     /// History waits here first, so at most one of its writes is ahead of a command.
     history: Arc<Mutex<()>>,
+    checkpoints: Arc<Checkpoints>,
     /// By [`Lane`].
     readers: [Slots; 3],
     /// The number of scrubs that have begun.
@@ -71,8 +73,9 @@ impl Pool {
     pub(super) fn new(file: &Path) -> Self {
         let slots = |count: usize| Slots::from((0..count).map(|_| None));
         let readers = [Lane::Control, Lane::Ingest, Lane::Bulk].map(|lane| slots(lane.connections()));
-        let (history, scrubs, last_scrub) = Default::default();
-        Self { file: file.into(), writer: slots(1), history, readers, scrubs, last_scrub }
+        let (writer, (history, scrubs, last_scrub)) = (slots(1), Default::default());
+        let checkpoints = Arc::new(Checkpoints::new(file.into(), writer.clone(), Arc::clone(&history)));
+        Self { file: file.into(), writer, history, checkpoints, readers, scrubs, last_scrub }
     }
 
     async fn turn(&self, lane: Lane, writes: bool) -> Result<Turn, Failure> {
@@ -89,14 +92,20 @@ impl Pool {
         statements: Vec<Statement>,
         writes: bool,
     ) -> Result<Vec<Row>, Failure> {
-        let caller = Caller(Arc::default());
+        let (caller, start) = (Caller(Arc::default()), Instant::now());
         let mut work = pin!(async {
             let (turn, file, fate) = (self.turn(lane, writes).await?, Arc::clone(&self.file), Arc::clone(&caller.0));
-            let work = spawn_blocking(move || turn.run(&file, &statements, writes, &fate));
+            let checkpoints = Arc::clone(&self.checkpoints);
+            let work = spawn_blocking(move || turn.run(&file, &statements, writes, &fate, &checkpoints));
             work.await.map_err(|error| Failure::Other(error.to_string()))?
         });
         match timeout(limit, &mut work).await {
-            Ok(result) => result,
+            Ok(result) => {
+                if lane == Lane::Bulk && !writes && start.elapsed() >= LONG_READ {
+                    self.checkpoints.after_long_read().await;
+                }
+                result
+            }
             Err(_) if caller.0.set(Fate::Abandoned).is_ok() => Err(Failure::Other(late(limit))),
             Err(_) => timeout(COMMIT_GRACE, work).await.unwrap_or_else(|_| Err(Failure::Unknown(late(limit)))),
         }
@@ -131,6 +140,7 @@ impl Turn {
         statements: &[Statement],
         writes: bool,
         fate: &Arc<OnceLock<Fate>>,
+        checkpoints: &Arc<Checkpoints>,
     ) -> Result<Vec<Row>, Failure> {
         let mut connection = Option::take(&mut self.slot).map_or_else(|| open(file, writes), Ok)?;
         // Unlike an interrupt, this also stops a statement that has not begun yet.
@@ -139,6 +149,9 @@ impl Turn {
         let result = if writes { write(&connection, statements, fate) } else { run(&connection, statements) };
         // Closing the connection would roll back too.
         if connection.is_autocommit() || connection.execute_batch("ROLLBACK").is_ok() {
+            if writes {
+                checkpoints.after_write(&connection, matches!(result, Err(Failure::Other(_))));
+            }
             *self.slot = Some(connection);
         }
         result
@@ -180,7 +193,7 @@ fn open(file: &Path, writes: bool) -> rusqlite::Result<Connection> {
     if writes {
         connection.execute_batch(
             "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA foreign_keys = ON; PRAGMA cache_size = -32768;
-            PRAGMA wal_autocheckpoint = 8192; PRAGMA journal_size_limit = 67108864; PRAGMA temp_store = MEMORY;
+            PRAGMA wal_autocheckpoint = 0; PRAGMA journal_size_limit = 67108864; PRAGMA temp_store = MEMORY;
             PRAGMA secure_delete = ON;",
         )?;
     }

@@ -62,6 +62,16 @@ async fn a_command_overtakes_history_and_failed_writes_leave_nothing() {
 }
 
 #[tokio::test]
+async fn the_log_starts_again() {
+    let (folder, sql) = sqlite().await;
+    for _ in 0..60 {
+        let insert = Statement::One("INSERT INTO notes VALUES (zeroblob(1000000))", cells![]);
+        sql.for_history().with_timeout(HOUR).write(vec![insert]).await.unwrap();
+    }
+    assert!(folder.path().join("test.db-wal").metadata().unwrap().len() < 40_000_000);
+}
+
+#[tokio::test]
 async fn deletions_share_only_a_rewrite_that_begins_after_them() {
     let (_folder, sql) = sqlite().await;
     let Engine::Sqlite(pool) = &*sql.engine else { unreachable!() };
