@@ -13,10 +13,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from scale import DurablePostgres
-
 from home.scene import DAY, HOUR, POWER, RELAY, Module, Plug, add_past, command_numbers, query
 from lib.harness import Scene, equal, expect, main, run, until
+from provider.engines import DurablePostgres
 from provider.roles import Home, Single
 from provider.uploader import Uploader, pack
 

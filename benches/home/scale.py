@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from lib.harness import Scene, equal, free_port, main, run
-from provider.engines import Influx, Postgres
+from provider.engines import DurablePostgres, Influx
 
 SECONDS, RUNS = 10, 3
 HOMES, SENSORS, BATCH, BATCHES = 100, 99, 5000, 100
@@ -27,11 +27,6 @@ TABLE = """CREATE TABLE {} (
 
 
 names = (f"run{number}" for number in itertools.count())
-
-
-class DurablePostgres(Postgres):
-    def prepare(self) -> list[object]:
-        return [*super().prepare(), "--fsync=on"]
 
 
 def spread(values: list[float], form: str) -> str:

@@ -79,6 +79,11 @@ class Postgres(Engine):
         until(lambda: list(filter(is_running, backends)), [], "backends of postgres after SIGKILL", 30)
 
 
+class DurablePostgres(Postgres):
+    def prepare(self) -> list[object]:
+        return [*super().prepare(), "--fsync=on"]
+
+
 def is_running(pid: str) -> bool:
     try:
         return "State:\tZ" not in Path(f"/proc/{pid}/status").read_text()

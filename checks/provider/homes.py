@@ -233,12 +233,16 @@ def restore(scene: Scene) -> None:
     run(scene.program, "backup", outdated := scene.folder / "outdated", "--data", provider.data)
     homes(provider, "add", "idle")
     homes(provider, "suspend", "idle")
+    provider.call("POST", "/api/keys", {"name": "v", "role": "member"}, 201, home.module.key)
+    run(scene.program, "backup", unrevoked := scene.folder / "unrevoked", "--data", provider.data)
+    provider.call("DELETE", "/api/keys/v", None, 204, home.module.key)
     before = export(home)
     provider.process.stop()
     run(scene.program, "backup", backup, "--data", provider.data)
     fails("PostgreSQL is empty", *provider.command_line, "--database", postgres.url)
-    run(scene.program, "restore", outdated, "--database", other := database(postgres, "other"))
-    fails("the home idle was added", *provider.command_line, "--database", other)
+    for earlier in (outdated, unrevoked):
+        run(scene.program, "restore", earlier, "--database", other := database(postgres, earlier.name))
+        fails("after the backup", *provider.command_line, "--database", other)
     with contextlib.closing(sqlite3.connect(outdated)) as file, file:
         file.execute("UPDATE home_progress SET until = 'damaged'")
     fails("Nothing was changed", scene.program, "restore", outdated, "--database", postgres.url)

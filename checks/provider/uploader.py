@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Iterable
 from typing import Any
 
-import msgpack
+import msgpack  # type: ignore[import-not-found]
 
 from home.mqtt_client import Client, publication
 from home.scene import Module

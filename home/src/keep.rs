@@ -1,5 +1,7 @@
 //! The flags that say how long a module or a provider keeps history.
 
+use tracing::warn;
+
 use crate::model::DAY;
 use crate::{period, usage_error};
 
@@ -25,6 +27,9 @@ impl Keep {
 
     /// Exits if the flags contradict each other.
     pub(crate) fn check(self) {
+        if (60_000..3_600_000).contains(&self.readings()) {
+            warn!("--keep deletes readings after {} minutes. For months, write 6months", self.readings() / 60_000);
+        }
         if self.summaries() < self.readings() {
             usage_error("--keep-summaries is shorter than --keep, which is 90d by default: raise it, or lower --keep");
         }

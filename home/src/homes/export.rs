@@ -18,9 +18,10 @@ use crate::{Error, server};
 /// More bytes than the last line has.
 const TAIL: usize = 1024;
 
-pub(super) async fn save(operator: &Operator, name: &str, file: Option<&Path>) -> Result<(), Error> {
+pub(super) async fn save(operator: &Operator, name: &str, partial: bool, file: Option<&Path>) -> Result<(), Error> {
+    let path = format!("/api/homes/{name}/export?partial={partial}");
     let Some(file) = file.filter(|file| file.as_os_str() != "-") else {
-        return download(operator, name, io::stdout()).await.map(drop);
+        return download(operator, &path, io::stdout()).await.map(drop);
     };
     let failed = |error: &dyn Display| Error(format!("cannot write {}: {error}", file.display()));
     if !is_missing(file) {
@@ -29,7 +30,7 @@ pub(super) async fn save(operator: &Operator, name: &str, file: Option<&Path>) -
     let signalled = server::prepare()?;
     let (draft, output) = Draft::create(file).map_err(|error| failed(&error))?;
     let end = tokio::select! {
-        end = download(operator, name, output) => end?,
+        end = download(operator, &path, output) => end?,
         () = signalled => return Err(Error("interrupted".to_owned())),
     };
     draft.publish(file).map_err(|error| failed(&error))?;
@@ -39,9 +40,8 @@ pub(super) async fn save(operator: &Operator, name: &str, file: Option<&Path>) -
 }
 
 /// Returns the last line.
-async fn download(operator: &Operator, name: &str, mut output: impl Write) -> Result<Value, Error> {
-    let response =
-        operator.rest.open(&operator.key, Method::GET, &format!("/api/homes/{name}/export"), &Value::Null).await?;
+async fn download(operator: &Operator, path: &str, mut output: impl Write) -> Result<Value, Error> {
+    let response = operator.rest.open(&operator.key, Method::GET, path, &Value::Null).await?;
     let incomplete = || Error("the export is incomplete: see the provider's log, and repeat it".to_owned());
     let (mut chunks, mut tail) = (response.into_body().into_data_stream(), Vec::new());
     while let Some(chunk) = timeout(TIMEOUT, chunks.next()).await.map_err(|_| incomplete())? {

@@ -19,7 +19,8 @@ pub(crate) use options::Options;
 use options::{Action, Deletion};
 
 /// The words of the API in its errors, and the flags for them.
-const FLAGS: [(&str, &str); 3] = [
+const FLAGS: [(&str, &str); 4] = [
+    ("with partial", "with --partial"),
     ("add ?retire=", "add --retire "),
     ("with without_history", "with --without-history"),
     ("with overwrite", "with --overwrite"),
@@ -64,9 +65,11 @@ impl Operator {
             Action::Resync(home) => {
                 self.done(&post(&home.name, "resync").await?, &home.name, "asked to send everything again")
             }
-            Action::Export { home, file } => export::save(self, &home.name, file.as_deref()).await,
-            Action::Move { home, region, without_history, overwrite } => {
-                let body = json!({ "region": region, "without_history": without_history, "overwrite": overwrite });
+            Action::Export { home, file, partial } => export::save(self, &home.name, partial, file.as_deref()).await,
+            Action::Move { home, region, without_history, overwrite, partial } => {
+                let body = json!({
+                    "region": region, "without_history": without_history, "overwrite": overwrite, "partial": partial,
+                });
                 loop {
                     let response = self.call(Method::POST, &format!("/{}/move", home.name), &body).await?;
                     let Some(readings) = response["readings"].as_i64() else {

@@ -66,6 +66,9 @@ pub(super) enum Action {
         home: Home,
         /// New file, which appears only when it is complete [default: standard output]
         file: Option<PathBuf>,
+        /// Go on although a former store of the home's region may have history too
+        #[arg(long)]
+        partial: bool,
     },
     /// Ask the module to send all its readings, descriptions and values again
     Resync(Home),
@@ -81,6 +84,9 @@ pub(super) enum Action {
         /// Replace earlier history of the home in the new region
         #[arg(long)]
         overwrite: bool,
+        /// Go on although a former store of the home's region may have history too
+        #[arg(long)]
+        partial: bool,
     },
     /// Delete a home, or the history of one device
     Delete(Deletion),

@@ -20,7 +20,7 @@ use super::place::Place;
 use super::registry::configure;
 use super::secrets::OPERATOR_KEY;
 use super::series::{Shard, Store};
-use super::shares::{Reserve, Streams};
+use super::shares::{Company, Reserve, Streams};
 use crate::api::automation::Access;
 use crate::api::{key_hash, web};
 use crate::clock;
@@ -49,6 +49,7 @@ pub(super) struct Context {
     pub(super) activity: Activity,
     pub(super) health: Health,
     pub(super) drain: Drain,
+    pub(super) company: Company,
     pub(super) reserve: Reserve,
     pub(super) streams: Streams,
 }
@@ -135,7 +136,8 @@ impl FromRequestParts<Arc<Context>> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, context: &Arc<Context>) -> Result<Self, Problem> {
-        context.admit(key_hash(web::authorization(&parts.headers))).await
+        let caller = context.admit(key_hash(web::authorization(&parts.headers))).await;
+        caller.inspect(|caller| context.company.note(&caller.home.name, clock::now().ticks))
     }
 }
 

@@ -191,6 +191,22 @@ pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keepe
     Ok((keepers, reach))
 }
 
+/// Fails if a former store of a home's region may have history, which an export or a move would leave out.
+pub(super) async fn require_whole(context: &Context, home: &Home) -> Result<(), Problem> {
+    let Some(own) = context.shards.get(&home.region) else { return Ok(()) };
+    let (keepers, reach) = stores(context, &home.region).await?;
+    let mut is_divided = reach.is_err();
+    for other in keepers.iter().filter(|keeper| !Arc::ptr_eq(&keeper.store, &own.store)) {
+        is_divided |= !other.store.names(&home.id).await?.is_empty();
+    }
+    let detail = format!(
+        "the region {} had another store, which may have history of the home: correct --series, as the log's first \
+        warnings say, or take only the present store's history with partial",
+        home.region
+    );
+    if is_divided { Err(Problem::new(409, "history elsewhere", detail)) } else { Ok(()) }
+}
+
 /// Returns the stores that a region has had besides its present one.
 pub(super) fn former_places<'a>(context: &Context, region: &str, places: &'a [Place]) -> Vec<&'a Place> {
     let is_present = |place| context.shards.get(region).is_some_and(|shard| is_at(shard, place, places));

@@ -20,6 +20,9 @@ use crate::clock;
 
 const INTERNAL: &str = "/internal/health";
 
+/// Stands for the home in a probe that tests health.
+pub(super) const NO_HOME: &str = "_";
+
 /// Time for which one test of the database serves. It writes, and anybody can ask for it.
 const VERDICT_LIFETIME: Duration = Duration::from_millis(500);
 
@@ -79,7 +82,7 @@ async fn check_engines(context: &Context, is_commander: bool) -> Result<(), Prob
     context.bus.check()?;
     if is_commander {
         context.cache.check().await?;
-        context.bus.request(Subject::Probe, "health", &Probe {}).await?;
+        context.bus.request(Subject::Probe, NO_HOME, &Probe {}).await?;
     }
     Ok(())
 }

@@ -55,7 +55,7 @@ use crate::limits::Limits;
 use crate::mqtt::url::BrokerUrl;
 use crate::server::{self, Endpoint};
 use crate::trust::Trust;
-use crate::{Error, folder, store};
+use crate::{Error, clock, folder, store};
 use bus::{Bus, Message, Probe, Subject};
 use collector::{Collector, embedded, external};
 use context::Context;
@@ -228,7 +228,13 @@ impl Process {
         let group = broker.as_ref().map(|_| format!("collectors-{}", self.context.site));
         let down = self.subscribe(Subject::Down, group.as_deref()).await?;
         let probes = self.subscribe(Subject::Probe, None).await?;
-        self.respond(probes, |context, _, Probe {}| ready(health::check_broker(&context).map(|()| None)));
+        self.respond(probes, |context, home, Probe {}| {
+            // A probe precedes each command.
+            if home != health::NO_HOME {
+                context.company.note(&home, clock::now().ticks);
+            }
+            ready(health::check_broker(&context).map(|()| None))
+        });
         self.tasks.spawn(activity::record(Arc::clone(&self.context)));
         let collector = Collector::new(Arc::clone(&self.context), self.options.shares);
         if let Some(url) = broker {

@@ -37,7 +37,7 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
         .connection_timeout(HANDSHAKE)
         .reconnect_delay_callback(|attempts| Duration::from_millis(100 * attempts.saturating_sub(1).min(10) as u64))
         .event_callback(move |event| {
-            if !matches!(event, Event::Connected) {
+            if !matches!(event, Event::Connected | Event::Draining | Event::Closed) {
                 let reason = explain(&event, is_tls);
                 counters.exceed("bus", format_args!("the message bus (NATS): {reason}. Check it and --nats"));
                 *lock(&last) = reason;

@@ -186,7 +186,7 @@ impl Options {
             Some(url) => valid("--nats", Bus::nats(url, limits.clone()).await),
             None => Bus::Channels(std::sync::Mutex::default()),
         };
-        let (hub, totals, health, drain) = Default::default();
+        let (hub, totals, health, drain, company) = Default::default();
         Context {
             site: self.site.clone(),
             activity: Activity::new(self.nats.is_some()),
@@ -194,6 +194,7 @@ impl Options {
             streams: self.shares.streams(),
             health,
             drain,
+            company,
             database,
             bus,
             hub,

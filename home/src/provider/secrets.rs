@@ -10,7 +10,7 @@ use server_base::folder::write_secret;
 use server_base::identity::Identity;
 use tracing::warn;
 
-use super::database::Database;
+use super::database::{Database, Home};
 use crate::Error;
 use crate::folder::{CERTIFICATE, MIN_KEY_LENGTH, random_text, read_or_create};
 use crate::store::PROVIDER_FILE;
@@ -73,21 +73,23 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
     Ok(identity)
 }
 
-/// Renames the folder's database if PostgreSQL has its identity, homes and tokens. Otherwise a start or backup without
+/// Renames the folder's database if PostgreSQL has its identity and the same homes. Otherwise a start or backup without
 /// `--database` would use outdated data.
 async fn leave_sqlite(data: &Path, database: &Database) -> Result<(), Error> {
     let (file, former) = (data.join(PROVIDER_FILE), data.join(FORMER_FILE));
     if !database.exists_in_postgres().await? {
         return Err(Error("PostgreSQL is empty".to_owned()));
     }
-    let (identity, tokens) =
+    let (identity, homes) =
         read_sqlite(&file).map_err(|error| Error(format!("cannot read {PROVIDER_FILE}: {error}")))?;
     if identity != database.secret(IDENTITY).await? {
         return Err(Error("PostgreSQL has another provider".to_owned()));
     }
-    let restored: Tokens = database.homes().await?.into_iter().map(|home| (home.name, home.password_hash)).collect();
-    if let Some((name, _)) = tokens.symmetric_difference(&restored).next() {
-        return Err(Error(format!("the home {name} was added, deleted or given a new token after the backup")));
+    let state = |home: Home| (home.name, home.password_hash, home.region, home.version, home.is_suspended);
+    let restored: Homes = database.homes().await?.into_iter().map(state).collect();
+    if let Some((name, ..)) = homes.symmetric_difference(&restored).next() {
+        let changes = "added, deleted, moved, suspended, resumed, or given other settings or a new token";
+        return Err(Error(format!("the home {name} was {changes} after the backup")));
     }
     // The last connection deletes the log when it closes.
     if !is_missing(&data.join("provider.db-wal")) {
@@ -99,13 +101,16 @@ async fn leave_sqlite(data: &Path, database: &Database) -> Result<(), Error> {
     std::fs::rename(file, former).map_err(|error| Error(format!("cannot rename {PROVIDER_FILE}: {error}")))
 }
 
-/// The names of homes with the hashes of their passwords.
-type Tokens = BTreeSet<(String, String)>;
+/// Name, hash of the password, region, version of the settings, and suspension.
+type Homes = BTreeSet<(String, String, String, i64, bool)>;
 
-fn read_sqlite(file: &Path) -> rusqlite::Result<(Option<String>, Tokens)> {
+fn read_sqlite(file: &Path) -> rusqlite::Result<(Option<String>, Homes)> {
     let connection = Connection::open(file)?;
     let identity =
         connection.query_row("SELECT secret FROM home_secrets WHERE name = ?1", [IDENTITY], |row| row.get(0));
-    let mut select = connection.prepare("SELECT name, password_hash FROM home_homes")?;
+    let mut select = connection.prepare(
+        "SELECT name, password_hash, region, version, 'suspended/' || id IN (SELECT name FROM home_secrets)
+        FROM home_homes",
+    )?;
     Ok((identity.optional()?, select.query_map([], |row| row.try_into())?.collect::<Result<_, _>>()?))
 }

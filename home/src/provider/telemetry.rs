@@ -23,10 +23,18 @@ type Regions = Extension<Arc<BTreeMap<String, Turns>>>;
 pub(super) fn router(context: Arc<Context>) -> Router {
     let regions = context.shards.keys().map(|region| (region.clone(), Turns::default())).collect();
     let history = async |caller: Caller, regions: Regions, query: Later<Parameters<Query>>| {
-        json(turns(&regions, &caller)?.take(&caller.home.id, history(&caller, query?.0)).await)
+        json(
+            turns(&regions, &caller)?
+                .take(&caller.home.name, &caller.context.company, history(&caller, query?.0))
+                .await,
+        )
     };
     let consumption = async |caller: Caller, regions: Regions, query: Later<Parameters<consumption::Query>>| {
-        json(turns(&regions, &caller)?.take(&caller.home.id, consumption(&caller, query?.0)).await)
+        json(
+            turns(&regions, &caller)?
+                .take(&caller.home.name, &caller.context.company, consumption(&caller, query?.0))
+                .await,
+        )
     };
     let routes = Router::new().route("/api/history", get(history)).route("/api/consumption", get(consumption));
     routes.layer::<Regions>(Extension(Arc::new(regions))).with_state(context)

@@ -95,6 +95,20 @@ fn former_stores_and_caches_leave_it_unfinished_until_they_are_retired() {
 }
 
 #[test]
+fn a_slip_neither_deletes_a_home_nor_passes_a_part_off_as_the_whole() {
+    let (mut provider, closed) = (used(), Relay::start(Route::Close));
+    for query in ["device=smithers-meter", "dry_run=true"] {
+        assert_eq!(provider.operator.status("DELETE", &format!("{HOME}?{query}")), 400);
+    }
+    let place = "INSERT INTO home_secrets VALUES ('place/series:default:01', 'db:5432/old')";
+    database(&provider).execute_batch(place).unwrap();
+    provider.restart(&[&format!("--series=eu=http://{}/home", closed.address)]);
+    let export = |query| provider.operator.text("GET", &format!("{HOME}/export{query}"), "").0;
+    assert_eq!(["", "?partial=true"].map(export), [409, 200]);
+    provider.operator.expect(409, "POST", &format!("{HOME}/move"), &json!({ "region": "eu" }));
+}
+
+#[test]
 fn a_large_file_is_rewritten_on_request() {
     let provider = used();
     let fragment = "PRAGMA secure_delete = OFF; CREATE TABLE large AS SELECT zeroblob(34000000);

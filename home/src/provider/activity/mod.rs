@@ -14,8 +14,8 @@ use super::context::Context;
 use super::database::{Database, Home};
 use super::sql::{Cell, Row, Statement, cells};
 use crate::{clock, lock};
-pub(super) use tally::Report;
-use tally::{SILENCE_MAX, Tally};
+use tally::SILENCE_MAX;
+pub(super) use tally::{Report, Tally};
 
 /// Milliseconds without a report after which a module is logged as lost.
 const LOST_AFTER: i64 = SILENCE_MAX + 10_000;
@@ -47,6 +47,13 @@ impl Activity {
         let tally = tallies.entry((home.name.clone(), home.id.clone())).or_default();
         tally.hear(clock::now());
         update(tally);
+    }
+
+    /// Notes the outcome of a batch, which can come long after the module's last message.
+    pub(super) fn conclude(&self, home: &Home, update: impl FnOnce(&mut Tally)) {
+        if let Some(tally) = lock(&self.tallies).get_mut(&(home.name.clone(), home.id.clone())) {
+            update(tally);
+        }
     }
 
     fn due_rows(&self) -> Vec<Vec<Cell>> {

@@ -30,6 +30,8 @@ pub(in crate::provider) struct Tally {
     /// In ticks, like the other times.
     heard: i64,
     held_at: i64,
+    /// The arrival of the batch in progress.
+    begun: Option<i64>,
     reported: Option<i64>,
     /// Readings since the last report.
     count: i64,
@@ -48,10 +50,15 @@ impl Tally {
         self.report.backlog = backlog.filter(|count| (0..1 << 50).contains(count));
     }
 
+    pub(in crate::provider) fn begin(&mut self) {
+        self.begun = Some(self.heard);
+    }
+
+    /// Ends a batch, with the reason if it was slowed or refused.
     pub(in crate::provider) fn hold(&mut self, reason: Option<String>) {
         // An engine's error may quote the module, and PostgreSQL takes no null character.
         self.report.held = reason.map(|text| text.chars().filter(|it| !it.is_control()).take(500).collect());
-        self.held_at = self.heard;
+        (self.held_at, self.begun) = (self.heard, None);
     }
 
     /// Counts a stored batch, and those that other collectors of a broker have stored since the last one.
@@ -73,7 +80,10 @@ impl Tally {
             }
             self.report.rate = Some(std::mem::take(&mut self.count) as f64 * 1000.0 / (now - reported) as f64);
         }
-        self.report.held.take_if(|_| now - self.held_at > HELD_LIFETIME);
+        self.report.held.take_if(|_| self.begun.is_none() && now - self.held_at > HELD_LIFETIME);
+        if self.begun.is_some_and(|begun| now - begun > HELD_LIFETIME) {
+            self.report.held = Some("its history store does not respond".to_owned());
+        }
         self.reported = Some(now);
         Some(self.report.clone())
     }
@@ -94,4 +104,7 @@ fn the_rate_includes_other_collectors_and_a_reason_fades() {
     assert_eq!([6000, 12_000].map(|now| tally.report(now)), [Some(report.clone()), None]);
     tally.hear(at(20_000));
     assert_eq!(tally.report(20_000), Some(Report { at: 20_007, rate: Some(0.0), held: None, ..report }));
+    tally.begin();
+    tally.hear(at(40_000));
+    assert!(tally.report(40_000).unwrap().held.unwrap().contains("does not respond"));
 }

@@ -15,11 +15,12 @@ use gossip_node::http::Problem;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
+use super::activity::Tally;
 use super::bus::Subject;
 use super::catalog::Place;
 use super::context::Context;
 use super::database::Home;
-use super::shares::{Quotas, Shares};
+use super::shares::{self, Quotas, Shares};
 use crate::model::extended::LEVEL;
 use crate::uplink::{Down, Live, Readings, Seen, TIME_MAX, Topic, decode, encode};
 use crate::{clock, lock};
@@ -93,8 +94,10 @@ impl Collector {
         match topic {
             Topic::Live => self.live(home, &job.payload).await.map(Some),
             Topic::Readings => {
-                let hold =
-                    |problem: &Problem| self.context.activity.note(&home, |it| it.hold(Some(problem.detail.clone())));
+                self.context.activity.note(&home, Tally::begin);
+                let hold = |problem: &Problem| {
+                    self.context.activity.conclude(&home, |it| it.hold(Some(problem.detail.clone())));
+                };
                 self.readings(&home, &job.payload).await.inspect_err(hold).map(Some)
             }
         }
@@ -133,14 +136,12 @@ impl Collector {
             context.reserve.check(context, shard).await?;
             self.quotas.check_points(&*shard.store, home, &batch).await?;
         }
-        let stored = shard.save(home.clone(), batch).await?;
-        context.activity.note(home, |tally| {
-            tally.hold(slowed.clone());
-            if stored.last > after {
-                tally.store(after, stored.last, count as i64);
-                context.totals.readings.fetch_add(count as u64, Ordering::Relaxed);
-            }
-        });
+        let stored = shares::save(&context.company, shard, home, batch, payload.len()).await?;
+        context.activity.conclude(home, |tally| tally.hold(slowed.clone()));
+        if stored.last > after {
+            context.activity.conclude(home, |tally| tally.store(after, stored.last, count as i64));
+            context.totals.readings.fetch_add(count as u64, Ordering::Relaxed);
+        }
         Ok(Down { stored: Some(stored), error: error.or(slowed), ..Down::default() })
     }
 

@@ -38,6 +38,9 @@ pub(super) struct Request {
     /// Deletes earlier history of the home in the new region.
     #[serde(default)]
     pub(super) overwrite: bool,
+    /// Goes on although a former store of the present region may have history too.
+    #[serde(default)]
+    pub(super) partial: bool,
 }
 
 impl Move {
@@ -64,7 +67,7 @@ pub(super) async fn between_steps<T>(
 
 /// Starts a move, unless it is done or under way. A move to the home's own region cancels another.
 pub(super) async fn start(context: &Context, home: &Home, request: &Request) -> Result<(), Problem> {
-    let (database, &Request { ref region, without_history, overwrite }) = (&context.database, request);
+    let (database, &Request { ref region, without_history, overwrite, .. }) = (&context.database, request);
     match database.note::<Move>(home).await? {
         Some(current) if current.to == *region && !without_history => return Ok(()),
         None if home.region != *region && !without_history => check(context, home, request).await?,
@@ -100,6 +103,9 @@ async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), 
             format!("--series lacks the region {}: {remedy}", home.region),
         ));
     };
+    if !request.partial {
+        deletion::require_whole(context, home).await?;
+    }
     source.store.cursor(&home.id).await?;
     let target = &*context.shard(&request.region)?.store;
     if target.names(&home.id).await?.is_empty()
@@ -112,7 +118,7 @@ async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), 
 }
 
 fn occupied(region: &str) -> Problem {
-    let remedy = "replace it with overwrite, or return to it with without_history";
+    let remedy = "return to it with without_history, or delete and replace it with overwrite";
     Problem::new(409, "history exists", format!("the region {region} has earlier history of the home: {remedy}"))
 }
 

@@ -59,8 +59,8 @@ impl Scene {
     }
 
     async fn request(&self, region: &str, without_history: bool, overwrite: bool) -> Result<(), Problem> {
-        start(&self.context, &self.home().await, &Request { region: region.to_owned(), without_history, overwrite })
-            .await
+        let request = Request { region: region.to_owned(), without_history, overwrite, partial: false };
+        start(&self.context, &self.home().await, &request).await
     }
 
     async fn go(&self, region: &str, steps: usize) {

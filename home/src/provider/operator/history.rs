@@ -33,10 +33,20 @@ struct Selection {
     retire: Option<String>,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Extent {
+    #[serde(default)]
+    partial: bool,
+}
+
 pub(super) fn router() -> Router<Operator> {
     let turn = Arc::default();
-    let export = move |operator: Operator, Segment(name): Segment| async move {
+    let export = move |operator: Operator, Segment(name): Segment, Parameters(extent): Parameters<Extent>| async move {
         let home = operator.living(&name).await?;
+        if !extent.partial {
+            deletion::require_whole(&operator.context, &home).await?;
+        }
         export::start(operator.context, home, turn).await
     };
     Router::new()

@@ -52,6 +52,9 @@ struct Removal {
     retire: Option<String>,
     #[serde(default)]
     rewrite: bool,
+    /// These suggest less than the deletion of a whole home, so they are not ignored like other unknown ones.
+    #[serde(alias = "point", alias = "from", alias = "to", alias = "dry_run")]
+    device: Option<String>,
 }
 
 impl FromRequestParts<Self> for Operator {
@@ -148,6 +151,10 @@ async fn renew(operator: Operator, Segment(name): Segment) -> Reply {
 
 async fn remove(operator: Operator, Segment(name): Segment, Parameters(query): Parameters<Removal>) -> Reply {
     let context = &*operator.context;
+    if query.device.is_some() {
+        let remedy = "omit the parameter, or use DELETE /api/homes/NAME/history?device=ID";
+        return Err(Problem::new(400, "not valid", format!("this route always deletes the whole home: {remedy}")));
+    }
     let rewrite = if query.rewrite { Rewrite::Always } else { Rewrite::IfSmall };
     let result = match operator.home(&name).await {
         Ok(home) => {

@@ -141,6 +141,11 @@ impl Shard {
         Self { store, place, room: Semaphore::new(ROOM), jobs, keeper, late: late::Detector::default() }
     }
 
+    /// Returns the bytes of the batches in progress.
+    pub(super) fn waiting(&self) -> usize {
+        ROOM - self.room.available_permits()
+    }
+
     /// Saves a batch unless it is beyond the home's cursor.
     pub(super) async fn save(&self, home: Home, batch: Readings) -> Result<Stored, Problem> {
         let late = self.late.check(&*self.store, &home.id, &batch).await?;

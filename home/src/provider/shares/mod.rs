@@ -1,8 +1,10 @@
 //! Keeps one home from taking what its neighbours need. A reading that is held back stays at its module.
 
+mod company;
 mod pace;
 mod quota;
 mod reserve;
+mod slices;
 mod turns;
 
 use std::sync::Arc;
@@ -12,8 +14,10 @@ use gossip_node::http::Problem;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::limits::Limits;
+pub(super) use company::Company;
 pub(super) use quota::Quotas;
 pub(super) use reserve::Reserve;
+pub(super) use slices::save;
 pub(super) use turns::Turns;
 
 /// Connections that a listener has for other requests when all streams are taken.

@@ -2,17 +2,23 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use gossip_node::http::Problem;
 use tokio::sync::{Mutex as Line, Semaphore};
+use tokio::time::{Instant, sleep};
 
-use crate::lock;
+use super::company::{Company, pause_after};
+use crate::{clock, lock};
 
 /// Most queries at a time. The other connections stay free for readings and keys.
 const QUERIES_MAX: usize = 3;
 
 /// Most queries of one home that run or wait. Each holds a connection of the listener.
 const WAITING_MAX: usize = 128;
+
+/// After a query of this length, its home pauses.
+const HEAVY: Duration = Duration::from_millis(100);
 
 pub(in crate::provider) struct Turns {
     lines: Mutex<HashMap<String, Weak<Line<()>>>>,
@@ -32,6 +38,7 @@ impl Turns {
     pub(in crate::provider) async fn take<T>(
         &self,
         home: &str,
+        company: &Company,
         query: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
         let line = self.line(home);
@@ -40,10 +47,15 @@ impl Turns {
             let detail = format!("this home has {WAITING_MAX} queries of history in progress: wait for them");
             return Err(Problem::new(429, "too many queries", detail));
         }
-        let _first = line.lock().await;
+        let first = line.lock_owned().await;
         let _eager = if length > 1 { self.eager.acquire().await.ok() } else { None };
         let _place = self.room.acquire().await;
-        query.await
+        let (start, result) = (Instant::now(), query.await);
+        if start.elapsed() >= HEAVY && company.has_others(home, clock::now().ticks) {
+            let pause = sleep(pause_after(start.elapsed()));
+            tokio::spawn(async move { (pause.await, first).0 });
+        }
+        result
     }
 
     fn line(&self, home: &str) -> Arc<Line<()>> {
@@ -66,13 +78,16 @@ mod tests {
     use super::*;
 
     fn endless<'a>(turns: &'a Turns, home: &'a str) -> impl Future + Unpin + 'a {
-        let mut query = Box::pin(turns.take::<()>(home, pending()));
+        let mut query = Box::pin(async move { turns.take::<()>(home, &Company::default(), pending()).await });
         assert!((&mut query).now_or_never().is_none());
         query
     }
 
     fn at_once(turns: &Turns, home: &str) -> Option<u16> {
-        turns.take(home, ready(Ok(200))).now_or_never().map(|result| result.unwrap_or_else(|problem| problem.status))
+        turns
+            .take(home, &Company::default(), ready(Ok(200)))
+            .now_or_never()
+            .map(|result| result.unwrap_or_else(|problem| problem.status))
     }
 
     #[test]
@@ -82,6 +97,16 @@ mod tests {
         assert_eq!(["quiet", "noisy"].map(|home| at_once(&turns, home)), [Some(200), Some(429)]);
         drop(flood);
         assert_eq!(at_once(&turns, "noisy"), Some(200));
+    }
+
+    #[tokio::test]
+    async fn a_heavy_query_is_followed_by_a_pause_only_in_company() {
+        let (turns, company) = (Turns::default(), Company::default());
+        for (visitor, next) in [("noisy", Some(200)), ("quiet", None)] {
+            company.note(visitor, clock::now().ticks);
+            turns.take("noisy", &company, async { sleep(HEAVY).map(Ok).await }).await.unwrap();
+            assert_eq!(at_once(&turns, "noisy"), next);
+        }
     }
 
     #[test]

@@ -1,0 +1,61 @@
+//! Saves the backlog of one home in short transactions, since commands wait for each. When several homes have a
+//! backlog, throughput comes first.
+
+use std::time::Duration;
+
+use gossip_node::http::Problem;
+use tokio::time::{Instant, sleep};
+
+use super::company::{Company, pause_after};
+use crate::clock;
+use crate::provider::database::Home;
+use crate::provider::series::Shard;
+use crate::uplink::{Readings, Stored};
+
+const SLICE: usize = 250;
+
+/// Time after which the rest of a batch is saved at once, well before its module repeats it.
+const SLICING_MAX: Duration = Duration::from_secs(1);
+
+/// Saves a batch like [`Shard::save`]. `size` is the room that it holds.
+pub(in crate::provider) async fn save(
+    company: &Company,
+    shard: &Shard,
+    home: &Home,
+    mut rest: Readings,
+    size: usize,
+) -> Result<Stored, Problem> {
+    let (after, begun) = (rest.after, Instant::now());
+    while shard.waiting() < size + size / 2
+        && company.has_others(&home.name, clock::now().ticks)
+        && begun.elapsed() < SLICING_MAX
+        && let Some(slice) = split(&mut rest, SLICE)
+    {
+        let start = Instant::now();
+        let stored = shard.save(home.clone(), slice).await?;
+        if stored.last != rest.after {
+            return Ok(Stored { after, ..stored });
+        }
+        sleep(pause_after(start.elapsed()).min(SLICING_MAX)).await;
+    }
+    Ok(Stored { after, ..shard.save(home.clone(), rest).await? })
+}
+
+/// Takes the first readings off a longer batch. Their numbers reach at least as far as their count.
+fn split(batch: &mut Readings, count: usize) -> Option<Readings> {
+    (batch.readings.len() > count && batch.last - batch.after > count as i64).then(|| {
+        let (journal, after) = (batch.journal.clone(), batch.after);
+        batch.after += count as i64;
+        Readings { journal, after, last: batch.after, readings: batch.readings.drain(..count).collect() }
+    })
+}
+
+#[test]
+fn slices_follow_each_other_and_claim_no_later_reading() {
+    let readings =
+        [11, 12, 40, 41, 90].map(|n| (String::new(), String::new(), n, crate::model::point::Value::Bool(true)));
+    let mut rest = Readings { journal: String::new(), after: 10, last: 90, readings: readings.into() };
+    let slices = Vec::from_iter(std::iter::from_fn(|| split(&mut rest, 2)));
+    let shapes = slices.iter().chain([&rest]).map(|it| (it.after, it.last, it.readings[0].2, it.readings.len()));
+    assert_eq!(Vec::from_iter(shapes), [(10, 12, 11, 2), (12, 14, 40, 2), (14, 90, 90, 1)]);
+}
