@@ -247,6 +247,18 @@ impl Bus {
         self.exchange(subject, home, message).await.map(|(refusal, _)| refusal)
     }
 
+    /// Returns whether a collector of the release a4a1164 responds. Its messages have no mark.
+    pub(super) async fn has_old_collector(&self, home: &str) -> Result<bool, Problem> {
+        let Self::Nats(client, ..) = self else { return Ok(false) };
+        self.check()?;
+        let (inbox, subject) = (client.new_inbox(), Subject::Probe.of(home));
+        let responses = client.subscribe(inbox.clone()).await.map_err(|error| self.failure(error))?;
+        let sent = client.publish_with_reply_and_headers(subject, inbox, mark(self.id()), encode(&Probe {})).await;
+        sent.map_err(|error| self.failure(error))?;
+        let is_old = |it: async_nats::Message| std::future::ready(it.status.is_none() && sender(&it).is_none());
+        Ok(responses.take_until(sleep(FAILURE_DELAY)).any(is_old).await)
+    }
+
     /// Like [`Self::request`], and also returns whether the response is known to come from this provider.
     pub(super) async fn exchange(
         &self,

@@ -29,7 +29,6 @@ use crate::Error;
 use crate::certificate::Certificate;
 
 /// Most connections at a time. Further ones wait.
-#[doc(hidden)]
 pub const CONNECTIONS_MAX: usize = 2048;
 
 /// Time for a request that is on its way when the listener closes.
@@ -80,7 +79,6 @@ pub async fn serve_with_fallback(
 }
 
 /// Like [`serve_with_fallback`], with at most `capacity` connections. After `stop`, it finishes the open requests.
-#[doc(hidden)]
 pub async fn serve_until(
     listener: TcpListener,
     tls: Option<watch::Receiver<Certificate>>,

@@ -103,6 +103,10 @@ async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), 
             format!("--series lacks the region {}: {remedy}", home.region),
         ));
     };
+    if context.bus.has_old_collector(&home.name).await? {
+        let detail = "a collector of an earlier release runs, and could lose readings after a move: upgrade it first";
+        return Err(Problem::new(409, "upgrade needed", detail));
+    }
     if !request.partial {
         deletion::require_whole(context, home).await?;
     }

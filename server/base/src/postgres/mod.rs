@@ -91,14 +91,14 @@ impl Target {
 
     /// Connects to a server that was found before. The inner error says why the URL no longer allows it.
     pub async fn open(&self, server: &Server) -> Result<(Session, Result<Fit>)> {
-        let handshake = timeout(self.url.patience, Session::open(&self.url, server)).await;
+        let handshake = timeout(self.url.connect_timeout, Session::open(&self.url, server)).await;
         handshake.map_err(|_| self.silence("its host and port, and that a pooler has free sessions"))?
     }
 
     async fn search_host(&self, host: Host, good: Option<&Host>) -> Result<(Session, Fit)> {
         let mut addresses = vec![host.address];
         if host.address.is_none() && !host.is_socket() {
-            let found = timeout(self.url.patience, lookup_host((&*host.name, host.port))).await;
+            let found = timeout(self.url.connect_timeout, lookup_host((&*host.name, host.port))).await;
             let found =
                 found.map_err(|_| self.silence("the name server"))?.map_err(|error| Failure(error.to_string()))?;
             addresses = found.map(|address| Some(address.ip())).collect();
@@ -113,7 +113,7 @@ impl Target {
     }
 
     fn silence(&self, suspects: &str) -> Failure {
-        Failure(format!("no answer within {} s: check {suspects}", self.url.patience.as_secs()))
+        Failure(format!("no answer within {} s: check {suspects}", self.url.connect_timeout.as_secs()))
     }
 }
 
@@ -148,6 +148,8 @@ mod tests {
             ("d@B:7,a:5432?sslmode=require", "a:5432,b:7/d"),
             ("/?host=b,a&port=7,&dbname=d", "a:5432,b:7/d"),
             ("/d?host=a&host=b&port=7", "a:7,b:7/d"),
+            ("a:7/d?host=b", "a:7,b:7/d"),
+            ("a/d?host=b&port=7", "a:5432,b:7/d"),
             ("[::1]/d?port=7", "::1:7/d"),
             ("/d?hostaddr=127.0.0.1", "127.0.0.1:5432/d"),
             ("%2FRun/d", "/Run:5432/d"),

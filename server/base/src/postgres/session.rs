@@ -102,10 +102,10 @@ impl Session {
         let token = self.client.cancel_token();
         // Without a client, the driver disconnects after the last response.
         drop(self.client);
-        let mut patience = LINGER;
-        while timeout(patience, self.running.closed()).await.is_err() {
+        let mut wait = LINGER;
+        while timeout(wait, self.running.closed()).await.is_err() {
             let _ = timeout(HANDSHAKE, cancel::send(&token, &self.server.0, &self.connector)).await;
-            patience = CANCEL_INTERVAL;
+            wait = CANCEL_INTERVAL;
         }
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct Url {
     pub(super) security: Security,
     pub(super) wanted: Wanted,
     /// Time for the handshake with one address.
-    pub(super) patience: Duration,
+    pub(super) connect_timeout: Duration,
     pub(super) is_shuffled: bool,
     pub(super) passfile: Option<String>,
 }
@@ -58,7 +58,7 @@ impl Url {
         }
         given.choose("gssencmode", &[("disable", ()), ("prefer", ())])?;
         given.choose("client_encoding", &[("UTF8", ()), ("UTF-8", ()), ("auto", ())])?;
-        let patience = match given.number("connect_timeout")? {
+        let connect_timeout = match given.number("connect_timeout")? {
             None => HANDSHAKE,
             Some(0) => Duration::MAX,
             Some(seconds) => Duration::from_secs(seconds),
@@ -67,7 +67,7 @@ impl Url {
             hosts: given.hosts()?,
             security: Security::read(&mut given)?,
             wanted: given.choose("target_session_attrs", &Wanted::NAMES)?.unwrap_or(Wanted::Any),
-            patience,
+            connect_timeout,
             is_shuffled: given.choose("load_balance_hosts", &[("disable", false), ("random", true)])? == Some(true),
             passfile: given.take("passfile"),
             config: given.into_config()?,
@@ -103,6 +103,14 @@ impl Parameters {
             let earlier = all.remove(name).filter(|_| LISTS.contains(&name));
             let earlier = earlier.into_iter().flat_map(|list| list.into_iter().chain(*b","));
             all.insert(name.to_owned(), earlier.chain(percent_decode_str(value)).collect());
+        }
+        // libpq would drop the hosts before the query, but released versions try them first.
+        if !hosts.is_empty() && all.contains_key("host") {
+            for (name, first) in [("host", &hosts), ("port", &ports)] {
+                if let Some(list) = all.get_mut(name) {
+                    list.splice(..0, percent_decode_str(first).chain(*b","));
+                }
+            }
         }
         let parts = [("user", user), ("password", password), ("dbname", database), ("host", &hosts), ("port", &ports)];
         for (name, value) in parts {
@@ -219,8 +227,8 @@ mod tests {
     #[test]
     fn parameters_have_the_meaning_and_the_units_of_libpq() {
         let query = "connect_timeout=2&tcp_user_timeout=1500&keepalives_count=9&application_name=x&options=-c%20a='b'";
-        let Url { config, patience, .. } = Url::parse(&format!("postgres://u:a?b/%ff@h/d?{query}")).unwrap();
-        assert_eq!((patience.as_secs(), config.get_tcp_user_timeout().unwrap().as_millis()), (2, 1500));
+        let Url { config, connect_timeout, .. } = Url::parse(&format!("postgres://u:a?b/%ff@h/d?{query}")).unwrap();
+        assert_eq!((connect_timeout.as_secs(), config.get_tcp_user_timeout().unwrap().as_millis()), (2, 1500));
         assert_eq!((config.get_keepalives_retries(), config.get_application_name()), (Some(9), Some("x")));
         assert_eq!((config.get_password(), config.get_options()), (Some(&b"a?b/\xff"[..]), Some("-c a='b'")));
         assert_eq!(Url::parse("postgres://h/d?user=a@b").unwrap().config.get_user(), Some("a@b"));
@@ -242,6 +250,18 @@ mod tests {
         ] {
             let error = Url::parse(&format!("postgres://u:secret@{rest}")).err().expect(rest).0;
             assert!(error.contains(reason) && !error.contains("secret"), "{rest}: {error}");
+        }
+    }
+
+    #[test]
+    fn any_short_mix_of_separators_gives_hosts_or_an_error_without_the_password() {
+        let pieces = ["a", "ü", "7", ",", ":", "@", "/", "?", "&", "[", "]", "%", "'", "?host=", "&port=", "="];
+        for number in 0..pieces.len().pow(4) {
+            let rest: String = (0..4).map(|place| pieces[number / pieces.len().pow(place) % pieces.len()]).collect();
+            match Url::parse(&format!("postgres://u:secret@{rest}")) {
+                Ok(url) => assert!(!url.hosts.is_empty() && url.config.get_password() == Some(b"secret"), "{rest}"),
+                Err(Failure(reason)) => assert!(!reason.contains("secret"), "{rest}: {reason}"),
+            }
         }
     }
 
