@@ -67,7 +67,7 @@ def nats(scene: Scene) -> None:
     channels = {it["address"]: it for name, it in document["channels"].items() if name.startswith("nats")}
     seen = set()
     for subject, payload in captured.result():
-        pattern = subject.replace(".first", ".{home}").replace(".far", ".{site}")
+        pattern = subject.replace("probe._", "probe.first").replace(".first", ".{home}").replace(".far", ".{site}")
         address = None if subject.startswith("_INBOX.") else pattern
         (name,) = channels[address]["messages"]
         schema = {**document["components"]["messages"][name]["payload"], "components": closed(document["components"])}
