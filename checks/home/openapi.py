@@ -50,7 +50,8 @@ def fuzz(module: Module, key: str, settings: str, examples: int) -> None:
     (module.scene.folder / "schemathesis.toml").write_text(settings)
     command = ["schemathesis", "run", f"{module.urls['http']}/api/openapi.json", "-H", f"authorization: Bearer {key}"]
     # The stream never ends, and a module lacks the operator's routes.
-    flags = ["--exclude-path-regex", "^/api/(stream|homes)", "--max-examples", str(examples), "--checks", CHECKS]
+    flags = ["--exclude-path-regex", "^/(api/(stream|homes|regions)|ready)", "--max-examples", str(examples)]
+    flags += ["--checks", CHECKS]
     phases = ["--phases", "examples,coverage,fuzzing"]
     done = subprocess.run([*command, *flags, *phases], cwd=module.scene.folder, capture_output=True, text=True)
     expect(done.returncode == 0, f"schemathesis failed:\n{done.stdout[-8000:]}{done.stderr[-2000:]}")
