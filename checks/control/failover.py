@@ -26,7 +26,7 @@ def failover(scene: Scene) -> None:
 
     def exits(server: Process) -> None:
         equal(server.child.wait(60), 1, "the exit code after a lost connection")
-        expect("database" in server.log.read_text().splitlines()[-1], "the error does not name the database")
+        expect("connection to the database is lost" in server.log.read_text(), "the log does not name the database")
 
     server = serve("first")
     password = (scene.folder / "server/first-password").read_text().strip()
