@@ -169,7 +169,8 @@ def start_api_server(scene: Scene) -> str:
     context = {"cluster": "node", "user": "node", "namespace": NAMESPACE}
     parts = {"cluster": cluster, "user": {"token": token}, "context": context}
     lists = {f"{kind}s": [{"name": "node", kind: part}] for kind, part in parts.items()}
-    config = write("/root/.kube/config", {"apiVersion": "v1", "kind": "Config", "current-context": "node", **lists})
+    file = str(Path.home() / ".kube/config")
+    config = write(file, {"apiVersion": "v1", "kind": "Config", "current-context": "node", **lists})
     scene.background("etcd", "etcd", "--data-dir", "/n/etcd", "--unsafe-no-fsync")
     command = f"""kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address {ADDRESS} --cert-dir /n/certs
         --token-auth-file /n/tokens.csv --service-cluster-ip-range {SERVICES} --service-account-issuer test

@@ -189,7 +189,7 @@ pub(crate) fn printable(text: &str) -> String {
 }
 
 /// JSON itself allows the control characters from U+007F on.
-fn escape_controls(json: &Json) -> String {
+pub(crate) fn escape_controls(json: &Json) -> String {
     let escape = |it: char| if is_control(it) { format!("\\u{:04x}", u32::from(it)) } else { it.to_string() };
     json.to_string().chars().map(escape).collect()
 }

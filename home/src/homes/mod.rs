@@ -11,7 +11,7 @@ use axum::http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use crate::client::output::{print, print_json};
+use crate::client::output::{escape_controls, print, print_json};
 use crate::client::printable;
 use crate::client::rest::Rest;
 use crate::{Error, usage_error};
@@ -94,11 +94,12 @@ impl Operator {
 
     fn token(&self, credentials: &Value) -> Result<(), Error> {
         let token = credentials["token"].as_str().ok_or_else(unexpected)?;
-        if self.json {
-            return print_json(credentials);
+        if !self.json {
+            say("Start the module with --provider and this token. It is shown only once, and replaces any other.");
         }
-        say("Start the home's module with --provider and this token. It is shown only once, and replaces any other.");
-        print(&format!("{}\n", printable(token))).map(drop)
+        let text = if self.json { escape_controls(credentials) } else { printable(token) };
+        let lost = "the output is closed, so the new token is lost: get another with `homes token NAME`";
+        if print(&(text + "\n"))? { Ok(()) } else { Err(Error(lost.to_owned())) }
     }
 
     fn done(&self, response: &Value, name: &str, result: &str) -> Result<(), Error> {

@@ -159,3 +159,13 @@ fn restore_takes_postgres_only_from_its_flag() {
     Connection::open(folder.path().join("provider")).unwrap().execute_batch(newer).unwrap();
     call(&["restore", "provider", "--database"]).failure(1, "use a newer");
 }
+
+#[test]
+fn a_token_that_nobody_reads_is_an_error() {
+    let provider = Provider::start();
+    for words in [&["add", "a"][..], &["token", "a", "--json"]] {
+        let mut command = program();
+        command.args(["homes", "--data"]).arg(provider.folder.path()).args(words);
+        Process::start_unread(&mut command).finish().failure(1, "the new token is lost");
+    }
+}

@@ -18,7 +18,7 @@ use super::url::Host;
 use crate::tls::Stream;
 
 /// A connection whose shutdown waits for the other end.
-struct Patient(Box<dyn Stream>);
+struct Lingering(Box<dyn Stream>);
 
 struct Tls(Connector);
 
@@ -27,32 +27,32 @@ pub(super) async fn send(token: &CancelToken, host: &Host, connector: &Connector
         Some(address) => Box::new(TcpStream::connect((address, host.port)).await?),
         None => Box::new(UnixStream::connect(format!("{}/.s.PGSQL.{}", host.name, host.port)).await?),
     };
-    token.cancel_query_raw(Patient(socket), Tls(connector.to(&host.name))).await.map_err(io::Error::other)
+    token.cancel_query_raw(Lingering(socket), Tls(connector.to(&host.name))).await.map_err(io::Error::other)
 }
 
-impl TlsConnect<Patient> for Tls {
-    type Stream = Patient;
+impl TlsConnect<Lingering> for Tls {
+    type Stream = Lingering;
     type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Patient>>;
+    type Future = BoxFuture<'static, io::Result<Lingering>>;
 
-    fn connect(self, socket: Patient) -> Self::Future {
-        Box::pin(async move { Ok(Patient(Box::new(self.0.encrypt(socket.0).await?))) })
+    fn connect(self, socket: Lingering) -> Self::Future {
+        Box::pin(async move { Ok(Lingering(Box::new(self.0.encrypt(socket.0).await?))) })
     }
 }
 
-impl TlsStream for Patient {
+impl TlsStream for Lingering {
     fn channel_binding(&self) -> ChannelBinding {
         ChannelBinding::none()
     }
 }
 
-impl AsyncRead for Patient {
+impl AsyncRead for Lingering {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_read(context, into)
     }
 }
 
-impl AsyncWrite for Patient {
+impl AsyncWrite for Lingering {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(context, bytes)
     }

@@ -38,9 +38,9 @@ pub struct Session {
     wanted: Wanted,
     connector: Connector,
     handshake: Duration,
-    /// The task of the connection ends with this, unless it gets a message.
+    /// Dropping it ends the connection's task. Sending on it lets the task run on.
     detach: oneshot::Sender<()>,
-    /// That task has the only receiver.
+    /// Closes when the connection's task ends, since that holds the only receiver.
     running: watch::Sender<()>,
 }
 
