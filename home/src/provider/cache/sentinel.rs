@@ -31,11 +31,15 @@ struct Reports {
 }
 
 impl Reports {
-    /// A Sentinel that has missed a failover has a lower epoch.
+    /// A Sentinel that has missed a failover has a lower epoch. So have Sentinels that were set up anew, but only they
+    /// can be a majority.
     fn take(&mut self, index: usize, report: Result<Primary, String>) {
         self.all[index] = Some(report);
-        let newest = self.all.iter().flatten().flatten().max_by_key(|it| (it.epoch, it.replicas));
-        self.primary = newest.cloned().or(self.primary.take());
+        let named = || self.all.iter().flatten().flatten();
+        let Some(newest) = named().max_by_key(|it| (it.epoch, it.replicas)) else { return };
+        if named().count() * 2 > self.all.len() || self.primary.as_ref().is_none_or(|it| it.epoch <= newest.epoch) {
+            self.primary = Some(newest.clone());
+        }
     }
 }
 
@@ -122,15 +126,17 @@ impl Question {
 
 #[test]
 fn the_latest_failover_wins_and_outlasts_the_sentinels() {
-    let mut reports = Reports { all: vec![None; 2], primary: None };
+    let mut reports = Reports { all: vec![None; 3], primary: None };
     for (index, report, expected) in [
         (0, Some(("a", 0)), "a"),
         (1, Some(("b", 1)), "b"),
         (0, Some(("a", 0)), "b"),
-        (0, None, "b"),
         (1, None, "b"),
+        (0, Some(("a", 0)), "b"),
+        (0, None, "b"),
         // Sentinels that were set up anew count from 0.
-        (0, Some(("c", 0)), "c"),
+        (0, Some(("c", 0)), "b"),
+        (2, Some(("c", 0)), "c"),
     ] {
         let report = report.map(|(server, epoch)| Primary { server: server.into(), epoch: Some(epoch), replicas: 1 });
         reports.take(index, report.ok_or_else(String::new));
