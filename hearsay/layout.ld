@@ -10,7 +10,6 @@ OVERWRITE_SECTIONS {
 */libclap_builder-????????????????.*(.rodata .rodata.*)
 */libclap_lex-????????????????.*(.rodata .rodata.*)
 */libcompiler_builtins-????????????????.*(.rodata .rodata.*)
-*/libcontrol-????????????????.*(.rodata .rodata.*)
 */libcore-????????????????.*(.rodata .rodata.*)
 */libcrc32fast-????????????????.*(.rodata .rodata.*)
 */libform_urlencoded-????????????????.*(.rodata .rodata.*)
@@ -28,7 +27,9 @@ OVERWRITE_SECTIONS {
 */libhyper-????????????????.*(.rodata .rodata.*)
 */libhyper_util-????????????????.*(.rodata .rodata.*)
 */libitoa-????????????????.*(.rodata .rodata.*)
+*/libjiff-????????????????.*(.rodata .rodata.*)
 */liblibm-????????????????.*(.rodata .rodata.*)
+*/liblzma_rust2-????????????????.*(.rodata .rodata.*)
 */libmatchit-????????????????.*(.rodata .rodata.*)
 */libminiz_oxide-????????????????.*(.rodata .rodata.*)
 */libmio-????????????????.*(.rodata .rodata.*)
@@ -36,7 +37,6 @@ OVERWRITE_SECTIONS {
 */libpercent_encoding-????????????????.*(.rodata .rodata.*)
 */libprefix_trie-????????????????.*(.rodata .rodata.*)
 */librand_xoshiro-????????????????.*(.rodata .rodata.*)
-*/libredis-????????????????.*(.rodata .rodata.*)
 */libregex_automata-????????????????.*(.rodata .rodata.*)
 */librustc_demangle-????????????????.*(.rodata .rodata.*)
 */librustix-????????????????.*(.rodata .rodata.*)
@@ -55,14 +55,17 @@ OVERWRITE_SECTIONS {
 */libzmij-????????????????.*(.rodata .rodata.*)
 */libatomic_waker-????????????????.*(.rodata .rodata.*)
 */libchacha20-????????????????.*(.rodata .rodata.*)
+*/libcroner-????????????????.*(.rodata .rodata.*)
 */libhearsay_base-????????????????.*(.rodata .rodata.*)
 */libpoly1305-????????????????.*(.rodata .rodata.*)
 */libserde_json-????????????????.*(.rodata .rodata.*)
 */libsiphasher-????????????????.*(.rodata .rodata.*)
 */libtoml-????????????????.*(.rodata .rodata.*)
 */libtoml_parser-????????????????.*(.rodata .rodata.*)
+*/libaho_corasick-????????????????.*(.rodata .rodata.*)
 */libbase64-????????????????.*(.rodata .rodata.*)
 */libclap_complete-????????????????.*(.rodata .rodata.*)
+*/libcontrol-????????????????.*(.rodata .rodata.*)
 */liberrno-????????????????.*(.rodata .rodata.*)
 */libmemchr-????????????????.*(.rodata .rodata.*)
 */libserde-????????????????.*(.rodata .rodata.*)
@@ -87,6 +90,7 @@ OVERWRITE_SECTIONS {
 .text._RNvMs0_NtNtNtCs*_3std4sync4mpmc5wakerNtB*_9SyncWaker8regi*
 .text._RNvXsX_NtNtCs*_4core3fmt3numyNtB*_5Debug3fmt
 .text._RNvXsq_NtCs*_5alloc6stringNtB*_6StringNtNtCs*_4core3fmt7D*
+.text._RNvXsz_NtNtCs*_4core3str4iterNtB*_15SplitWhitespaceNtNtNt*
 .text._ZN102_$LT$core..iter..adapters..map..Map$LT$I$C$F$GT$$u20*
 .text._ZN104_$LT$core..iter..adapters..cloned..Cloned$LT$I$GT$$u*
 .text._ZN106_$LT$core..iter..adapters..flatten..Flatten$LT$I$GT$*
@@ -104,6 +108,7 @@ OVERWRITE_SECTIONS {
 .text._ZN12clap_builder6parser7matches11arg_matches20unwrap_down*
 .text._ZN12clap_builder6parser7matches11arg_matches49unwrap_down*
 .text._ZN12clap_builder7builder3arg3Arg12value_parser*
+.text._ZN12clap_builder7builder3arg3Arg21default_missing_value*
 .text._ZN12clap_builder7builder3arg3Arg3env*
 .text._ZN12clap_builder7builder3arg3Arg5alias*
 .text._ZN12clap_builder7builder7command7Command10long_about*
@@ -211,7 +216,6 @@ OVERWRITE_SECTIONS {
 .text._ZN4core3ptr98drop_in_place$LT$alloc..vec..Vec$LT$clap_bui*
 .text._ZN4core3ptr98drop_in_place$LT$gossip_node..http..unix_soc*
 .text._ZN4core4iter6traits8iterator8Iterator8find_map5check28_$u*
-.text._ZN4core4iter8adapters7flatten17and_then_or_clear*
 .text._ZN4core6result19Result$LT$T$C$E$GT$7map_err*
 .text._ZN50_$LT$$RF$mut$u20$W$u20$as$u20$core..fmt..Write$GT$10w*
 .text._ZN50_$LT$$RF$mut$u20$W$u20$as$u20$core..fmt..Write$GT$9wr*
@@ -236,6 +240,7 @@ OVERWRITE_SECTIONS {
 .text._ZN74_$LT$T$u20$as$u20$tower..util..boxed_clone_sync..Clon*
 .text._ZN76_$LT$tracing_subscriber..fmt..format..Writer$u20$as$u*
 .text._ZN79_$LT$tracing_core..field..DisplayValue$LT$T$GT$$u20$a*
+.text._ZN7hearsay3run*
 .text._ZN7hearsay4main*
 .text._ZN7hearsay5agent3log3Log5start*
 .text._ZN7hearsay5agent3log5parse*
@@ -489,11 +494,13 @@ OVERWRITE_SECTIONS {
 .text._ZN4core3ptr98drop_in_place$LT$alloc..vec..Vec$LT$clap_bui*
 .text._ZN4core5error5Error5cause*
 .text._ZN53_$LT$T$u20$as$u20$core..slice..cmp..SliceContains$GT$*
+.text._ZN5alloc3str17join_generic_copy*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$14extend_trusted*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$16extend_desugared*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$16into_boxed_slice*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$6remove*
 .text._ZN5alloc4sync16Arc$LT$T$C$A$GT$9drop_slow*
+.text._ZN5alloc5slice29_$LT$impl$u20$$u5b$T$u5d$$GT$4join*
 .text._ZN5alloc7raw_vec19RawVec$LT$T$C$A$GT$8grow_one*
 .text._ZN67_$LT$alloc..vec..Vec$LT$T$C$A$GT$$u20$as$u20$core..cl*
 .text._ZN70_$LT$alloc..vec..Vec$LT$T$C$A$GT$$u20$as$u20$core..op*
@@ -515,19 +522,6 @@ OVERWRITE_SECTIONS {
 )
 */libcompiler_builtins-????????????????.*(
 .text.__floattidf
-)
-*/libcontrol-????????????????.*(
-.text._ZN5alloc11collections5btree3map25BTreeMap$LT$K$C$V$C$A$GT*
-.text._ZN5alloc11collections5btree3map5entry28VacantEntry$LT$K$C*
-.text._ZN5alloc11collections5btree3map5entry30OccupiedEntry$LT$K*
-.text._ZN5alloc11collections5btree3set21BTreeSet$LT$T$C$A$GT$6in*
-.text._ZN5alloc11collections5btree4node115NodeRef$LT$alloc..coll*
-.text._ZN5alloc11collections5btree4node117NodeRef$LT$alloc..coll*
-.text._ZN5alloc11collections5btree4node171Handle$LT$alloc..colle*
-.text._ZN5alloc11collections5btree4node210Handle$LT$alloc..colle*
-.text._ZN5alloc11collections5btree6search142_$LT$impl$u20$alloc.*
-.text._ZN5alloc11collections5btree6search91_$LT$impl$u20$alloc..*
-.text._ZN5alloc5boxed16Box$LT$T$C$A$GT$13new_uninit_in*
 )
 */libcore-????????????????.*(
 .text._RNCINvMNtNtCs*_4core3net6parserNtB*_6Parser11read_numbert*
@@ -753,6 +747,7 @@ OVERWRITE_SECTIONS {
 .text._ZN11gossip_core7queries16Queries$LT$A$GT$8take_due*
 .text._ZN11gossip_core8delivery3log3Log3get*
 .text._ZN11gossip_core8delivery6ledger16Ledgers$LT$A$GT$5sweep*
+.text._ZN11gossip_core9detection17Detector$LT$A$GT$11repeat_ping*
 .text._ZN11gossip_core9detection17Detector$LT$A$GT$11start_probe*
 .text._ZN11gossip_core9detection5probe14Probe$LT$A$GT$7measure*
 .text._ZN11gossip_node2os4unix9host_name*
@@ -1105,7 +1100,9 @@ OVERWRITE_SECTIONS {
 .text._ZN5alloc11collections5btree3map5entry28VacantEntry$LT$K$C*
 .text._ZN5alloc11collections5btree3map5entry30OccupiedEntry$LT$K*
 .text._ZN5alloc11collections5btree4node115NodeRef$LT$alloc..coll*
+.text._ZN5alloc11collections5btree4node117NodeRef$LT$alloc..coll*
 .text._ZN5alloc11collections5btree4node125NodeRef$LT$alloc..coll*
+.text._ZN5alloc11collections5btree4node12slice_insert*
 .text._ZN5alloc11collections5btree4node210Handle$LT$alloc..colle*
 .text._ZN5alloc11collections5btree6append178_$LT$impl$u20$alloc.*
 .text._ZN5alloc11collections5btree6remove259_$LT$impl$u20$alloc.*
@@ -1126,7 +1123,6 @@ OVERWRITE_SECTIONS {
 .text._ZN5alloc11collections9vec_deque21VecDeque$LT$T$C$A$GT$7re*
 .text._ZN5alloc11collections9vec_deque21VecDeque$LT$T$C$A$GT$9sh*
 .text._ZN5alloc11collections9vec_deque21VecDeque$LT$T$C$A$GT$9wr*
-.text._ZN5alloc3str17join_generic_copy*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$10retain_mut*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$14extend_trusted*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$16extend_desugared*
@@ -1139,7 +1135,6 @@ OVERWRITE_SECTIONS {
 .text._ZN5alloc4sync16Arc$LT$T$C$A$GT$9drop_slow*
 .text._ZN5alloc4sync22Arc$LT$$u5b$T$u5d$$GT$18allocate_for_slice*
 .text._ZN5alloc5boxed16Box$LT$T$C$A$GT$13new_uninit_in*
-.text._ZN5alloc5slice29_$LT$impl$u20$$u5b$T$u5d$$GT$4join*
 .text._ZN5alloc6borrow12Cow$LT$B$GT$10into_owned*
 .text._ZN5alloc7raw_vec19RawVec$LT$T$C$A$GT$8grow_one*
 .text._ZN5bytes3buf8buf_impl3Buf13copy_to_bytes*
@@ -1328,7 +1323,6 @@ OVERWRITE_SECTIONS {
 .text._ZN12hearsay_host5steps10from_agent*
 .text._ZN12hearsay_host6runner10from_agent*
 .text._ZN136_$LT$std..collections..hash..map..HashMap$LT$K$C$V$C*
-.text._ZN3std3env6var_os*
 .text._ZN3std4sync6poison5mutex14Mutex$LT$T$GT$4lock*
 .text._ZN3std6thread5local17LocalKey$LT$T$GT$4with*
 .text._ZN4axum7routing11path_router23PathRouter$LT$S$C$_$GT$10wi*
@@ -1356,6 +1350,12 @@ OVERWRITE_SECTIONS {
 .text._ZN4core3ptr57drop_in_place$LT$$u5b$std..ffi..os_str..OsSt*
 .text._ZN4core3ptr70drop_in_place$LT$alloc..vec..Vec$LT$std..ffi*
 .text._ZN4core3ptr88drop_in_place$LT$core..option..Option$LT$axu*
+.text._ZN5alloc11collections5btree3map25BTreeMap$LT$K$C$V$C$A$GT*
+.text._ZN5alloc11collections5btree3map5entry28VacantEntry$LT$K$C*
+.text._ZN5alloc11collections5btree3set21BTreeSet$LT$T$C$A$GT$6in*
+.text._ZN5alloc11collections5btree4node210Handle$LT$alloc..colle*
+.text._ZN5alloc11collections5btree6search142_$LT$impl$u20$alloc.*
+.text._ZN5alloc11collections5btree6search91_$LT$impl$u20$alloc..*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$16extend_desugared*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$5drain*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$6remove*
@@ -1401,13 +1401,13 @@ OVERWRITE_SECTIONS {
 )
 */libhickory_proto-????????????????.*(
 .text._ZN111_$LT$core..iter..adapters..zip..Zip$LT$A$C$B$GT$$u20*
-.text._ZN132_$LT$alloc..vec..Vec$LT$T$C$A$GT$$u20$as$u20$alloc..*
 .text._ZN4core3ptr25swap_nonoverlapping_bytes26swap_nonoverlappi*
 .text._ZN4core3ptr46drop_in_place$LT$alloc..vec..Vec$LT$u8$GT$$G*
 .text._ZN4core3ptr52drop_in_place$LT$$u5b$alloc..string..String$*
 .text._ZN4core3str21_$LT$impl$u20$str$GT$12strip_prefix*
 .text._ZN4core3str21_$LT$impl$u20$str$GT$9ends_with*
 .text._ZN4core4iter8adapters3zip27TrustedRandomAccessNoCoerce4si*
+.text._ZN5alloc11collections5btree4node12slice_insert*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$17extend_from_slice*
 .text._ZN67_$LT$alloc..vec..Vec$LT$T$C$A$GT$$u20$as$u20$core..cl*
 .text._ZN70_$LT$alloc..vec..Vec$LT$T$C$A$GT$$u20$as$u20$core..op*
@@ -1527,10 +1527,23 @@ OVERWRITE_SECTIONS {
 .text._ZN38_$LT$u32$u20$as$u20$itoa..Unsigned$GT$3fmt*
 .text._ZN38_$LT$u64$u20$as$u20$itoa..Unsigned$GT$3fmt*
 )
+*/libjiff-????????????????.*(
+.text._RNvXsZ_NtCs*_5alloc6stringNtB*_6StringNtNtCs*_4core3fmt5W*
+.text._ZN3std3env6var_os*
+.text._ZN4core3fmt5Write9write_fmt*
+.text._ZN4core3ptr25swap_nonoverlapping_bytes26swap_nonoverlappi*
+.text._ZN4core3ptr46drop_in_place$LT$alloc..vec..Vec$LT$u8$GT$$G*
+.text._ZN70_$LT$alloc..vec..Vec$LT$T$C$A$GT$$u20$as$u20$core..op*
+.text._ZN77_$LT$alloc..raw_vec..RawVec$LT$T$C$A$GT$$u20$as$u20$c*
+)
 */liblibm-????????????????.*(
 .text._ZN4libm4math4ceil4ceil*
 .text._ZN4libm4math7support12float_traits5Float12exp_unbiased*
 .text._ZN4libm4math7support12float_traits5Float16is_sign_positiv*
+)
+*/liblzma_rust2-????????????????.*(
+.text.unlikely._ZN5alloc7raw_vec19RawVec$LT$T$C$A$GT$8grow_one*
+.text.unlikely._ZN5alloc7raw_vec20RawVecInner$LT$A$GT$11finish_g*
 )
 */libmatchit-????????????????.*(
 .text._ZN4core4iter6traits8iterator8Iterator3nth*
@@ -1614,10 +1627,6 @@ OVERWRITE_SECTIONS {
 .text._ZN4core5slice20copy_from_slice_impl*
 .text._ZN93_$LT$rand_xoshiro..splitmix64..SplitMix64$u20$as$u20$*
 .text._ZN98_$LT$core..slice..iter..ChunksExact$LT$T$GT$$u20$as$u*
-)
-*/libredis-????????????????.*(
-.text.unlikely._ZN5alloc7raw_vec19RawVec$LT$T$C$A$GT$8grow_one*
-.text.unlikely._ZN5alloc7raw_vec20RawVecInner$LT$A$GT$11finish_g*
 )
 */libregex_automata-????????????????.*(
 .text._ZN5alloc4sync16Arc$LT$T$C$A$GT$9drop_slow*
@@ -1792,7 +1801,6 @@ OVERWRITE_SECTIONS {
 .text._ZN77_$LT$alloc..raw_vec..RawVec$LT$T$C$A$GT$$u20$as$u20$c*
 )
 */libtokio-????????????????.*(
-.text._RNvMs5_NtNtCs*_3std2io5errorNtB*_5Error4kind
 .text._RNvXs2_NtNtCs*_3std4hash6randomNtB*_13DefaultHasherNtNtCs*
 .text._ZN3std3sys12thread_local6native5eager7destroy*
 .text._ZN3std3sys9backtrace28__rust_begin_short_backtrace*
@@ -1800,7 +1808,6 @@ OVERWRITE_SECTIONS {
 .text._ZN4core3ops8function6FnOnce40call_once$u7b$$u7b$vtable.sh*
 .text._ZN4core3ptr129drop_in_place$LT$alloc..vec..into_iter..Int*
 .text._ZN4core3ptr308drop_in_place$LT$tokio..runtime..task..core*
-.text._ZN4core3ptr42drop_in_place$LT$std..io..error..Error$GT$*
 .text._ZN4core3ptr65drop_in_place$LT$tokio..sync..watch..Receive*
 .text._ZN4core3ptr70drop_in_place$LT$core..option..Option$LT$tok*
 .text._ZN4core4hash11BuildHasher8hash_one*
@@ -2017,8 +2024,12 @@ OVERWRITE_SECTIONS {
 /* package */
 */hearsay-????????????????.*(
 .text._ZN108_$LT$alloc..collections..btree..map..Iter$LT$K$C$V$G*
+.text._ZN10serde_core2de5impls82_$LT$impl$u20$serde_core..de..De*
 .text._ZN10serde_core2de9MapAccess10next_value*
+.text._ZN116_$LT$alloc..collections..btree..map..IntoIter$LT$K$C*
 .text._ZN181_$LT$gossip_node..config.._..$LT$impl$u20$serde_core*
+.text._ZN182_$LT$serde_core..de..impls..$LT$impl$u20$serde_core.*
+.text._ZN4core3ptr104drop_in_place$LT$$u5b$serde_spanned..spanne*
 .text._ZN4core3ptr106drop_in_place$LT$$u5b$$LP$core..option..Opt*
 .text._ZN4core3ptr125drop_in_place$LT$alloc..vec..into_iter..Int*
 .text._ZN4core3ptr135drop_in_place$LT$alloc..vec..into_iter..Int*
@@ -2035,9 +2046,11 @@ OVERWRITE_SECTIONS {
 .text._ZN4core3ptr55drop_in_place$LT$toml..de..parser..devalue..*
 .text._ZN4core3ptr56drop_in_place$LT$tokio..runtime..task..core.*
 .text._ZN4core3ptr61drop_in_place$LT$gossip_node..snapshot_file.*
+.text._ZN4core3ptr66drop_in_place$LT$toml..de..deserializer..arr*
 .text._ZN4core3ptr66drop_in_place$LT$toml..de..deserializer..tab*
 .text._ZN4core3ptr96drop_in_place$LT$$u5b$$LP$core..option..Opti*
 .text._ZN5alloc11collections5btree3map25BTreeMap$LT$K$C$V$C$A$GT*
+.text._ZN5alloc11collections5btree3map25IntoIter$LT$K$C$V$C$A$GT*
 .text._ZN5alloc11collections5btree3map5entry28VacantEntry$LT$K$C*
 .text._ZN5alloc11collections5btree4node210Handle$LT$alloc..colle*
 .text._ZN5alloc5boxed16Box$LT$T$C$A$GT$13new_uninit_in*
@@ -2049,13 +2062,18 @@ OVERWRITE_SECTIONS {
 .text._ZN5tokio7runtime4task4core17Core$LT$T$C$S$GT$9set_stage*
 .text._ZN5tokio7runtime4task7harness20Harness$LT$T$C$S$GT$14drop*
 .text._ZN5tokio7runtime4task7harness20Harness$LT$T$C$S$GT$8compl*
+.text._ZN66_$LT$alloc..borrow..Cow$LT$B$GT$$u20$as$u20$core..clo*
 .text._ZN7hearsay5agent13settings_file5meant*
 .text._ZN7hearsay5agent13settings_file5quote*
 .text._ZN7hearsay5agent13settings_file7setting*
 .text._ZN7hearsay5agent8settings7address*
 .text._ZN7hearsay5agent8settings9read_text*
+.text._ZN80_$LT$serde_core..de..impls..StringVisitor$u20$as$u20$*
 .text._ZN86_$LT$core..marker..PhantomData$LT$T$GT$$u20$as$u20$se*
+.text._ZN91_$LT$toml..de..deserializer..table..TableMapAccess$u2*
+.text._ZN96_$LT$tokio..runtime..task..join..JoinHandle$LT$T$GT$$*
 .text._ZN97_$LT$toml..de..deserializer..value..ValueDeserializer*
+.text._ZN99_$LT$alloc..collections..btree..map..IntoIter$LT$K$C$*
 )
 */liballoc-????????????????.*(
 .text._RNvMs3_NtCs*_5alloc3stre12to_lowercase
@@ -2104,6 +2122,7 @@ OVERWRITE_SECTIONS {
 */libclap_builder-????????????????.*(
 .text._ZN129_$LT$clap_builder..builder..value_parser..PathBufVal*
 .text._ZN12clap_builder6parser7matches11matched_arg10MatchedArg5*
+.text._ZN12clap_builder7builder3str5inner5Inner6as_str*
 .text._ZN4core3ptr39drop_in_place$LT$std..path..PathBuf$GT$*
 )
 */libcore-????????????????.*(
@@ -2116,6 +2135,10 @@ OVERWRITE_SECTIONS {
 .text._RNvXsa_NtNtCs*_4core3net6parserNtNtB*_11socket_addr10Sock*
 .text._RNvXso_NtNtCs*_4core3fmt3numtNtB*_8UpperHex3fmt
 .text._RNvXsw_NtNtCs*_4core3fmt3nummNtB*_8UpperHex3fmt
+)
+*/libcroner-????????????????.*(
+.text.unlikely._ZN5alloc7raw_vec19RawVec$LT$T$C$A$GT$8grow_one*
+.text.unlikely._ZN5alloc7raw_vec20RawVecInner$LT$A$GT$11finish_g*
 )
 */libgimli-????????????????.*(
 .text._RINvNtNtNtCs*_5alloc11collections5btree4node12slice_inser*
@@ -2141,7 +2164,6 @@ OVERWRITE_SECTIONS {
 .text._ZN11gossip_core8counters8Counters4iter*
 .text._ZN11gossip_core8delivery3log3Log4push*
 .text._ZN11gossip_core8delivery3log3Log9hand_over*
-.text._ZN11gossip_core8delivery6ledger6Ledger6expire*
 .text._ZN11gossip_core8delivery6ledger6Ledger7receive*
 .text._ZN11gossip_core8delivery6ranges6Ranges6insert*
 .text._ZN11gossip_core8snapshot3crc*
@@ -2196,7 +2218,6 @@ OVERWRITE_SECTIONS {
 .text._ZN11gossip_core8snapshot8Composer4list*
 .text._ZN11gossip_core8snapshot8Composer6append*
 .text._ZN11gossip_core8snapshot8Composer6events*
-.text._ZN11gossip_core9detection17Detector$LT$A$GT$11repeat_ping*
 .text._ZN11gossip_core9reconcile6digest10event_item*
 .text._ZN11gossip_node12keyring_file5parse*
 .text._ZN11gossip_node12keyring_file7KeyFile4read*
@@ -2403,7 +2424,6 @@ OVERWRITE_SECTIONS {
 )
 */libhearsay_host-????????????????.*(
 .text._ZN3std2fs14create_dir_all*
-.text._ZN3std2fs4File4open*
 )
 */libhickory_net-????????????????.*(
 .text._ZN4core3ptr109drop_in_place$LT$std..sync..poison..mutex..*
@@ -2415,10 +2435,8 @@ OVERWRITE_SECTIONS {
 .text._RNvXsZ_NtCs*_5alloc6stringNtB*_6StringNtNtCs*_4core3fmt5W*
 .text._ZN4core3fmt5Write9write_fmt*
 .text._ZN4core3str21_$LT$impl$u20$str$GT$11starts_with*
-.text._ZN5alloc11collections5btree4node12slice_insert*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$11extend_with*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$6resize*
-.text._ZN71_$LT$alloc..borrow..Cow$LT$B$GT$$u20$as$u20$core..ops*
 )
 */libhickory_resolver-????????????????.*(
 .text._ZN3std2fs11OpenOptions4open*
@@ -2454,6 +2472,10 @@ OVERWRITE_SECTIONS {
 .text._ZN67_$LT$hyper..body..incoming..Incoming$u20$as$u20$http_*
 .text._ZN69_$LT$hyper..body..chan..Receiver$u20$as$u20$core..ops*
 .text._ZN90_$LT$core..str..iter..Split$LT$P$GT$$u20$as$u20$core.*
+)
+*/libjiff-????????????????.*(
+.text._ZN3std2fs4File4open*
+.text._ZN5alloc3vec16Vec$LT$T$C$A$GT$7reserve*
 )
 */libminiz_oxide-????????????????.*(
 .text._RNvYINtNtNtCs*_4core5slice4iter7IterMutmENtNtNtNtB*_4iter*
@@ -2507,35 +2529,11 @@ OVERWRITE_SECTIONS {
 .text._ZN10serde_json4read9SliceRead14skip_to_escape*
 .text._ZN70_$LT$serde_json..read..SliceRead$u20$as$u20$serde_jso*
 )
-*/libserver-????????????????.*(
-.text._ZN10serde_core2de5impls79_$LT$impl$u20$serde_core..de..De*
-.text._ZN10serde_core2de5impls82_$LT$impl$u20$serde_core..de..De*
-.text._ZN116_$LT$alloc..collections..btree..map..IntoIter$LT$K$C*
-.text._ZN182_$LT$serde_core..de..impls..$LT$impl$u20$serde_core.*
-.text._ZN4core3ptr201drop_in_place$LT$core..option..Option$LT$$L*
-.text._ZN5alloc11collections5btree3map25IntoIter$LT$K$C$V$C$A$GT*
-.text._ZN5alloc11collections5btree4node173Handle$LT$alloc..colle*
-.text._ZN5alloc11collections5btree8navigate263_$LT$impl$u20$allo*
-.text._ZN5alloc11collections5btree8navigate39LazyLeafRange$LT$Bo*
-.text._ZN5alloc11collections5btree8navigate75LazyLeafRange$LT$al*
-.text._ZN66_$LT$alloc..borrow..Cow$LT$B$GT$$u20$as$u20$core..clo*
-.text._ZN77_$LT$alloc..raw_vec..RawVec$LT$T$C$A$GT$$u20$as$u20$c*
-.text._ZN80_$LT$serde_core..de..impls..StringVisitor$u20$as$u20$*
-.text._ZN86_$LT$alloc..vec..into_iter..IntoIter$LT$T$C$A$GT$$u20*
-.text._ZN89_$LT$tokio..runtime..task..join..JoinHandle$LT$T$GT$$*
-.text._ZN91_$LT$toml..de..deserializer..array..ArraySeqAccess$u2*
-.text._ZN91_$LT$toml..de..deserializer..table..TableMapAccess$u2*
-.text._ZN96_$LT$tokio..runtime..task..join..JoinHandle$LT$T$GT$$*
-.text._ZN97_$LT$toml..de..deserializer..value..ValueDeserializer*
-.text._ZN99_$LT$alloc..collections..btree..map..IntoIter$LT$K$C$*
-.text._ZN99_$LT$serde_core..de..value..CowStrDeserializer$LT$E$G*
-)
 */libsiphasher-????????????????.*(
 .text._ZN9siphasher6sip12811SipHasher1312new_with_key*
 .text._ZN9siphasher6sip1287Hash1288as_bytes*
 )
 */libstd-????????????????.*(
-.text._RNvMs0_NtNtNtCs*_3std3sys6thread4unixNtB*_6Thread4join
 .text._RNvMs16_NtCs*_3std4pathNtB*_4Path10is_symlink
 .text._RNvMs16_NtCs*_3std4pathNtB*_4Path11to_path_buf
 .text._RNvMs16_NtCs*_3std4pathNtB*_4Path5__join
@@ -2546,7 +2544,6 @@ OVERWRITE_SECTIONS {
 .text._RNvMs8_NtCs*_3std4pathNtB*_10Components7as_path
 .text._RNvMsF_NtCs*_3std2fsNtB*_10DirBuilder7__create
 .text._RNvMsl_NtCs*_3std2fsNtB*_11OpenOptions5__open
-.text._RNvMsn_NtCs*_5alloc4syncINtB*_3ArcNtNtNtCs*_3std6thread6t*
 .text._RNvMsr_NtCs*_3std4pathNtB*_7PathBuf14__add_extension
 .text._RNvNtNtCs*_3std3sys2fs11remove_file
 .text._RNvNtNtCs*_3std3sys2fs6rename
@@ -2556,8 +2553,8 @@ OVERWRITE_SECTIONS {
 .text.unlikely._RINvNvMs2_NtCs*_5alloc7raw_vecINtB*_11RawVecInne*
 )
 */libtokio-????????????????.*(
-.text._ZN3std6thread9lifecycle18JoinInner$LT$T$GT$4join*
-.text._ZN4core3ptr67drop_in_place$LT$std..thread..lifecycle..Pac*
+.text._RNvMs5_NtNtCs*_3std2io5errorNtB*_5Error4kind
+.text._ZN4core3ptr42drop_in_place$LT$std..io..error..Error$GT$*
 .text._ZN5tokio3net3tcp6stream9TcpStream10local_addr*
 .text._ZN5tokio3net3tcp6stream9TcpStream12new_accepted*
 .text._ZN5tokio3net3tcp6stream9TcpStream14poll_read_priv*
@@ -2640,16 +2637,17 @@ OVERWRITE_SECTIONS {
 )
 /* serf */
 */hearsay-????????????????.*(
-.text._RNvMs0_NtNtNtCs*_3std4sync4mpmc5wakerNtB*_9SyncWaker10unr*
 .text._RNvMs5_NtNtCs*_3std2io5errorNtB*_5Error4kind
 .text._RNvXsZ_NtCs*_5alloc6stringNtB*_6StringNtNtCs*_4core3fmt5W*
 .text._ZN100_$LT$hearsay..client..connection..Lenient$LT$S$GT$$u*
 .text._ZN100_$LT$hyper..client..conn..http1..Connection$LT$T$C$B*
+.text._ZN100_$LT$hyper..proto..h1..dispatch..Client$LT$B$GT$$u20*
 .text._ZN106_$LT$core..iter..adapters..GenericShunt$LT$I$C$R$GT$*
 .text._ZN106_$LT$core..iter..adapters..chain..Chain$LT$A$C$B$GT$*
 .text._ZN10serde_core2de5impls111_$LT$impl$u20$serde_core..de..D*
+.text._ZN10serde_core2de5impls87_$LT$impl$u20$serde_core..de..De*
+.text._ZN10serde_json3raw108_$LT$impl$u20$serde_core..de..Deseri*
 .text._ZN114_$LT$core..iter..adapters..flatten..FlatMap$LT$I$C$U*
-.text._ZN116_$LT$alloc..collections..btree..map..IntoIter$LT$K$C*
 .text._ZN116_$LT$core..iter..adapters..flatten..FlattenCompat$LT*
 .text._ZN117_$LT$alloc..collections..vec_deque..VecDeque$LT$T$C$*
 .text._ZN11gossip_node4serf8coalesce18Coalescer$LT$T$GT$5flush*
@@ -2664,6 +2662,7 @@ OVERWRITE_SECTIONS {
 .text._ZN4core3ptr111drop_in_place$LT$alloc..vec..Vec$LT$$LP$$RF*
 .text._ZN4core3ptr112drop_in_place$LT$alloc..vec..drain..Drain$L*
 .text._ZN4core3ptr116drop_in_place$LT$hyper..proto..h1..dispatch*
+.text._ZN4core3ptr118drop_in_place$LT$hyper..proto..h1..dispatch*
 .text._ZN4core3ptr119drop_in_place$LT$hyper..common..buf..BufLis*
 .text._ZN4core3ptr120drop_in_place$LT$$u5b$$LP$hearsay..agent..s*
 .text._ZN4core3ptr122drop_in_place$LT$hyper..proto..h1..io..Writ*
@@ -2690,6 +2689,8 @@ OVERWRITE_SECTIONS {
 .text._ZN4core3ptr201drop_in_place$LT$tokio..time..timeout..Time*
 .text._ZN4core3ptr209drop_in_place$LT$hyper..client..dispatch..S*
 .text._ZN4core3ptr211drop_in_place$LT$alloc..collections..btree.*
+.text._ZN4core3ptr211drop_in_place$LT$hyper..client..dispatch..C*
+.text._ZN4core3ptr211drop_in_place$LT$hyper..client..dispatch..E*
 .text._ZN4core3ptr211drop_in_place$LT$hyper..client..dispatch..R*
 .text._ZN4core3ptr215drop_in_place$LT$core..iter..adapters..flat*
 .text._ZN4core3ptr219drop_in_place$LT$core..option..Option$LT$$L*
@@ -2707,6 +2708,7 @@ OVERWRITE_SECTIONS {
 .text._ZN4core3ptr310drop_in_place$LT$core..option..Option$LT$al*
 .text._ZN4core3ptr319drop_in_place$LT$core..iter..adapters..filt*
 .text._ZN4core3ptr32drop_in_place$LT$want..Taker$GT$*
+.text._ZN4core3ptr333drop_in_place$LT$core..option..Option$LT$$L*
 .text._ZN4core3ptr357drop_in_place$LT$tokio..runtime..task..core*
 .text._ZN4core3ptr35drop_in_place$LT$http..uri..Uri$GT$*
 .text._ZN4core3ptr382drop_in_place$LT$alloc..boxed..Box$LT$tokio*
@@ -2760,6 +2762,7 @@ OVERWRITE_SECTIONS {
 .text._ZN4core3ptr87drop_in_place$LT$hearsay..client..connection*
 .text._ZN4core3ptr87drop_in_place$LT$hearsay..handlers..process.*
 .text._ZN4core3ptr88drop_in_place$LT$hearsay..client..answer..An*
+.text._ZN4core3ptr88drop_in_place$LT$hearsay..handlers..marker..*
 .text._ZN4core3ptr92drop_in_place$LT$hearsay..handlers..runner..*
 .text._ZN4core3ptr93drop_in_place$LT$alloc..vec..into_iter..Into*
 .text._ZN4core3ptr93drop_in_place$LT$hearsay..handlers..process.*
@@ -2771,7 +2774,7 @@ OVERWRITE_SECTIONS {
 .text._ZN4core3ptr98drop_in_place$LT$$u5b$$LP$$RF$str$C$core..op*
 .text._ZN4core5slice4sort6shared9smallsort11insert_tail*
 .text._ZN4http6header3map18HeaderMap$LT$T$GT$11try_append2*
-.text._ZN5alloc11collections5btree3map25IntoIter$LT$K$C$V$C$A$GT*
+.text._ZN4http7request7Builder6header*
 .text._ZN5alloc11collections5btree4node115NodeRef$LT$alloc..coll*
 .text._ZN5alloc11collections5btree4node125NodeRef$LT$alloc..coll*
 .text._ZN5alloc11collections5btree6remove259_$LT$impl$u20$alloc.*
@@ -2782,8 +2785,18 @@ OVERWRITE_SECTIONS {
 .text._ZN5hyper5proto2h14conn21Conn$LT$I$C$B$C$T$GT$13force_io_r*
 .text._ZN5hyper5proto2h14conn21Conn$LT$I$C$B$C$T$GT$14poll_read_*
 .text._ZN5hyper5proto2h14conn21Conn$LT$I$C$B$C$T$GT$14try_keep_a*
+.text._ZN5hyper5proto2h14conn5State14try_keep_alive*
+.text._ZN5hyper5proto2h14role13parse_headers*
 .text._ZN5hyper5proto2h18dispatch32Dispatcher$LT$D$C$Bs$C$I$C$T$*
 .text._ZN5hyper6client4conn5http120SendRequest$LT$B$GT$12send_re*
+.text._ZN5hyper6client8dispatch21Callback$LT$T$C$U$GT$13poll_can*
+.text._ZN5hyper6client8dispatch21Callback$LT$T$C$U$GT$4send*
+.text._ZN5hyper6client8dispatch21Receiver$LT$T$C$U$GT$5close*
+.text._ZN5hyper6client8dispatch7channel*
+.text._ZN5tokio4sync4mpsc4chan15Rx$LT$T$C$S$GT$4recv*
+.text._ZN5tokio4sync4mpsc4list11Rx$LT$T$GT$3pop*
+.text._ZN5tokio4sync4mpsc4list11Tx$LT$T$GT$10find_block*
+.text._ZN5tokio4sync4mpsc5block14Block$LT$T$GT$3new*
 .text._ZN5tokio4sync5watch17Receiver$LT$T$GT$17borrow_and_update*
 .text._ZN5tokio4sync5watch17Receiver$LT$T$GT$7changed28_$u7b$$u7*
 .text._ZN5tokio4time7timeout7timeout*
@@ -2840,9 +2853,16 @@ OVERWRITE_SECTIONS {
 .text._ZN7hearsay8handlers6runner6Runner9run_ready28_$u7b$$u7b$c*
 .text._ZN7hearsay8handlers6runner8has_name*
 .text._ZN7hearsay8handlers7process10Invocation5start28_$u7b$$u7b*
+.text._ZN80_$LT$serde_json..de..MapAccess$LT$R$GT$$u20$as$u20$se*
+.text._ZN82_$LT$tokio..sync..mpsc..chan..Rx$LT$T$C$S$GT$$u20$as$*
 .text._ZN87_$LT$tokio..time..timeout..Timeout$LT$T$GT$$u20$as$u2*
 .text._ZN93_$LT$hyper..proto..h1..io..Buffered$LT$T$C$B$GT$$u20$*
+.text._ZN98_$LT$$RF$mut$u20$serde_json..de..Deserializer$LT$R$GT*
 .text.unlikely._ZN3std4sync9once_lock17OnceLock$LT$T$GT$10initia*
+)
+*/libaho_corasick-????????????????.*(
+.text.unlikely._ZN5alloc7raw_vec19RawVec$LT$T$C$A$GT$8grow_one*
+.text.unlikely._ZN5alloc7raw_vec20RawVecInner$LT$A$GT$11finish_g*
 )
 */liballoc-????????????????.*(
 .text._RNvMs5_NtCs*_5alloc4wtf8NtNtCs*_4core4wtf84Wtf88into_box
@@ -2868,30 +2888,18 @@ OVERWRITE_SECTIONS {
 */libbytes-????????????????.*(
 .text._ZN5bytes5bytes5Bytes8split_to*
 )
+*/libclap_builder-????????????????.*(
+.text._ZN4core3str21_$LT$impl$u20$str$GT$11starts_with*
+.text._ZN4core3str21_$LT$impl$u20$str$GT$16trim_end_matches*
+.text._ZN5alloc3vec16Vec$LT$T$C$A$GT$7reserve*
+)
 */libclap_complete-????????????????.*(
 .text.unlikely._ZN5alloc7raw_vec19RawVec$LT$T$C$A$GT$8grow_one*
 .text.unlikely._ZN5alloc7raw_vec20RawVecInner$LT$A$GT$11finish_g*
 )
 */libcontrol-????????????????.*(
-.text._ZN106_$LT$serde..private..de..content..ContentDeserialize*
-.text._ZN10serde_core2de5impls79_$LT$impl$u20$serde_core..de..De*
-.text._ZN10serde_core2de5impls87_$LT$impl$u20$serde_core..de..De*
-.text._ZN10serde_json2de12ParserNumber5visit*
-.text._ZN10serde_json2de21Deserializer$LT$R$GT$11parse_ident*
-.text._ZN10serde_json2de21Deserializer$LT$R$GT$12ignore_value*
-.text._ZN10serde_json2de21Deserializer$LT$R$GT$12parse_number*
-.text._ZN10serde_json2de21Deserializer$LT$R$GT$13parse_integer*
-.text._ZN10serde_json2de21Deserializer$LT$R$GT$14ignore_decimal*
-.text._ZN10serde_json2de21Deserializer$LT$R$GT$14ignore_integer*
-.text._ZN10serde_json2de21Deserializer$LT$R$GT$16parse_whitespac*
-.text._ZN10serde_json2de21Deserializer$LT$R$GT$18deserialize_num*
-.text._ZN10serde_json2de21Deserializer$LT$R$GT$18parse_object_co*
-.text._ZN4core3ptr58drop_in_place$LT$serde_core..private..conten*
-.text._ZN4core3str21_$LT$impl$u20$str$GT$16trim_end_matches*
-.text._ZN5alloc3vec16Vec$LT$T$C$A$GT$14extend_trusted*
-.text._ZN80_$LT$serde_core..de..impls..StringVisitor$u20$as$u20$*
-.text._ZN80_$LT$serde_json..de..MapAccess$LT$R$GT$$u20$as$u20$se*
-.text._ZN98_$LT$$RF$mut$u20$serde_json..de..Deserializer$LT$R$GT*
+.text.unlikely._ZN5alloc7raw_vec19RawVec$LT$T$C$A$GT$8grow_one*
+.text.unlikely._ZN5alloc7raw_vec20RawVecInner$LT$A$GT$11finish_g*
 )
 */libcore-????????????????.*(
 .text._RNvMNtCs*_4core3stre12escape_debug
@@ -2909,12 +2917,16 @@ OVERWRITE_SECTIONS {
 .text._ZN5errno9set_errno*
 )
 */libgossip_node-????????????????.*(
+.text._RNvXsZ_NtCs*_5alloc6stringNtB*_6StringNtNtCs*_4core3fmt5W*
 .text._ZN101_$LT$futures_util..stream..stream..map..Map$LT$St$C$*
 .text._ZN102_$LT$axum..response..sse..Sse$LT$S$GT$$u20$as$u20$ax*
 .text._ZN104_$LT$futures_util..stream..unfold..Unfold$LT$T$C$F$C*
 .text._ZN10serde_core2de5impls79_$LT$impl$u20$serde_core..de..De*
 .text._ZN10serde_core2de5impls87_$LT$impl$u20$serde_core..de..De*
 .text._ZN10serde_json2de10from_trait*
+.text._ZN10serde_json2de21Deserializer$LT$R$GT$11parse_ident*
+.text._ZN10serde_json2de21Deserializer$LT$R$GT$12parse_number*
+.text._ZN10serde_json2de21Deserializer$LT$R$GT$13parse_integer*
 .text._ZN10serde_json2de21Deserializer$LT$R$GT$16parse_whitespac*
 .text._ZN10serde_json2de21Deserializer$LT$R$GT$7end_seq*
 .text._ZN10serde_json2de8from_str*
@@ -2963,7 +2975,6 @@ OVERWRITE_SECTIONS {
 .text._ZN4http6header3map18HeaderMap$LT$T$GT$3get*
 .text._ZN4http6header3map18HeaderMap$LT$T$GT$4get2*
 .text._ZN5alloc11collections5btree3set21BTreeSet$LT$T$C$A$GT$8co*
-.text._ZN5alloc11collections5btree4node12slice_insert*
 .text._ZN5alloc11collections5btree4node12slice_remove*
 .text._ZN5alloc11collections9vec_deque21VecDeque$LT$T$C$A$GT$4it*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$7reserve*
@@ -2994,30 +3005,44 @@ OVERWRITE_SECTIONS {
 .text._ZN12hearsay_base8terminal6escape*
 )
 */libhearsay_host-????????????????.*(
-.text._ZN3std2fs8read_dir*
+.text._ZN106_$LT$serde..private..de..content..ContentDeserialize*
+.text._ZN10serde_json2de12ParserNumber5visit*
+.text._ZN10serde_json2de21Deserializer$LT$R$GT$12ignore_value*
+.text._ZN10serde_json2de21Deserializer$LT$R$GT$14ignore_integer*
+.text._ZN10serde_json2de21Deserializer$LT$R$GT$18deserialize_num*
 .text._ZN3std7process7Command6stderr*
 .text._ZN3std7process7Command6stdout*
 .text._ZN4core3ptr109drop_in_place$LT$std..sync..poison..mutex..*
+.text._ZN4core3ptr170drop_in_place$LT$tokio..sync..oneshot..Send*
+.text._ZN4core3ptr58drop_in_place$LT$serde_core..private..conten*
 .text._ZN4core3ptr79drop_in_place$LT$$LP$alloc..string..String$C*
 .text._ZN4core3ptr89drop_in_place$LT$$u5b$$LP$alloc..string..Str*
+.text._ZN4core3str21_$LT$impl$u20$str$GT$16trim_end_matches*
 .text._ZN5alloc11collections5btree3map25IntoIter$LT$K$C$V$C$A$GT*
 .text._ZN5alloc11collections5btree8navigate263_$LT$impl$u20$allo*
 .text._ZN5alloc11collections5btree8navigate39LazyLeafRange$LT$Bo*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$7reserve*
+.text._ZN5tokio4sync7oneshot14Inner$LT$T$GT$8complete*
+.text._ZN5tokio4sync7oneshot15Sender$LT$T$GT$11poll_closed*
+.text._ZN5tokio4sync7oneshot15Sender$LT$T$GT$4send*
 .text._ZN5tokio7process7Command4args*
 .text._ZN5tokio7process7Command5stdin*
 .text._ZN5tokio7runtime2io6driver6Handle17deregister_source*
 .text._ZN62_$LT$$RF$mut$u20$F$u20$as$u20$core..future..future..F*
 .text._ZN79_$LT$std..ffi..os_str..OsString$u20$as$u20$core..conv*
+.text._ZN80_$LT$serde_json..de..MapAccess$LT$R$GT$$u20$as$u20$se*
 .text._ZN81_$LT$tokio..process..ChildDropGuard$LT$T$GT$$u20$as$u*
 .text._ZN87_$LT$tokio..io..poll_evented..PollEvented$LT$E$GT$$u2*
 .text._ZN88_$LT$tokio..process..ChildDropGuard$LT$F$GT$$u20$as$u*
+.text._ZN91_$LT$serde..private..de..FlatStructAccess$LT$E$GT$$u2*
 .text._ZN92_$LT$tokio..process..imp..reap..Reaper$LT$W$C$Q$C$S$G*
 .text._ZN97_$LT$tokio..signal..reusable_box..ReusableBoxFuture$L*
+.text._ZN98_$LT$$RF$mut$u20$serde_json..de..Deserializer$LT$R$GT*
 .text._ZN99_$LT$alloc..collections..btree..map..BTreeMap$LT$K$C$*
 .text._ZN99_$LT$alloc..collections..btree..map..IntoIter$LT$K$C$*
 )
 */libhickory_proto-????????????????.*(
+.text._ZN132_$LT$alloc..vec..Vec$LT$T$C$A$GT$$u20$as$u20$alloc..*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$16into_boxed_slice*
 .text._ZN5alloc3vec16Vec$LT$T$C$A$GT$7reserve*
 )
@@ -3049,8 +3074,14 @@ OVERWRITE_SECTIONS {
 .text._ZN70_$LT$hyper..proto..h1..role..FastWrite$u20$as$u20$cor*
 .text._ZN72_$LT$hyper..proto..h1..encode..ChunkSize$u20$as$u20$c*
 .text._ZN79_$LT$alloc..boxed..Box$LT$$u5b$T$u5d$$C$A$GT$$u20$as$*
+.text._ZN79_$LT$alloc..vec..drain..Drain$LT$T$C$A$GT$$u20$as$u20*
 .text._ZN85_$LT$hyper..proto..h1..role..Client$u20$as$u20$hyper.*
 .text._ZN91_$LT$http..header..map..Iter$LT$T$GT$$u20$as$u20$core*
+)
+*/libjiff-????????????????.*(
+.text._ZN3std2fs8read_dir*
+.text._ZN4core3ptr52drop_in_place$LT$$u5b$alloc..string..String$*
+.text._ZN86_$LT$alloc..vec..into_iter..IntoIter$LT$T$C$A$GT$$u20*
 )
 */libmemchr-????????????????.*(
 .text._RNvNtNtNtCs*_4core9core_arch3x864avx220__mm256_movemask_e*
@@ -3083,81 +3114,9 @@ OVERWRITE_SECTIONS {
 .text.unlikely._ZN10serde_json4read9SliceRead19skip_to_escape_sl*
 )
 */libserver-????????????????.*(
-.text._ZN100_$LT$hyper..proto..h1..dispatch..Client$LT$B$GT$$u20*
-.text._ZN10serde_core2de12Deserializer24__deserialize_content_v1*
-.text._ZN10serde_core2de5impls111_$LT$impl$u20$serde_core..de..D*
-.text._ZN10serde_core2de5impls87_$LT$impl$u20$serde_core..de..De*
-.text._ZN117_$LT$serde..private..de..missing_field..MissingField*
-.text._ZN14http_body_util4full13Full$LT$D$GT$3new*
-.text._ZN4core3ptr109drop_in_place$LT$alloc..vec..Vec$LT$http..h*
-.text._ZN4core3ptr134drop_in_place$LT$core..option..Option$LT$$L*
-.text._ZN4core3ptr137drop_in_place$LT$core..option..Option$LT$al*
-.text._ZN4core3ptr170drop_in_place$LT$tokio..sync..oneshot..Send*
-.text._ZN4core3ptr173drop_in_place$LT$core..result..Result$LT$$L*
-.text._ZN4core3ptr211drop_in_place$LT$hyper..client..dispatch..C*
-.text._ZN4core3ptr211drop_in_place$LT$hyper..client..dispatch..E*
-.text._ZN4core3ptr333drop_in_place$LT$core..option..Option$LT$$L*
-.text._ZN4core3ptr49drop_in_place$LT$http..extensions..Extension*
-.text._ZN4core3ptr49drop_in_place$LT$http..header..map..HeaderMa*
-.text._ZN4core3ptr52drop_in_place$LT$hyper..proto..h1..conn..Rea*
-.text._ZN4core3ptr69drop_in_place$LT$core..option..Option$LT$htt*
-.text._ZN4core6option19Option$LT$$RF$T$GT$6cloned*
-.text._ZN4http6header3map15hash_elem_using*
-.text._ZN4http6header3map18HeaderMap$LT$T$GT$11try_append2*
-.text._ZN4http7request7Builder4body*
-.text._ZN4http7request7Builder6header*
-.text._ZN4http7request7Builder8and_then*
 .text._ZN5alloc4sync16Arc$LT$T$C$A$GT$9drop_slow*
-.text._ZN5alloc7raw_vec19RawVec$LT$T$C$A$GT$8grow_one*
-.text._ZN5hyper5proto2h116Http1Transaction17should_read_first*
-.text._ZN5hyper5proto2h14conn5State14try_keep_alive*
-.text._ZN5hyper5proto2h14conn5State4idle*
-.text._ZN5hyper5proto2h14role13parse_headers*
-.text._ZN5hyper5proto2h14role14encode_headers*
-.text._ZN5hyper5proto2h18dispatch17OptGuard$LT$T$GT$9guard_mut*
-.text._ZN5hyper5proto43MessageHead$LT$http..status..StatusCode$G*
-.text._ZN5hyper6client4conn5http120SendRequest$LT$B$GT$12send_re*
-.text._ZN5hyper6client8dispatch19Sender$LT$T$C$U$GT$4send*
-.text._ZN5hyper6client8dispatch21Callback$LT$T$C$U$GT$13poll_can*
-.text._ZN5hyper6client8dispatch21Callback$LT$T$C$U$GT$4send*
-.text._ZN5hyper6client8dispatch21Receiver$LT$T$C$U$GT$10poll_clo*
-.text._ZN5hyper6client8dispatch21Receiver$LT$T$C$U$GT$5close*
-.text._ZN5hyper6client8dispatch21Receiver$LT$T$C$U$GT$9poll_recv*
-.text._ZN5hyper6client8dispatch7channel*
-.text._ZN5serde7private2de13missing_field*
-.text._ZN5tokio4sync4mpsc4chan15Rx$LT$T$C$S$GT$4recv*
-.text._ZN5tokio4sync4mpsc4chan17channel_from_list*
-.text._ZN5tokio4sync4mpsc4chan7channel*
-.text._ZN5tokio4sync4mpsc4list11Rx$LT$T$GT$14reclaim_blocks*
 .text._ZN5tokio4sync4mpsc4list11Rx$LT$T$GT$3pop*
-.text._ZN5tokio4sync4mpsc4list11Tx$LT$T$GT$10find_block*
-.text._ZN5tokio4sync4mpsc4list11Tx$LT$T$GT$4push*
-.text._ZN5tokio4sync4mpsc5block14Block$LT$T$GT$3new*
-.text._ZN5tokio4sync4mpsc5block14Block$LT$T$GT$4read*
-.text._ZN5tokio4sync4mpsc5block14Block$LT$T$GT$5write*
-.text._ZN5tokio4sync4mpsc9unbounded17unbounded_channel*
-.text._ZN5tokio4sync4mpsc9unbounded24UnboundedSender$LT$T$GT$4se*
-.text._ZN5tokio4sync4mpsc9unbounded26UnboundedReceiver$LT$T$GT$5*
-.text._ZN5tokio4sync4mpsc9unbounded26UnboundedReceiver$LT$T$GT$9*
-.text._ZN5tokio4sync7oneshot14Inner$LT$T$GT$8complete*
-.text._ZN5tokio4sync7oneshot14Inner$LT$T$GT$9poll_recv*
-.text._ZN5tokio4sync7oneshot15Sender$LT$T$GT$11poll_closed*
-.text._ZN5tokio4sync7oneshot15Sender$LT$T$GT$4send*
-.text._ZN5tokio4sync7oneshot7channel*
-.text._ZN69_$LT$core..pin..Pin$LT$Ptr$GT$$u20$as$u20$core..ops..*
-.text._ZN70_$LT$alloc..vec..Vec$LT$T$C$A$GT$$u20$as$u20$core..op*
-.text._ZN80_$LT$serde_json..de..MapAccess$LT$R$GT$$u20$as$u20$se*
-.text._ZN81_$LT$tokio..sync..oneshot..Receiver$LT$T$GT$$u20$as$u*
-.text._ZN82_$LT$tokio..sync..mpsc..chan..Rx$LT$T$C$S$GT$$u20$as$*
-.text._ZN82_$LT$tokio..sync..mpsc..chan..Tx$LT$T$C$S$GT$$u20$as$*
 .text._ZN84_$LT$tokio..sync..mpsc..chan..Chan$LT$T$C$S$GT$$u20$a*
-.text._ZN87_$LT$hyper..proto..h1..dispatch..OptGuard$LT$T$GT$$u2*
-.text._ZN88_$LT$hyper..client..dispatch..Callback$LT$T$C$U$GT$$u*
-.text._ZN88_$LT$hyper..client..dispatch..Envelope$LT$T$C$U$GT$$u*
-.text._ZN88_$LT$hyper..client..dispatch..Receiver$LT$T$C$U$GT$$u*
-.text._ZN88_$LT$tokio..sync..oneshot..Receiver$LT$T$GT$$u20$as$u*
-.text._ZN91_$LT$serde..private..de..FlatStructAccess$LT$E$GT$$u2*
-.text._ZN98_$LT$$RF$mut$u20$serde_json..de..Deserializer$LT$R$GT*
 )
 */libsignal_hook_registry-????????????????.*(
 .text._ZN20signal_hook_registry7handler*
