@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks that one home cannot take the disk, the streams or InfluxDB's tags from its neighbours."""
 # programs: hearsay-home
-# needs: deb:initdb=postgresql deb:influxd=influxdb pip:jsonschema,msgpack namespaces isolated
+# needs: deb:initdb=postgresql deb:influxd=influxdb conda:grpcurl pip:jsonschema,msgpack namespaces isolated
 # minutes: 3
 
 import contextlib
@@ -9,6 +9,7 @@ import time
 from collections import Counter
 
 from home.disk import small_disk
+from home.grpc import RESOURCE_EXHAUSTED, Caller, receive
 from home.scene import DAY, MIB
 from lib.harness import Failure, Scene, equal, expect, main
 from provider.engines import Influx, Postgres
@@ -90,9 +91,18 @@ def streams(scene: Scene) -> None:
     equal(statuses, {200: 2048, 429: 64}, "the statuses")
     provider.reported("all_streams")
     provider.get("/health")
+    equal(receive(Caller(provider, home.module.key).stream("Watch"))["id"], "plug", "a stream over gRPC")
     home.obeys()
     provider.process.stop()
 
 
+def grpc_streams(scene: Scene) -> None:
+    """--max-streams also counts the streams of gRPC"""
+    provider = Single(scene, "--max-streams=1")
+    caller = Caller(provider, Home(provider, "quiet", "default").module.key)
+    equal(receive(caller.stream("Watch"))["id"], "plug", "the first stream")
+    caller.fails(RESOURCE_EXHAUSTED, "Watch")
+
+
 if __name__ == "__main__":
-    main(disk, postgres, tags, streams)
+    main(disk, postgres, tags, streams, grpc_streams)

@@ -15,6 +15,7 @@ use super::activity;
 use super::bus::{Changed, Probe, Subject};
 use super::cache::Presence;
 use super::context::{Caller, Context};
+use super::shares::Protocol;
 use crate::api::automation;
 use crate::api::web::{self, Reply, created, json};
 use crate::clock;
@@ -31,6 +32,10 @@ const REFILL_WAIT: Duration = Duration::from_millis(300);
 pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>) -> Router {
     type Shared = Extension<Arc<Hub>>;
     let outcome = async |caller: Caller, hub: Shared, Segment(id): Segment| json(hub.outcome(caller, id).await);
+    // A request of another process has no such extension.
+    let watch = async |caller: Caller, hub: Shared, protocol: Option<Extension<Protocol>>| {
+        hub.watch(caller, protocol.map_or(Protocol::Http, |it| it.0)).map(web::events)
+    };
     Router::new()
         .route("/api/session", get(session))
         .route("/api/devices", get(devices))
@@ -40,7 +45,7 @@ pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>) -> Router {
             "/api/commands/{id}",
             get(async |caller: Caller, Segment(id): Segment| json(caller.command(&id).await)).put(order),
         )
-        .route("/api/stream", get(async |caller: Caller, hub: Shared| hub.watch(caller).map(web::events)))
+        .route("/api/stream", get(watch))
         .route("/internal/outcomes/{id}", get(outcome))
         .merge(automation::operations::<Caller, _>())
         .layer(Extension(hub))

@@ -19,6 +19,7 @@ use crate::model::view::{Device, STREAMS_MAX, Update, stream_too_slow, too_many_
 use crate::provider::bus::{Changed, Message, Subject};
 use crate::provider::context::{Caller, Context};
 use crate::provider::drain::Phase;
+use crate::provider::shares::Protocol;
 use crate::uplink::question::Question;
 use crate::uplink::{Down, decode};
 
@@ -66,7 +67,7 @@ struct Watcher {
     refresh_due: Instant,
     not_before: Instant,
     /// Of the home and of the process.
-    _permits: [OwnedSemaphorePermit; 2],
+    _permits: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
 }
 
 impl Hub {
@@ -95,12 +96,16 @@ impl Hub {
     }
 
     /// Returns all devices, then each change of a device or a command. An error ends the stream.
-    pub(super) fn watch(&self, caller: Caller) -> Result<impl Stream<Item = Result<Update, Problem>> + use<>, Problem> {
+    pub(super) fn watch(
+        &self,
+        caller: Caller,
+        protocol: Protocol,
+    ) -> Result<impl Stream<Item = Result<Update, Problem>> + use<>, Problem> {
         let ((notices, room), now) = (self.subscribe(&caller.home.name), Instant::now());
         let permit = room.try_acquire_owned().map_err(|_| too_many_streams());
         let permit = permit.inspect_err(|problem| caller.context.limits.exceed("streams", &problem.detail))?;
         let Context { streams, limits, drain, .. } = &*caller.context;
-        let (permits, end) = ([permit, streams.admit(limits)?], drain.reached(Phase::Closing));
+        let (permits, end) = ((permit, streams.admit(protocol, limits)?), drain.reached(Phase::Closing));
         let watcher = Watcher {
             caller,
             notices,

@@ -21,13 +21,14 @@ use crate::model::command::{Command, Order};
 use crate::model::history::{History, Query};
 use crate::model::view::{Device, DeviceList};
 use crate::provider::Role;
+use crate::provider::shares::Protocol;
 
 /// Time for which the result of a command is awaited while no commander responds.
 const OUTAGE_MAX: Duration = Duration::from_secs(10);
 
 fn get(role: Role, authorization: &str, path: String) -> Call {
     let headers: HeaderMap = authorization.parse().map(|value| (header::AUTHORIZATION, value)).into_iter().collect();
-    Call { role, method: Method::GET, path, headers, body: Bytes::new() }
+    Call { role, protocol: Protocol::Grpc, method: Method::GET, path, headers, body: Bytes::new() }
 }
 
 async fn parse<T: DeserializeOwned>(response: Response) -> Result<T, Problem> {

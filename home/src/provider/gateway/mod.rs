@@ -24,6 +24,7 @@ use super::Role;
 use super::cluster::Peer;
 use super::context::Context;
 use super::drain::Phase;
+use super::shares::Protocol;
 use crate::http::{Failure, Http};
 
 /// Most replicas that one request tries.
@@ -32,6 +33,7 @@ const ATTEMPTS_MAX: usize = 6;
 /// A request that can be repeated.
 struct Call {
     role: Role,
+    protocol: Protocol,
     method: Method,
     /// With its query.
     path: String,
@@ -56,7 +58,8 @@ impl Call {
     }
 
     fn request(&self, origin: &str) -> Result<Request, Problem> {
-        let request = Request::builder().method(&self.method).uri(format!("{origin}{}", self.path));
+        let request =
+            Request::builder().extension(self.protocol).method(&self.method).uri(format!("{origin}{}", self.path));
         let mut request =
             request.body(Body::from(self.body.clone())).map_err(|error| Problem::new(400, "not valid", error))?;
         *request.headers_mut() = self.headers.clone();
@@ -78,8 +81,8 @@ impl Gateway {
         if !call.is_stream() {
             return self.send_to_replica(call).await;
         }
-        let (permit, end) =
-            (self.context.streams.admit(&self.context.limits)?, self.context.drain.reached(Phase::Closing));
+        let permit = self.context.streams.admit(call.protocol, &self.context.limits)?;
+        let end = self.context.drain.reached(Phase::Closing);
         let end = async move { (end.await, permit) };
         Ok(self.send_to_replica(call).await?.map(|body| Body::from_stream(body.into_data_stream().take_until(end))))
     }
@@ -155,5 +158,5 @@ async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Res
     // The listener has read and limited the body.
     let body = to_bytes(body, usize::MAX).await.map_err(|error| Problem::new(400, "not valid", error))?;
     let path = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
-    gateway.send(&Call { role, method: parts.method, path, headers, body }).await
+    gateway.send(&Call { role, protocol: Protocol::Http, method: parts.method, path, headers, body }).await
 }

@@ -74,7 +74,8 @@ impl Cluster {
     }
 
     async fn call(&self, role: Role, method: Method) -> (u16, String) {
-        let call = Call { role, method, path: "/api/x".to_owned(), headers: HeaderMap::new(), body: "".into() };
+        let (protocol, path) = (super::Protocol::Http, "/api/x".to_owned());
+        let call = Call { role, protocol, method, path, headers: HeaderMap::new(), body: "".into() };
         match self.gateway.send(&call).await {
             Ok(response) => {
                 let (parts, body) = response.into_parts();

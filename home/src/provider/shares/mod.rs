@@ -23,6 +23,8 @@ pub(super) use turns::Turns;
 /// Connections that a listener has for other requests when all streams are taken.
 const SPARE_CONNECTIONS: usize = 2048;
 
+const DEFAULT_STREAMS: usize = 2048;
+
 #[derive(Clone, Copy, clap::Args)]
 pub(super) struct Shares {
     /// Most readings a second that are taken from one home; the others wait at its module [default: no limit]
@@ -41,28 +43,46 @@ pub(super) struct Shares {
     #[arg(long, env = "HEARSAY_HOME_MAX_DATABASE_SIZE", value_name = "MB", help_heading = "Fair shares")]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     max_database_size: Option<u32>,
-    /// Most event streams of all homes in this process
+    /// Most event streams of all homes in this process [default: 2048 over HTTP, no limit over gRPC]
     #[arg(long, env = "HEARSAY_HOME_MAX_STREAMS", value_name = "N", help_heading = "Fair shares")]
-    #[arg(default_value_t = 2048, value_parser = value_parser!(u32).range(1..=1_000_000))]
-    max_streams: u32,
+    #[arg(value_parser = value_parser!(u32).range(1..=1_000_000))]
+    max_streams: Option<u32>,
 }
 
 impl Shares {
+    fn stream_limit(self) -> usize {
+        self.max_streams.map_or(DEFAULT_STREAMS, |count| count as usize)
+    }
+
     pub(super) fn connections(self) -> usize {
-        self.max_streams as usize + SPARE_CONNECTIONS
+        self.stream_limit() + SPARE_CONNECTIONS
     }
 
     pub(super) fn streams(self) -> Streams {
-        Streams(Arc::new(Semaphore::new(self.max_streams as usize)))
+        Streams { room: Arc::new(Semaphore::new(self.stream_limit())), counts_grpc: self.max_streams.is_some() }
     }
 }
 
+/// The protocol by which a request has reached this process.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Protocol {
+    Http,
+    Grpc,
+}
+
 /// The room for the event streams of a process.
-pub(super) struct Streams(Arc<Semaphore>);
+pub(super) struct Streams {
+    room: Arc<Semaphore>,
+    /// These streams take no connection of the HTTP listener, and released providers have no total limit for them.
+    counts_grpc: bool,
+}
 
 impl Streams {
-    pub(super) fn admit(&self, limits: &Limits) -> Result<OwnedSemaphorePermit, Problem> {
-        Arc::clone(&self.0).try_acquire_owned().map_err(|_| {
+    pub(super) fn admit(&self, protocol: Protocol, limits: &Limits) -> Result<Option<OwnedSemaphorePermit>, Problem> {
+        if protocol == Protocol::Grpc && !self.counts_grpc {
+            return Ok(None);
+        }
+        Arc::clone(&self.room).try_acquire_owned().map(Some).map_err(|_| {
             limits.exceed("all_streams", "refused a stream: raise --max-streams, or add a replica");
             Problem::new(429, "too many streams", "the provider has no room for another stream: try again later")
         })
@@ -73,4 +93,15 @@ impl Streams {
 fn held(limits: &Limits, counter: &'static str, subject: &str, reason: &str) -> Problem {
     limits.exceed(counter, format_args!("the readings of {subject} are held back: {reason}"));
     Problem::new(503, "readings held back", format!("readings wait at the module: {reason}"))
+}
+
+#[test]
+fn only_an_explicit_limit_applies_to_grpc_streams() {
+    for (max_streams, expected) in [(None, [3000, 2048]), (Some(5), [5, 0])] {
+        let shares =
+            Shares { quota_rate: None, quota_points: None, disk_reserve: None, max_database_size: None, max_streams };
+        let (streams, limits) = (shares.streams(), Limits::new(&[]));
+        let open = |protocol| (0..3000).map_while(|_| streams.admit(protocol, &limits).ok()).collect::<Vec<_>>();
+        assert_eq!([Protocol::Grpc, Protocol::Http].map(open).map(|permits| permits.len()), expected);
+    }
 }
