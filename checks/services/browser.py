@@ -124,7 +124,7 @@ def members(page: Page, demo: Demo) -> None:
     apply("[aria-label='Take out h1']", "h1 leaves", "shrink")
     page.write(other="maxclients")
     page.click("Add this setting")
-    page.write(**{"'conf.maxclients'": 77})
+    page.write(**{"conf.maxclients": 77})
     apply("form.run > .line button", "+maxclients 77", "set")
     page.see("Revert to 1")
     page.look("passed-through")
