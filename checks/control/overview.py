@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """The overview shows the one failure of 200 hosts on its first screen; the pages of batches and schedules work."""
 # programs: hearsay
-# needs: apt:chromedriver=chromium-driver
+# needs: apt:chromedriver=chromium-driver isolated
 # minutes: 3
 
 import os

@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """The health of the sources of jobs in Chromium, at 1280 and at 390 pixels."""
 # programs: hearsay
-# needs: apt:chromedriver=chromium-driver
+# needs: apt:chromedriver=chromium-driver isolated
 # minutes: 1
 
 import socket

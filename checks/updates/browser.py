@@ -5,7 +5,7 @@ Runs on a demo of six hosts. The narrow run goes through a proxy that refuses bo
 default.
 """
 # programs: hearsay
-# needs: apt:chromedriver=chromium-driver
+# needs: apt:chromedriver=chromium-driver isolated
 # minutes: 2
 
 import hashlib
