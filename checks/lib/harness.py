@@ -121,7 +121,10 @@ class Process:
     def line(self, seconds: float = 30) -> str:
         """Returns the next line of piped output, or nothing if none comes in time."""
         assert self.child.stdout
-        ready = select.select([self.child.stdout], [], [], seconds)[0]
+        # select() cannot wait for a descriptor above 1,023.
+        poll = select.poll()
+        poll.register(self.child.stdout, select.POLLIN)
+        ready = poll.poll(seconds * 1000)
         return self.child.stdout.readline().decode() if ready else ""
 
     def wait_for(self, get: Callable[[], T | None], what: str, seconds: float = 120) -> T:
