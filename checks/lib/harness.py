@@ -2,8 +2,10 @@
 
 import contextlib
 import http.server
+import itertools
 import json
 import os
+import random
 import re
 import resource
 import select
@@ -24,7 +26,11 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 Variables = Mapping[str, str]
 
+# Above Linux's ephemeral range, so that no other socket gets a port before its server starts, or while that is down.
+PORTS = range(61000, 65536)
+
 interrupted = threading.Event()
+port_candidates = itertools.cycle(random.SystemRandom().sample(PORTS, len(PORTS)))
 
 
 class Failure(Exception):
@@ -180,12 +186,15 @@ def proc_files(name: str) -> Iterator[tuple[int, str]]:
 
 
 def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
+    return [free_port() for _ in range(count)]
 
 
 def free_port() -> int:
-    return free_ports(1)[0]
+    """Returns a port again only after all others."""
+    for port in itertools.islice(port_candidates, len(PORTS)):
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    raise Failure(f"cannot listen at 127.0.0.1 on ports {PORTS[0]} to {PORTS[-1]}")
 
 
 def is_listening(port: int) -> bool:

@@ -36,4 +36,10 @@ has_text() {
 # is_listening ADDRESS PORT
 is_listening() { (: <>"/dev/tcp/$1/$2") 2>/dev/null; }
 
-free_port() { python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])'; }
+# Prints a port that this check has not had before.
+# shellcheck disable=SC2154 # common.sh sets them.
+free_port() {
+    local port
+    port=$(PYTHONPATH=$repository/checks python3 -BPc 'from lib.harness import free_port; print(free_port())') || return
+    if grep -qsx "$port" "$work/taken-ports"; then free_port; else tee -a "$work/taken-ports" <<<"$port"; fi
+}
