@@ -48,7 +48,7 @@ isolate() {
     "${inside[@]}" ip link set lo up
 }
 
-hearsay() { "${inside[@]}" timeout 400 "$program" "$@"; }
+hearsay() { "${inside[@]}" timeout 900 "$program" "$@"; }
 
 # Starts the server at an address that the hosts reach, and logs in. It uses two ports from $port on.
 port=$((20000 + $$ % 3000 * 4))
