@@ -10,8 +10,9 @@ program=$(realpath "$1")
 # shellcheck source=checks/lib/hosts.sh
 . "$repository/checks/lib/hosts.sh"
 packaging/deb.sh --program "$program" "$work"
+# Cargo takes any earlier products of our crates for those of the commit, so only dependencies are kept.
+quietly cargo clean --locked --workspace --release --target-dir "$target/installed"
 cd "$work"
-# In the workspace's target folder, Cargo would take the products of the working tree for those of the commit.
 quietly cargo install --locked --git "file://$repository" hearsay-cli --root . --target-dir "$target/installed"
 
 make_hosts '' from-git from-deb
