@@ -162,6 +162,18 @@ check_snapshot() {
     have '1000 old' 1 2 3
 }
 
+# The client loses MULTI, as it does when the server starts to listen between two commands.
+check_probe() {
+    printf '#!/bin/sh\nsed -u /^MULTI$/d | %s "$@"\n' "$(command -v redis-cli)" >redis/redis-cli
+    chmod +x redis/redis-cli
+    quietly hearsay demo up 3
+    works "${add[@]}" --on all
+    await_text 'cmdstat_set' cli 1 info commandstats
+    is '' cli 1 keys '*'
+    await_text 'rdb_changes_since_last_save:0' cli 1 info persistence
+    rm redis/redis-cli
+}
+
 check_old_agents() {
     create
     upgrade server
@@ -186,4 +198,5 @@ checks ordinary 'crashes, lagging replicas, a rollback and FLUSHALL cause no ref
     older 'a primary with as many keys, but older ones, is refused' \
     roles 'a service that is added again with other roles keeps its data' \
     snapshot 'a restored snapshot is loaded or refused' \
+    probe 'a health check that reconnects writes no key' \
     ${released:+old_agents 'agents of the release lose no data either'}

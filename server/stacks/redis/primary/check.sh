@@ -2,7 +2,8 @@
 # Healthy: it is a primary, and accepts writes. Redis examines a write as it queues it, so none has to run.
 # shellcheck source=/dev/null disable=SC2154
 . "$HEARSAY_STACK/lib.sh" && . "$HEARSAY_CONFIG/env" && . "$HEARSAY_STACK/redis.sh"
-read_info MULTI 'SET hearsay:check 1' DISCARD 'ACL LIST' 'CONFIG GET min-replicas-to-write'
+# The client reconnects between commands, so a starting server can miss MULTI. This write changes nothing if it runs.
+read_info MULTI 'SETRANGE hearsay:check 0 ""' DISCARD 'ACL LIST' 'CONFIG GET min-replicas-to-write'
 save_users || true
 [ "$(field role)" = master ] || fail 'it has become a replica'
 [ "$(field aof_last_write_status)" = ok ] || fail 'it cannot write its append-only file'
