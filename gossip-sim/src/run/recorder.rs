@@ -60,6 +60,8 @@ pub(crate) struct Recorder {
     left: Vec<NodeId>,
     /// True while new members are not recorded.
     silent: bool,
+    /// The version number that nodes state at their start.
+    node_version: String,
 }
 
 impl Recorder {
@@ -92,7 +94,13 @@ impl Recorder {
             dead: BTreeSet::new(),
             left: Vec::new(),
             silent,
+            node_version: String::new(),
         }
+    }
+
+    /// Sets the version number that nodes state at their start.
+    pub(super) fn with_node_version(self, node_version: &str) -> Self {
+        Self { node_version: node_version.to_owned(), ..self }
     }
 
     /// Records everything from now on.
@@ -152,7 +160,7 @@ impl Recorder {
         *self.seen(id) = Seen { wire, ..Seen::default() };
         self.dead.retain(|(member, observer)| *member != id && *observer != id);
         self.tell(now, RecordBody::NodeAdded { name: node_name(id), addr });
-        let version = env!("CARGO_PKG_VERSION").to_owned();
+        let version = self.node_version.clone();
         self.node(now, id, RecordBody::NodeStarted { addr, version, receive_buffer_bytes: 0 });
     }
 

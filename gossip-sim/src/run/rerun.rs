@@ -87,10 +87,25 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
         warnings.push(format!("its records were altered: their hash is {expected}, and the manifest states {stated}"));
     }
     let schema = event_log::Version { minor: manifest.schema.minor.min(event_log::SCHEMA.minor), ..manifest.schema };
-    let finished = Sweep { threads, show, part, schema, ..Sweep::new(&plan, build) }.start(out, &text)?;
+    let recorded_version = first_node_version(&path).map_err(io)?;
+    let node_version = recorded_version.as_deref().unwrap_or(&manifest.version);
+
+    let finished = Sweep { threads, show, part, schema, node_version, ..Sweep::new(&plan, build) }.start(out, &text)?;
     let same = finished.manifest.trace_hash.as_deref() == Some(expected.as_str());
     let difference = if same { None } else { first_difference(&path, &finished.folder.join(RECORDS)).map_err(io)? };
     Ok(Rerun { warnings, finished, expected, difference })
+}
+
+/// Returns the version number that the first node of a log states. It differs from the manifest's if the log is
+/// itself a repetition of an older result.
+fn first_node_version(log: &Path) -> std::io::Result<Option<String>> {
+    for line in BufReader::new(event_log::file::open(log)?).split(b'\n').skip(1) {
+        let record: serde_json::Value = serde_json::from_slice(&line?).unwrap_or_default();
+        if let Some(version) = record["version"].as_str() {
+            return Ok(Some(version.to_owned()));
+        }
+    }
+    Ok(None)
 }
 
 fn warnings(manifest: &Manifest, build: &Build) -> Vec<String> {

@@ -38,6 +38,8 @@ pub struct Sweep<'a> {
     pub part: Option<Part>,
     /// Older if an old result is repeated.
     pub(super) schema: Version,
+    /// The version number in the records of nodes. A repeated result keeps its own, since it is part of the hash.
+    pub(super) node_version: &'a str,
 }
 
 /// Reason why a result cannot be continued.
@@ -71,7 +73,15 @@ impl<'a> Sweep<'a> {
     /// Prepares all runs of a plan, for one thread and without progress.
     #[must_use]
     pub fn new(plan: &'a ExtendedPlan, build: Build) -> Self {
-        Self { plan, build, threads: 1, show: Show::No, part: None, schema: SCHEMA }
+        Self {
+            plan,
+            build,
+            threads: 1,
+            show: Show::No,
+            part: None,
+            schema: SCHEMA,
+            node_version: env!("CARGO_PKG_VERSION"),
+        }
     }
 
     /// Returns the runs of the part.
@@ -185,7 +195,8 @@ impl<'a> Sweep<'a> {
         gauge: &Gauge,
     ) -> io::Result<(File, Result<RunDone, RunError>)> {
         let records = tempfile::tempfile_in(folder)?;
-        let recorder = Recorder::writing(records.try_clone()?, run, u64::from(run.index) * stretch);
+        let recorder = Recorder::writing(records.try_clone()?, run, u64::from(run.index) * stretch)
+            .with_node_version(self.node_version);
         Ok((records, Conductor::new(self.plan, run, self.prelude(), recorder, gauge).and_then(Conductor::run)))
     }
 
