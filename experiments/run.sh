@@ -3,8 +3,10 @@
 #
 #   experiments/run.sh [PLAN] [--backend auto|docker|netns|local|sim] [--out DIR] [--page [--port N]]
 #                      [--place node|network] [--resume FOLDER] [--part I/N] [--seed N] [--record-inputs]
+#                      [--plain-names]
 #
 # PLAN is a file or the name of one in experiments/plans (default: overview). --page shows the run in a browser.
+# --plain-names writes names such as +retries into the CSV files without an apostrophe before them.
 # Further options are those of `gossip-master run` or `gossip-sim run`. The exit code is 0 if the result is complete.
 set -euo pipefail
 
@@ -21,9 +23,10 @@ page=''
 # Set if the simulator cannot stand for the nodes.
 is_foreign=${HEARSAY_NODE:-}
 page_options=()
+analysis_options=()
 instance=()
 
-usage() { sed -n '2,8s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; }
+usage() { sed -n '2,10s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; }
 # Ignores errors, so that a closed terminal does not end the run.
 say() { printf '%s\n' "$*" >&2 || true; }
 fail() {
@@ -37,6 +40,7 @@ while [ $# -gt 0 ]; do
         --await-nodes | --await-nodes=*) is_foreign=yes; options+=("$1") ;;
         --record-inputs) options+=("$1") ;;
         --page) page=yes ;;
+        --plain-names) analysis_options=("$1") ;;
         --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}"; continue ;;
         --backend | --out | --seed | --threads | --instance | --subnet | --parent | --node-binary | --place | \
             --resume | --part | --port | --await-timeout | --token-file)
@@ -200,7 +204,7 @@ if [ "$backend" != sim ] && [ -z "$is_foreign" ] && [ "$code" -eq 0 ]; then
         "$bin/gossip-sim" times "$result" --clusters 40 >&2 || say 'run.sh: the report has no simulated band'
     fi
 fi
-if ! "$bin/gossip-analysis" "$result"; then
+if ! "$bin/gossip-analysis" "$result" ${analysis_options[@]+"${analysis_options[@]}"}; then
     [ "$code" -ne 0 ] || code=1
     say "run.sh: the analysis failed; the records are in $result"
 fi

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Runs a plan on a Docker Swarm, with one task for each node, and writes a report. Start it on a manager.
 #
-#   experiments/swarm.sh PLAN [--out DIR] [--image REGISTRY/NAME:TAG]
+#   experiments/swarm.sh PLAN [--out DIR] [--image REGISTRY/NAME:TAG] [--plain-names]
 #
 # PLAN is a file or the name of one in experiments/plans. A swarm of several machines needs --image, to which the image
-# is pushed. Service, secret and network are removed at the end.
+# is pushed. Service, secret and network are removed at the end. --plain-names is passed to gossip-analysis.
 set -euo pipefail
 
 here=$(dirname -- "$(readlink -f -- "${BASH_SOURCE[0]}")")
@@ -13,6 +13,7 @@ name=hearsay-swarm-$$
 plan=''
 out=$here/results
 image=''
+analysis_options=()
 
 usage() { sed -n '2,7s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; }
 fail() {
@@ -26,6 +27,7 @@ while [ $# -gt 0 ]; do
         --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}"; continue ;;
         --out) out=${2:?--out needs a value}; shift ;;
         --image) image=${2:?--image needs a value}; shift ;;
+        --plain-names) analysis_options=("$1") ;;
         -*) usage >&2; fail "unknown option $1" ;;
         *) [ -z "$plan" ] || fail "one plan at a time: $plan and $1 were given"; plan=$1 ;;
     esac
@@ -112,5 +114,5 @@ latest=$(readlink -- "$out/latest" || true)
 [ "$latest" != "$before" ] || fail "nothing was recorded (the master ended with $code)"
 timeout 20 docker service logs "$name" >"$out/$latest/nodes/all.log" 2>&1 ||
     echo 'swarm.sh: some logs of the nodes are missing' >&2
-"$bin/gossip-analysis" "$out/$latest"
+"$bin/gossip-analysis" "$out/$latest" ${analysis_options[@]+"${analysis_options[@]}"}
 exit "$code"

@@ -9,16 +9,22 @@ use crate::metrics::timely::Timely;
 use crate::metrics::times::SHARE_NAMES;
 use crate::study::Study;
 
-/// Returns `text` so that a spreadsheet does not take it for a formula: with an apostrophe before it, if necessary.
-/// A quantity with a sign, such as `+20 ms`, has no operator and stays as it is.
-pub(crate) fn inert(text: &str) -> String {
-    let is_quantity = text.strip_prefix(['+', '-']).is_some_and(|rest| {
-        rest.starts_with(|c: char| c.is_ascii_digit())
-            && rest.chars().all(|c| c.is_alphanumeric() || " .,%".contains(c))
-    });
-    let is_formula =
-        text.starts_with(['\t', '\r']) || (text.trim_start().starts_with(['=', '+', '-', '@']) && !is_quantity);
-    if is_formula { format!("'{text}") } else { text.to_owned() }
+/// The way in which CSV files write names and other text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum Names {
+    /// Text that a spreadsheet would run as a formula, such as `+retries`, gets an apostrophe before it.
+    #[default]
+    Escaped,
+    /// All text is written as it is, for programs that select or join rows by name.
+    Plain,
+}
+
+impl Names {
+    /// Returns the contents of the cell for `text`.
+    pub(crate) fn cell(self, text: &str) -> String {
+        if self == Self::Escaped && event_log::sheet::is_formula(text) { format!("'{text}") } else { text.to_owned() }
+    }
 }
 
 /// Writes `curves.csv`: one row for each node that receives an event, in the order of receipt. `informed` is the
@@ -27,6 +33,14 @@ pub(crate) fn inert(text: &str) -> String {
 /// # Errors
 /// Fails if the file cannot be written.
 pub fn curves(study: &Study, path: &Path) -> Result<(), csv::Error> {
+    curves_with(study, path, Names::Escaped)
+}
+
+/// Same as [`curves`], with escaped or plain names.
+///
+/// # Errors
+/// Fails if the file cannot be written.
+pub fn curves_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
     let mut out = csv::Writer::from_path(path)?;
     out.write_record(["run", "size", "setting", "event", "time_s", "informed"])?;
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
@@ -35,7 +49,7 @@ pub fn curves(study: &Study, path: &Path) -> Result<(), csv::Error> {
                 out.write_record([
                     &run.index.to_string(),
                     &run.key.size.to_string(),
-                    &inert(&run.key.setting),
+                    &names.cell(&run.key.setting),
                     &curve.event.to_string(),
                     &format!("{:.9}", ms / 1e3),
                     &(place + 1).to_string(),
@@ -52,6 +66,14 @@ pub fn curves(study: &Study, path: &Path) -> Result<(), csv::Error> {
 /// # Errors
 /// Fails if the file cannot be written.
 pub fn times(study: &Study, path: &Path) -> Result<(), csv::Error> {
+    times_with(study, path, Names::Escaped)
+}
+
+/// Same as [`times`], with escaped or plain names.
+///
+/// # Errors
+/// Fails if the file cannot be written.
+pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
     let mut out = csv::Writer::from_path(path)?;
     let mut head: Vec<String> =
         ["run", "size", "setting", "event", "key", "origin", "expected", "informed", "asleep", "duplicates"]
@@ -68,10 +90,10 @@ pub fn times(study: &Study, path: &Path) -> Result<(), csv::Error> {
             let mut row = vec![
                 run.index.to_string(),
                 run.key.size.to_string(),
-                inert(&run.key.setting),
+                names.cell(&run.key.setting),
                 event.index.to_string(),
-                inert(&event.key.0),
-                inert(&study.experiment.stays[event.origin].name),
+                names.cell(&event.key.0),
+                names.cell(&study.experiment.stays[event.origin].name),
                 curve.expected.to_string(),
                 curve.reached_ms.len().to_string(),
                 audience(&study.experiment, run, event).asleep.len().to_string(),
@@ -87,7 +109,12 @@ pub fn times(study: &Study, path: &Path) -> Result<(), csv::Error> {
 }
 
 /// Writes `departures.csv`: for each leave and crash a row at its time, and one for each survivor that learns of it.
-pub(crate) fn departures(study: &Study, departed: &[Vec<Departed>], path: &Path) -> Result<(), csv::Error> {
+pub(crate) fn departures(
+    study: &Study,
+    departed: &[Vec<Departed>],
+    path: &Path,
+    names: Names,
+) -> Result<(), csv::Error> {
     let mut out = csv::Writer::from_path(path)?;
     out.write_record(["run", "size", "setting", "departure", "kind", "node", "survivors", "time_s", "informed"])?;
     for (run, departed) in study.experiment.runs.iter().zip(departed) {
@@ -96,10 +123,10 @@ pub(crate) fn departures(study: &Study, departed: &[Vec<Departed>], path: &Path)
                 out.write_record([
                     &run.index.to_string(),
                     &run.key.size.to_string(),
-                    &inert(&run.key.setting),
+                    &names.cell(&run.key.setting),
                     &index.to_string(),
                     &if departed.how == Gone::Killed { "crash" } else { "leave" }.to_owned(),
-                    &inert(&study.experiment.stays[departed.node].name),
+                    &names.cell(&study.experiment.stays[departed.node].name),
                     &departed.survivors.to_string(),
                     &format!("{:.9}", ms / 1e3),
                     &informed.to_string(),
@@ -117,10 +144,11 @@ mod tests {
     #[test]
     fn formulas_get_an_apostrophe_and_quantities_do_not() {
         for text in ["+20 ms", "-0.5 %", "+20 ms, fanout 2", "a=b"] {
-            assert_eq!(inert(text), text);
+            assert_eq!(Names::Escaped.cell(text), text);
         }
         for text in ["=1", " =1", "+1+1", "-2+3", "+A1", "@SUM(1)", "-1|a!A0", "\t1"] {
-            assert_eq!(inert(text), format!("'{text}"));
+            assert_eq!(Names::Escaped.cell(text), format!("'{text}"));
+            assert_eq!(Names::Plain.cell(text), text);
         }
     }
 }

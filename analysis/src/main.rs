@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use analysis::compare::Comparison;
+use analysis::export::Names;
 use analysis::goodness::{self, Goodness};
 use analysis::laws;
 use analysis::load::{Experiment, load, load_plain};
 use analysis::peers::Peers;
 use analysis::plot::Titles;
-use analysis::report::comparison;
+use analysis::report::{Options, comparison};
 use analysis::result::{Analysis, folder_of};
 use analysis::slower::{Side, Tolerance, Verdict, judge};
 use analysis::unfinished::{self, Unfinished};
@@ -31,6 +32,8 @@ struct Arguments {
     out: Option<PathBuf>,
     #[command(flatten)]
     figures: Figures,
+    #[command(flatten)]
+    csv_files: CsvFiles,
 }
 
 #[derive(Debug, Clone, Copy, Args)]
@@ -43,6 +46,23 @@ struct Figures {
 impl Figures {
     fn titles(self) -> Titles {
         if self.no_titles { Titles::Omitted } else { Titles::Shown }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Args)]
+struct CsvFiles {
+    /// Write names into the CSV files as they are, for scripts. Otherwise a name that a spreadsheet would run as a
+    /// formula, such as +retries, gets an apostrophe before it.
+    #[arg(long)]
+    plain_names: bool,
+}
+
+impl CsvFiles {
+    fn options(self, titles: Titles) -> Options {
+        let mut options = Options::default();
+        options.titles = titles;
+        options.names = if self.plain_names { Names::Plain } else { Names::Escaped };
+        options
     }
 }
 
@@ -70,6 +90,8 @@ struct Compare {
     fail_if_unfinished: bool,
     #[command(flatten)]
     figures: Figures,
+    #[command(flatten)]
+    csv_files: CsvFiles,
 }
 
 #[derive(Debug, Subcommand)]
@@ -84,6 +106,8 @@ enum Task {
         /// Folder of results in which the new one is created.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
+        #[command(flatten)]
+        csv_files: CsvFiles,
     },
     /// Compares this agent with another one under the same plans: peers.html, peers.md, a plot.
     Peers {
@@ -99,6 +123,8 @@ enum Task {
         /// Output folder.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
+        #[command(flatten)]
+        csv_files: CsvFiles,
     },
     /// Draws the figures of FINDINGS.md: informed.svg, rounds.svg, cost.svg.
     Answer {
@@ -137,18 +163,22 @@ fn main() -> ExitCode {
     let done = match (&arguments.task, &arguments.result) {
         (Some(Task::Laws { runs, out, seed }), _) => laws(runs, out, *seed),
         (Some(Task::Goodness { results, out }), _) => goodness(results, out),
-        (Some(Task::Peers { ours, theirs, name, out }), _) => peers(ours, theirs, name, out),
+        (Some(Task::Peers { ours, theirs, name, out, csv_files }), _) => {
+            peers(ours, theirs, name, out, csv_files.options(Titles::Shown))
+        }
         (Some(Task::Compare(task)), _) => match compare(task) {
             Ok(failures) if failures.is_empty() => Ok(()),
             Ok(failures) => Err(format!("the second side {}", failures.join(", and "))),
             Err(message) if task.fail_if_slower.is_some() || task.fail_if_unfinished => return fail(&message, 2),
             Err(message) => Err(message),
         },
-        (Some(Task::Merge { parts, out }), _) => {
-            analysis::parts::merge(parts, out).and_then(|whole| run(&whole, None, Titles::Shown))
+        (Some(Task::Merge { parts, out, csv_files }), _) => {
+            analysis::parts::merge(parts, out).and_then(|whole| run(&whole, None, csv_files.options(Titles::Shown)))
         }
         (Some(Task::Answer { tables, out, figures }), _) => answer(tables, out, figures.titles()),
-        (None, Some(result)) => run(result, arguments.out.as_deref(), arguments.figures.titles()),
+        (None, Some(result)) => {
+            run(result, arguments.out.as_deref(), arguments.csv_files.options(arguments.figures.titles()))
+        }
         (None, None) => unreachable!("one of the two is required"),
     };
     done.map_or_else(|message| fail(&message, 1), |()| ExitCode::SUCCESS)
@@ -168,10 +198,10 @@ fn say(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
     writeln!(out, "report: {}", page.display())
 }
 
-fn run(result: &Path, out: Option<&Path>, titles: Titles) -> Result<(), String> {
+fn run(result: &Path, out: Option<&Path>, options: Options) -> Result<(), String> {
     let analysis = Analysis::read(result).map_err(|error| error.to_string())?;
     let folder = out.map_or_else(|| folder_of(result), Path::to_path_buf);
-    let page = analysis.write_with(&folder, titles).map_err(|error| error.to_string())?;
+    let page = analysis.write_with_options(&folder, options).map_err(|error| error.to_string())?;
     // The report is written already, so a closed terminal is no failure.
     let _ = say(&analysis, &page);
     Ok(())
@@ -226,9 +256,9 @@ fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn peers(ours: &[PathBuf], theirs: &[PathBuf], name: &str, out: &Path) -> Result<(), String> {
+fn peers(ours: &[PathBuf], theirs: &[PathBuf], name: &str, out: &Path, options: Options) -> Result<(), String> {
     let [ours, theirs] = [read_all(ours)?, read_all(theirs)?];
-    let page = Peers::of(["hearsay".to_owned(), name.to_owned()], [&ours, &theirs]).write(out);
+    let page = Peers::of(["hearsay".to_owned(), name.to_owned()], [&ours, &theirs]).write_with_options(out, options);
     let page = page.map_err(|error| error.to_string())?;
     let _ = writeln!(std::io::stdout().lock(), "report: {}", page.display());
     Ok(())
@@ -247,7 +277,8 @@ fn compare(task: &Compare) -> Result<Vec<String>, String> {
     let compared = Comparison::of_sides(&first, &second);
     let last = task.b.last().expect("one is required");
     let folder = task.out.clone().unwrap_or_else(|| folder_of(last).join("comparison"));
-    let page = comparison::write_with(&compared, &verdicts, &unfinished, &folder, task.figures.titles());
+    let options = task.csv_files.options(task.figures.titles());
+    let page = comparison::write_with_options(&compared, &verdicts, &unfinished, &folder, options);
     let page = page.map_err(|error| error.to_string())?;
     let lines: Vec<String> = if verdicts.is_empty() {
         unfinished.iter().filter(|it| it.is_any() || task.fail_if_unfinished).map(ToString::to_string).collect()

@@ -7,12 +7,12 @@ use crate::load::{Experiment, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::detection::Departure;
 use crate::metrics::times::{Summary, summarise};
+use crate::plot::PlotError;
 use crate::plot::peers::{Line, times};
-use crate::plot::{PlotError, Titles};
 use crate::report::format::{NONE, bytes, interval, ms, significant};
 use crate::report::page::Page;
 use crate::report::sheet::{Cell, Columns, Sheet};
-use crate::report::{Block, Report, ReportError};
+use crate::report::{Block, Options, Report, ReportError};
 use crate::stats::{Interval, bootstrap_medians, median, percentile_interval, rng};
 
 /// Runs with fewer events, and those with crashes, are in the table but not in the figure, since their subject is
@@ -100,7 +100,15 @@ impl Peers {
     /// # Errors
     /// [`ReportError`].
     pub fn write(&self, folder: &Path) -> Result<PathBuf, ReportError> {
-        self.page()?.write(self.title(), folder, "peers", Titles::Shown)
+        self.write_with_options(folder, Options::default())
+    }
+
+    /// Same as [`write`](Self::write), with all choices for the files.
+    ///
+    /// # Errors
+    /// [`ReportError`].
+    pub fn write_with_options(&self, folder: &Path, options: Options) -> Result<PathBuf, ReportError> {
+        self.page()?.write(self.title(), folder, "peers", options)
     }
 
     /// Builds the report.

@@ -11,7 +11,7 @@ use crate::metrics::departures::Departed;
 use crate::metrics::exposure::Exposure;
 use crate::metrics::timely::Timely;
 use crate::plot::Titles;
-use crate::report::{self, ReportError, terminal};
+use crate::report::{self, Options, ReportError, terminal};
 use crate::simulated::{self, Absent, Band, Simulated};
 use crate::study::Study;
 
@@ -53,7 +53,15 @@ impl Analysis {
     /// # Errors
     /// [`ReportError`].
     pub fn write_with(&self, folder: &Path, titles: Titles) -> Result<PathBuf, ReportError> {
-        report::write_with(&self.study, &self.supplement, folder, titles)
+        self.write_with_options(folder, Options { titles, ..Options::default() })
+    }
+
+    /// Same as [`write`](Self::write), with all choices for the files.
+    ///
+    /// # Errors
+    /// [`ReportError`].
+    pub fn write_with_options(&self, folder: &Path, options: Options) -> Result<PathBuf, ReportError> {
+        report::write_with(&self.study, &self.supplement, folder, options)
     }
 
     /// Formats the tables, the result and the warnings for a terminal.

@@ -4,6 +4,7 @@
 mod synthetic;
 
 use std::fs;
+use std::path::Path;
 
 use event_log::plan::{Backend, Part, node_name};
 use event_log::record::{APPLICATION_FAULTS, FaultCounts, MemberState, RecordBody};
@@ -248,7 +249,7 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
         (&whole, &stopped, &["--fail-if-unfinished"], 2, "the candidate's complete runs have 20 of 30 events"),
     ] {
         let (a, b) = (a.write(), b.write());
-        let arguments = ["compare".as_ref(), &*a, &*b].into_iter().chain(options.iter().map(std::path::Path::new));
+        let arguments = ["compare".as_ref(), &*a, &*b].into_iter().chain(options.iter().map(Path::new));
         let (found, said) = run(&arguments.collect::<Vec<_>>());
         has(&said, part);
         assert!(found == code && !said.contains("passes"), "{found}: {said}");
@@ -295,6 +296,32 @@ fn every_table_has_a_file_without_formulas_and_figures_can_lack_titles() {
         let svg = sweep.file(&format!("plots/{name}.svg"));
         assert!(!svg.contains(title) && !svg.contains("setting: ") && svg.contains("informed nodes"), "{svg}");
         has(&sweep.file("report.html"), title);
+    }
+}
+
+#[test]
+fn every_command_that_writes_csv_files_can_write_plain_names() {
+    let mut sweep = Sweep::new("", 4, 3, "[[setting]]\nname = \"+retries\"");
+    sweep.part = Part::new(1, 1);
+    sweep.cluster(0, |_, _| 5, |_| {});
+    let result = sweep.write();
+    let result = result.to_str().expect("a path of text");
+
+    for (command, files) in [
+        (&[result][..], &["curves.csv", "times.csv", "tables/summary.csv"][..]),
+        (&["merge", result], &["latest/times.csv"]),
+        (&["compare", result, result, "--fail-if-unfinished"], &["tables/compare-verdicts.csv"]),
+        (&["peers", result, "--theirs", result], &["tables/peers-events.csv"]),
+    ] {
+        let out = TempDir::new().expect("a folder");
+        let mut arguments: Vec<&Path> = command.iter().map(Path::new).collect();
+        arguments.extend([Path::new("--plain-names"), Path::new("--out"), out.path()]);
+        let (code, said) = run(&arguments);
+        assert_eq!(code, 0, "{said}");
+
+        for file in files {
+            has(&fs::read_to_string(out.path().join(file)).expect(file), ",+retries,");
+        }
     }
 }
 

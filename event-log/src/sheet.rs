@@ -31,6 +31,19 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
     Ok(text.replace('\r', "\n"))
 }
 
+/// Returns true if a spreadsheet would take a cell with this text for a formula. A quantity with a sign, such as
+/// `+20 ms`, has no operator and does not count.
+#[doc(hidden)]
+#[must_use]
+pub fn is_formula(text: &str) -> bool {
+    let is_quantity = text.strip_prefix(['+', '-']).is_some_and(|rest| {
+        rest.starts_with(|c: char| c.is_ascii_digit())
+            && rest.chars().all(|c| c.is_alphanumeric() || " .,%".contains(c))
+    });
+
+    text.starts_with(['\t', '\r']) || (text.trim_start().starts_with(['=', '+', '-', '@']) && !is_quantity)
+}
+
 /// Formats rows as CSV.
 #[must_use]
 pub fn write(rows: &[Vec<String>]) -> String {

@@ -15,7 +15,7 @@ use master::{reflector, standby};
 /// Runs experiments on clusters of real nodes: starts the nodes, injects faults, starts events and collects the
 /// nodes' records.
 #[derive(Debug, Parser)]
-#[command(version)]
+#[command(name = "gossip-master", version)]
 struct Cli {
     #[command(subcommand)]
     command: Task,
@@ -182,6 +182,7 @@ async fn clean_up(instance: &Instance) -> Result<(), LaunchError> {
 fn check(path: &std::path::Path) -> Result<(), LaunchError> {
     let plan = ExtendedPlan::load(path)?;
     event_log::compat::plan::warn(path);
+    plan.warn_of_formula_names(path);
     for line in event_log::plan::network::describe_files(path) {
         let _ = writeln!(std::io::stderr(), "{line}");
     }

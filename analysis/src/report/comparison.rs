@@ -10,7 +10,7 @@ use crate::plot::{PlotError, Titles};
 use crate::report::format::{interval, ms, significant};
 use crate::report::page::Page;
 use crate::report::sheet::{Cell, Columns, Sheet};
-use crate::report::{Block, Report, ReportError};
+use crate::report::{Block, Options, Report, ReportError};
 use crate::slower::Verdict;
 use crate::twosample::{Distance, Unit, ways};
 use crate::unfinished::Unfinished;
@@ -42,6 +42,20 @@ pub fn write_with(
     folder: &Path,
     titles: Titles,
 ) -> Result<PathBuf, ReportError> {
+    write_with_options(comparison, verdicts, unfinished, folder, Options { titles, ..Options::default() })
+}
+
+/// Same as [`write_with`], with all choices for the files.
+///
+/// # Errors
+/// [`ReportError`].
+pub fn write_with_options(
+    comparison: &Comparison,
+    verdicts: &[Verdict],
+    unfinished: &[Unfinished],
+    folder: &Path,
+    options: Options,
+) -> Result<PathBuf, ReportError> {
     let (mut page, [a, b]) = (Page::default(), &comparison.names);
     if !verdicts.is_empty() {
         page.text(&format!("Time until all know, {b} divided by {a}, without late deliveries:"));
@@ -54,7 +68,7 @@ pub fn write_with(
     );
     page.explained("", &text, "compare-verdicts", judged(verdicts, unfinished));
     runs(comparison, &mut page)?;
-    page.write(format!("{a} against {b}"), folder, "comparison", titles)
+    page.write(format!("{a} against {b}"), folder, "comparison", options)
 }
 
 fn judged(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {

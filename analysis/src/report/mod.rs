@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-use crate::export;
+use crate::export::{self, Names};
 use crate::plot::{Figure, PlotError, Titles};
 use crate::report::page::Page;
 use crate::result::Supplement;
@@ -97,6 +97,16 @@ impl Table {
     }
 }
 
+/// Choices for the files of a report. Begin with the default, and set the fields that should differ.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Whether the files of the figures have titles.
+    pub titles: Titles,
+    /// Whether the CSV files escape names that a spreadsheet would take for formulas.
+    pub names: Names,
+}
+
 /// A report that could not be written.
 #[derive(Debug, Error)]
 pub enum ReportError {
@@ -128,7 +138,7 @@ pub enum ReportError {
 /// # Errors
 /// [`ReportError`].
 pub fn write(study: &Study, folder: &Path) -> Result<PathBuf, ReportError> {
-    write_with(study, &Supplement::plain(study), folder, Titles::Shown)
+    write_with(study, &Supplement::plain(study), folder, Options::default())
 }
 
 /// Same as [`write()`], with everything that is known of the result.
@@ -136,22 +146,22 @@ pub(crate) fn write_with(
     study: &Study,
     supplement: &Supplement,
     folder: &Path,
-    titles: Titles,
+    options: Options,
 ) -> Result<PathBuf, ReportError> {
-    let page = sections::page(study, supplement)?.write(sections::title(study), folder, "report", titles)?;
+    let page = sections::page(study, supplement)?.write(sections::title(study), folder, "report", options)?;
     let put = |name: &str, export: &dyn Fn(&Path) -> Result<(), csv::Error>| {
         let path = folder.join(name);
         export(&path).map_err(|source| ReportError::Csv { path: path.display().to_string(), source })
     };
-    put("curves.csv", &|path| export::curves(study, path))?;
-    put("times.csv", &|path| export::times(study, path))?;
-    put("departures.csv", &|path| export::departures(study, &supplement.departed, path))?;
+    put("curves.csv", &|path| export::curves_with(study, path, options.names))?;
+    put("times.csv", &|path| export::times_with(study, path, options.names))?;
+    put("departures.csv", &|path| export::departures(study, &supplement.departed, path, options.names))?;
     Ok(page)
 }
 
 /// Writes `report` as `STEM.html` and `STEM.md` with its figures in `plots/`. Its older figures are removed.
 pub(crate) fn write_pages(report: &Report, folder: &Path, stem: &str) -> Result<PathBuf, ReportError> {
-    Page::from(report.blocks.clone()).write(report.title.clone(), folder, stem, Titles::Shown)
+    Page::from(report.blocks.clone()).write(report.title.clone(), folder, stem, Options::default())
 }
 
 #[cfg(test)]

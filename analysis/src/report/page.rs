@@ -6,9 +6,9 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use crate::plot::{Figure, Titles};
-use crate::report::sheet::Sheet;
-use crate::report::{Block, Report, ReportError, html, markdown};
+use crate::plot::Figure;
+use crate::report::sheet::{Sheet, Value};
+use crate::report::{Block, Options, Report, ReportError, html, markdown};
 
 /// Blocks that are shown in a special way, by their index.
 #[derive(Debug, Clone, Default)]
@@ -33,7 +33,7 @@ pub(crate) struct Page {
     /// Their layout.
     pub layout: Layout,
     /// The rows of each CSV file, by its path.
-    files: BTreeMap<String, Vec<Vec<String>>>,
+    files: BTreeMap<String, Vec<Vec<Value>>>,
 }
 
 impl Page {
@@ -59,7 +59,8 @@ impl Page {
     pub(crate) fn table(&mut self, name: &str, sheet: Sheet) {
         if !sheet.values.is_empty() {
             let path = format!("tables/{name}.csv");
-            self.files.entry(path.clone()).or_insert_with(|| vec![sheet.names]).extend(sheet.values);
+            let head = sheet.names.into_iter().map(Value::Text).collect();
+            self.files.entry(path.clone()).or_insert_with(|| vec![head]).extend(sheet.values);
             self.layout.files.insert(self.blocks.len(), path);
             self.blocks.push(Block::Table(sheet.table));
         }
@@ -81,7 +82,7 @@ impl Page {
         title: String,
         folder: &Path,
         stem: &str,
-        titles: Titles,
+        options: Options,
     ) -> Result<PathBuf, ReportError> {
         let (report, plots) = (Report { title, blocks: self.blocks }, folder.join("plots"));
         let io = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
@@ -89,7 +90,7 @@ impl Page {
         remove_old(folder, stem).map_err(|source| io(folder, source))?;
         for block in &report.blocks {
             if let Block::Figure(figure) = block {
-                figure.with(titles).write(&plots)?;
+                figure.with(options.titles).write(&plots)?;
             }
         }
         let put = |name: &str, text: String| {
@@ -98,7 +99,9 @@ impl Page {
             made.and_then(|()| fs::write(&path, text)).map_err(|source| io(&path, source)).map(|()| path)
         };
         for (name, rows) in &self.files {
-            put(name, event_log::sheet::write(rows))?;
+            let written: Vec<Vec<String>> =
+                rows.iter().map(|row| row.iter().map(|value| value.written(options.names)).collect()).collect();
+            put(name, event_log::sheet::write(&written))?;
         }
         put(&format!("{stem}.md"), markdown::laid_out(&report, &self.layout))?;
         put(&format!("{stem}.html"), html::laid_out(&report, &self.layout))

@@ -1,6 +1,6 @@
 //! Tables in two forms: rounded and worded for the page, and as plain values for a CSV file.
 
-use crate::export::inert;
+use crate::export::Names;
 use crate::load::Run;
 use crate::report::Table;
 use crate::report::format::{self, NONE};
@@ -8,17 +8,36 @@ use crate::report::sections::run_label;
 use crate::stats::Interval;
 use crate::study::Study;
 
+/// A value in a CSV file.
+#[derive(Debug, Clone)]
+pub(crate) enum Value {
+    /// A formatted number, or an empty text if there is none. It is never escaped, not even `-inf`.
+    Number(String),
+    /// Text, which may be a user's.
+    Text(String),
+}
+
+impl Value {
+    /// Returns what the file has for this value.
+    pub(crate) fn written(&self, names: Names) -> String {
+        match self {
+            Self::Number(number) => number.clone(),
+            Self::Text(text) => names.cell(text),
+        }
+    }
+}
+
 /// One cell of the page, with its values in the CSV file.
 #[derive(Debug, Clone)]
 pub(crate) struct Cell {
     shown: String,
-    plain: Vec<String>,
+    plain: Vec<Value>,
 }
 
 impl Cell {
     /// Makes a cell that shows `shown` and stands for `values`.
     pub(crate) fn new(shown: String, values: &[f64]) -> Self {
-        Self { shown, plain: values.iter().map(|value| plain(*value)).collect() }
+        Self { shown, plain: values.iter().map(|value| Value::Number(plain(*value))).collect() }
     }
 
     /// Makes a cell without a value.
@@ -33,7 +52,7 @@ impl Cell {
 
     /// Makes a cell of text, which may be a user's.
     pub(crate) fn text(text: &str) -> Self {
-        Self { shown: text.to_owned(), plain: vec![inert(text)] }
+        Self { shown: text.to_owned(), plain: vec![Value::Text(text.to_owned())] }
     }
 
     /// Makes the cell of a small whole number.
@@ -94,7 +113,7 @@ pub(crate) struct Sheet {
     /// Column names of the CSV file.
     pub names: Vec<String>,
     /// Its rows.
-    pub values: Vec<Vec<String>>,
+    pub values: Vec<Vec<Value>>,
 }
 
 impl Sheet {
@@ -104,7 +123,7 @@ impl Sheet {
         for (row, cell) in cells.into_iter().enumerate() {
             self.table.rows[row].extend((!head.is_empty()).then_some(cell.shown));
             self.values[row].extend(cell.plain);
-            self.values[row].resize(self.names.len(), String::new());
+            self.values[row].resize(self.names.len(), Value::Number(String::new()));
         }
     }
 }
@@ -119,11 +138,10 @@ pub(crate) struct Columns<T> {
 impl<T> Columns<T> {
     /// Begins a sheet without columns.
     pub(crate) fn of(items: Vec<T>) -> Self {
-        let rows = vec![Vec::new(); items.len()];
-        Self {
-            items,
-            sheet: Sheet { table: Table { head: Vec::new(), rows: rows.clone() }, names: Vec::new(), values: rows },
-        }
+        let table = Table { head: Vec::new(), rows: vec![Vec::new(); items.len()] };
+        let values = vec![Vec::new(); items.len()];
+
+        Self { items, sheet: Sheet { table, names: Vec::new(), values } }
     }
 
     /// Begins a sheet whose first column names a run. `items` returns the items of the run at an index of `study`.
@@ -160,7 +178,11 @@ impl<T> Columns<T> {
 }
 
 fn run_cell(study: &Study, run: &Run) -> Cell {
-    let plain = vec![run.index.to_string(), run.key.size.to_string(), inert(&run.key.setting)];
+    let plain = vec![
+        Value::Number(run.index.to_string()),
+        Value::Number(run.key.size.to_string()),
+        Value::Text(run.key.setting.clone()),
+    ];
     Cell { shown: run_label(study, run), plain }
 }
 
@@ -181,6 +203,9 @@ mod tests {
         assert_eq!(sheet.table.head, ["name", "time, ms"]);
         assert_eq!(sheet.table.rows, [["=A1", "[0.333, ∞]"], ["b", "–"]]);
         assert_eq!(sheet.names, ["name", "low_ms", "high_ms", "bytes", "never"]);
-        assert_eq!(sheet.values, [["'=A1", "0.333333333", "inf", "12345678901", ""], ["b", "", "", "12345678901", ""]]);
+
+        let written: Vec<Vec<String>> =
+            sheet.values.iter().map(|row| row.iter().map(|value| value.written(Names::Escaped)).collect()).collect();
+        assert_eq!(written, [["'=A1", "0.333333333", "inf", "12345678901", ""], ["b", "", "", "12345678901", ""]]);
     }
 }

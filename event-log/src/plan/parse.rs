@@ -1,6 +1,7 @@
 //! Reads a plan file and turns it into a checked [`Plan`]. An error names the line and uses the terms of the file,
 //! not those of this program's types.
 
+use std::io::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -117,6 +118,33 @@ impl ExtendedPlan {
             .and_then(|()| extended::rules::check_backend(self, backend))
             .and_then(|()| extended::options::check_backend(self, backend))
             .map_err(|fail| located(path, self.before_sweep(fail)))
+    }
+
+    /// Warns on standard error of each setting whose name gets an apostrophe in the CSV files of a report. A script
+    /// that selects rows by such a name would find none, without an error. This plan was read from `path`.
+    #[doc(hidden)]
+    pub fn warn_of_formula_names(&self, path: &Path) {
+        let text = crate::file::read_text(path).unwrap_or_default();
+        let mut last_line = None;
+
+        for (index, setting) in self.plan.settings.iter().enumerate() {
+            let name = &setting.name;
+            if !crate::sheet::is_formula(name) {
+                continue;
+            }
+
+            let message = format!(
+                "a spreadsheet would take the name {name:?} for a formula, so the report's CSV files put an \
+                 apostrophe before it: rename the setting, or pass --plain-names to gossip-analysis or run.sh"
+            );
+            let warning = self.before_sweep(Fail { path: path!["setting", index, "name"], message });
+            let line = locate(&text, &warning.path);
+
+            // A sweep makes many settings of one, and a single warning serves them all.
+            if last_line.replace(line) != Some(line) {
+                let _ = writeln!(std::io::stderr(), "warning: {}:{line}: {}", path.display(), warning.message);
+            }
+        }
     }
 
     /// Changes the index of a setting in a path to that of the setting in the file.

@@ -18,6 +18,7 @@ const ONE_MACHINE: Duration = Duration::from_micros(100);
 pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
     let plan = ExtendedPlan::load(path).map_err(|error| error.to_string())?;
     event_log::compat::plan::warn(path);
+    plan.warn_of_formula_names(path);
     plan.check_backend(path, Backend::Sim).map_err(|error| error.to_string())?;
     event_log::plan::network::describe_files(path).iter().for_each(|line| output::note(line));
     let networks = plan.plan.settings.iter().filter_map(|setting| setting.network.as_ref()).chain(&plan.plan.network);

@@ -62,6 +62,30 @@ fn an_edited_record_is_not_the_same() {
 }
 
 #[test]
+fn a_result_whose_nodes_state_another_version_is_rerun_with_equal_records() {
+    let desk = Desk::with_plan(GATE);
+    desk.run("run p.toml --out .", 0);
+    let this_version = concat!("\"version\":\"", env!("CARGO_PKG_VERSION"), "\"");
+    let records = desk.read("latest/records.jsonl");
+    assert!(records.matches(this_version).count() > 1);
+
+    desk.write("latest/records.jsonl", records.replace(this_version, "\"version\":\"0.1.0\""));
+    assert_contains(&desk.run("rerun latest", 0), "it was made by version 0.1.0");
+}
+
+#[test]
+fn a_name_that_gets_an_apostrophe_in_the_report_draws_one_warning_with_its_line() {
+    let desk = Desk::with_plan(
+        "name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nsweep.fanout = [1, 2]\n\
+         [[setting]]\nname = '+20 ms'\n[[setting]]\nname = '+retries'\n",
+    );
+    let text = desk.run("run p.toml --out .", 0);
+
+    assert_contains(&text, "warning: p.toml:8: a spreadsheet would take the name \"+retries");
+    assert_eq!(text.matches("--plain-names").count(), 1, "{text}");
+}
+
+#[test]
 fn latencies_without_their_unit_give_a_warning_on_the_terminal_and_in_the_result() {
     let desk = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nnetwork.latency.file = 'ms.txt'");
     desk.write("ms.txt", "34\n123\n");

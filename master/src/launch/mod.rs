@@ -165,6 +165,7 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
         return container::run_inside(&job, &mut signals).await;
     }
     event_log::compat::plan::warn(&request.plan);
+    job.plan.warn_of_formula_names(&request.plan);
     if let Some(listen) = extras.await_nodes {
         return run_awaited(&job, listen, &mut signals).await;
     }
