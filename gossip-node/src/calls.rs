@@ -32,7 +32,8 @@ pub(crate) const INVENTORY: u8 = 2;
 /// What an agent offers to others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Service {
-    /// Responds with a byte of capabilities. Release a4a1164 responds with nothing.
+    /// Responds with a byte of capabilities, a byte of length, and the version number as text. Release 0.1.3 sends and
+    /// reads only the first byte, and release 0.1.2 responds with nothing.
     Hello = 1,
     /// Tags that do not fit into the metadata.
     Tags = 2,
@@ -160,6 +161,14 @@ pub(crate) async fn run(agent: WeakHandle) {
     let _ = tokio::try_join!(serve(&agent), tags::keep_fetching(&agent));
 }
 
+/// Returns the response to [`Service::Hello`].
+fn hello_response() -> Bytes {
+    let version = env!("CARGO_PKG_VERSION").as_bytes();
+    let length = u8::try_from(version.len()).expect("a version number is short");
+
+    [&[QUERIES_BY_ADDRESS | INVENTORY, length][..], version].concat().into()
+}
+
 /// Serves one request at a time. A repeated request gets the same response and has no second effect.
 async fn serve(agent: &WeakHandle) -> Result<(), Error> {
     let (sender, mut requests) = mpsc::channel(REQUESTS_MAX);
@@ -170,7 +179,7 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
         let again = known.is_some();
         let response = match (known, service) {
             (Some(response), _) => response,
-            (None, Service::Hello) => Bytes::from_static(&[QUERIES_BY_ADDRESS | INVENTORY]),
+            (None, Service::Hello) => hello_response(),
             (None, Service::Inventory) => agent.with(move |driver| driver.serve_inventory(&payload)).await?,
             (None, Service::Response) => agent.with(move |driver| driver.on_response_part(from, payload)).await?,
             (None, Service::Forget) => agent.with(move |driver| driver.serve_forget(&payload)).await?,

@@ -80,6 +80,7 @@ pub use hook::{Hook, Step, Way};
 pub use long::{LONG_MESSAGE_MAX, LongMessage};
 pub use members::{Member, Origin, State};
 pub use memory::{MemoryNetwork, MemoryTransport};
+pub use publish::LeaveOptions;
 pub use queries::{Answer, Answers, Query, RESPONSE_MAX};
 pub use reload::Reloaded;
 pub use roster::{MemberChange, MemberWatch};

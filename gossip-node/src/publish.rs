@@ -33,6 +33,23 @@ const NAMES_MAX: usize = 8;
 /// Time between two checks for members that are out of contact.
 const CONTACT_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Choices for [`Agent::leave_with`]. The default is that of [`Agent::leave`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeaveOptions {
+    allow_unconfirmed_state: bool,
+}
+
+impl LeaveOptions {
+    /// If true, the leave succeeds although no member has confirmed the last state, as in release 0.1.2. The agent
+    /// still tries to hand the state over for 5 s, and logs a warning. Unconfirmed events fail a leave in any case.
+    #[must_use]
+    pub const fn allow_unconfirmed_state(mut self, allow: bool) -> Self {
+        self.allow_unconfirmed_state = allow;
+        self
+    }
+}
+
 /// The time between the wish to leave and the goodbye.
 #[derive(Debug)]
 pub(crate) struct Handover {
@@ -132,10 +149,30 @@ impl Agent {
     /// [`Error::NotHandedOver`] or [`Error::StateNotHandedOver`] if no member has confirmed them within 5 s; the agent
     /// has left all the same. [`Error::Ended`] if it has ended before.
     pub async fn leave(self) -> Result<(), Error> {
+        self.leave_with(LeaveOptions::default()).await
+    }
+
+    /// Like [`leave`](Self::leave), with a choice of what counts as a failure.
+    ///
+    /// ```no_run
+    /// # use gossip_node::{Agent, Error, LeaveOptions};
+    /// # async fn example(agent: Agent) -> Result<(), Error> {
+    /// agent.leave_with(LeaveOptions::default().allow_unconfirmed_state(true)).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of [`leave`](Self::leave) that the options do not allow.
+    pub async fn leave_with(self, options: LeaveOptions) -> Result<(), Error> {
         let mut lost = self.with(Driver::begin_handover).await?;
         let lost = *lost.wait_for(Option::is_some).await.map_err(|_| Error::Ended)?;
         self.end().await;
-        lost.and_then(Lost::error).map_or(Ok(()), Err)
+
+        match lost.and_then(Lost::error) {
+            Some(Error::StateNotHandedOver) if options.allow_unconfirmed_state => Ok(()),
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
     }
 }
 

@@ -197,12 +197,20 @@ pub(super) struct MemberRow {
     generation: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     rtt_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+}
+
+impl MemberRow {
+    pub(super) fn with_version(self, version: Option<String>) -> Self {
+        Self { version, ..self }
+    }
 }
 
 impl From<(Member, u32)> for MemberRow {
     fn from((Member { name, address, state, tags, rtt }, generation): (Member, u32)) -> Self {
         let rtt_ms = rtt.map(|rtt| rtt.as_micros() as f64 / 1000.0);
-        Self { name, address, state: word(state), tags, generation, rtt_ms }
+        Self { name, address, state: word(state), tags, generation, rtt_ms, version: None }
     }
 }
 

@@ -34,6 +34,7 @@ mod stream;
 mod token;
 #[cfg(unix)]
 mod unix_socket;
+mod versions;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -13,8 +13,8 @@ use gossip_core::{Keyring, SEEDS_MAX};
 use serde::{Deserialize, Serialize};
 
 use super::json::{Body, MemberRow, Parameters, Segment, payload, word};
-use super::{App, Problem, metrics, page, queries, ready, state, stream};
-use crate::{CommandError, Counters, Driver, Tags};
+use super::{App, Problem, metrics, page, queries, ready, state, stream, versions};
+use crate::{CommandError, Counters, Driver, LeaveOptions, Tags};
 
 /// Longest body. A payload of control characters takes six times its length.
 const BODY_MAX: usize = 64 << 10;
@@ -107,11 +107,13 @@ async fn change(app: State<App>, Body(Changes { tags }): Body<Changes>) -> Resul
 #[serde(deny_unknown_fields)]
 struct Listed {
     state: Option<String>,
+    #[serde(default)]
+    versions: bool,
 }
 
 async fn members(
     State(app): State<App>,
-    Parameters(Listed { state }): Parameters<Listed>,
+    Parameters(Listed { state, versions: wants_versions }): Parameters<Listed>,
 ) -> Result<impl IntoResponse, Problem> {
     let wanted: Vec<&str> = state.iter().flat_map(|state| state.split(',')).filter(|state| !state.is_empty()).collect();
     if let Some(unknown) = wanted.iter().find(|state| !["alive", "dead", "left"].contains(state)) {
@@ -121,7 +123,18 @@ async fn members(
     let last = app.agent.last_event();
     let mut members = app.agent.members_with_generations().await?;
     members.retain(|(member, _)| wanted.is_empty() || wanted.contains(&word(member.state)));
-    let rows: Vec<MemberRow> = members.into_iter().map(MemberRow::from).collect();
+
+    let mut known_versions = BTreeMap::new();
+    if wants_versions {
+        let alive = members.iter().filter(|(member, _)| member.state == crate::State::Alive);
+        known_versions = versions::ask(&app.agent, alive.map(|(member, _)| member.address).collect()).await;
+    }
+
+    let mut rows = Vec::new();
+    for (member, generation) in members {
+        let version = known_versions.remove(&member.address);
+        rows.push(MemberRow::from((member, generation)).with_version(version));
+    }
     Ok(([("last-event-id", last.to_string())], Json(rows)))
 }
 
@@ -196,8 +209,16 @@ async fn join(
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-async fn leave(State(app): State<App>) -> Result<StatusCode, Problem> {
-    app.agent.leave().await?;
+/// Unknown parameters are ignored, since released agents accepted any on this route.
+#[derive(Deserialize)]
+struct LeaveQuery {
+    #[serde(default)]
+    allow_unconfirmed_state: bool,
+}
+
+async fn leave(State(app): State<App>, Parameters(query): Parameters<LeaveQuery>) -> Result<StatusCode, Problem> {
+    let options = LeaveOptions::default().allow_unconfirmed_state(query.allow_unconfirmed_state);
+    app.agent.leave_with(options).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

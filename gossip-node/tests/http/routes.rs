@@ -46,6 +46,16 @@ async fn members_are_listed_by_state_and_a_dead_one_can_be_removed() {
 }
 
 #[tokio::test]
+async fn members_tell_their_versions_on_request() {
+    let nodes = Node::cluster(2).await;
+    assert_eq!(nodes[0].get("/api/members").await.json()[1].get("version"), None);
+
+    let list = nodes[0].get("/api/members?versions=true").await.json();
+    assert_eq!(list[0]["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(list[1]["version"], env!("CARGO_PKG_VERSION"));
+}
+
+#[tokio::test]
 async fn events_and_messages_arrive_as_text_or_bytes() {
     let nodes = Node::cluster(2).await;
     let mut stream = nodes[1].stream("/api/events?what=event,message").await;

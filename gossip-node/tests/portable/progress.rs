@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_node::{Agent, Builder, Error, MemoryNetwork, Preset, Protocol};
+use gossip_node::{Agent, Builder, Error, LeaveOptions, MemoryNetwork, Preset, Protocol};
 use tokio::time::{Instant, sleep};
 
 use crate::{MS, S, address, builder, cluster};
@@ -116,6 +116,22 @@ async fn leave_reports_state_that_nobody_took_and_does_not_wait_for_state_that_h
     drop(n1);
     let (alone, _) = builder(&MemoryNetwork::new(), 1).state("role", "web").start().await.unwrap();
     alone.leave().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_option_of_leave_allows_unconfirmed_state_but_not_unconfirmed_events() {
+    let network = MemoryNetwork::seeded(1);
+    let [_n1, n2, n3] = cluster(&network, |builder| builder).await;
+    network.partition([address(2)]);
+    network.partition([address(3)]);
+    let options = LeaveOptions::default().allow_unconfirmed_state(true);
+
+    n2.set_state("pos", "7").await.unwrap();
+    n2.leave_with(options).await.unwrap();
+
+    n3.set_state("pos", "8").await.unwrap();
+    n3.event("deploy", "v2").await.unwrap();
+    assert!(matches!(n3.leave_with(options).await, Err(Error::NotHandedOver(1))));
 }
 
 #[tokio::test(start_paused = true)]

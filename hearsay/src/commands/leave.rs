@@ -1,6 +1,28 @@
 use crate::client::Client;
 use crate::error::Error;
 
-pub(crate) async fn run(client: &Client) -> Result<(), Error> {
-    client.send("POST", "/api/leave", "").await.map(drop)
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Succeed although no member has confirmed the agent's last state, as in release 0.1.2. Unconfirmed events still
+    /// fail the command.
+    #[arg(long)]
+    allow_unconfirmed_state: bool,
 }
+
+impl Arguments {
+    pub(crate) async fn run(self, client: &Client) -> Result<(), Error> {
+        if !self.allow_unconfirmed_state {
+            return client.send("POST", "/api/leave", "").await.map(drop);
+        }
+
+        match client.send("POST", "/api/leave?allow_unconfirmed_state=true", "").await {
+            Err(Error::Failed(reason)) if reason == UNCONFIRMED_STATE_IN_0_1_3 => Ok(()),
+            response => response.map(drop),
+        }
+    }
+}
+
+/// An agent of release 0.1.3 ignores the parameter, and fails with this text. Such an agent may still be running when
+/// its program has been upgraded.
+const UNCONFIRMED_STATE_IN_0_1_3: &str =
+    "the agent has left, but no member confirmed its last state: it may or may not arrive";

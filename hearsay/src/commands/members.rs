@@ -26,6 +26,9 @@ pub(crate) struct Arguments {
     /// Wait until the agent answers and this number of members are alive, at most 30 s.
     #[arg(long, value_name = "NUMBER")]
     wait: Option<usize>,
+    /// Ask each live member which release it runs, and add the column VERSION.
+    #[arg(long)]
+    versions: bool,
     #[command(flatten)]
     sync: super::sync::Flag,
 }
@@ -43,6 +46,7 @@ struct Member {
     address: String,
     state: String,
     tags: Tags,
+    version: Option<String>,
 }
 
 impl Arguments {
@@ -51,20 +55,41 @@ impl Arguments {
             wait(client, number).await?;
         }
         self.sync.wait(client).await?;
-        let states: Vec<_> = self.state.iter().map(|state| format!("{state:?}").to_lowercase()).collect();
-        let filter = if states.is_empty() { String::new() } else { format!("?state={}", states.join(",")) };
-        let text = client.get(&format!("/api/members{filter}")).await?;
+
+        let text = client.get(&self.path()).await?;
         if json {
             return output::print_json(&text);
         }
+
         let members: Vec<Member> = parse(&text)?;
-        let head = ["NAME", "ADDRESS", "STATE", "TAGS"].map(str::to_owned);
-        let row = |Member { name, address, state, tags }: Member| {
+        let mut rows = vec![["NAME", "ADDRESS", "STATE", "VERSION", "TAGS"].map(str::to_owned)];
+        for Member { name, address, state, tags, version } in members {
             let tags: Vec<_> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
-            [output::escape(&name), address, state, output::escape(&tags.join(","))]
-        };
-        let rows: Vec<_> = std::iter::once(head).chain(members.into_iter().map(row)).collect();
-        output::print(output::table(&rows))
+            let version = output::escape(version.as_deref().unwrap_or("-"));
+            rows.push([output::escape(&name), address, state, version, output::escape(&tags.join(","))]);
+        }
+
+        if self.versions {
+            return output::print(output::table(&rows));
+        }
+        let without_versions: Vec<_> =
+            rows.into_iter().map(|[name, address, state, _, tags]| [name, address, state, tags]).collect();
+        output::print(output::table(&without_versions))
+    }
+
+    /// Returns the path of the request. It has only the parameters that are needed, since older agents refuse those
+    /// that they do not know.
+    fn path(&self) -> String {
+        let mut parameters = Vec::new();
+        if !self.state.is_empty() {
+            let states: Vec<_> = self.state.iter().map(|state| format!("{state:?}").to_lowercase()).collect();
+            parameters.push(format!("state={}", states.join(",")));
+        }
+        if self.versions {
+            parameters.push("versions=true".to_owned());
+        }
+
+        if parameters.is_empty() { "/api/members".to_owned() } else { format!("/api/members?{}", parameters.join("&")) }
     }
 }
 

@@ -73,7 +73,7 @@ pub(crate) enum Command {
     /// Join through other members as well.
     Join(join::Arguments),
     /// Say goodbye and end the agent.
-    Leave,
+    Leave(leave::Arguments),
     /// Remove a dead member that will not return. It then counts as left.
     Remove(remove::Arguments),
     /// Read the agent's file, its variables and its keys again.
@@ -118,7 +118,7 @@ impl Command {
             Self::Info => info::run(&client, json).await,
             Self::Counters => counters::run(&client, json).await,
             Self::Join(arguments) => arguments.run(&client).await,
-            Self::Leave => leave::run(&client).await,
+            Self::Leave(arguments) => arguments.run(&client).await,
             Self::Remove(arguments) => arguments.run(&client).await,
             Self::Reload => reload::run(&client, json).await,
             Self::Page => page::run(&client).await,

@@ -31,6 +31,8 @@ fn all_members_see_an_event() {
                  n2    127.0.60.2:7400  alive\n\
                  n3    127.0.60.3:7400  alive\n";
     assert_eq!(agents[0].print(&["members"]), table);
+    let versions = agents[0].print(&["members", "--versions", "--state", "alive"]);
+    assert_eq!(versions.matches(concat!("alive  ", env!("CARGO_PKG_VERSION"), "\n")).count(), 3, "{versions}");
     assert_eq!(agents[0].print(&["event", "deploy", "v2"]), "");
     for agent in &agents {
         let line = agent.print(&["watch", "--after", "0", "--count", "1", "event"]);

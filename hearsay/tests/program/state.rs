@@ -76,3 +76,19 @@ fn a_long_message_reaches_a_pipe_or_fails() {
     let closed = closed.wait_with_output().unwrap();
     assert!(!closed.status.success() && String::from_utf8_lossy(&closed.stderr).contains("is lost"), "{closed:?}");
 }
+
+#[test]
+fn an_option_lets_a_leave_succeed_although_nobody_confirms_the_state() {
+    let place = Place::new(243);
+    let mut n1 = place.start(1, &[]);
+    let mut n2 = place.start(2, &[]);
+    n1.print(&["members", "--wait", "2"]);
+    n2.process.0.kill().unwrap();
+    n2.process.0.wait().unwrap();
+
+    n1.print(&["state", "set", "pos", "8"]);
+    assert_eq!(n1.print(&["leave", "--allow-unconfirmed-state"]), "");
+
+    n1.wait_for_log("no member confirmed its last state");
+    assert_eq!(n1.process.end(), Some(0));
+}

@@ -1,0 +1,77 @@
+//! The releases that members run. They are asked on demand, so the number takes no room in tags or gossip.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use crate::calls::Service;
+use crate::{Agent, Error};
+
+/// Most members that are asked at a time. Their responses fit into Linux's default receive buffer.
+const CALLS_MAX: usize = 64;
+
+/// Longest time for all members together. Each silent one occupies a call for 3 s.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Longest version number that is accepted from a member.
+const VERSION_LEN_MAX: usize = 32;
+
+/// Asks members for their release. Those that do not respond in time are missing from the result.
+pub(super) async fn ask(agent: &Agent, members: Vec<SocketAddr>) -> BTreeMap<SocketAddr, String> {
+    let deadline = Instant::now() + TIMEOUT;
+    let mut unasked = members.into_iter();
+    let mut calls = JoinSet::new();
+    let mut versions = BTreeMap::new();
+
+    loop {
+        for member in unasked.by_ref().take(CALLS_MAX - calls.len()) {
+            let agent = agent.clone();
+            calls.spawn(async move { (member, agent.call(member, Service::Hello, Bytes::new()).await) });
+        }
+
+        let Ok(Some(finished)) = timeout_at(deadline, calls.join_next()).await else { return versions };
+        if let Ok((member, response)) = finished
+            && let Some(version) = version_in(response.as_deref())
+        {
+            versions.insert(member, version.to_owned());
+        }
+    }
+}
+
+/// Reads the release from a response to [`Service::Hello`]. Releases before 0.1.4 send no number, but each of them
+/// responds in a way of its own. Release 0.1.0 cannot be a member.
+fn version_in<'a>(response: Result<&'a [u8], &Error>) -> Option<&'a str> {
+    match response {
+        Err(Error::OldMember(_)) => Some("0.1.1"),
+        Err(_) => None,
+        Ok([]) => Some("0.1.2"),
+        Ok([_capabilities]) => Some("0.1.3"),
+        Ok([_capabilities, length, rest @ ..]) => {
+            let number = rest.get(..usize::from(*length))?;
+            let is_valid = (1..=VERSION_LEN_MAX).contains(&number.len()) && number.iter().all(u8::is_ascii_graphic);
+            std::str::from_utf8(number).ok().filter(|_| is_valid)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_release_is_recognised_by_its_response_and_a_malformed_number_is_dropped() {
+        assert_eq!(version_in(Err(&Error::OldMember("n1".to_owned()))), Some("0.1.1"));
+        assert_eq!(version_in(Ok(b"")), Some("0.1.2"));
+        assert_eq!(version_in(Ok(b"\x03")), Some("0.1.3"));
+        assert_eq!(version_in(Ok(b"\x03\x060.1.10 and later additions")), Some("0.1.10"));
+
+        assert_eq!(version_in(Err(&Error::NoResponse("n1".to_owned()))), None);
+        assert_eq!(version_in(Ok(b"\x03\x00")), None);
+        assert_eq!(version_in(Ok(b"\x03\x060.1")), None);
+        assert_eq!(version_in(Ok(b"\x03\x04\x1b[2J")), None);
+    }
+}
