@@ -14,4 +14,6 @@ mapfile -t libraries < <(ldd "$program" | grep -o '/[^ ]*')
 cp --dereference --parents --target-directory="$context/root" "${libraries[@]}"
 packaging/notices.sh hearsay-cli "$program" "${libraries[@]}" |
     install -Dm 644 /dev/stdin "$context/root/usr/share/doc/hearsay/copyright"
-docker build --quiet --file docker/Dockerfile.agent --tag "$name" "$context"
+version=$("$program" --version | cut -d' ' -f2)
+docker build --quiet --label "org.opencontainers.image.version=$version" --file docker/Dockerfile.agent \
+    --tag "$name" "$context"

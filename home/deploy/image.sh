@@ -30,4 +30,6 @@ fi
 here=$(dirname "${BASH_SOURCE[0]}")
 "$here/../../packaging/notices.sh" hearsay-home "$1" "${system[@]}" "${libraries[@]}" |
     install -D -m 644 /dev/stdin "$root/usr/share/doc/hearsay-home/copyright"
-docker build --quiet --file "$here/Dockerfile" --tag "${2:-hearsay-home}" "$context"
+version=$("$root/usr/bin/hearsay-home" --version | cut -d' ' -f2)
+docker build --quiet --label "org.opencontainers.image.version=$version" --file "$here/Dockerfile" \
+    --tag "${2:-hearsay-home}" "$context"

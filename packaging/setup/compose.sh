@@ -73,7 +73,7 @@ recall_options() {
 }
 
 build_images() {
-    local root=$work/context/root image copied=()
+    local root=$work/context/root image version copied=()
     mkdir -p "$root/etc" "$work/context/data"
     install -D -m 755 "$program" "$root/usr/bin/hearsay"
     # Each host draws its own.
@@ -88,10 +88,12 @@ build_images() {
     fi
     "$packaging/notices.sh" hearsay-cli "$program" "${copied[@]}" |
         install -D -m 644 /dev/stdin "$root/usr/share/doc/hearsay/copyright"
+    version=$("$program" --version | cut -d' ' -f2)
     for image in server host; do
         echo "building the image $project-$image"
         # An attestation would give an unchanged image a new id.
         BUILDX_NO_DEFAULT_ATTESTATIONS=1 quietly "cannot build $project-$image" docker build --build-arg "BASE=$base" \
+            --label "org.opencontainers.image.version=$version" \
             --file "$repository/docker/Dockerfile.$image" --tag "$project-$image" "$work/context"
     done
 }

@@ -144,8 +144,14 @@ async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
         };
         let labels: Vec<_> = host.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let system = host.facts["system"].as_str().unwrap_or_default();
-        [host.name, host.cluster, gossip.to_owned(), session, output::escape(system), output::escape(&labels.join(","))]
+        let version = match host.facts["agent"].as_str() {
+            // All releases before 0.1.4 report this number.
+            Some("0.1.0") => "<0.1.4".to_owned(),
+            reported => output::escape(reported.unwrap_or_default()),
+        };
+        let labels = output::escape(&labels.join(","));
+        [host.name, host.cluster, gossip.to_owned(), session, output::escape(system), version, labels]
     };
-    let head = ["HOST", "CLUSTER", "GOSSIP", "SESSION", "SYSTEM", "LABELS"].map(str::to_owned);
+    let head = ["HOST", "CLUSTER", "GOSSIP", "SESSION", "SYSTEM", "VERSION", "LABELS"].map(str::to_owned);
     output::print(output::table(&std::iter::once(head).chain(hosts.into_iter().map(row)).collect::<Vec<_>>()))
 }

@@ -136,7 +136,7 @@ async fn start(
             return Err(error);
         }
     };
-    info!(api = %socket.display(), "serving");
+    info!(api = %socket.display(), version = env!("CARGO_PKG_VERSION"), "serving");
     #[cfg(feature = "tasks")]
     if let Some(tasks) = tasks {
         tasks.start(agent.address());

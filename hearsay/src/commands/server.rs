@@ -140,9 +140,10 @@ impl Arguments {
         options.erase_unreadable = self.erase_unreadable;
         let mut server = Server::start_with(config, options).await.map_err(Error::failed)?;
         let (http, agents) = (server.http(), server.agents());
+        let version = env!("CARGO_PKG_VERSION");
         match server.fingerprint() {
-            Some(fingerprint) => info!(api = %format!("https://{http}"), fingerprint, agents, "serving"),
-            None => info!(api = %format!("http://{http}"), agents, "serving"),
+            Some(fingerprint) => info!(api = %format!("https://{http}"), fingerprint, agents, version, "serving"),
+            None => info!(api = %format!("http://{http}"), agents, version, "serving"),
         }
         if password.exists() {
             info!("the first account is admin, with its password in {}", password.display());

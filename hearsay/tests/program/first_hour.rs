@@ -18,7 +18,9 @@ fn labels_are_merged_and_choose_hosts() {
     }
     let replaced = demo.run(&["host", "label", "h2", "role=web"]);
     assert!(replaced.code == Some(0) && replaced.error.contains("dropped env=test from h2"), "{replaced:?}");
-    assert!(demo.print(&["host", "ls", "--on", "h1"]).ends_with("  env=test,role=web\n"));
+    let table = demo.print(&["host", "ls", "--on", "h1"]);
+    assert!(table.ends_with("  env=test,role=web\n"), "{table}");
+    assert!(table.contains(concat!("  ", env!("CARGO_PKG_VERSION"), "  ")), "{table}");
 
     let list = format!("@{},!h1", demo.0.write("hosts", "\u{feff}h1\r\nh4 # spare\r\n"));
     for (on, expected) in [("role=web,&env=test,!h3", "h1"), ("h[2-3]", "h2 h3"), (&list, "h4")] {

@@ -202,6 +202,18 @@ const ROUTES: [(&str, &[&str]); 29] = [
 ];
 
 #[test]
+fn the_descriptions_and_the_manifests_state_this_version() {
+    let version = env!("CARGO_PKG_VERSION");
+    for text in [include_str!("../../src/api/openapi.json"), include_str!("../../src/api/asyncapi.json")] {
+        let document: Value = serde_json::from_str(text).unwrap();
+        assert_eq!(document["info"]["version"], version);
+    }
+
+    let manifests = include_str!("../../deploy/kubernetes.yaml");
+    assert!(manifests.contains(&format!("app.kubernetes.io/version: {version}}}")));
+}
+
+#[test]
 fn openapi_lists_exactly_the_routes_that_respond() {
     let module = Module::start();
     let (api, stranger) = (&module.api, module.api.with_key(None));

@@ -2,7 +2,7 @@
 import { computed, reactive, ref } from './vendor/vue.js'
 import { DataTable } from './parts.js'
 import { ask, attempt, get, live, now, send } from './api.js'
-import { byName, moment, presence, size, span } from './texts.js'
+import { agentVersion, byName, moment, presence, size, span } from './texts.js'
 import { HostHealth } from './health.js'
 import { JobTable } from './jobs.js'
 import { RunForm } from './run.js'
@@ -20,13 +20,22 @@ export const Hosts = {
       cluster: host.cluster,
       labels: labelList(host.labels),
       system: host.facts?.system?.replace(/ GNU\/Linux| \(.*\)/g, ''),
+      version: agentVersion(host.facts?.agent),
       load: host.facts?.load?.toFixed(1),
     })))
     const summary = computed(() => {
       const [all, here] = [hosts.value.length, hosts.value.filter(host => host.connected).length]
       return `${all} ${all === 1 ? 'host' : 'hosts'}, ${here === all ? 'all' : here} connected`
     })
-    const columns = { name: 'Name', state: 'State', cluster: 'Cluster', labels: 'Labels', system: 'System', load: 'Load' }
+    const columns = {
+      name: 'Name',
+      state: 'State',
+      cluster: 'Cluster',
+      labels: 'Labels',
+      system: 'System',
+      version: 'Version',
+      load: 'Load',
+    }
     return { hosts, problem, rows, summary, columns }
   },
   template: `
@@ -60,7 +69,7 @@ export const Host = {
         Memory: memory_bytes && size(memory_bytes),
         Disk: disk_bytes && `${size(disk_free_bytes)} of ${size(disk_bytes)} free`,
         Running: uptime_seconds && `for ${span(uptime_seconds)}`,
-        Agent: agent,
+        Agent: agentVersion(agent),
         Address: host.value.gossip_address,
         Cluster: host.value.cluster,
         Enrolled: `${moment(host.value.enrolled_at)} UTC`,

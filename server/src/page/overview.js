@@ -8,7 +8,7 @@ import { familyOf, hostCounts } from './rollout.js'
 import { NextRun } from './schedules.js'
 import { concernsServices, pathOf } from './service-parts.js'
 import { clean } from './terminal.js'
-import { ago, counted, isOpen, moment } from './texts.js'
+import { UNNUMBERED, agentVersion, ago, counted, inOrder, isOpen, moment } from './texts.js'
 
 // Days for which a failure needs attention.
 const DAYS = 7
@@ -75,27 +75,37 @@ const running = data => [
     ({ state, title: `Job ${id}: ${name || 'no name'}`, link: `#/jobs/${id}`, detail: reason })),
 ]
 
-// Releases may share a version number. The levels of features that their agents report still tell them apart.
-function agentVersions(all) {
-  const level = ({ options = 0, steps = 0, updates = 0 }) => options + steps + updates
-  const newest = all.reduce((most, facts) => Math.max(most, level(facts)), 0)
-  return all.map(facts => facts.agent + (!facts.ssh && level(facts) < newest ? ' (older build)' : ''))
+// Returns the row for the agents' version numbers, the newest first. They are compared by value: 0.1.10 follows 0.1.9.
+function agentsRow(numbers) {
+  const counts = groups(numbers, number => number).sort((one, other) => inOrder(other[0], one[0]))
+  const parts = counts.map((same, place) => {
+    const remark = place > 0 && same[0] !== UNNUMBERED ? ' (older)' : ''
+    return `${agentVersion(same[0])}${remark} on ${counted(same.length, 'host')}`
+  })
+
+  // Agents that report no real number may differ from each other, and are certainly older than this server.
+  const stateOfOneNumber = numbers[0] === UNNUMBERED ? 'old' : 'same'
+  const state = counts.length > 1 ? 'mixed' : stateOfOneNumber
+  return { title: 'Agents', link: '#/hosts', text: parts.join(', '), state }
 }
 
-// Returns a row for the agents, and one for each component. Those with several versions come first.
+// Returns the row for the installations of one component, with the most frequent version first.
+function componentRow(installations) {
+  const { name } = installations[0]
+  const counts = groups(installations, ({ version }) => version).sort((one, other) => other.length - one.length)
+  const text = counts.map(same => `${same[0].version} on ${counted(same.length, 'host')}`).join(', ')
+
+  const state = counts.length > 1 ? 'mixed' : 'same'
+  return { title: name, link: `#/health?name=${encodeURIComponent(name)}`, text, state }
+}
+
+// Returns a row for the agents, and one for each component. Those that need a look come first.
 function versions({ hosts, components }) {
-  const row = (title, link, found) => {
-    const counts = groups(found, version => version).sort((one, other) => other.length - one.length)
-    const text = counts.map(same => `${same[0]} on ${counted(same.length, 'host')}`).join(', ')
-    return { title, link, text, isMixed: counts.length > 1 }
-  }
-  const agents = agentVersions(hosts.map(host => host.facts).filter(facts => facts?.agent))
+  const numbers = hosts.map(host => host.facts?.agent).filter(Boolean)
   const named = groups(components.filter(({ name }) => name !== '_patches'), ({ name }) => name)
-  return [
-    ...agents.length ? [row('Agents', '#/hosts', agents)] : [],
-    ...named.map(rows =>
-      row(rows[0].name, `#/health?name=${encodeURIComponent(rows[0].name)}`, rows.map(({ version }) => version))),
-  ].sort((one, other) => Number(other.isMixed) - Number(one.isMixed))
+
+  const rows = [...numbers.length ? [agentsRow(numbers)] : [], ...named.map(componentRow)]
+  return rows.sort((one, other) => Number(one.state === 'same') - Number(other.state === 'same'))
 }
 
 // A host that has not searched counts as unknown, and never as current.
@@ -208,7 +218,7 @@ export const Overview = {
       <section class="versions">
         <h2>Versions</h2>
         <first-rows :rows="view.versions" v-slot="{ row }">
-          <span :class="['state', row.isMixed ? 'WARNING' : 'SUCCESSFUL']">{{ row.isMixed ? 'mixed' : 'same' }}</span>
+          <span :class="['state', row.state === 'same' ? 'SUCCESSFUL' : 'WARNING']">{{ row.state }}</span>
           <a class="subject" :href="row.link">{{ clean(row.title) }}</a>
           <small>{{ clean(row.text) }}</small>
         </first-rows>

@@ -58,3 +58,7 @@ export function presence({ connected, alive, seen_at }) {
 // The order that people expect of names: h2 before h10.
 export const inOrder = new Intl.Collator('en', { numeric: true }).compare
 export const byName = (one, other) => inOrder(one.name, other.name)
+
+// All agents before release 0.1.4 report this number, so it does not say which release they are.
+export const UNNUMBERED = '0.1.0'
+export const agentVersion = reported => reported === UNNUMBERED ? '0.1.3 or older' : reported
