@@ -218,7 +218,7 @@ fn wrong_sections_are_refused_at_their_line() {
             ),
             (
                 "[protocol]\nstrategy = \"sqrt-tree\"",
-                "plan.toml:6: strategy = \"sqrt-tree\" was removed after release ac33f68: see the upgrade steps in \
+                "plan.toml:6: strategy = \"sqrt-tree\" was removed after release 0.1.0: see the upgrade steps in \
                  docs/compatibility.md",
             ),
             (

@@ -181,7 +181,7 @@ pub enum Request<A> {
         payload: Bytes,
     },
     /// Sends the query that the next command starts directly to these members, and not by gossip. It always asks for
-    /// receipts. If one of them runs release a4a1164 or an earlier one, all members receive the query.
+    /// receipts. If one of them runs release 0.1.2 or an earlier one, all members receive the query.
     Address {
         /// At most [`ADDRESSEES_MAX`](crate::ADDRESSEES_MAX). Addresses that are no other live member are left out.
         members: Vec<A>,

@@ -1,4 +1,4 @@
-//! Deprecated names and paths of release `ac33f68`. `docs/compatibility.md` lists what has no alias.
+//! Deprecated names and paths of release 0.1.0. `docs/compatibility.md` lists what has no alias.
 
 #![allow(deprecated, missing_docs, reason = "each deprecation note names the documented item")]
 

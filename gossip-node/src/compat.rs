@@ -1,4 +1,4 @@
-//! Support for programs of release `ac33f68`.
+//! Support for programs of release 0.1.0.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -37,7 +37,8 @@ pub enum Error {
     /// No seed has answered in time. The agent goes on asking.
     #[error(
         "no seed has answered so far: is an agent there, with the same network and keyring, and is the UDP port open? \
-         Behind address translation, the seed must be newer than release 5318529"
+         Behind address translation, the seed needs release 0.1.2 or later: if it prints 0.1.0, \
+         docs/compatibility.md tells which it is"
     )]
     NoAnswer,
     /// The agent has not joined, for the causes in the text. It goes on trying.

@@ -95,7 +95,7 @@ impl Agent {
     ///
     /// # Errors
     /// [`Error::NotSynced`] with what is lacking after `timeout`. [`Error::StateMissing`] if a state finds no room, and
-    /// [`Error::OldMember`] if the members run release a4a1164 or an earlier one.
+    /// [`Error::OldMember`] if the members run release 0.1.2 or an earlier one.
     pub async fn wait_until_synced(&self, timeout: Duration) -> Result<(), Error> {
         self.handle.downgrade().sync(timeout, Scope::All).await
     }

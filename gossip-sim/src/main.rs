@@ -67,7 +67,7 @@ fn main() -> ExitCode {
         Task::Run(arguments) => commands::run::run(&arguments),
         Task::Rerun(arguments) => commands::rerun::run(&arguments),
         Task::Verify(args) => commands::verify::run(&args),
-        Task::Scale { .. } => Err("`scale` was removed after release ac33f68: see docs/compatibility.md".to_owned()),
+        Task::Scale { .. } => Err("`scale` was removed after release 0.1.0: see docs/compatibility.md".to_owned()),
         Task::Seeds(args) => commands::seeds::run(&args),
         Task::Replay(args) => commands::replay::run(&args),
         Task::Shrink(args) => commands::shrink::run(&args),

@@ -397,7 +397,7 @@ mod tests {
         serde_json::from_value::<NewBatch>(batch).unwrap().check()
     }
 
-    /// Returns a row as release a4a1164 stored it, with further keys.
+    /// Returns a row as release 0.1.2 stored it, with further keys.
     fn stored(fields: &Value) -> Batch {
         let mut row = json!({
             "id": 1, "author": "olga", "command": ["mv", "{}", "{.}"], "hosts": {"h1": "default"}, "count": 1,

@@ -70,7 +70,7 @@ pub struct Member {
     pub address: String,
     /// True once its storage is initialised.
     pub initialised: bool,
-    /// The number that templates add to its ports. Members of `a4a1164` have none until their next operation.
+    /// The number that templates add to its ports. Members of 0.1.2 have none until their next operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) offset: Option<u32>,
     /// The role in which it joined, if a promotion has given it another.

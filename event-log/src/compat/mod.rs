@@ -1,4 +1,4 @@
-//! Plans, results and names of release `ac33f68`. See `docs/compatibility.md`.
+//! Plans, results and names of release 0.1.0. See `docs/compatibility.md`.
 
 pub mod manifest;
 pub mod plan;
@@ -9,7 +9,7 @@ use std::fmt;
 #[deprecated(note = "renamed to `RecordBody`")]
 pub type What = crate::record::RecordBody;
 
-/// A setting that release `ac33f68` was the last to have.
+/// A setting that release 0.1.0 was the last to have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Retired {
@@ -44,7 +44,7 @@ impl Retired {
     #[must_use]
     pub fn message(&self) -> String {
         if self.is_removed {
-            format!("{self} was removed after release ac33f68: see the upgrade steps in docs/compatibility.md")
+            format!("{self} was removed after release 0.1.0: see the upgrade steps in docs/compatibility.md")
         } else {
             format!("{self} is retired and has no effect: delete it (see docs/compatibility.md)")
         }

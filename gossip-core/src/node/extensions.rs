@@ -53,7 +53,7 @@ impl<A: Address> Node<A> {
         self.header = Header::new(1, self.config.cluster);
     }
 
-    /// Makes a new node behave like one of release a4a1164, for the same purposes.
+    /// Makes a new node behave like one of release 0.1.2, for the same purposes.
     #[doc(hidden)]
     pub const fn emulate_a4a1164(&mut self) {
         self.is_current = false;

@@ -121,7 +121,7 @@ pub struct Node<A: Address> {
     rumors: Rumors<A>,
     /// Wire version that this node speaks.
     version: u8,
-    /// False if the node emulates release a4a1164 or an earlier one.
+    /// False if the node emulates release 0.1.2 or an earlier one.
     is_current: bool,
     header: Header,
     log: Log,

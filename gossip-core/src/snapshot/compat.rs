@@ -1,4 +1,4 @@
-//! The snapshots of release `ac33f68`. They also state version 1, but have one more varint after the incarnation.
+//! The snapshots of release 0.1.0. They also state version 1, but have one more varint after the incarnation.
 //!
 //! The current layout is tried first. An old snapshot also fits it if the version of its metadata equals their encoded
 //! length. Then only the metadata are misread, which a restored node takes from its setup anyway.

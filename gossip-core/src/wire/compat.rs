@@ -1,4 +1,4 @@
-//! Deprecated names of release `ac33f68`.
+//! Deprecated names of release 0.1.0.
 
 /// The former name of [`RumorAttributes`](super::RumorAttributes).
 #[deprecated(note = "renamed to `RumorAttributes`")]

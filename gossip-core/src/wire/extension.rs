@@ -16,7 +16,7 @@
 //!    133 Relayed    the same with the sender's address
 //!    134 Ask        nothing: the item is a query of the sender, which the receiver does not pass on
 //! ```
-//! An extension that cannot be read is skipped, like an unknown one. Release a4a1164 knows the kinds up to 131.
+//! An extension that cannot be read is skipped, like an unknown one. Release 0.1.2 knows the kinds up to 131.
 
 use alloc::vec::Vec;
 use core::ops::Range;

@@ -2,7 +2,7 @@
 //!
 //! A label is a member's name, or its address if the name is missing or ambiguous. Where the addresses follow, both
 //! must match. That excludes a namesake, and a successor at the address, of which the origin does not know yet. Agents
-//! up to release a4a1164 only look for their name, or for their address if they have none.
+//! up to release 0.1.2 only look for their name, or for their address if they have none.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -125,8 +125,8 @@ impl Trouble {
         let text = match self {
             Self::NoAnswer(_) => {
                 "is an agent there, with the same network and keyring, and is the UDP port open? \
-                 (A node of release ac33f68 must be upgraded: see docs/compatibility.md. So must one of release \
-                 5318529 if addresses are translated on the way.)"
+                 (A node of release 0.1.0 must be upgraded, and so must one of release 0.1.1 if addresses are \
+                 translated on the way. Releases up to 0.1.3 all print 0.1.0: docs/compatibility.md tells them apart.)"
             }
             Self::Resolving(_) => "waiting for the name server",
             Self::Unresolved { pause, reason, .. } => &format!("trying again in {} s ({reason})", pause.as_secs()),

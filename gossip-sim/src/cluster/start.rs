@@ -318,7 +318,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
-    /// Lets a node that was just started behave like one of release a4a1164.
+    /// Lets a node that was just started behave like one of release 0.1.2.
     #[doc(hidden)]
     pub fn emulate_a4a1164(&mut self, id: NodeId) {
         if let Some(node) = &mut self.host_mut(id).node {

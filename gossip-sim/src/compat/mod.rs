@@ -1,4 +1,4 @@
-//! Recordings and names of release `ac33f68`. See `docs/compatibility.md`.
+//! Recordings and names of release 0.1.0. See `docs/compatibility.md`.
 
 pub(crate) mod aliases;
 pub mod listing;

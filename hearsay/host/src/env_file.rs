@@ -1,7 +1,7 @@
 //! The format of env files: lines `NAME=value`. Nothing in them is expanded or executed.
 //!
 //! An unquoted value is the literal rest of its line. A value that begins with a quote is one word of sh.
-//! `compat` has the literal reading of release 5318529, and chooses between the two.
+//! `compat` has the literal reading of release 0.1.1, and chooses between the two.
 
 mod compat;
 #[cfg(test)]
@@ -94,7 +94,7 @@ fn read_value(text: &str) -> Result<Value, &'static str> {
     let Some(quote) = trimmed.chars().next().filter(|first| matches!(first, '"' | '\'')) else {
         return Ok(literal(trimmed, (trimmed.contains(" #") || trimmed.contains("\t#")).then_some(HASH)));
     };
-    // Release 5318529 took all between the outer quotes of a line. Its files, such as `A='it's'`, still open.
+    // Release 0.1.1 took all between the outer quotes of a line. Its files, such as `A='it's'`, still open.
     let enclosed = trimmed[1..].strip_suffix(quote);
     match read_word(text) {
         Ok((text, length)) => {

@@ -71,7 +71,7 @@ impl Contents {
             text.filter(|text| !text.contains('\0')).map(str::to_owned)
         };
         if text.as_deref() == Some("") && !opened.metadata.is_file() {
-            // Release 5318529 accepted other empty pipes.
+            // Release 0.1.1 accepted other empty pipes.
             if path == Path::new("-") {
                 return Err(Error::Failed(format!(
                     "{} gave no content: check the command before the pipe. To empty {}, put an empty file",

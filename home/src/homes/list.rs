@@ -1,4 +1,4 @@
-//! The table of homes. A provider of the release a4a1164 lacks most fields.
+//! The table of homes. A provider of the release 0.1.2 lacks most fields.
 
 use serde_json::Value;
 

@@ -12,7 +12,7 @@ use super::rule::{Action, Points, Rule, Scene};
 use super::settings::null_as_empty;
 use super::{check_text, invalid};
 
-/// The level of this release. That of a4a1164 is 1, and it announces none.
+/// The level of this release. That of 0.1.2 is 1, and it announces none.
 pub(crate) const LEVEL: u32 = 2;
 
 /// Longest time that a device may take to confirm a command, in milliseconds.

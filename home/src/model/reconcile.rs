@@ -49,7 +49,7 @@ pub(crate) fn reconcile(module: &Settings, provider: &Settings, level: u32) -> S
 impl Settings {
     /// Returns whether these lose whatever their version, because nobody has edited them.
     ///
-    /// The release a4a1164 dates a new module's settings, and leaves no trace when the owner deletes the last entry.
+    /// The release 0.1.2 dates a new module's settings, and leaves no trace when the owner deletes the last entry.
     /// The key `owner` tells the two apart.
     pub(crate) fn yields_to(&self, other: &Self) -> bool {
         self.is_blank() && !other.is_blank() && self.owner() != other.owner()

@@ -247,7 +247,7 @@ impl Bus {
         self.exchange(subject, home, message).await.map(|(refusal, _)| refusal)
     }
 
-    /// Returns whether a collector of the release a4a1164 responds. Its messages have no mark.
+    /// Returns whether a collector of the release 0.1.2 responds. Its messages have no mark.
     pub(super) async fn has_old_collector(&self, home: &str) -> Result<bool, Problem> {
         let Self::Nats(client, ..) = self else { return Ok(false) };
         self.check()?;

@@ -173,7 +173,7 @@ pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keepe
         let reason = format!("the region {region} may have its history, but --series lacks it: name it again");
         Err(out_of_reach(&format!("region:{region}"), &reason))
     };
-    // The release a4a1164 has recorded no places.
+    // The release 0.1.2 has recorded no places.
     let is_unknown = own.is_none() && former.is_empty() && database.secret(&retired(region)).await?.is_none();
     let mut reach = if is_unknown { unnamed() } else { Ok(()) };
     for place in former {

@@ -51,7 +51,7 @@ pub enum ExperimentError {
     /// Nodes were started but did not connect.
     #[error(
         "after {limit:?} these nodes have not connected to the master: {names} (their logs are in nodes/; for a \
-         --node-binary of release ac33f68 see docs/compatibility.md)"
+         --node-binary of the first release, 0.1.0, see docs/compatibility.md)"
     )]
     Silent {
         /// Time limit.

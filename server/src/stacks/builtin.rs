@@ -43,7 +43,7 @@ pub(super) const STACKS: [Files; 5] = [
         "server/templates/env.j2", "server/templates/zoo.cfg.j2", "stack.toml", "zookeeper.sh"),
 ];
 
-/// The versions of release `a4a1164`, which users may still name.
+/// The versions of release 0.1.2, which users may still name.
 const RELEASED: [&[u8]; 5] = [
     include_bytes!("../../stacks/compat/hdfs-1.tar.gz"),
     include_bytes!("../../stacks/compat/kafka-1.tar.gz"),

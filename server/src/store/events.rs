@@ -10,7 +10,7 @@ use super::database::{Result, params};
 use super::rows::{self, EVENT, some_number, word};
 use super::{Store, accounts};
 
-/// The condition for events that release 5318529 can parse.
+/// The condition for events that release 0.1.1 can parse.
 const RELEASED_KINDS: &str =
     "AND what IN ('job.submitted', 'job.started', 'job.cancelled', 'job.ended', 'task.started',
     'task.ended', 'task.late', 'order.unknown', 'host.enrolled', 'host.removed', 'host.labelled', 'host.connected',
@@ -37,7 +37,7 @@ pub(crate) struct EventFilter {
     pub(crate) kinds: Option<Kinds>,
 }
 
-/// Without a choice there are only the kinds of events that release 5318529 can parse.
+/// Without a choice there are only the kinds of events that release 0.1.1 can parse.
 #[derive(Debug, Clone, Copy, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kinds {

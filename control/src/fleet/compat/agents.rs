@@ -1,4 +1,4 @@
-//! Updates on agents of the release `a4a1164`.
+//! Updates on agents of the release 0.1.2.
 
 use crate::model::release::Release;
 

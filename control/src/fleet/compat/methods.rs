@@ -1,4 +1,4 @@
-//! The methods of release `a4a1164`, one for each kind of input and of output.
+//! The methods of release 0.1.2, one for each kind of input and of output.
 
 use crate::engine::{self, Call, Effect, Engine};
 use crate::fleet::batches::{self, SavedBatch, Wanted};

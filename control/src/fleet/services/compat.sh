@@ -1,4 +1,4 @@
-# Protects the data of Redis on agents of a4a1164, which cannot compare it: SERVICE ROLE true|false (--force)
+# Protects the data of Redis on agents of 0.1.2, which cannot compare it: SERVICE ROLE true|false (--force)
 # shellcheck shell=bash
 cd "$HEARSAY_TASK/../../services/$1/$2/storage" 2>/dev/null || exit 0
 refuse() { echo "$HEARSAY_HOST: $1. Upgrade the agents of this service, and repeat the command" && exit 1; }

@@ -70,7 +70,7 @@ pub enum Verb {
     Follow,
 }
 
-/// The members that a [`Verb::Repair`] or [`Verb::Change`] concerns. Agents of `a4a1164` treat all as `All`.
+/// The members that a [`Verb::Repair`] or [`Verb::Change`] concerns. Agents of 0.1.2 treat all as `All`.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

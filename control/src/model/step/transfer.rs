@@ -90,7 +90,7 @@ impl Put {
         }
     }
 
-    /// Returns whether it needs a server and agents that are newer than release a4a1164.
+    /// Returns whether it needs a server and agents that are newer than release 0.1.2.
     #[doc(hidden)]
     #[must_use]
     pub fn has_newer_options(&self) -> bool {

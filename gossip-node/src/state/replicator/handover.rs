@@ -1,5 +1,5 @@
 //! Before it leaves, an owner asks each member until it holds the last state. It asks for its own last record, which
-//! only a holder can send: digests and lists also cover states that found no room. Release a4a1164 responds too.
+//! only a holder can send: digests and lists also cover states that found no room. Release 0.1.2 responds too.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;

@@ -1,12 +1,12 @@
-//! The literal reading of release 5318529, and the choice between it and that of sh.
+//! The literal reading of release 0.1.1, and the choice between it and that of sh.
 
 use std::collections::HashSet;
 
 use super::{EnvFile, NO_ASSIGNMENT, Note, decode, is_name, parse_as_sh};
 
-const DIFFERS: &str = "this value is read as sh would, but release 5318529 took it literally: to choose, add the line \
+const DIFFERS: &str = "this value is read as sh would, but release 0.1.1 took it literally: to choose, add the line \
                        `# hearsay: sh` or `# hearsay: literal`";
-const ONLY_LITERAL: &str = "sh could not read this line, so the whole file is read literally, as in release 5318529: \
+const ONLY_LITERAL: &str = "sh could not read this line, so the whole file is read literally, as in release 0.1.1: \
                             correct its quotes, or add the line `# hearsay: literal`";
 
 /// A variable with the number of its line.

@@ -1,4 +1,4 @@
-//! The files that a runner of release 5318529 leaves when it dies.
+//! The files that a runner of release 0.1.1 leaves when it dies.
 //!
 //! ```text
 //! /etc/.motd.57.new   the new file until it is complete

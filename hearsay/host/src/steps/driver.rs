@@ -127,7 +127,7 @@ impl Kind for Driver {
 
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let (files, details) = Files::of(at, record)?;
-        // An agent of the release `a4a1164` may have prepared the update.
+        // An agent of the release 0.1.2 may have prepared the update.
         if !files.preview.exists() {
             build_preview(at, &files, &details.kernel)?;
         }

@@ -47,7 +47,7 @@ pub(super) struct Spool {
 }
 
 impl Opened {
-    /// Opens a path, or standard input for `-`. A file of that name comes first, as in release 5318529.
+    /// Opens a path, or standard input for `-`. A file of that name comes first, as in release 0.1.1.
     pub(in crate::admin) fn new(path: &Path) -> Result<Self, Error> {
         let is_dash = path == Path::new("-");
         if is_dash && path.exists() {

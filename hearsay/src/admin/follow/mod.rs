@@ -163,7 +163,7 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bo
     if json || style.quiet { Ok(()) } else { output::print(summary) }
 }
 
-/// Prints a job with its output. If that is too much, the job is printed without it, as in release 5318529.
+/// Prints a job with its output. If that is too much, the job is printed without it, as in release 0.1.1.
 async fn print_json(client: &Client, id: JobId) -> Result<(), Error> {
     match collect::json(client, id, &Filter::default()).await {
         Err(Error::Failed(reason)) => {

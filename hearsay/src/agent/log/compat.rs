@@ -1,4 +1,4 @@
-//! Log filters that were written for releases up to `a4a1164`.
+//! Log filters that were written for releases up to 0.1.2.
 
 use tracing_subscriber::filter::Targets;
 

@@ -166,7 +166,7 @@ impl Collector {
         if home.version > live.version {
             down.settings = database.settings(&home.name).await?.map(|settings| settings.for_level(live.level));
         }
-        // A module of a4a1164 would take unedited settings for their date. The version 0 makes it offer its own first.
+        // A module of 0.1.2 would take unedited settings for their date. The version 0 makes it offer its own first.
         if live.version > 0 && !has_settings && down.settings.take_if(|settings| settings.is_blank()).is_some() {
             home.version = 0;
         }

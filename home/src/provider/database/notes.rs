@@ -112,7 +112,7 @@ impl Database {
         self.0.write(statements).await.map(drop)
     }
 
-    /// Deletes the notes of homes that the release a4a1164 has deleted.
+    /// Deletes the notes of homes that the release 0.1.2 has deleted.
     pub(in crate::provider) async fn sweep_notes(&self) -> Result<(), Problem> {
         let sql = "DELETE FROM home_secrets
             WHERE name LIKE ?1 || '/%' AND substr(name, length(?1) + 2) NOT IN (SELECT id FROM home_homes)";

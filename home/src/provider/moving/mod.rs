@@ -193,7 +193,7 @@ async fn prepare(context: &Context, home: &Home, state: Move, overwrite: bool) -
         return Err(occupied(&state.to));
     }
     target.keeper.erase(&home.id).await?;
-    // The module sends again whatever a collector of the release a4a1164 saves after this cursor.
+    // The module sends again whatever a collector of the release 0.1.2 saves after this cursor.
     let cursor = source.store.cursor(&home.id).await?.unwrap_or_else(no_cursor);
     target.store.set_cursor(&home.id, &cursor).await?;
     Ok(vec![put(home, &Move { phase: Phase::Copy { cursor }, ..state })])

@@ -347,7 +347,7 @@ impl Store for Influx {
         self.homes_in("cursors, readings, summaries").await
     }
 
-    /// The release a4a1164 erases a home without its summaries.
+    /// The release 0.1.2 erases a home without its summaries.
     async fn sweep(&self) -> Result<(), Problem> {
         for home in &self.homes_in("summaries").await? - &self.homes_in("cursors, readings").await? {
             self.query(&format!("DELETE FROM summaries WHERE home = '{}'", encode(&home))).await?;

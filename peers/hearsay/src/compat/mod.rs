@@ -1,4 +1,4 @@
-//! The program `gossip-node` of release `ac33f68`. It translates its flags, environment variables and configuration
+//! The program `gossip-node` of release 0.1.0. It translates its flags, environment variables and configuration
 //! file into the flags of `hearsay-node`.
 
 use std::ffi::OsString;

@@ -36,7 +36,7 @@ pub(super) struct Plan {
     /// New folders, each before those in it.
     folders: Vec<OsString>,
     files: Vec<(OsString, Journal)>,
-    /// The entries that go. Plans of release a4a1164 have none.
+    /// The entries that go. Plans of release 0.1.2 have none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     deleted: Vec<OsString>,
 }

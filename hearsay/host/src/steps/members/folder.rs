@@ -32,7 +32,7 @@ use crate::steps::{cannot, reserved};
 
 const RECORD: &str = "record.json";
 
-/// Format of the record of a member with another role than its folder's. An agent of `a4a1164` would run the wrong one.
+/// Format of the record of a member with another role than its folder's. An agent of 0.1.2 would run the wrong one.
 const PROMOTED_FORMAT: u32 = 2;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -18,7 +18,7 @@ use crate::steps::kind::short;
 /// Longest file with secrets, in bytes.
 const SECRETS_MAX: u64 = 1 << 20;
 
-/// The copy for a member that an agent of `a4a1164` has started.
+/// The copy for a member that an agent of 0.1.2 has started.
 const FOUND: &str = "found";
 
 fn copies(folder: &Folder) -> PathBuf {

@@ -78,7 +78,7 @@ impl Neighbours {
         Ok(Self { units, broken, idle, unwatched, newly_unwatched, engine, ..Self::default() })
     }
 
-    /// Returns what was noted for an update. Those of the release `a4a1164` have nothing.
+    /// Returns what was noted for an update. Those of the release 0.1.2 have nothing.
     pub(super) fn load(at: &Bench, record: &Record) -> Self {
         reserved::read(&at.component.neighbours(record)).ok().flatten().unwrap_or_default()
     }

@@ -34,7 +34,7 @@ pub(super) struct Change {
     /// True if it is installed beside its other versions, as the kernels of RPM are.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_beside: bool,
-    /// Unused. An agent of the release `a4a1164` requires it.
+    /// Unused. An agent of the release 0.1.2 requires it.
     round: u32,
 }
 

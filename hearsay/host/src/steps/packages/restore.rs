@@ -63,7 +63,7 @@ impl Packages {
         // Dependencies may be marked as such only at the end of an installation.
         let is_complete = changes.iter().all(|change| change.found(&installed).iter().any(|it| it.is_complete));
         let store = Store::new(self.0, at, &record.ticket);
-        // An agent of the release `a4a1164` has left no such file, and has marked only the packages of apt.
+        // An agent of the release 0.1.2 has left no such file, and has marked only the packages of apt.
         let is_finished = is_complete && !changes.iter().any(|change| change.is_at(Side::Old, &installed));
         let is_marked = is_finished && (store.marked().exists() || self.0.kind() == Kind::Apt);
         let has_added = changes.iter().any(|change| change.old.is_none() && change.new.name != *name);
