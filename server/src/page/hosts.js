@@ -20,7 +20,7 @@ export const Hosts = {
       cluster: host.cluster,
       labels: labelList(host.labels),
       system: host.facts?.system?.replace(/ GNU\/Linux| \(.*\)/g, ''),
-      version: agentVersion(host.facts?.agent),
+      release: agentVersion(host.facts?.agent),
       load: host.facts?.load?.toFixed(1),
     })))
     const summary = computed(() => {
@@ -33,7 +33,7 @@ export const Hosts = {
       cluster: 'Cluster',
       labels: 'Labels',
       system: 'System',
-      version: 'Version',
+      release: 'Version',
       load: 'Load',
     }
     return { hosts, problem, rows, summary, columns }
