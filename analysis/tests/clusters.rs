@@ -303,6 +303,7 @@ fn every_table_has_a_file_without_formulas_and_figures_can_lack_titles() {
 fn every_command_that_writes_csv_files_can_write_plain_names() {
     let mut sweep = Sweep::new("", 4, 3, "[[setting]]\nname = \"+retries\"");
     sweep.part = Part::new(1, 1);
+    sweep.backend = Backend::Local;
     sweep.cluster(0, |_, _| 5, |_| {});
     let result = sweep.write();
     let result = result.to_str().expect("a path of text");
