@@ -30,7 +30,7 @@ build() (
 built=$CARGO_TARGET_DIR/releases-$({ rustc --version; declare -f build; } | cksum | cut -d' ' -f1)
 for release in "${releases[@]}"; do
     [ ! -e "$built/$release.tar" ] || continue
-    step "building $release"
+    step "building $(release_name "$release")"
     git archive -o "$work/release.tar" "$release"
     build "$work/$release" <"$work/release.tar"
     mkdir -p "$built"

@@ -2,24 +2,12 @@
 # Today's server goes on at a release's positions in Kafka, and `--via` of each works with the other's server.
 # programs: releases
 # needs: apt:jq apt:kcat
-# minutes: 2
-built=$(realpath "$1")
-set -- "$built/new/hearsay"
-# shellcheck source=checks/integrations/kafka-parts.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../integrations/kafka-parts.sh"
+# minutes: 4
+# shellcheck source=checks/compat/releases.sh
+. "$(dirname "${BASH_SOURCE[0]}")/releases.sh"
 
-serve() { quietly "$built/$1/hearsay" demo up 3 -- --kafka "kafka://$brokers" --kafka-account admin; }
-ask() { contains "$(PATH=$built/$1:$PATH via exec --on h1 -- echo "from $1")" "h1  from $1"; }
-
-start_mock
-serve a4a1164
-ask new
-for i in $(seq 20); do counting_job "n$i"; done | send
-eventually has_run n 5
-kill_server
-for i in $(seq 21 40); do counting_job "n$i"; done | send
-serve new
-ran_once n 40
-ask a4a1164
-! status '.what == "refused" or .what == "repeated"' || fail 'a message was read again, or refused'
-! grep 'is gone' "$demo/server.log" || fail 'a position is lost'
+# Release 0.1.1 does not know Kafka.
+for release in "${releases[@]:1}"; do
+    step "$(release_name "$release")"
+    bash checks/compat/kafka-positions.sh "$1" "$release"
+done

@@ -2,14 +2,15 @@
 # Checks that two versions of `hearsay` work together, and that the newer one continues from the older one's data.
 # Both programs need the feature `postgres`. Uses only loopback.
 #
-#   checks/lib/postgres bash mixed-versions.sh OLD NEW
-# shellcheck source=checks/lib/common.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
+#   checks/lib/postgres bash mixed-versions.sh OLD NEW COMMIT_OF_OLD
+# shellcheck source=checks/compat/releases.sh
+. "$(dirname "${BASH_SOURCE[0]}")/releases.sh"
 set -E
 postgres_url=${HEARSAY_TEST_DATABASE/\/\?//postgres?}
 unset "${!HEARSAY_@}"
 
 declare -A program=([old]=$(realpath "$1") [new]=$(realpath "$2")) other=([old]=new [new]=old) pids=()
+release=$3
 # Concurrent runs get different networks.
 network=127.$((1 + $$ / 256 % 254)).$(($$ % 256))
 wait_seconds=20
@@ -24,8 +25,11 @@ trap 'echo "mixed-versions: failed in line $LINENO, called from ${BASH_LINENO[*]
 old() { timeout "$wait_seconds" "${program[old]}" "$@"; }
 new() { timeout "$wait_seconds" "${program[new]}" "$@"; }
 
-# Succeeds if the old program is that of 5318529, which lacks state, job options, updates and services.
-is_5318529() { ! old state --help >/dev/null 2>&1; }
+# Succeeds if the old program is release 0.1.1, which lacks state, job options, updates and services.
+is_0_1_1() { is_before "$release" 0.1.2; }
+
+# Succeeds if the old program lacks queries by address, schedules and encrypted secrets.
+is_before_0_1_3() { is_before "$release" 0.1.3; }
 
 # refuses TEXT COMMAND...: the command fails with this text.
 refuses() {
@@ -106,7 +110,7 @@ exchange() {
 new_features() {
     local long
     long=$(printf %0400d 0)
-    if is_5318529; then
+    if is_0_1_1; then
         refuses 'old runs an older release' new --api new.sock tags "big=$long"
     else
         new --api new.sock tags "big=$long" >/dev/null
@@ -145,7 +149,7 @@ state() {
     eventually prints "$(printf %09000d 7)" new --api third.sock state get blob --member new
     new --api new.sock state rm blob
     eventually prints '' new --api third.sock --json state ls
-    if is_5318529; then
+    if is_0_1_1; then
         refuses 'to old was not delivered' new --api new.sock send --long old text
         refuses 'runs an older release' new --api old.sock state ls
     else
@@ -163,7 +167,7 @@ state() {
 
 # namesakes: of an old and a new member with one name, a query reaches only the addressed one, or is refused.
 namesakes() {
-    local version number=2
+    local version number=2 addressed_runs=new.runs:one
     agent asker new 1
     for version in old new; do
         start "$version" "$version" agent --name db --bind "$network.$((number++)):7400" --api "$version.sock" \
@@ -172,9 +176,14 @@ namesakes() {
     done
     eventually prints $'db  all\ndb  all' new --api asker.sock query wipe all --timeout 1s
     prints 'db  one' new --api asker.sock query wipe one --to "$network.3:7400"
-    refuses 'runs an older release' new --api asker.sock query wipe none --to "$network.2:7400"
+    if is_before_0_1_3; then
+        refuses 'runs an older release' new --api asker.sock query wipe none --to "$network.2:7400"
+    else
+        prints 'db  two' new --api asker.sock query wipe two --to "$network.2:7400"
+        addressed_runs=$'old.runs:two\nnew.runs:one'
+    fi
     eventually prints $'db  all\ndb  all' new --api asker.sock query wipe all --timeout 1s
-    prints new.runs:one grep -vx all old.runs new.runs
+    prints "$addressed_runs" grep -vx all old.runs new.runs
 }
 
 # key_change: an old member stops a change of the keys before any file is written.
@@ -264,7 +273,7 @@ old_clients() {
     # An option that the old agent does not have starts nothing, and the old command line reads the jobs of a new one.
     local before
     before=$(last_job)
-    if is_5318529; then
+    if is_0_1_1; then
         refuses 'too old for .cwd. on h1' new exec --on h1 --cwd /tmp -- true
         prints "$before" last_job
     else
@@ -284,7 +293,7 @@ old_server() {
     invite 1
     host 1 new
     connected h1
-    if is_5318529; then
+    if is_0_1_1; then
         refuses 'Nothing was started' new exec --on h1 -- true
         prints '' last_job
         refuses 'runs an older release' new history
@@ -321,6 +330,26 @@ records() {
     done
 }
 
+# save_schedule: the old server stores a job with a secret, which it encrypts. Only a request runs it.
+save_schedule() {
+    cat >saved.toml <<'END'
+[[stage]]
+on = "h1,h2"
+exec.script = 'echo "$WORD ${#WORD}"'
+exec.secret_env.WORD = "a-stored-secret"
+END
+    old schedule add saved --job saved.toml >/dev/null
+}
+
+# run_schedule: both command lines run that job. A new and an old host get the whole secret, and mask it.
+run_schedule() {
+    local version name
+    for version in old new; do
+        "$version" schedule run saved >/dev/null
+        for name in h1 h2; do prints '*** 15' "$version" job log "$(last_job)" --host "$name"; done
+    done
+}
+
 # populate FLAG...: starts an old server with two old hosts, and gives it jobs, an account and tokens.
 populate() {
     local number
@@ -334,8 +363,9 @@ populate() {
     echo test-password-1 >password
     old account add olga --role operator <password
     old token add --account olga >program.toml
+    is_before_0_1_3 || save_schedule
     run_jobs old h1
-    is_5318529 || for number in 1 2; do install_web old "$number" all; done
+    is_0_1_1 || for number in 1 2; do install_web old "$number" all; done
 }
 
 # updates: the new agent h1 takes an update, the old ones are named, and the old command line reads the history.
@@ -400,7 +430,8 @@ upgrade() {
     host 3 old
     connected h1 h2 h3
     run_jobs old h2
-    if is_5318529; then updates; else continued_updates $((job - 1)); fi
+    if is_0_1_1; then updates; else continued_updates $((job - 1)); fi
+    if ! is_before_0_1_3; then run_schedule; fi
 }
 
 old keygen >"$work/keyring"
@@ -416,7 +447,7 @@ for mode in plain encrypted; do
     scenario "$mode cluster, state beside an old member"
     state "${flags[@]}"
 done
-if is_5318529; then
+if is_0_1_1; then
     scenario "key change with an old member"
     key_change
 fi

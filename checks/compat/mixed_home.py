@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Checks a released module, provider and client with today's. HEARSAY_RELEASED names the released program."""
+"""Checks a released module, provider and client with today's. HEARSAY_RELEASED names the released program.
+
+Not every part fits every release, so home.sh selects them.
+"""
 
 import os
 import shutil
@@ -156,5 +159,34 @@ def old_module(scene: Scene) -> None:
     all_agree(home, "basic", "kept", "later")
 
 
+def share_extended(scene: Scene, old_side: str) -> None:
+    """Checks that extended settings work while the `provider` or the `module` is a release that knows them."""
+    new = scene.program
+    scene.program = released() if old_side == "provider" else new
+    provider = Single(scene)
+    scene.program = released() if old_side == "module" else new
+    home = Home(provider, "module", "default")
+    key = home.module.key
+
+    until(lambda: home.remote("/api/session")[1].get("outdated"), None, "the outdated side")
+    extend(provider, key)
+    all_agree(home, "kept")
+
+    replace(home, old_side, new)
+    for side in (provider, home.module):
+        has_rules(side, key, "kept")
+        equal(side.call("GET", "/api/place", key=key), EXTENDED["place"], f"the {side.name}'s place")
+
+
+def extended_at_old_provider(scene: Scene) -> None:
+    """today's module runs the extended settings of a released provider, which keeps them in its upgrade"""
+    share_extended(scene, "provider")
+
+
+def extended_at_old_module(scene: Scene) -> None:
+    """a released module runs the extended settings of today's provider, and keeps them in its upgrade"""
+    share_extended(scene, "module")
+
+
 if __name__ == "__main__":
-    main(provider_first, module_first, old_provider, old_module)
+    main(provider_first, module_first, old_provider, old_module, extended_at_old_provider, extended_at_old_module)

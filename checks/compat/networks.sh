@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Agents of 5318529 with today's behind address translation.
+# Agents of 0.1.1 (5318529) with today's behind address translation.
 # programs: releases
 # needs: namespaces apt:dnsmasq=dnsmasq-base apt:iptables apt:conntrack apt:curl
 # minutes: 1

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The secrets that a4a1164 stored in SQLite and PostgreSQL are encrypted by the upgrade, and still usable.
+# The secrets that 0.1.2 (a4a1164) stored in SQLite and PostgreSQL are encrypted by the upgrade, and still usable.
 # programs: releases
 # needs: deb:initdb=postgresql
 # minutes: 1

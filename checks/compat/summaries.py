@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Checks that a provider of a4a1164 and today's share their stores, although only today's knows summaries."""
+"""Checks that today's provider shares its stores with 0.1.2, which lacks summaries, and continues those of 0.1.3."""
 # programs: releases
 # needs: deb:initdb=postgresql deb:influxd=influxdb isolated
-# minutes: 1
+# minutes: 2
 
 from home.scene import DAY
 from lib.harness import Scene, main, until
@@ -11,7 +11,7 @@ from provider.summaries import DAYS, ONLY_SUMMARIES, Stores, await_pruning, comp
 
 
 def in_turns(scene: Scene) -> None:
-    """readings that the release saves are summarised, and a home that it deletes loses its summaries"""
+    """readings that 0.1.2 saves are summarised, and a home that it deletes loses its summaries"""
     old, new = (scene.program / version / "hearsay-home" for version in ("a4a1164", "new"))
     scene.program = old
     stores = Stores(scene)
@@ -38,5 +38,27 @@ def in_turns(scene: Scene) -> None:
     until(stores.remains, [0, 0, 0], "the remains in each store", PATIENCE)
 
 
+def continued(scene: Scene) -> None:
+    """the summaries of 0.1.3 open in each store after their readings are gone, and take further readings"""
+    new = scene.program / "new/hearsay-home"
+    scene.program = scene.program / "7f75236/hearsay-home"
+    stores = Stores(scene)
+    readings = counter(range(stores.start, stores.start + DAYS * DAY, 60_000), steps_back=True)
+
+    for home in stores.homes:
+        upload(home, readings[:6000])
+    stores.restart(*ONLY_SUMMARIES)
+    for home in stores.homes:
+        await_pruning(home)
+
+    stores.provider.command_line[0] = new
+    stores.restart(*ONLY_SUMMARIES)
+    for home in stores.homes:
+        compare(home, stores.start, has_readings=False)
+        upload(home, readings[6000:])
+        await_pruning(home)
+        compare(home, stores.start, has_readings=False)
+
+
 if __name__ == "__main__":
-    main(in_turns)
+    main(in_turns, continued)

@@ -2,12 +2,15 @@
 # Today's agent rolls back what a release's agent has installed, and that agent is updated to today's.
 # programs: releases
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:apt-ftparchive=apt-utils
-# minutes: 3
+# minutes: 6
 # shellcheck source=checks/compat/releases.sh
 . "$(dirname "${BASH_SOURCE[0]}")/releases.sh"
 
-# The first release lacks this.
+# Release 0.1.1 has no updates.
 for release in "${releases[@]:1}"; do
-    step "$release"
-    HEARSAY_RELEASED=$1/$release/hearsay checks/patching/apt.sh "$1/new/hearsay" released own
+    step "$(release_name "$release")"
+
+    # The part `released` expects an agent that refuses patches, which came with 0.1.3.
+    if is_before "$release" 0.1.3; then parts=(released own); else parts=(own); fi
+    HEARSAY_RELEASED=$1/$release/hearsay checks/patching/apt.sh "$1/new/hearsay" "${parts[@]}"
 done
