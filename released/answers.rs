@@ -1,25 +1,66 @@
-//! The databases of release a4a1164, and what its APIs responded. Each package includes this file by its path.
+//! The databases of the releases, and what their APIs responded. Each package includes this file by its path.
+
+#![allow(dead_code, reason = "each package uses a part")]
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde_json::Value;
 
-use super::times;
+use super::times::Shift;
 
-/// All data was written before this Unix millisecond.
-const WRITTEN_BEFORE: i64 = 1_798_452_000_000;
+pub(crate) const RELEASE_0_1_2: Release = Release { folder: "a4a1164", written_before: 1_798_452_000_000 };
+pub(crate) const RELEASE_0_1_3: Release = Release { folder: "7f75236", written_before: 1_798_773_000_000 };
 
-/// Creates a database from a dump. Returns the responses stored beside it. The times of both are moved to the present.
-pub(crate) fn load(dump: &str, database: &Path) -> Value {
-    let dump = Path::new(env!("CARGO_MANIFEST_DIR")).join("../released/a4a1164").join(dump);
-    let texts = [dump.with_file_name("answers.json"), dump].map(|file| fs::read_to_string(file).unwrap());
-    // One call moves both texts by the same amount.
-    let both = times::move_to_present(&texts.join("\0"), WRITTEN_BEFORE);
-    let (answers, dump) = both.split_once('\0').unwrap();
-    // A dump has its tables in alphabetical order.
-    rusqlite::Connection::open(database).unwrap().execute_batch(&format!("PRAGMA foreign_keys = OFF; {dump}")).unwrap();
-    serde_json::from_str(answers).unwrap()
+/// A release that has stored dumps of its databases, each with an `answers.json` beside it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Release {
+    /// Its folder in `released`.
+    folder: &'static str,
+    /// All its data was written before this Unix millisecond.
+    written_before: i64,
+}
+
+impl Release {
+    pub(crate) fn path(self, file: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../released").join(self.folder).join(file)
+    }
+
+    pub(crate) fn read(self, file: &str) -> String {
+        fs::read_to_string(self.path(file)).unwrap()
+    }
+
+    /// Unpacks an archive into a folder, which it creates if necessary.
+    pub(crate) fn unpack(self, archive: &str, folder: &Path) {
+        fs::create_dir_all(folder).unwrap();
+        let output = Command::new("tar").arg("xozf").arg(self.path(archive)).arg("-C").arg(folder).output().unwrap();
+        assert!(output.status.success(), "cannot unpack {archive}: {output:?}");
+    }
+
+    pub(crate) fn shift_to_present(self) -> Shift {
+        Shift::to_present(self.written_before)
+    }
+
+    /// Creates a database from a dump, and returns the responses stored beside it. Their times move to the present.
+    pub(crate) fn load(self, dump: &str, database: &Path) -> Value {
+        let shift = self.shift_to_present();
+        create_database(&shift.apply(&self.read(dump)), database);
+
+        let answers = fs::read_to_string(self.path(dump).with_file_name("answers.json")).unwrap();
+        serde_json::from_str(&shift.apply(&answers)).unwrap()
+    }
+}
+
+pub(crate) fn create_database(dump: &str, database: &Path) {
+    // A dump has its tables in alphabetical order, so a row may come before the one that it refers to.
+    let statements = format!("PRAGMA foreign_keys = OFF; {dump}");
+    rusqlite::Connection::open(database).unwrap().execute_batch(&statements).unwrap();
+}
+
+/// Returns a stored response with its times moved.
+pub(crate) fn move_times(response: &Value, shift: Shift) -> Value {
+    serde_json::from_str(&shift.apply(&response.to_string())).unwrap()
 }
 
 /// Checks that a response has all that the stored one has. Objects may have gained fields.

@@ -2,17 +2,36 @@
 
 use std::time::UNIX_EPOCH;
 
-/// Moves the Unix milliseconds in a text, such as a dump of a database, so that `last` is now.
-///
-/// Times are also inside JSON columns, so any number within a year of `last` counts as one.
-pub(crate) fn move_to_present(text: &str, last: i64) -> String {
-    let shift = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap() - last;
-    let is_time = |number: &i64| number.abs_diff(last) < 366 * 86_400_000;
-    let mut moved = String::new();
-    for piece in text.split_inclusive(|next: char| !next.is_alphanumeric()) {
-        let word = piece.trim_end_matches(|last: char| !last.is_alphanumeric());
-        moved += &word.parse().ok().filter(is_time).map_or_else(|| word.to_owned(), |time| (time + shift).to_string());
-        moved += &piece[word.len()..];
+const YEAR: u64 = 366 * 86_400_000;
+
+/// The distance from a sample's time to the present. A dump and its responses must share one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Shift {
+    /// The Unix millisecond of the sample that becomes the present.
+    last: i64,
+    /// Negative if the clock is before the sample's time.
+    milliseconds: i64,
+}
+
+impl Shift {
+    pub(crate) fn to_present(last: i64) -> Self {
+        let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+        Self { last, milliseconds: now - last }
     }
-    moved
+
+    /// Moves the Unix milliseconds in a text.
+    ///
+    /// Times are also inside JSON columns, so any number within a year of `last` counts as one.
+    pub(crate) fn apply(self, text: &str) -> String {
+        let mut moved = String::new();
+        for piece in text.split_inclusive(|next: char| !next.is_alphanumeric()) {
+            let word = piece.trim_end_matches(|last: char| !last.is_alphanumeric());
+            match word.parse::<i64>() {
+                Ok(time) if time.abs_diff(self.last) < YEAR => moved += &(time + self.milliseconds).to_string(),
+                _ => moved += word,
+            }
+            moved += &piece[word.len()..];
+        }
+        moved
+    }
 }

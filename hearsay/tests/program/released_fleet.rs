@@ -1,58 +1,32 @@
-//! A server and its host continue from the folders that release a4a1164 stored.
+//! A server and its hosts continue from the folders that a release stored.
 
-#[allow(dead_code, reason = "the server's tests compare the responses")]
 #[path = "../../../released/answers.rs"]
 mod answers;
 #[path = "../../../released/times.rs"]
 mod times;
 
 use std::fs::{self, File};
-use std::process::Command;
+use std::path::Path;
 
+use test_support::need::{APT, require};
+
+use self::answers::{RELEASE_0_1_2, RELEASE_0_1_3, create_database};
+use crate::following::stop;
 use crate::jobs::Demo;
-use crate::support::Place;
+use crate::support::{Ended, hearsay};
 
-/// Unpacks the files of a part of the release into a new folder.
-fn unpack(place: &Place, part: &str, folder: &str) {
-    fs::create_dir_all(place.path(folder)).unwrap();
-    let archive = format!("../released/a4a1164/{part}/files.tar.gz");
-    assert!(Command::new("tar").args(["xozf", &archive, "-C"]).arg(place.path(folder)).status().unwrap().success());
-}
-
-/// Runs both as a demo, which ends their processes and creates no systemd unit.
-fn restore() -> Demo {
-    let demo = Demo::up("1");
-    let place = &demo.0;
-    for name in ["h1", "server"] {
-        crate::following::stop(&demo, name);
-    }
-    let read = |name| fs::read_to_string(place.path(name)).unwrap();
-    let enrolment: serde_json::Value = serde_json::from_str(&read("demo/h1/server")).unwrap();
-    fs::remove_dir_all(place.path("demo/h1")).unwrap();
-    for end in ["", "-wal", "-shm"] {
-        let _ = fs::remove_file(place.path(&format!("demo/server/hearsay.db{end}")));
-    }
-    unpack(place, "server", "demo/server");
-    answers::load("server/database.sql", &place.path("demo/server/hearsay.db"));
-    unpack(place, "host", "demo/h1");
-    place.write("demo/h1/server", &read("demo/h1/server").replace("TOKEN", enrolment["token"].as_str().unwrap()));
-    fs::copy(place.path("demo/server/keyring"), place.path("demo/h1/keyring")).unwrap();
-
-    // This starts the server, whose database does not know the demo's login.
-    demo.run(&["demo", "up", "1"]);
-    let url = format!("http://127.0.0.1:{}", read("demo/ports").split(' ').next().unwrap());
-    let mut login = crate::support::hearsay(&["login", &url, "--name", "sample"]);
-    login.env("HEARSAY_LOGIN", place.path("login.toml"));
-    login.stdin(File::open(place.write("password", "sample-password-1")).unwrap());
-    assert!(login.output().unwrap().status.success());
-    demo.print(&["demo", "up", "1"]);
-    demo
-}
+/// The folder in which release 0.1.3 had its server, its hosts, `opt` and the package root `apt`.
+const STORED_PLACE: &str = "/srv/sample";
 
 #[test]
 fn an_update_of_a4a1164_rolls_back_its_job_is_retried_and_its_service_starts() {
-    let demo = restore();
+    let demo = restore(&["h1"], |folder| {
+        RELEASE_0_1_2.unpack("server/files.tar.gz", &folder.join("server"));
+        RELEASE_0_1_2.load("server/database.sql", &folder.join("server/hearsay.db"));
+        RELEASE_0_1_2.unpack("host/files.tar.gz", &folder.join("h1"));
+    });
     let read = |name| fs::read_to_string(demo.0.path("demo/h1").join(name)).unwrap();
+
     assert_eq!(read("components/web/root/installed-version"), "2.0\n");
     demo.print(&["update", "rollback", "5"]);
     assert_eq!(read("components/web/root/installed-version"), "1.0\n");
@@ -61,6 +35,118 @@ fn an_update_of_a4a1164_rolls_back_its_job_is_retried_and_its_service_starts() {
     assert!(retried.out.contains("h1  input blue\n"), "{retried:?}");
 
     let before = read("services/notes/keeper/storage/starts");
-    demo.print(&["service", "start", "notes"]);
+    demo.print(&["service", "start", "notes", "--soak", "0s"]);
     assert_eq!(read("services/notes/keeper/storage/starts"), before + "grüezi\n");
+}
+
+#[test]
+fn the_hosts_of_0_1_3_run_its_job_schedule_and_service_and_roll_back_its_update_and_patch() {
+    let demo = restore(&["h1", "h2"], unpack_0_1_3);
+    let read = |name| fs::read_to_string(demo.0.path("demo").join(name)).unwrap();
+
+    // The script prints its input, a variable, a secret and the length of that. All were stored encrypted.
+    let retried = demo.run(&["job", "retry", "1", "--follow"]);
+    assert!(retried.code == Some(0) && retried.out.contains("h1  input blue *** 15\n"), "{retried:?}");
+
+    let scheduled = demo.print(&["schedule", "run", "nightly"]);
+    assert!(scheduled.contains("h1  saved red\n"), "{scheduled}");
+
+    assert_eq!(read("opt/current/version"), "2.0\n");
+    demo.print(&["update", "rollback", "4"]);
+    assert_eq!(read("opt/current/version"), "1.0\n");
+
+    if require(&[APT]) {
+        // No test may go on with an agent that sees this machine's packages.
+        let variables = fs::read_to_string(format!("/proc/{}/environ", read("h1/lock").trim())).unwrap();
+        assert!(variables.contains(&format!("DPKG_ROOT={}\0", demo.0.path("demo/apt").display())));
+
+        assert!(read("apt/var/lib/dpkg/status").contains("Version: 1.1\n"));
+        demo.print(&["patch", "rollback", "6"]);
+
+        // Both packages now have this version.
+        assert_eq!(read("apt/var/lib/dpkg/status").matches("Version: 1.0\n").count(), 2);
+    }
+
+    // The promotion has exchanged the members' roles, but their folders keep the names of the first ones.
+    demo.print(&["service", "start", "pair", "--soak", "0s"]);
+    assert_eq!(read("h1/services/pair/primary/storage/starts"), "primary word=grüezi\nspare word=grüezi\n");
+    assert_eq!(read("h2/services/pair/spare/storage/starts"), "spare word=grüezi\npromoted\nprimary word=grüezi\n");
+}
+
+/// Runs a release's server and hosts as a demo, which ends their processes and creates no systemd unit.
+///
+/// `unpack` puts the release's files into the demo's folder.
+fn restore(hosts: &[&str], unpack: impl FnOnce(&Path)) -> Demo {
+    // The samples have no identity, gossip key or join token, so a new demo provides them.
+    let demo = Demo::up("1");
+    let folder = demo.0.path("demo");
+    stop(&demo, "h1");
+    stop(&demo, "server");
+    let enrolment: serde_json::Value = serde_json::from_slice(&fs::read(folder.join("h1/server")).unwrap()).unwrap();
+
+    fs::remove_dir_all(folder.join("h1")).unwrap();
+    for end in ["", "-wal", "-shm"] {
+        let _ = fs::remove_file(folder.join(format!("server/hearsay.db{end}")));
+    }
+    unpack(&folder);
+    for host in hosts {
+        replace_in_file(&folder.join(host).join("server"), "TOKEN", enrolment["token"].as_str().unwrap());
+        fs::copy(folder.join("server/keyring"), folder.join(host).join("keyring")).unwrap();
+    }
+
+    // The first call starts the processes and then fails, since the release's database does not know the demo's login.
+    start(&demo, hosts.len());
+    log_in(&demo);
+    let started = start(&demo, hosts.len());
+    assert_eq!(started.code, Some(0), "{started:?}");
+
+    demo
+}
+
+/// Starts what does not run, and waits for the hosts. They see the packages in the demo's `apt`, never this machine's.
+fn start(demo: &Demo, host_count: usize) -> Ended {
+    let mut command = hearsay(&["demo", "up", &host_count.to_string()]);
+    command.env("HEARSAY_LOGIN", demo.0.path("login.toml"));
+    command.env("APT_CONFIG", demo.0.path("demo/apt/apt.conf"));
+    command.env("DPKG_ROOT", demo.0.path("demo/apt"));
+    command.output().unwrap().into()
+}
+
+fn log_in(demo: &Demo) {
+    let ports = fs::read_to_string(demo.0.path("demo/ports")).unwrap();
+    let url = format!("http://127.0.0.1:{}", ports.split(' ').next().unwrap());
+    let password = File::open(demo.0.write("password", "sample-password-1")).unwrap();
+
+    let mut command = hearsay(&["login", &url, "--name", "sample"]);
+    let output = command.env("HEARSAY_LOGIN", demo.0.path("login.toml")).stdin(password).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+fn unpack_0_1_3(folder: &Path) {
+    let place = folder.to_str().unwrap();
+    RELEASE_0_1_3.unpack("hosts/files.tar.gz", folder);
+    move_to_place(folder, place);
+
+    RELEASE_0_1_3.unpack("server/files.tar.gz", folder);
+    let dump = RELEASE_0_1_3.shift_to_present().apply(&RELEASE_0_1_3.read("server/database.sql"));
+    // The webhook has a fixed address, at which the server's own test of this sample may be waiting for it.
+    let dump = dump.replace(STORED_PLACE, place) + "DELETE FROM webhook;";
+    create_database(&dump, &folder.join("server/hearsay.db"));
+}
+
+/// Replaces [`STORED_PLACE`] in all files below a folder.
+fn move_to_place(folder: &Path, place: &str) {
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            move_to_place(&path, place);
+        } else if fs::read_to_string(&path).is_ok_and(|text| text.contains(STORED_PLACE)) {
+            replace_in_file(&path, STORED_PLACE, place);
+        }
+    }
+}
+
+fn replace_in_file(file: &Path, old: &str, new: &str) {
+    let text = fs::read_to_string(file).unwrap();
+    fs::write(file, text.replace(old, new)).unwrap();
 }

@@ -3,6 +3,7 @@
 
 #[path = "../../../released/answers.rs"]
 mod answers;
+mod release_0_1_3;
 #[path = "../../../released/support.rs"]
 mod released;
 #[path = "../../../released/times.rs"]
@@ -16,6 +17,8 @@ use rusqlite::Connection;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use self::answers::RELEASE_0_1_2;
+use self::times::Shift;
 use crate::support::house::{Devices, LEVEL};
 use crate::support::http::{Api, history_path};
 use crate::support::module::Module;
@@ -27,11 +30,11 @@ use crate::support::{assert_fits, column, items};
 fn load(name: &str, file: &Path) -> Value {
     let read = |file: &str| fs::read_to_string(format!("{}/tests/samples/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let last = serde_json::from_str::<Value>(&read("version-1.json")).unwrap()["now"].as_i64().unwrap();
-    // One call moves both texts by the same amount.
-    let both = times::move_to_present(&format!("{}\0{}", read(&format!("{name}.sql")), read("version-1.json")), last);
-    let (dump, shown) = both.split_once('\0').unwrap();
-    Connection::open(file).unwrap().execute_batch(dump).unwrap();
-    serde_json::from_str(shown).unwrap()
+    let shift = Shift::to_present(last);
+
+    let dump = shift.apply(&read(&format!("{name}.sql")));
+    Connection::open(file).unwrap().execute_batch(&dump).unwrap();
+    serde_json::from_str(&shift.apply(&read("version-1.json"))).unwrap()
 }
 
 fn assert_history_and_guest(api: &Api, shown: &Value) {
@@ -135,7 +138,7 @@ fn a_data_folder_of_version_1_opens_whole() {
     assert_whole(&Module::open(folder, &[]), &shown);
 }
 
-/// Checks the stored responses of release a4a1164 for each of its users.
+/// Checks the stored responses of a release for each of its users.
 fn assert_responses(api: &Api, stored: &Value) {
     for (user, responses) in stored.as_object().unwrap() {
         let api = api.with_key(Some(&format!("sample-{user}-key-1")));
@@ -148,7 +151,7 @@ fn assert_responses(api: &Api, stored: &Value) {
 #[test]
 fn the_module_of_a4a1164_opens_whole() {
     let folder = tempfile::tempdir().unwrap();
-    let stored = answers::load("home/database.sql", &folder.path().join("home.db"));
+    let stored = RELEASE_0_1_2.load("home/database.sql", &folder.path().join("home.db"));
     fs::write(folder.path().join("owner-key"), "sample-owner-key-1\n").unwrap();
     let mut module = Module::open(folder, &[]);
     assert_responses(&module.api, &stored);
@@ -160,7 +163,7 @@ fn the_module_of_a4a1164_opens_whole() {
 fn the_backup_of_a4a1164_restores_whole() {
     let (shelf, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let file = shelf.path().join("backup");
-    let stored = answers::load("home/backup.sql", &file);
+    let stored = RELEASE_0_1_2.load("home/backup.sql", &file);
     run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).success();
     let module = Module::open(folder, &[]);
     assert_eq!(module.mqtt_password(), "sample-mqtt-password-1");
@@ -170,7 +173,7 @@ fn the_backup_of_a4a1164_restores_whole() {
 #[test]
 fn the_provider_of_a4a1164_opens_whole() {
     let folder = tempfile::tempdir().unwrap();
-    let stored = answers::load("provider/database.sql", &folder.path().join("provider.db"));
+    let stored = RELEASE_0_1_2.load("provider/database.sql", &folder.path().join("provider.db"));
     fs::write(folder.path().join("operator-key"), "sample-operator-key-1\n").unwrap();
     assert_responses(&Provider::open(folder).operator, &stored);
 }

@@ -3,17 +3,18 @@
 use serde_json::{Value, json};
 use server::Server;
 
-use super::{answers, select};
+use super::answers::RELEASE_0_1_2;
+use super::{log_in, select};
 use crate::support::{Agent, Client, sqlite_config, start};
 
 #[tokio::test]
 async fn the_jobs_of_a4a1164_name_their_update_whatever_their_names_are() {
     let data = tempfile::tempdir().unwrap();
     let file = data.path().join("hearsay.db");
-    answers::load("server/database.sql", &file);
+    RELEASE_0_1_2.load("server/database.sql", &file);
     rusqlite::Connection::open(file).unwrap().execute("UPDATE job SET name = 'roll back a (update 5)'", []).unwrap();
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    let client = Client { http: server.http(), token: String::new() }.log_in("sample", "sample-password-1").await;
+    let client = log_in(&server).await;
     // A command, a `put`, two updates, the restore of the second one, and the operation of a service.
     for (job, update) in [(1, None), (3, None), (4, Some(4)), (6, Some(6)), (7, Some(6)), (8, None)] {
         assert_eq!(client.get(&format!("/api/jobs/{job}")).await.get("update"), Some(&json!(update)), "job {job}");

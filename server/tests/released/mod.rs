@@ -3,6 +3,7 @@
 #[path = "../../../released/answers.rs"]
 mod answers;
 mod fields;
+mod release_0_1_3;
 #[path = "../../../released/times.rs"]
 mod times;
 
@@ -14,6 +15,8 @@ use rusqlite::Connection;
 use serde_json::{Value, json};
 use server::Server;
 
+use self::answers::RELEASE_0_1_2;
+use self::times::Shift;
 use crate::support::{Client, sqlite_config};
 
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/server");
@@ -30,7 +33,7 @@ pub(crate) fn load(data: &Path, dump: &str) -> Connection {
     stored.execute_batch(dump).unwrap();
     let last_event: i64 = stored.query_row("SELECT max(at) FROM event", [], |row| row.get(0)).unwrap();
     let database = Connection::open(data.join("hearsay.db")).unwrap();
-    database.execute_batch(&times::move_to_present(dump, last_event)).unwrap();
+    database.execute_batch(&Shift::to_present(last_event).apply(dump)).unwrap();
     database
 }
 
@@ -58,13 +61,29 @@ fn select(list: &Value, fields: &[&str]) -> Value {
     list.as_array().unwrap().iter().map(row).collect()
 }
 
+/// Logs in with the account that the sample of each release has.
+async fn log_in(server: &Server) -> Client {
+    Client { http: server.http(), token: String::new() }.log_in("sample", "sample-password-1").await
+}
+
+/// Checks that the server still responds with all that a release's `answers.json` has.
+async fn assert_responses(client: &Client, stored: &Value) {
+    for (path, stored) in stored["admin"].as_object().unwrap() {
+        let (status, text) = client.text("GET", &format!("/{path}"), &[], &Value::Null).await;
+        assert_eq!(status, 200, "{path}: {text}");
+
+        let today = if stored.is_string() { text.into() } else { serde_json::from_str(&text).unwrap() };
+        answers::assert_kept(path, &today, stored);
+    }
+}
+
 #[tokio::test]
 async fn the_data_of_5318529_opens_whole() {
     let data = tempfile::tempdir().unwrap();
     let stored_events = restore(data.path());
     fs::write(data.path().join("hearsay.db.1"), "an earlier copy").unwrap();
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    let client = Client { http: server.http(), token: String::new() }.log_in("sample", "sample-password-1").await;
+    let client = log_in(&server).await;
     assert!(!data.path().join("first-password").exists());
 
     assert_eq!(
@@ -94,23 +113,11 @@ async fn the_data_of_5318529_opens_whole() {
 #[tokio::test]
 async fn the_data_of_a4a1164_gives_the_responses_of_that_release() {
     let data = tempfile::tempdir().unwrap();
-    let stored = answers::load("server/database.sql", &data.path().join("hearsay.db"));
-    let mut tar = std::process::Command::new("tar");
-    assert!(
-        tar.args(["xozf", "../released/a4a1164/server/files.tar.gz", "-C"])
-            .arg(data.path())
-            .status()
-            .unwrap()
-            .success()
-    );
+    let stored = RELEASE_0_1_2.load("server/database.sql", &data.path().join("hearsay.db"));
+    RELEASE_0_1_2.unpack("server/files.tar.gz", data.path());
+
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    let client = Client { http: server.http(), token: String::new() }.log_in("sample", "sample-password-1").await;
-    for (path, stored) in stored["admin"].as_object().unwrap() {
-        let (status, text) = client.text("GET", &format!("/{path}"), &[], &Value::Null).await;
-        assert_eq!(status, 200, "{path}: {text}");
-        let today = if stored.is_string() { text.into() } else { serde_json::from_str(&text).unwrap() };
-        answers::assert_kept(path, &today, stored);
-    }
+    assert_responses(&log_in(&server).await, &stored).await;
     server.end().await;
 }
 

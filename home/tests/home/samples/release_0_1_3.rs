@@ -1,0 +1,159 @@
+//! The module and the provider of release 0.1.3, which have the same home.
+//!
+//! Summaries are binary and belong to days of the calendar. So readings keep their times, and [`KEEP_ALL`] keeps them
+//! from expiring. Only commands move to the present, since no flag prolongs their lives.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::net::TcpListener;
+use std::path::Path;
+
+use rumqttc::QoS;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use test_support::{TIMEOUT, until_seen};
+
+use super::answers::{RELEASE_0_1_3, assert_kept, create_database, move_times};
+use super::assert_responses;
+use super::times::Shift;
+use crate::support::assert_fits;
+use crate::support::house::Devices;
+use crate::support::module::Module;
+use crate::support::process::{program, run};
+use crate::support::provider::Provider;
+
+const KEEP_ALL: &str = "--keep=200y";
+
+/// The address in the home's channels.
+const STORED_CHANNEL_ADDRESS: &str = "127.0.215.251:28489";
+
+/// The stored files, as one test uses them.
+struct Sample {
+    shift: Shift,
+    /// Takes the place of the channels' servers. It never responds, so the queued alarm stays queued.
+    receiver: TcpListener,
+}
+
+#[test]
+fn the_module_opens_whole_and_sends_its_queued_alarm() {
+    let sample = Sample::new();
+    let folder = tempfile::tempdir().unwrap();
+    sample.create_database("home/database.sql", &folder.path().join("home.db"));
+    fs::write(folder.path().join("owner-key"), "sample-owner-key-1\n").unwrap();
+
+    assert_module_whole(&sample, folder);
+}
+
+#[test]
+fn the_backup_restores_whole_and_sends_its_queued_alarm() {
+    let sample = Sample::new();
+    let shelf = tempfile::tempdir().unwrap();
+    let backup = shelf.path().join("backup");
+    sample.create_database("home/backup.sql", &backup);
+
+    let folder = tempfile::tempdir().unwrap();
+    run(program().arg("restore").arg(&backup).arg("--data").arg(folder.path())).success();
+
+    let module = assert_module_whole(&sample, folder);
+    assert_eq!(module.mqtt_password(), "sample-mqtt-password-1");
+}
+
+#[test]
+fn the_provider_opens_whole_and_exports_what_its_release_did() {
+    let sample = Sample::new();
+    let folder = tempfile::tempdir().unwrap();
+    sample.create_database("provider/database.sql", &folder.path().join("provider.db"));
+    fs::write(folder.path().join("operator-key"), "sample-operator-key-1\n").unwrap();
+
+    let provider = Provider::with(folder, &[KEEP_ALL]);
+    assert_responses(&provider.operator, &sample.responses("provider/answers.json"));
+
+    let (status, export) = provider.operator.text("GET", "/api/homes/sample/export", "");
+    assert_eq!(status, 200, "{export}");
+    assert_export_kept(&export, sample.shift);
+}
+
+fn assert_module_whole(sample: &Sample, folder: TempDir) -> Module {
+    let module = Module::open(folder, &[KEEP_ALL]);
+    assert_responses(&module.api, &sample.responses("home/answers.json"));
+
+    let (head, alarm) = sample.receive_notification();
+    assert!(head.starts_with("POST /log ") && head.contains("Bearer sample-channel-token-1"), "{head}");
+    assert_fits(&alarm, &json!({ "id": "2c432562056c8b73-1", "kind": "alarm", "text": "Leak: Sink", "times": 1 }));
+
+    // The rule `plain` needs the tank's description, and the type that the owner gave to its point.
+    let mut devices = Devices::connect(&module);
+    devices.0.subscribe("lamp/set", QoS::AtMostOnce);
+    devices.0.publish("tank", "95");
+    assert_eq!(devices.commands(1), ["lamp/set OFF"]);
+
+    module
+}
+
+/// Checks that an export has each record of the stored one.
+fn assert_export_kept(export: &str, shift: Shift) {
+    let parse = |line: &str| serde_json::from_str::<Value>(line).unwrap();
+    let subject = |record: &Value| format!("{} {} {}", record["type"], record["device"], record["point"]);
+    let records: Vec<Value> = export.lines().map(parse).collect();
+
+    for mut stored in RELEASE_0_1_3.read("provider/export.jsonl").lines().map(parse) {
+        let place = subject(&stored);
+        let today = records.iter().find(|record| subject(record) == place);
+        let today = today.unwrap_or_else(|| panic!("the export lacks {place}:\n{export}"));
+
+        match stored["type"].as_str().unwrap() {
+            // This is the time of the export itself.
+            "home" => stored["at"] = today["at"].clone(),
+            "commands" => stored = move_times(&stored, shift),
+            // The release had not yet summarised all points, and today's provider goes on with that.
+            "end" => stored["hours"] = today["hours"].as_u64().max(stored["hours"].as_u64()).into(),
+            _ => {}
+        }
+        assert_kept(&place, today, &stored);
+    }
+}
+
+impl Sample {
+    fn new() -> Self {
+        let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
+        receiver.set_nonblocking(true).unwrap();
+        Self { shift: RELEASE_0_1_3.shift_to_present(), receiver }
+    }
+
+    fn read(&self, file: &str) -> String {
+        let address = self.receiver.local_addr().unwrap().to_string();
+        RELEASE_0_1_3.read(file).replace(STORED_CHANNEL_ADDRESS, &address)
+    }
+
+    fn create_database(&self, dump: &str, database: &Path) {
+        let mut moved = String::new();
+        for line in self.read(dump).split_inclusive('\n') {
+            if line.starts_with(r#"INSERT INTO "commands""#) || line.starts_with(r#"INSERT INTO "home_commands""#) {
+                moved += &self.shift.apply(line);
+            } else {
+                moved += line;
+            }
+        }
+        create_database(&moved, database);
+    }
+
+    fn responses(&self, file: &str) -> Value {
+        let mut responses: Value = serde_json::from_str(&self.read(file)).unwrap();
+        let commands = &mut responses["owner"]["api/commands"];
+        *commands = move_times(commands, self.shift);
+        responses
+    }
+
+    /// Returns the head and the body of the first request to a channel.
+    fn receive_notification(&self) -> (String, Value) {
+        let (stream, _) = until_seen("a notification", || self.receiver.accept(), Result::is_ok).unwrap();
+        stream.set_nonblocking(false).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let mut reader = BufReader::new(stream);
+
+        let head: Vec<String> = (&mut reader).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+        // The module keeps the connection open for the response, so the body ends with its one JSON value.
+        let body = serde_json::Deserializer::from_reader(reader).into_iter().next().unwrap().unwrap();
+        (head.join("\n"), body)
+    }
+}
