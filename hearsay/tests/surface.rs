@@ -3,6 +3,7 @@
 #[path = "../../released/support.rs"]
 mod released;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -21,11 +22,17 @@ fn texts(path: &Path, accept: &dyn Fn(&str) -> bool) -> Vec<String> {
 }
 
 /// Checks each line `KIND PACKAGE REST` against the accepted files in a folder of its package.
-fn assert_offered(kind: &str, folder: &str, accept: fn(&str) -> bool, offers: fn(&str, &str) -> bool) {
+///
+/// `list_offers` returns each `REST` that the text of a file offers.
+fn assert_offered(kind: &str, folder: &str, accept: fn(&str) -> bool, list_offers: fn(&str) -> Vec<String>) {
+    let mut offers_by_package: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for line in released::surface(kind) {
         let (package, rest) = line.split_once(' ').unwrap();
-        let texts = texts(&Path::new("..").join(package).join(folder), &accept);
-        assert!(texts.iter().any(|text| offers(text, rest)), "{line} is gone: see docs/compatibility.md");
+        let offers = offers_by_package.entry(package.to_owned()).or_insert_with(|| {
+            let texts = texts(&Path::new("..").join(package).join(folder), &accept);
+            texts.iter().flat_map(|text| list_offers(text)).collect()
+        });
+        assert!(offers.iter().any(|offer| offer == rest), "{line} is gone: see docs/compatibility.md");
     }
 }
 
@@ -36,9 +43,14 @@ fn routes_are_still_offered() {
         "route",
         "src",
         |path| path.contains("/openapi") && path.ends_with(".json"),
-        |text, route| {
-            let (method, path) = route.split_once(' ').unwrap();
-            serde_json::from_str::<serde_json::Value>(text).unwrap()["paths"][path][method.to_lowercase()].is_object()
+        |text| {
+            let document: serde_json::Value = serde_json::from_str(text).unwrap();
+            let mut routes = Vec::new();
+            for (path, methods) in document["paths"].as_object().into_iter().flatten() {
+                let methods = methods.as_object().unwrap().keys();
+                routes.extend(methods.map(|method| format!("{} {path}", method.to_uppercase())));
+            }
+            routes
         },
     );
 }
@@ -50,10 +62,17 @@ fn routes_without_an_openapi_file_still_have_a_handler() {
         // The sources of the package and of its internal crates, such as `hearsay/host`.
         "",
         |path| path.contains("/src/") && path.ends_with(".rs"),
-        |text, route| {
-            let (method, path) = route.split_once(' ').unwrap();
-            let mut calls = text.split(".route(").filter_map(|rest| rest.lines().next());
-            calls.any(|call| call.starts_with(&format!("{path:?}")) && call.contains(&(method.to_lowercase() + "(")))
+        |text| {
+            let calls = text.split(".route(\"").skip(1).filter_map(|rest| rest.lines().next()?.split_once('"'));
+            let mut routes = Vec::new();
+            for (path, handlers) in calls {
+                for method in ["DELETE", "GET", "PATCH", "POST", "PUT"] {
+                    if handlers.contains(&format!("{}(", method.to_lowercase())) {
+                        routes.push(format!("{method} {path}"));
+                    }
+                }
+            }
+            routes
         },
     );
 }
@@ -65,10 +84,9 @@ fn grpc_methods_are_still_offered() {
         "rpc",
         "proto",
         |path| path.ends_with(".proto"),
-        |text, method| {
-            text.lines()
-                .filter_map(|line| line.trim().strip_prefix("rpc "))
-                .any(|rest| rest.split([' ', '(']).next() == Some(method))
+        |text| {
+            let declarations = text.lines().filter_map(|line| line.trim().strip_prefix("rpc "));
+            declarations.filter_map(|rest| rest.split([' ', '(']).next()).map(str::to_owned).collect()
         },
     );
 }
