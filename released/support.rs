@@ -2,7 +2,7 @@
 
 #![allow(dead_code, reason = "each package uses a part")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +10,10 @@ use std::process::Command;
 use tempfile::TempDir;
 
 /// The folders with the laboratory's data, one per release.
-pub(crate) const LABS: [&str; 3] = ["ac33f68", "5318529/lab", "a4a1164/lab"];
+pub(crate) const LABS: [&str; 4] = ["ac33f68", "5318529/lab", "a4a1164/lab", "7f75236/lab"];
+
+/// Those that also have a snapshot and a chaos plan. Later releases have not changed these formats.
+pub(crate) const EARLY_LABS: [&str; 3] = ["ac33f68", "5318529/lab", "a4a1164/lab"];
 
 /// Returns the folder `released`.
 pub(crate) fn root() -> PathBuf {
@@ -50,12 +53,12 @@ pub(crate) fn assert_contains(text: &str, part: &str) {
 }
 
 /// Returns the rest of each line that begins with `first_word`, in the `surface*.txt` of all releases.
-pub(crate) fn surface(first_word: &str) -> Vec<String> {
+pub(crate) fn surface(first_word: &str) -> BTreeSet<String> {
     let releases = entries(&root()).into_iter().filter(|path| path.is_dir());
     let more = |release: &Path| fs::read_to_string(release.join("surface-more.txt")).unwrap_or_default();
     let text: String = releases.map(|it| fs::read_to_string(it.join("surface.txt")).unwrap() + &more(&it)).collect();
     let lines = text.lines().filter_map(|line| line.split_once(' ')).filter(|(word, _)| *word == first_word);
-    let lines: Vec<String> = lines.map(|(_, rest)| rest.to_owned()).collect();
+    let lines: BTreeSet<String> = lines.map(|(_, rest)| rest.to_owned()).collect();
     assert!(!lines.is_empty(), "no release has {first_word}");
     lines
 }

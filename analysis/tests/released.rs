@@ -4,6 +4,7 @@
 mod released;
 
 use std::fs::read_to_string;
+use std::path::{Path, PathBuf};
 
 use released::{LABS, assert_contains, entries, run, unpack};
 
@@ -14,30 +15,51 @@ fn commands_and_flags_are_still_offered() {
     released::assert_surface(PROGRAM, &[]);
 }
 
+/// Returns the tables that a release's analysis wrote for a result.
+fn stored_tables(result: &Path) -> Vec<PathBuf> {
+    let mut tables = vec![result.join("curves.csv"), result.join("times.csv")];
+
+    // Release 0.1.3 added the others.
+    if result.join("tables").exists() {
+        tables.push(result.join("departures.csv"));
+        tables.extend(entries(&result.join("tables")));
+    }
+    tables
+}
+
+/// Checks that a table has the rows of the stored one. They may have gained columns, which come last.
+fn assert_table_kept(today: &Path, stored: &Path) {
+    let place = stored.display();
+    let today = read_to_string(today).unwrap_or_else(|error| panic!("{place} is no longer written: {error}"));
+    let stored = read_to_string(stored).unwrap();
+
+    assert_eq!(today.lines().count(), stored.lines().count(), "{place}");
+    for (today, stored) in today.lines().zip(stored.lines()) {
+        assert!(format!("{today},").starts_with(&format!("{stored},")), "{place}: {stored} became {today}");
+    }
+}
+
 #[test]
 fn results_give_the_same_tables_and_name_their_retired_settings() {
-    for copy in LABS.map(unpack) {
+    for lab in LABS {
+        let copy = unpack(lab);
         for result in entries(&copy.path().join("results")) {
             let screen = run(PROGRAM, &result, ". --out new", 0);
-            let read = |name: &str| read_to_string(result.join(name)).unwrap();
-            for table in ["curves.csv", "times.csv"] {
-                // New columns come last.
-                let (old, new) = (read(table), read(&format!("new/{table}")));
-                assert_eq!(new.lines().count(), old.lines().count(), "{}: {table}", result.display());
-                for (old, new) in old.lines().zip(new.lines()) {
-                    assert!(
-                        format!("{new},").starts_with(&format!("{old},")),
-                        "{}: {old} became {new}",
-                        result.display()
-                    );
-                }
+            for table in stored_tables(&result) {
+                let today = result.join("new").join(table.strip_prefix(&result).unwrap());
+                assert_table_kept(&today, &table);
             }
-            let report = read("new/report.md");
+
+            let report = read_to_string(result.join("new/report.md")).unwrap();
             assert_eq!(screen.contains("buddy_system = true"), result.ends_with("retired-key"), "{screen}");
             if result.ends_with("sqrt-tree") {
                 assert_contains(&report, "\"sqrt-tree\" (removed)");
                 let plan = analysis::load::load(&result).unwrap().manifest.plan;
                 assert_contains(&analysis::theory::model(&plan, &plan.settings[0]).unwrap_err(), "sqrt-tree");
+            } else if lab == "7f75236/lab" {
+                // The simulated result has a sweep, whose report names the strategy of each setting.
+                let strategy = if result.ends_with("sim") { "strategy = \"push-pull\"" } else { "| strategy | Eager" };
+                assert_contains(&report, strategy);
             } else {
                 assert_contains(&report, "PushPull");
             }

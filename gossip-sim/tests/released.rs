@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use gossip_sim::compat::listing::list;
 use rand_core::{Rng as _, SeedableRng as _};
-use released::{LABS, assert_contains, entries, run, unpack};
+use released::{EARLY_LABS, LABS, assert_contains, entries, run, unpack};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-sim");
 
@@ -65,9 +65,16 @@ fn a_result_of_a_removed_strategy_is_not_rerun_with_another_one() {
 
 #[test]
 fn recordings_are_listed_and_counted() {
-    for (lab, (network, verdict)) in
-        LABS.into_iter().zip([(128, "not replayed"), (128, "equal outputs"), (124, "equal outputs")])
-    {
+    // For each release: the members that the recording node comes to know, and the verdict on its recordings.
+    let in_network = |network| (2..=4).map(|node| format!("127.{network}.0.{node}:7400")).collect();
+    let expected: [(Vec<String>, &str); LABS.len()] = [
+        (in_network(128), "not replayed"),
+        (in_network(128), "equal outputs"),
+        (in_network(124), "equal outputs"),
+        (vec!["127.67.42.1:26731".into(), "127.67.42.3:26731".into()], "equal outputs"),
+    ];
+
+    for (lab, (addresses, verdict)) in LABS.into_iter().zip(expected) {
         let copy = unpack(lab);
         let facts: serde_json::Value =
             serde_json::from_slice(&fs::read(copy.path().join("lab.json")).unwrap()).unwrap();
@@ -78,8 +85,8 @@ fn recordings_are_listed_and_counted() {
             assert_eq!(text.matches("  > #").count(), *count);
         }
         let members = |time| run(PROGRAM, &copy, &format!("inputs node/plain.rec --members {time}"), 0);
-        for member in 2..=4 {
-            let line = format!("alive 127.{network}.0.{member}:7400 i0");
+        for address in addresses {
+            let line = format!("alive {address} i0");
             assert_contains(&members("2s"), &line);
             assert!(!members("0s").contains(&line));
         }
@@ -120,7 +127,7 @@ fn mutated_recordings_of_version_1_never_panic_and_damage_is_reported() {
 
 #[test]
 fn chaos_plans_are_printed_whole() {
-    for copy in LABS.map(unpack) {
+    for copy in EARLY_LABS.map(unpack) {
         let text = fs::read_to_string(copy.path().join("chaos.toml")).unwrap();
         assert_contains(&run(PROGRAM, &copy, "replay chaos.toml --print", 0), text.trim());
     }
@@ -148,6 +155,19 @@ fn a_gate_table_is_read_and_an_unreadable_one_is_never_overwritten() {
     fs::write(folder.join("gate.csv"), "my baseline").unwrap();
     assert_contains(&run(PROGRAM, &folder, "gate gate.toml --store", 0), "gate.csv.unreadable-1");
     assert_eq!(fs::read_to_string(folder.join("gate.csv.unreadable-1")).unwrap(), "my baseline");
+}
+
+#[test]
+fn a_gate_table_of_0_1_3_is_judged_in_all_its_columns() {
+    let copy = unpack("7f75236/lab");
+    let screen = run(PROGRAM, &copy, "gate gate/gate.toml", 0);
+    assert!(!screen.contains("not judged"), "{screen}");
+
+    // The gate would also pass if it ignored the new columns, but not once one of them demands the impossible.
+    let table = copy.path().join("gate/gate.csv");
+    let stored = fs::read_to_string(&table).unwrap();
+    fs::write(&table, stored.replace("4838.961", "100")).unwrap();
+    assert_contains(&run(PROGRAM, &copy, "gate gate/gate.toml", 1), "worse than the table says");
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn shipped_plans_are_valid_unless_their_strategy_was_removed() {
         }
         (valid, refused)
     });
-    assert_eq!(counts, [(34, 5), (35, 0), (43, 0)]);
+    assert_eq!(counts, [(34, 5), (35, 0), (43, 0), (48, 0)]);
 }
 
 #[test]

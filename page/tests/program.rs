@@ -141,9 +141,13 @@ fn a_missing_folder_and_a_port_in_use_are_named() {
 #[test]
 fn released_flags_are_still_offered_and_released_results_are_shown() {
     released::assert_surface(PROGRAM, &[]);
-    let copy = released::unpack("a4a1164/lab");
-    for result in released::entries(&copy.path().join("results")) {
-        let members = Page::start(&result, &[]).members();
-        assert!(members.as_array().is_some_and(|members| members.len() > 1), "{}: {members}", result.display());
+
+    for copy in ["a4a1164/lab", "7f75236/lab"].map(released::unpack) {
+        for result in released::entries(&copy.path().join("results")) {
+            let page = Page::start(&result, &[]);
+            let members = page.members();
+            assert!(members.as_array().is_some_and(|members| members.len() > 1), "{}: {members}", result.display());
+            assert_eq!(page.state()["problem"], Value::Null, "{}", result.display());
+        }
     }
 }

@@ -11,7 +11,7 @@ use std::process::Command;
 
 use gossip_core::{Setup, Snapshot};
 use played::{Agent, Member};
-use released::{LABS, assert_contains, run, unpack};
+use released::{EARLY_LABS, assert_contains, run, unpack};
 use rustix::process::Signal;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_hearsay-node");
@@ -50,7 +50,7 @@ fn flags_are_still_offered() {
 
 #[test]
 fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
-    for (lab, (network, port)) in LABS.into_iter().zip([(41, 17431), (41, 17431), (42, 28431)]) {
+    for (lab, (network, port)) in EARLY_LABS.into_iter().zip([(41, 17431), (41, 17431), (42, 28431)]) {
         let address = |last| SocketAddr::from(([127, 83, network, last], port));
         for (program, flag) in [(PROGRAM, "--data ."), (DEPRECATED, "--snapshot snapshot")] {
             let copy = unpack(lab);
