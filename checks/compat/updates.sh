@@ -10,7 +10,8 @@
 for release in "${releases[@]:1}"; do
     step "$(release_name "$release")"
 
-    # The part `released` expects an agent that refuses patches, which came with 0.1.3.
-    if is_before "$release" 0.1.3; then parts=(released own); else parts=(own); fi
-    HEARSAY_RELEASED=$1/$release/hearsay checks/patching/apt.sh "$1/new/hearsay" "${parts[@]}"
+    # Patches came with 0.1.3, so the server must refuse them for an older agent.
+    if is_before "$release" 0.1.3; then lacks_patches=1; else lacks_patches=0; fi
+    HEARSAY_RELEASED=$1/$release/hearsay HEARSAY_RELEASED_LACKS_PATCHES=$lacks_patches \
+        checks/patching/apt.sh "$1/new/hearsay" released own
 done

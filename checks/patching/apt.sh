@@ -111,7 +111,7 @@ check_released() {
     publish_all
     use_agent "${released:-$program}"
     request 2
-    if [ -n "$released" ]; then
+    if [ -n "$released" ] && [ "${HEARSAY_RELEASED_LACKS_PATCHES:-}" = 1 ]; then
         await_text "too old for \`inherit\` on h1, h2, h3" hearsay update "${request[@]}" --inherit --dry-run
         await_text "too old for \`patch\` on h1, h2, h3" hearsay patch apply --on all
         await_text "too old for \`search for patches\` on h1, h2, h3" hearsay patch ls --on all
