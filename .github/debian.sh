@@ -6,7 +6,7 @@ set -euo pipefail
 if [ "$1" != --inside ]; then
     exec docker run --rm --init --privileged --cgroupns private --shm-size 2g --volume /var/lib/docker \
         --volume "$PWD:/hearsay" --workdir /hearsay --volume "$(command -v micromamba):/usr/local/bin/micromamba:ro" \
-        --env CARGO_HOME=/hearsay/target/cargo --env CARGO_INCREMENTAL=0 --env CARGO_PROFILE_DEV_DEBUG=false \
+        --env CARGO_HOME=/hearsay/target/cargo \
         --env HEARSAY_CI_STRICT=1 "${IMAGE:?must name an image of Debian 12 with Rust}" .github/debian.sh --inside "$@"
 fi
 shift

@@ -1,4 +1,5 @@
-//! Linker options that reduce the resident memory of an agent. `docs/decisions/0018-code-layout.md` has the reasons.
+//! Linker options. In a release build they reduce the resident memory of an agent, for the reasons in
+//! `docs/decisions/0018-code-layout.md`. In a debug build they let the program start sooner.
 
 use std::env;
 use std::path::Path;
@@ -7,11 +8,20 @@ use std::process::Command;
 fn main() {
     println!("cargo::rerun-if-changed=layout.ld");
     let variable = |name| env::var(name).unwrap_or_default();
-    if variable("PROFILE") != "release" || variable("HOST") != variable("TARGET") {
+    if variable("HOST") != variable("TARGET") {
         return;
     }
-    let layout = Path::new(&variable("CARGO_MANIFEST_DIR")).join("layout.ld");
-    for option in [format!("-T{}", layout.display()), "-Wl,-z,pack-relative-relocs".to_owned()] {
+
+    let options = if variable("PROFILE") == "release" {
+        let layout = Path::new(&variable("CARGO_MANIFEST_DIR")).join("layout.ld");
+        vec![format!("-T{}", layout.display()), "-Wl,-z,pack-relative-relocs".to_owned()]
+    } else {
+        // The tests start the program thousands of times. At a fixed address, the loader need not apply the 300,000
+        // relocations of unoptimised code at each start.
+        vec!["-no-pie".to_owned()]
+    };
+
+    for option in options {
         if is_supported(&option).unwrap_or(false) {
             println!("cargo::rustc-link-arg-bins={option}");
         }

@@ -195,7 +195,10 @@ fn a_shift_of_one_and_a_half_standard_deviations_is_found() {
 #[test]
 fn the_interval_of_the_difference_holds_the_true_one_as_often_as_it_says() {
     let mut rng = rng(5, "coverage");
-    let (trials, shift) = (300, 3.0);
+    // 95 % of 300 are 285, and four standard errors are 15. For 100 trials these are 95 and 9. The percentile interval
+    // of a median is rather too wide.
+    let (trials, held_min) = test_support::size((100, 86), (300, 270));
+    let shift = 3.0;
     let mut held = 0;
     for _ in 0..trials {
         let a: Vec<f64> = (0..60).map(|_| 20.0 + 10.0 * unit(&mut rng)).collect();
@@ -203,8 +206,7 @@ fn the_interval_of_the_difference_holds_the_true_one_as_often_as_it_says() {
         let found = distance(&one(&a), &one(&b), median_of, 200, &mut rng).expect("samples");
         held += u32::from(found.interval.low <= shift && shift <= found.interval.high);
     }
-    // 95 % of 300 are 285, and four standard errors are 15. The percentile interval of a median is rather too wide.
-    assert!((270..=300).contains(&held), "{held} of {trials}");
+    assert!((held_min..=trials).contains(&held), "{held} of {trials}");
 }
 
 #[test]

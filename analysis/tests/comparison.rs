@@ -20,9 +20,10 @@ fn folder(name: &str) -> PathBuf {
 
 /// Writes the log of a simulated cluster for a plan with this seed and `more` in it.
 fn result(folder: &Path, seed: u64, more: &str) -> PathBuf {
+    let events = test_support::size(30, 60);
     let text = format!(
         "name = \"synthetic\"\nseed = {seed}\n[cluster]\nsizes = [32]\n[protocol]\npreset = \"local\"\nfanout = 1\n\
-         idle_calls = true\n[events]\ncount = 60\n{more}"
+         idle_calls = true\n[events]\ncount = {events}\n{more}"
     );
     let plan = Plan::parse("plan.toml", &text).expect("the plan is valid");
     let log = folder.join(format!("{seed}.jsonl"));

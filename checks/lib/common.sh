@@ -60,9 +60,11 @@ commit_seeds() {
 }
 
 # Runs the executables of `cargo test --workspace` whose first source file is below a path. A selection of packages
-# would compile their dependencies again with other features: run_tests PATH [ARGUMENT...]
+# would compile their dependencies again with other features. The tests have their full sizes, unless
+# HEARSAY_TEST_SIZE says otherwise: run_tests PATH [ARGUMENT...]
 run_tests() {
     local executable manifest
+    local -x HEARSAY_TEST_SIZE=${HEARSAY_TEST_SIZE:-full}
     provide apt:jq
     cargo test --workspace --locked --quiet --no-run --message-format json-render-diagnostics |
         jq -r --arg path "$repository/$1" 'select(.profile.test and (.target.src_path | startswith($path)))

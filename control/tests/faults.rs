@@ -1,10 +1,11 @@
 //! Server and hosts among random faults. `gossip-sim control seeds` runs many more of these worlds.
 
 use gossip_sim::control::{Tally, run, run_batches, run_updates};
+use test_support::size;
 
 #[test]
 fn the_promises_hold_among_faults() {
-    for seed in 0..50 {
+    for seed in 0..size(15, 50) {
         assert_eq!(run(seed, None).violation, None, "gossip-sim control replay {seed}");
     }
 }
@@ -12,7 +13,7 @@ fn the_promises_hold_among_faults() {
 #[test]
 fn updates_end_all_new_or_all_old_among_faults() {
     let mut tally = Tally::default();
-    for seed in 0..50 {
+    for seed in 0..size(30, 50) {
         let outcome = run_updates(seed, None);
         assert_eq!(outcome.violation, None, "gossip-sim updates replay {seed}");
         tally.add(&outcome.tally);
@@ -31,7 +32,7 @@ fn updates_end_all_new_or_all_old_among_faults() {
 #[test]
 fn batches_keep_their_promises_among_faults() {
     let mut tally = Tally::default();
-    for seed in 0..15 {
+    for seed in 0..size(8, 15) {
         let outcome = run_batches(seed, None);
         assert_eq!(outcome.violation, None, "gossip-sim batches replay {seed}");
         tally.add(&outcome.tally);

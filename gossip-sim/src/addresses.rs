@@ -23,7 +23,7 @@ pub trait Addresses: Address {
 impl Addresses for SocketAddr {
     #[inline]
     fn of(id: NodeId) -> Self {
-        debug_assert!(id < HOSTS_MAX, "the network has 2^24 addresses");
+        assert!(id < HOSTS_MAX, "the network has 2^24 addresses");
         Self::from((Ipv4Addr::from_bits(FIRST + id), PORT))
     }
 

@@ -1,6 +1,7 @@
 //! A few plans of random faults. CI runs many more.
 
 use gossip_sim::chaos::{Outcome, Plan, plan_of, run};
+use test_support::size;
 
 #[test]
 fn a_plan_and_its_text_give_the_same_run() {
@@ -18,7 +19,7 @@ fn a_plan_and_its_text_give_the_same_run() {
 
 #[test]
 fn some_seeds_break_no_promise() {
-    for seed in 106..112 {
+    for seed in size(107..110, 106..112) {
         let Outcome { violation, tally } = run(&plan_of(seed), None);
         assert_eq!(violation.map(|violation| violation.to_string()), None, "gossip-sim replay {seed}");
         assert!(tally.acts.values().sum::<u64>() > 3, "faults happened");
@@ -27,7 +28,7 @@ fn some_seeds_break_no_promise() {
 
 #[test]
 fn without_faults_there_is_no_false_suspicion() {
-    for seed in 107..111 {
+    for seed in size(107..109, 107..111) {
         let plan = Plan { acts: Vec::new(), loss_per_mille: 0, ..plan_of(seed) };
         let Outcome { violation, tally } = run(&plan, None);
         assert_eq!(violation, None);
@@ -61,7 +62,7 @@ fn plans_that_failed_once_break_no_promise() {
         let plan = Plan::parse(plan).unwrap();
         // After any change of the protocol, one run may pass by chance.
         std::thread::scope(|scope| {
-            for seed in (100..110).chain([plan.seed]) {
+            for seed in size(100..101, 100..110).chain([plan.seed]) {
                 let plan = &plan;
                 scope.spawn(move || {
                     let violation = run(&Plan { seed, ..plan.clone() }, None).violation;

@@ -373,7 +373,7 @@ mod tests {
     }
 
     /// Compares runs of the model with the model itself: p is uniform, so about 10 of 200 are at most 0.05 (four
-    /// standard deviations are 12). Runs of another model are detected.
+    /// standard deviations are 12; for 40 runs, 2 and 6). Runs of another model are detected.
     #[test]
     fn runs_of_the_model_fit_it_and_runs_of_another_do_not() {
         let model = Model::plain(100.0, 1);
@@ -385,10 +385,11 @@ mod tests {
             let half = |times: &Vec<f64>| Quantity::Half.of(times, 16, 100.0);
             (0..clusters).map(|_| model.cluster(&calls, &starts, &mut rng).iter().map(half).collect()).collect()
         };
-        let clusters = play(&model, 199);
-        let same = play(&model, 200);
+        let clusters = play(&model, test_support::size(99, 199));
+        let (runs, rejected_max) = test_support::size((40, 8), (200, 22));
+        let same = play(&model, runs);
         let rejected = same.iter().filter(|run| chi_square(run, &clusters).expect("bins").2 <= 0.05).count();
-        assert!(rejected <= 22, "{rejected} of 200");
+        assert!(rejected <= rejected_max, "{rejected} of {runs}");
         let other = play(&slower, 20);
         let found = other.iter().filter(|run| chi_square(run, &clusters).expect("bins").2 <= 0.05).count();
         assert!(found >= 16, "{found} of 20");

@@ -194,6 +194,8 @@ pub fn growth(fanout: u32, loss: f64, latency: f64) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
+    use test_support::size;
+
     use netem::spec::{Direction, Span};
 
     use super::*;
@@ -232,14 +234,16 @@ mod tests {
     /// adds terms that change by about 0.3 T_g between these sizes, but t50 does not include it.
     #[test]
     fn the_simulated_spread_grows_at_the_rate_of_the_equation() {
+        // A quarter of the runs doubles the standard error.
+        let (runs, tolerance) = size((50, 0.24), (200, 0.12));
         let model = Model::plain(100.0, 1);
         let half = |nodes: usize| {
             let mut rng = rng(5, &format!("phases/{nodes}"));
-            let times: Vec<f64> = (0..200).map(|_| model.spread(&vec![1; nodes], &mut rng)[nodes / 2 - 1]).collect();
+            let times: Vec<f64> = (0..runs).map(|_| model.spread(&vec![1; nodes], &mut rng)[nodes / 2 - 1]).collect();
             median(&times).expect("runs")
         };
         let decade = (half(2000) - half(200)) / 100.0;
-        assert!((decade - 1.41).abs() < 0.12, "{decade} T_g per decade");
+        assert!((decade - 1.41).abs() < tolerance, "{decade} T_g per decade");
     }
 
     #[test]
@@ -298,14 +302,15 @@ mod tests {
         let model = Model { how: How::Push, multiplier: Some(1), ..Model::plain(100.0, 1) };
         let mut rng = rng(11, "limit");
         // N has one digit, so λ·⌈log10(N + 1)⌉ is 1.
-        let informed: Vec<f64> = (0..4_000).map(|_| model.spread(&[1; 9], &mut rng).len() as f64).collect();
+        let runs = size(1_000, 4_000);
+        let informed: Vec<f64> = (0..runs).map(|_| model.spread(&[1; 9], &mut rng).len() as f64).collect();
         let (mut mean, mut product) = (0.0, 1.0);
         for k in 0..9 {
             mean += product;
             product *= (9.0 - f64::from(k + 1)) / 8.0;
         }
         let (got, sd) = crate::stats::mean_sd(&informed).expect("runs");
-        assert!((got - mean).abs() < 4.0 * sd / 4_000_f64.sqrt(), "{got} {mean}");
+        assert!((got - mean).abs() < 4.0 * sd / f64::from(runs).sqrt(), "{got} {mean}");
     }
 
     #[test]

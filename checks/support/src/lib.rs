@@ -4,7 +4,9 @@
 
 pub mod http;
 pub mod need;
+mod size;
 mod wait;
 
 pub use need::{require, require_that};
+pub use size::size;
 pub use wait::{TIMEOUT, until, until_async, until_seen, until_seen_async, within, within_async};

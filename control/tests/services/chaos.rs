@@ -42,7 +42,8 @@ fn disturb(world: &mut World, dice: &mut Dice, job: u64) {
 
 #[test]
 fn all_members_end_with_the_current_version_or_are_named() {
-    let seeds: u64 = std::env::var("HEARSAY_SERVICE_SEEDS").map_or(300, |count| count.parse().unwrap());
+    let default_seeds = test_support::size(100, 300);
+    let seeds: u64 = std::env::var("HEARSAY_SERVICE_SEEDS").map_or(default_seeds, |count| count.parse().unwrap());
     let mut ends = BTreeMap::<&str, u64>::new();
     for seed in 0..seeds {
         let (mut world, mut dice) = (World::new(), Dice(seed));

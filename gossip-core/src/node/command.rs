@@ -13,6 +13,7 @@ impl<A: Address> Node<A> {
     ///
     /// # Errors
     /// The reason why the request was refused.
+    #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn request(&mut self, now: Instant, request: Request<A>) -> Result<(), CommandError> {
         if matches!(self.phase, Phase::Leaving(_) | Phase::Left) {
             return Err(CommandError::Left);

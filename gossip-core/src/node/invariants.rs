@@ -15,6 +15,7 @@ impl<A: Address> Node<A> {
     /// # Panics
     /// If a condition does not hold.
     #[doc(hidden)]
+    #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn check_invariants(&self) {
         self.members.check();
         self.rumors.check(&self.config);

@@ -19,6 +19,8 @@ mod indirect;
 mod invariants;
 mod membership;
 mod outbox;
+#[cfg(all(debug_assertions, feature = "check", not(test)))]
+mod precompiled;
 mod probing;
 mod publish;
 mod query;
@@ -171,6 +173,7 @@ impl<A: Address> Node<A> {
     ///
     /// # Errors
     /// The reason why the input was refused. A driver may ignore the error of a datagram, which is counted.
+    #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn handle(&mut self, now: Instant, input: Input<'_, A>) -> Result<Outcome<A>, InputError> {
         self.check_for_stall(now, matches!(input, Input::Timeout));
         self.is_short = false;
@@ -193,6 +196,7 @@ impl<A: Address> Node<A> {
     /// Writes the next datagram into `buffer`, which should hold [`datagram_max`](Config::datagram_max) bytes. A shorter buffer makes
     /// shorter datagrams. Returns `None` if there is nothing to send, or not yet: see
     /// [`datagrams_per_second_max`](Config::datagrams_per_second_max).
+    #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn poll_transmit(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Transmit<A>> {
         self.encode_next(now, buffer)
     }
@@ -205,6 +209,7 @@ impl<A: Address> Node<A> {
     /// Returns the time at which to call [`handle`](Self::handle) with [`Input::Timeout`], unless something else happens before. Returns
     /// `None` if time changes nothing: the node has left.
     #[must_use]
+    #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let transmit = self.outbox.due(self.config.datagrams_per_second_max);
         if self.phase == Phase::Left {

@@ -21,6 +21,7 @@ impl<A: Address> Node<A> {
     /// A snapshot takes two to eight bytes for each member (IPv4) and about five for each event of the last one and a half lifetimes and
     /// for each origin of older ones, and 20 to 35 ns for each. So one a minute costs nothing, and one for each datagram would cost much. An
     /// event that still waits for [`poll_event`](Self::poll_event) counts as not delivered.
+    #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn snapshot(&self, now: Instant, out: &mut Vec<u8>) {
         let mut composer = Composer::begin(out, self.config.cluster);
         let me = self.members.me();

@@ -120,7 +120,8 @@ impl<A: Address> Node<A> {
         Ok(sealing)
     }
 
-    fn start(
+    #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
+    pub(super) fn start(
         now: Instant,
         config: Arc<Config>,
         setup: &Setup<'_, A>,

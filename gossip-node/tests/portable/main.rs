@@ -30,15 +30,20 @@ fn builder(network: &MemoryNetwork, number: u8) -> Builder {
 }
 
 async fn cluster<const SIZE: usize>(network: &MemoryNetwork, adjust: impl Fn(Builder) -> Builder) -> [Agent; SIZE] {
+    cluster_of_size(SIZE, network, adjust).await.try_into().unwrap()
+}
+
+/// Like [`cluster`], for a size that is chosen when the test runs.
+async fn cluster_of_size(size: usize, network: &MemoryNetwork, adjust: impl Fn(Builder) -> Builder) -> Vec<Agent> {
     let mut agents = Vec::new();
-    for number in 1..=SIZE as u8 {
+    for number in 1..=size as u8 {
         agents.push(adjust(builder(network, number)).start().await.unwrap().0);
     }
     sleep(S(5)).await;
     for agent in &agents {
-        assert_eq!(alive(agent).await, SIZE);
+        assert_eq!(alive(agent).await, size);
     }
-    agents.try_into().unwrap()
+    agents
 }
 
 /// Returns the datagrams that some agents have sent so far.

@@ -25,7 +25,8 @@ async fn lines(events: &mut Events) -> Vec<String> {
 
 #[tokio::test(start_paused = true)]
 async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
-    for seed in 0..24 {
+    // The seed also selects the case. Every fifth one still has each kind of end, of name and of network.
+    for seed in (0..24).step_by(test_support::size(5, 1)) {
         let (pause, leaves) = [(0, false), (22, false), (22, true)][seed % 3];
         let (name, len) = [("db3", 1), ("zoo", 1), ("db3", 200), ("", 0)][seed / 3 % 4];
         let network = MemoryNetwork::seeded(seed as u64);

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use gossip_node::{Agent, Builder, Error, LeaveOptions, MemoryNetwork, Preset, Protocol};
+use test_support::size;
 use tokio::time::{Instant, sleep};
 
-use crate::{MS, S, address, builder, cluster};
+use crate::{MS, S, address, builder, cluster, cluster_of_size};
 
 /// A value whose bytes all tell the number of its write.
 fn value(number: u32, len: usize) -> Vec<u8> {
@@ -72,7 +73,9 @@ async fn a_reader_lags_by_at_most_three_transfers_and_reports_it() {
 async fn readers_keep_up_in_a_larger_cluster_and_under_loss() {
     let network = MemoryNetwork::seeded(1);
     network.set_latency(MS(40));
-    let [longest, _, alone] = lags(&cluster::<20>(&network, |builder| builder).await, 30_000, MS(100)).await;
+    let larger = cluster_of_size(size(8, 20), &network, |builder| builder).await;
+    let [longest, _, alone] = lags(&larger, 30_000, MS(100)).await;
+    drop(larger);
     assert!(longest <= 3 * alone, "{longest:?} against {alone:?}");
 
     let network = MemoryNetwork::seeded(1);
@@ -86,13 +89,14 @@ async fn readers_keep_up_in_a_larger_cluster_and_under_loss() {
 async fn every_watcher_sees_the_last_write_before_a_leave() {
     for (len, loss) in [(10, 0.0), (3_000, 0.0), (60_000, 0.0), (3_000, 0.1)] {
         let network = MemoryNetwork::seeded(1);
-        let [owner, others @ ..] = cluster::<51>(&network, |builder| builder).await;
+        let mut others = cluster_of_size(size(16, 51), &network, |builder| builder).await;
+        let owner = others.remove(0);
         network.set_loss(loss);
         let first = |agent: &Agent| {
             let mut watch = agent.watch_state("pos");
             tokio::spawn(async move { tokio::time::timeout(S(10), watch.next()).await.ok()??.value })
         };
-        let watchers = others.each_ref().map(first);
+        let watchers: Vec<_> = others.iter().map(first).collect();
         owner.set_state("pos", vec![7; len]).await.unwrap();
         owner.leave().await.unwrap();
         for watcher in watchers {

@@ -35,8 +35,9 @@ fn get(to: &[&str]) -> Query {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_query_to_one_of_a_hundred_members_takes_five_datagrams() {
-    let agents: [_; 100] = cluster(&MemoryNetwork::seeded(1), |builder| builder).await;
+async fn a_query_to_one_of_many_members_takes_five_datagrams() {
+    let agents =
+        crate::cluster_of_size(test_support::size(30, 100), &MemoryNetwork::seeded(1), |builder| builder).await;
     serve(&agents[6]);
     sleep(S(30)).await;
     let before = sent(&agents).await;

@@ -3,13 +3,14 @@
 use gossip_node::{Agent, Error, MemoryNetwork};
 use tokio::time::{Instant, sleep};
 
-use crate::{MS, S, address, builder, cluster};
+use crate::{MS, S, address, builder, cluster, cluster_of_size};
 
 #[tokio::test(start_paused = true)]
 async fn after_the_wait_an_agent_knows_all_members_tags_and_state() {
     let network = MemoryNetwork::seeded(1);
-    let agents: [_; 100] = cluster(&network, |builder| builder.tag("role", "web").state("k", [7; 1_000])).await;
-    agents[50].set_tags([("role".into(), "web".into()), ("long".into(), "t".repeat(400))].into()).await.unwrap();
+    let size = test_support::size(40, 100);
+    let agents = cluster_of_size(size, &network, |builder| builder.tag("role", "web").state("k", [7; 1_000])).await;
+    agents[size / 2].set_tags([("role".into(), "web".into()), ("long".into(), "t".repeat(400))].into()).await.unwrap();
     sleep(S(10)).await;
     network.set_latency(MS(10));
     for (number, loss) in [(101, 0.0), (102, 0.02), (103, 0.2)] {
@@ -18,9 +19,9 @@ async fn after_the_wait_an_agent_knows_all_members_tags_and_state() {
         new.join_through([address(1)]).await.unwrap();
         new.wait_until_synced(S(60)).await.unwrap();
         let members = new.members_now();
-        assert_eq!(members.iter().filter(|it| it.tags.contains_key("role")).count(), 100, "loss {loss}");
+        assert_eq!(members.iter().filter(|it| it.tags.contains_key("role")).count(), size, "loss {loss}");
         assert_eq!(members.iter().filter(|it| it.tags.contains_key("long")).count(), 1);
-        assert_eq!(new.state("").await.unwrap().entries.len(), 100);
+        assert_eq!(new.state("").await.unwrap().entries.len(), size);
         new.leave().await.unwrap();
     }
 }

@@ -51,8 +51,8 @@ fn compare(name: &str, a: &[Outcome], b: &[Outcome], continuous: bool) {
 #[test]
 #[ignore = "a long test of a frozen study: run it before a release"]
 fn the_chain_agrees_with_every_node_from_a_hundred_to_a_million() {
-    // A tenth of forty runs tells nothing apart: a debug build plays more of smaller clusters, whose nodes still fill two chunks.
-    let largest = if cfg!(debug_assertions) { (70_000, 200, 2000) } else { (1_000_000, 40, 1000) };
+    // Two of forty runs tell nothing apart, so the small size plays more of smaller clusters. They still fill two chunks.
+    let largest = test_support::size((70_000, 500, 5000), (1_000_000, 40, 1000));
     for (size, played, drawn) in [(100, 8000, 8000), (1000, 2000, 4000), (10_000, 400, 2000), largest] {
         for strategy in ALL {
             for loss in [0.0, 0.1] {
@@ -150,8 +150,9 @@ fn a_run_is_the_same_on_any_number_of_threads() {
     // Poisson clocks and clusters are played by one thread whatever is asked for.
     for strategy in ALL.into_iter().filter(|strategy| *strategy != Strategy::Poisson).chain(more) {
         for detail in [Detail::Fast, Detail::Loads] {
-            // Three chunks, the last of them not full.
-            let spec = Spec { strategy, nodes: 140_000, loss: 0.05, seed: 9 };
+            // Two or three chunks, the last of them not full.
+            let nodes = test_support::size(70_000, 140_000);
+            let spec = Spec { strategy, nodes, loss: 0.05, seed: 9 };
             let run =
                 |threads| simulate_nodes(&spec, 1, &Options { threads, detail }, &mut |_, _| {}).expect("a sound spec");
             let alone = run(1);

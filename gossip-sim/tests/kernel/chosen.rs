@@ -8,7 +8,9 @@ use crate::stats::{counts, passes, runs, same};
 
 #[test]
 fn the_chain_of_ranks_has_the_rounds_of_every_node() {
-    for (nodes, count) in [(30, 40_000), (300, 20_000), (3_000, 5_000), (100_000, 400)] {
+    let largest = test_support::size(20_000, 100_000);
+
+    for (nodes, count) in [(30, 40_000), (300, 20_000), (3_000, 5_000), (largest, 400)] {
         for loss in [0.0, 0.2] {
             let skewed = Skewed::new(nodes, loss, 5).unwrap();
             let played: Vec<Outcome> = (0..runs(count)).map(|run| skewed.node_by_node(run)).collect();

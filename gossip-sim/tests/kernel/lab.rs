@@ -98,9 +98,11 @@ fn modelled(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
 
 #[test]
 fn the_real_core_takes_the_rounds_of_its_model() {
-    // Two runs of the largest cluster, which is what a debug build would do, tell nothing apart.
-    let largest = if cfg!(debug_assertions) { None } else { Some((10_000, 0.0, 40)) };
-    for (size, loss, real_runs) in [(64, 0.0, 2000), (64, 0.2, 2000), (1024, 0.0, 1000)].into_iter().chain(largest) {
+    // Two runs of the largest cluster, which is what the small size would play, tell nothing apart.
+    let largest = test_support::size(None, Some((10_000, 0.0, 40)));
+    let medium = test_support::size(256, 1024);
+
+    for (size, loss, real_runs) in [(64, 0.0, 2000), (64, 0.2, 2000), (medium, 0.0, 1000)].into_iter().chain(largest) {
         let played: Vec<(u64, u64)> = (0..runs(real_runs)).map(|seed| real(seed, size, loss)).collect();
         let mut stream = Stream::new(size.into());
         let of_model = runs(real_runs * 5);

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 /// alarm on one in ten thousand changes of a seed.
 pub(crate) const P_MIN: f64 = 1e-6;
 
-/// So many runs of a release build; a tenth in a debug build, whose runs take ten times as long.
-pub(crate) const fn runs(full: u64) -> u64 {
-    if cfg!(debug_assertions) { full.div_ceil(10) } else { full }
+/// Returns so many runs at the full size of the tests, and a twenty-fifth of them at the small one.
+pub(crate) fn runs(full: u64) -> u64 {
+    test_support::size(full.div_ceil(25), full)
 }
 
 /// Values and how often each was seen.

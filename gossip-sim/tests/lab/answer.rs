@@ -29,7 +29,7 @@ fn a_file_that_cannot_be_written_is_refused_before_the_work() {
 
 #[test]
 fn real_code_in_synchronous_rounds_follows_the_chain() {
-    let only = if cfg!(debug_assertions) { " --strategy push-pull" } else { "" };
+    let only = test_support::size(" --strategy push-pull", "");
     assert_contains(&Desk::with_plan("").run(&format!("ladder chain --quick{only}"), 0), "holds");
 }
 

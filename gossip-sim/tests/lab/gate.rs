@@ -1,5 +1,7 @@
 //! The gate against planted regressions and against chance.
 
+use test_support::size;
+
 use crate::{Desk, assert_contains, rows};
 
 /// Returns a plan of preloaded nodes. `protocol` and `rest` are lines of TOML.
@@ -98,7 +100,7 @@ fn other_seeds_raise_no_alarm() {
     let plan =
         |protocol: &str| plan(10, "count = 10, every = '200ms', limit = '300ms', quiet = '300ms'", protocol, &rest);
     let desk = baseline(plan);
-    for set in 1..=20 {
+    for set in 1..=size(4, 20) {
         desk.write("p.toml", plan("").replace("seed = 1", &format!("seed = {}", 1 + 40 * set)));
         desk.run("gate p.toml", 0);
     }

@@ -3,6 +3,7 @@
 mod answer;
 mod extended;
 mod gate;
+mod gate_library;
 mod inputs;
 mod script;
 mod sweeps;

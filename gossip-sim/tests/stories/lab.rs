@@ -46,7 +46,9 @@ fn the_rounds_are_those_of_synchronous_push_pull() {
     use rand_core::{Rng as _, SeedableRng};
     let mut rng = rand_xoshiro::Xoshiro256PlusPlus::seed_from_u64(1);
     let mut random = |below: usize| (rng.next_u64() % below as u64) as usize;
-    for (size, runs) in [(64, 60), (256, 40), (1_024, 20)] {
+    let sizes = test_support::size(vec![(64, 60), (256, 40)], vec![(64, 60), (256, 40), (1_024, 20)]);
+
+    for (size, runs) in sizes {
         let mean = |total: u32, runs: u32| f64::from(total) / f64::from(runs);
         let ours = mean((1..=runs).map(|seed| rounds(seed.into(), size)).sum(), runs);
         let [theory, fresh] =

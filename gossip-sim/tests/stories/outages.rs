@@ -18,7 +18,7 @@ fn deaths_between_others(cluster: &Cluster, odd: NodeId) -> Vec<(NodeId, NodeId)
 fn members_that_were_well_are_not_declared_dead_because_another_was_away() {
     for size in [3, 4, 5, 6, 8, 10, 14, 20] {
         for away in [20, 40, 100, 300] {
-            for seed in 1..=6 {
+            for seed in 1..=test_support::size(2, 6) {
                 let mut cluster = converged(seed, &Config::lan(), size);
                 cluster.run_for(S(60));
                 cluster.disconnect(size, S(away));
@@ -72,7 +72,9 @@ fn a_death_is_reported_once_although_a_member_that_missed_it_returns() {
 
 #[test]
 fn two_groups_that_reach_each_other_through_a_third_soon_stop_suspecting() {
-    for (size, group) in [(6, 2), (9, 3), (20, 5), (20, 8), (21, 10), (50, 24)] {
+    let largest = test_support::size(None, Some((50, 24)));
+
+    for (size, group) in [(6, 2), (9, 3), (20, 5), (20, 8), (21, 10)].into_iter().chain(largest) {
         let mut cluster = converged(3, &Config::lan(), size);
         cluster.run_for(S(60));
         let (ours, theirs): (Vec<NodeId>, Vec<NodeId>) = ((1..=group).collect(), (group + 1..=2 * group).collect());

@@ -40,7 +40,9 @@ fn relayed(cluster: &Cluster) -> u64 {
 #[test]
 fn a_burst_crosses_a_broken_link() {
     let longest = event_payload_max::<u16>(&Config::lan());
-    for (size, cut, len) in [(5, 0, 100), (5, 1, 100), (5, 2, 100), (3, 0, longest), (12, 0, 100)] {
+    let largest = test_support::size(7, 12);
+
+    for (size, cut, len) in [(5, 0, 100), (5, 1, 100), (5, 2, 100), (3, 0, longest), (largest, 0, 100)] {
         for is_encrypted in [false, true].into_iter().take(if size == 3 { 2 } else { 1 }) {
             let mut cluster = converged(1, &Config::lan(), size);
             if is_encrypted {

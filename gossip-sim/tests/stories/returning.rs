@@ -58,7 +58,7 @@ fn a_node_that_nobody_has_as_a_seed_is_found_again() {
 
 #[test]
 fn two_sides_of_a_long_partition_meet_although_most_members_were_replaced() {
-    for (seed, size) in [(1, 6), (2, 12), (3, 20)] {
+    for (seed, size) in test_support::size(vec![(1, 6), (2, 12)], vec![(1, 6), (2, 12), (3, 20)]) {
         let mut cluster = converged(seed, &Config::lan(), size);
         cluster.run_for(S(60));
         let half = size / 2;
@@ -86,7 +86,7 @@ fn two_sides_of_a_long_partition_meet_although_most_members_were_replaced() {
 
 #[test]
 fn hundreds_of_short_lived_former_members_do_not_delay_those_that_were_there_for_long() {
-    for (seed, workers) in [(1, 400), (2, 900)] {
+    for (seed, workers) in test_support::size(vec![(1, 400)], vec![(1, 400), (2, 900)]) {
         let mut cluster = converged(seed, &Config::lan(), 4);
         for first in (1_000..1_000 + workers).step_by(50) {
             (first..first + 50).for_each(|id| newcomer(&mut cluster, id, &Config::lan(), &[1 + id % 4]));

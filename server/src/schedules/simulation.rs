@@ -235,7 +235,7 @@ fn a_calm_year_starts_exactly_the_due_times() {
 #[test]
 fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() {
     let mut seen = BTreeMap::<_, u32>::new();
-    for seed in 0..12 {
+    for seed in 0..test_support::size(6, 12) {
         for case in cases() {
             let mut world = World::new(seed, case, true);
             world.run_year(seed % 3 == 0);
@@ -243,6 +243,8 @@ fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() 
             world.seen.into_iter().for_each(|(what, count)| *seen.entry(what).or_default() += count);
         }
     }
+
     // Each kind of fault and of event took place.
-    assert!(seen.len() == 14 && seen.values().all(|&count| count >= 5), "{seen:?}");
+    let least_count = test_support::size(1, 5);
+    assert!(seen.len() == 14 && seen.values().all(|&count| count >= least_count), "{seen:?}");
 }

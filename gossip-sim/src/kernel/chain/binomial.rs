@@ -54,7 +54,7 @@ fn search(trials: u128, p: f64, stream: &mut Stream) -> u128 {
 
 /// Good ones among `draws` without replacement from `total`, of which `good` are good.
 pub(crate) fn hypergeometric(total: u64, good: u64, draws: u64, stream: &mut Stream) -> u64 {
-    debug_assert!(good <= total && draws <= total);
+    assert!(good <= total && draws <= total);
     // By symmetry to the case in which at most half are good and at most half are drawn.
     if draws > total / 2 {
         return good - hypergeometric(total, good, total - draws, stream);

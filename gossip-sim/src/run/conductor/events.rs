@@ -139,7 +139,7 @@ impl Conductor<'_> {
 
     pub(super) fn id(&self, name: &str) -> NodeId {
         let number: NodeId = name[1..].parse().expect("names of nodes are n and a number");
-        debug_assert_eq!(self.names[number as usize - 1], name);
+        assert_eq!(self.names[number as usize - 1], name);
         number - 1
     }
 

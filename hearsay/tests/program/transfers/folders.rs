@@ -6,6 +6,7 @@ use std::os::unix::fs::symlink;
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::until;
 
+use super::shared::SharedDemo;
 use super::{binary, mode, names, path, write};
 use crate::jobs::Demo;
 use crate::support::wait_for;
@@ -79,7 +80,7 @@ fn the_old_files_come_back_if_the_runner_dies_during_the_check() {
 
 #[test]
 fn a_private_file_that_replaces_a_public_one_draws_a_warning() {
-    let demo = Demo::up("1");
+    let demo = SharedDemo::join();
     write(&demo, "new/key", b"2", 0o600);
     write(&demo, "app/key", b"1", 0o644);
     let put = demo.print(&["put", &path(&demo, "new"), &path(&demo, "app"), "--on", "h1"]);

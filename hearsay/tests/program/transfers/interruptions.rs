@@ -15,8 +15,10 @@ use crate::following::{finish, start, stop};
 use crate::jobs::Demo;
 use crate::support::{Process, hearsay};
 
-/// Far more than the buffers of a connection hold.
-const LARGE: usize = 100 << 20;
+/// Returns a length that is far more than the buffers of a connection hold.
+fn large_len() -> usize {
+    test_support::size(40 << 20, 100 << 20)
+}
 
 fn pid(demo: &Demo, name: &str) -> Pid {
     Pid::from_raw(fs::read_to_string(path(demo, &format!("demo/{name}/lock"))).unwrap().trim().parse().unwrap())
@@ -58,10 +60,10 @@ fn succeed(child: Child) -> (String, String) {
 #[test]
 fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
     let demo = Demo::up("1");
-    let content = binary(LARGE);
+    let content = binary(large_len());
     let (local, remote) = (write(&demo, "large", &content, 0o644), write(&demo, "there/large", b"old", 0o644));
     let put = start(&demo, &["put", &local, &remote, "--on", "h1"]);
-    assert!(freeze_server(&demo, &path(&demo, "demo/server/artifacts/parts")) < LARGE as u64);
+    assert!(freeze_server(&demo, &path(&demo, "demo/server/artifacts/parts")) < large_len() as u64);
     restart_server(&demo);
     let fetched = freeze_server(&demo, &path(&demo, "there"));
     assert_eq!(fs::read(&remote).unwrap(), b"old");
@@ -84,7 +86,8 @@ fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
 #[test]
 fn a_changing_file_is_noticed_and_a_cancelled_fetch_leaves_nothing() {
     let demo = Demo::up("1");
-    let (local, remote) = (write(&demo, "large", &binary(LARGE), 0o644), write(&demo, "there/large", b"old", 0o644));
+    let (local, remote) =
+        (write(&demo, "large", &binary(large_len()), 0o644), write(&demo, "there/large", b"old", 0o644));
     let add = start(&demo, &["artifact", "add", &local]);
     freeze_server(&demo, &path(&demo, "demo/server/artifacts/parts"));
     fs::File::options().append(true).open(&local).unwrap().write_all(b"more").unwrap();
@@ -103,7 +106,7 @@ fn a_changing_file_is_noticed_and_a_cancelled_fetch_leaves_nothing() {
 #[test]
 fn get_accepts_a_file_that_grows_but_not_one_that_is_rewritten() {
     let demo = Demo::up("1");
-    let content = binary(LARGE);
+    let content = binary(large_len());
     let remote = write(&demo, "there/large", &content, 0o644);
     for (job, is_rewritten) in [(1, false), (2, true)] {
         let get = start(&demo, &["get", &remote, &path(&demo, "got"), "--on", "h1"]);

@@ -3,12 +3,14 @@
 mod folders;
 mod interruptions;
 mod options;
+mod shared;
 
 use std::fs::{self, Permissions};
 use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::Path;
 
+use self::shared::SharedDemo;
 use crate::following::{finish, start};
 use crate::jobs::Demo;
 
@@ -101,7 +103,7 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
 
 #[test]
 fn a_job_file_copies_a_long_text_and_a_dry_run_compares_it() {
-    let demo = Demo::up("1");
+    let demo = SharedDemo::join();
     let text: String = (0..40_000).map(|number| format!("{number}\n")).collect();
     let remote = demo.0.write("old", &text.replace("\n777\n", "\nseven\n"));
     let local = write(&demo, "new", text.as_bytes(), 0o644);

@@ -5,12 +5,13 @@ use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 
+use super::shared::SharedDemo;
 use super::{binary, mode, names, path, write};
 use crate::jobs::Demo;
 
 #[test]
 fn a_folder_with_an_absolute_link_goes_there_and_back() {
-    let demo = Demo::up("1");
+    let demo = SharedDemo::join();
     let (local, remote, got) = (path(&demo, "nginx"), path(&demo, "etc/nginx"), path(&demo, "got"));
     let outside = write(&demo, "outside/site", b"mine", 0o644);
     let long = format!("nginx/{0}/{0}", "n".repeat(200));
@@ -45,7 +46,7 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
 
 #[test]
 fn a_file_keeps_its_name_in_a_folder_that_may_be_new() {
-    let demo = Demo::up("1");
+    let demo = SharedDemo::join();
     for (name, content) in [("text", b"text".to_vec()), ("binary", binary(10))] {
         let (local, remote) = (write(&demo, name, &content, 0o644), path(&demo, &format!("new-{name}/a/")));
         let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", "h1"], more].concat());
@@ -95,7 +96,7 @@ fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
 
 #[test]
 fn a_pattern_selects_files_on_each_host() {
-    let demo = Demo::up("1");
+    let demo = SharedDemo::join();
     for name in ["a.log", ".b.log", "c.txt", "d.log/in", "web/error.log", "db/error.log"] {
         write(&demo, &format!("log/{name}"), name.as_bytes(), 0o644);
     }

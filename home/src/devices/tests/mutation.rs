@@ -88,7 +88,8 @@ fn mutate(json: &mut Json, rng: &mut Rng) {
 fn mutated_messages_keep_the_invariants() {
     let (corpus, mut rng, mut home) = (corpus(), Rng::seed_from_u64(31), Home::default());
     let mut commands = 0;
-    for round in 0..6000 {
+    let rounds = test_support::size(3000, 6000);
+    for round in 0..rounds {
         let (topic, mut payload) = corpus[rng.random_range(0..corpus.len())].clone();
         (0..rng.random_range(0..5)).for_each(|_| mutate(&mut payload, &mut rng));
         let mut payload = bytes(&payload);
@@ -112,7 +113,7 @@ fn mutated_messages_keep_the_invariants() {
             assert_eq!(home.restart().ids(), home.ids());
         }
     }
-    assert!(commands > 1000, "{commands}");
+    assert!(commands > test_support::size(250, 1000), "{commands}");
     while let Some(device) = home.points.values().next().map(|seen| seen.description.device.clone()) {
         let mut changes = Vec::new();
         assert!(!home.devices.forget(&device, &mut changes).is_empty());

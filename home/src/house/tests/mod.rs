@@ -172,7 +172,7 @@ fn chaos(seed: u64) -> Vec<State> {
 
 #[test]
 fn crashes_repeats_and_clock_steps_never_publish_late_or_twice() {
-    let seeds = std::env::var("HOME_TEST_SEEDS").map_or(200, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("HOME_TEST_SEEDS").map_or(test_support::size(60, 200), |seeds| seeds.parse().unwrap());
     let states: Vec<_> = (0..seeds).flat_map(chaos).collect();
     for state in [State::Sent, State::Confirmed, State::Unconfirmed, State::Expired, State::Refused] {
         assert!(states.iter().filter(|&&other| other == state).count() >= 10, "few commands end as {state:?}");

@@ -5,6 +5,7 @@ use std::ops::Range;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use serde_json::json;
+use test_support::size;
 
 use super::household::{HOUR, Household, MINUTE, PLUGS, at, set, test};
 use crate::model::DAY;
@@ -113,11 +114,11 @@ impl Year {
         }
     }
 
-    /// Checks each time of the kettle. Returns how many were missed.
-    fn judge_times(&self) -> usize {
+    /// Checks each time of the kettle on the first days of the year. Returns how many were missed.
+    fn judge_times(&self, days: i64) -> usize {
         let kettle = self.home.published.iter().filter(|(_, plug, _)| plug == "kettle");
         let (mut sent, mut missed) = (Vec::from_iter(kettle.map(|(now, _, payload)| (now.wall, payload.as_str()))), 0);
-        for day in 0..365 {
+        for day in 0..days {
             let work = matches!(day % 7, 0 | 3).then_some((7 * HOUR, "OFF"));
             for (time, payload) in work.into_iter().chain([(150 * MINUTE, "ON")]) {
                 let winter = at("2027-01-01T00:00+01") + day * DAY + time;
@@ -144,10 +145,15 @@ impl Year {
 #[test]
 fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
     let seeds = std::env::var("HOME_TEST_SEEDS").map_or(1, |seeds| seeds.parse::<u64>().unwrap().div_ceil(200));
+
+    // The small size ends soon after the change to summer time.
+    let days = size(90, 365);
+    let last_noon = at("2027-01-01T12:00Z") + (days - 1) * DAY;
+
     for seed in 0..seeds {
         println!("seed {seed}");
         let mut year = Year::new(seed);
-        while year.home.now.wall < at("2027-12-31T12:00Z") {
+        while year.home.now.wall < last_noon {
             year.disturb();
             let (first, longest) = (year.home.published.len(), [500, 20_000, 8 * HOUR][year.random.random_range(0..3)]);
             let pause = year.random.random_range(0..longest);
@@ -155,10 +161,10 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
             year.judge_commands(first);
             (pause > SETTLE).then(|| year.judge_goals());
         }
-        let (missed, Year { home, goals, .. }) = (year.judge_times(), year);
+        let (missed, Year { home, goals, .. }) = (year.judge_times(days), year);
         let reported = home.notified.iter().filter(|(_, it)| it.text.starts_with("it missed")).count();
         assert!(home.published.len() <= home.commands.len(), "a command was published twice");
-        assert!(home.boots > 500 && goals > 2000, "{} starts, {goals} goals", home.boots);
+        assert!(home.boots > size(120, 500) && goals > size(480, 2000), "{} starts, {goals} goals", home.boots);
         assert!((1..100).contains(&missed) && reported > 0, "{missed} missed, {reported} reported");
     }
 }

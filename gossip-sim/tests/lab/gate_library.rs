@@ -1,0 +1,25 @@
+//! The gate as a library, with the shipped plan.
+
+use event_log::plan::Plan;
+use gossip_sim::gate::{Cell, compare, from_csv, measure, to_csv};
+
+const PLAN: &str = include_str!("../../../experiments/gate.toml");
+
+fn measured(fanout: &str) -> Vec<Cell> {
+    let losses = PLAN.split("[[setting]]\nname = \"outages\"").next().expect("a first part");
+    let text = losses.replace("sizes = [50, 150]", "sizes = [50]").replace("\"logarithmic\"", fanout);
+    let seeds = test_support::size(2, 4);
+
+    measure(&Plan::parse("gate.toml", &text).expect("a valid plan"), seeds, 2).expect("it runs")
+}
+
+#[test]
+fn the_same_settings_pass_and_a_smaller_fanout_fails_in_every_cell() {
+    let stored = measured("\"logarithmic\"");
+    let read = from_csv(&to_csv(&stored)).expect("a table");
+    assert_eq!(read, stored);
+    assert_eq!(compare(&read, &measured("\"logarithmic\"")), Vec::<String>::new());
+    let worse = compare(&read, &measured("2"));
+    let slower = worse.iter().filter(|text| text.contains("half know")).count();
+    assert_eq!(slower, stored.len(), "{worse:#?}");
+}
