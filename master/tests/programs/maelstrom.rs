@@ -164,7 +164,7 @@ fn a_foreign_node_is_named_in_the_manifest_and_refused_what_it_cannot_do() {
     let run = |plan: &str, version: &str| {
         let place = Place::new("for", plan);
         let script = place.folder.path().join("mine.sh");
-        let node = node_program().display();
+        let node = node_program().display().to_string();
         fs::write(&script, format!("#!/bin/sh\n[ $1 != --version ] || exec echo {version} 1\nexec {node} \"$@\"\n"))
             .unwrap();
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();

@@ -4,11 +4,12 @@
 //! and from an experiment on the same machine.
 
 mod application;
+mod collector;
 mod engines;
+mod experiment;
 mod maelstrom;
 mod network;
 mod standby;
-#[path = "../support/mod.rs"]
 mod support;
 mod sweeps;
 mod timelines;
@@ -17,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use event_log::read::Log;
@@ -57,31 +58,13 @@ fn turn_at_docker() -> MutexGuard<'static, ()> {
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns the agent's program beside the tested master. Builds it if `cargo test` built only this package.
-fn node_program() -> &'static Path {
-    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
-    PROGRAM.get_or_init(|| {
-        let path = Path::new(MASTER_PROGRAM).with_file_name("hearsay-node");
-        let target = Path::new(MASTER_PROGRAM).ancestors().nth(2).expect("programs are built below the target folder");
-        // An integration test of the agent needs its program. Building that test gives the packages the same
-        // features as `cargo test --workspace`, which has then built everything already. `generated` links crates
-        // that macros use too, without which Cargo would compile them and all their users again.
-        let mut build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        build.args(["test", "--no-run", "--workspace", "--test", "snapshot", "--test", "generated"]);
-        if path.parent().is_some_and(|folder| folder.ends_with("release")) {
-            build.arg("--release");
-        }
-        // Cargo gives these to a test. The build script of ring would take them for a change, and run again.
-        for (name, _) in std::env::vars_os() {
-            if ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
-                build.env_remove(name);
-            }
-        }
-        let status = build.current_dir(env!("CARGO_MANIFEST_DIR")).env("CARGO_TARGET_DIR", target).status();
-        assert!(status.expect("cargo runs").success(), "the agent could not be built");
-        assert!(path.is_file(), "there is no {}", path.display());
-        path
-    })
+/// Returns the agent's program beside the tested master.
+///
+/// It belongs to another package, so Cargo builds it only for `cargo test --workspace`.
+fn node_program() -> PathBuf {
+    let path = Path::new(MASTER_PROGRAM).with_file_name("hearsay-node");
+    assert!(path.is_file(), "there is no {}: build it with `cargo test --workspace --no-run`", path.display());
+    path
 }
 
 /// A folder for results with a plan in it, and a unique instance name.
@@ -109,7 +92,7 @@ impl Place {
     }
 
     fn master_without_backend(&self) -> Command {
-        self.master_with(node_program())
+        self.master_with(&node_program())
     }
 
     fn master_with(&self, node: &Path) -> Command {

@@ -1,7 +1,5 @@
 //! A member that the test runs itself, and an agent that it talks to.
 
-#![allow(dead_code, reason = "each test file uses a part")]
-
 use std::fs::File;
 use std::net::{SocketAddr, UdpSocket};
 use std::process::{Child, Command, Stdio};

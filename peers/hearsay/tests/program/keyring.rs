@@ -1,13 +1,11 @@
 //! Tests an agent whose file of keys changes while it runs. The test itself is the other member.
 
-mod played;
-
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use crate::played::{Agent, Member};
 use gossip_core::{Command, Input, Key, Keyring, Setup};
-use played::{Agent, Member};
 use rustix::process::Signal;
 
 fn key(id: u8) -> Key {

@@ -1,14 +1,12 @@
 //! Runs whole experiments with simulated nodes over real TCP, and checks orders, waiting and the log.
 
-mod support;
-
 use std::collections::BTreeSet;
 
+use crate::support::{self, Quirks, World, plan, run, told, warnings};
 use event_log::control::{Impairment, Order};
 use event_log::plan::node_name;
 use event_log::record::{MASTER, RecordBody};
 use master::experiment::conductor::ExperimentError;
-use support::{Quirks, World, plan, run, told, warnings};
 
 fn settled(log: &event_log::read::Log) -> Vec<(u32, u32, u32, Vec<String>)> {
     log.lines

@@ -1,8 +1,6 @@
 //! A cluster of simulated nodes in this process. They speak the control protocol over real TCP and accept the
 //! agent's command line, but their gossip is a table in memory. [`Quirks`] has their faults.
 
-#![allow(dead_code)] // Each test file uses a part of this module.
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -1,17 +1,16 @@
 //! Released snapshots, key files and flags still work, and no unreadable file is lost.
 
-mod played;
-#[path = "../../../released/support.rs"]
-mod released;
+#[path = "../../../../released/support.rs"]
+mod samples;
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
+use self::samples::{EARLY_LABS, assert_contains, run, unpack};
+use crate::played::{Agent, Member};
 use gossip_core::{Setup, Snapshot};
-use played::{Agent, Member};
-use released::{EARLY_LABS, assert_contains, run, unpack};
 use rustix::process::Signal;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_hearsay-node");
@@ -44,8 +43,8 @@ fn join(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: SocketAddr) -
 
 #[test]
 fn flags_are_still_offered() {
-    released::assert_surface(PROGRAM, &[]);
-    released::assert_surface(DEPRECATED, &[]);
+    samples::assert_surface(PROGRAM, &[]);
+    samples::assert_surface(DEPRECATED, &[]);
 }
 
 #[test]
@@ -76,7 +75,7 @@ fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
 #[test]
 fn each_unusable_snapshot_or_recording_is_set_aside() {
     let folder = tempfile::tempdir().unwrap();
-    let other_address = fs::read(released::root().join("5318529/lab/node/snapshot")).unwrap();
+    let other_address = fs::read(samples::root().join("5318529/lab/node/snapshot")).unwrap();
     let contents =
         [&b"hsinputs\x02\0 garbage"[..], b"hsnp\x09 of a later release", &other_address[..30], &other_address];
     let arguments = format!("--bind {} --join {} --data . --record inputs", address(11), address(12));

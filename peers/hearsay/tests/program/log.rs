@@ -1,14 +1,12 @@
 //! Tests that forged members do not fill the log of an agent. The test itself forges them, as a member.
 
-mod played;
-
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Instant;
 
+use crate::played::{Agent, Member};
 use gossip_core::wire::{Encoder, Item, Message, Sender, Update};
 use gossip_core::{Bytes, Claim, ClusterTag, Command, Input, MemberState, Setup};
-use played::{Agent, Member};
 
 /// Makes a datagram about members that do not exist, from 10.0.0.0 plus `first` on. Returns their number as well.
 fn forge(first: u32) -> (Vec<u8>, u32) {

@@ -1,13 +1,11 @@
 //! Tests that a killed agent returns to the cluster from its snapshot. The test itself is the other member.
 
-mod played;
-
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
+use crate::played::{Agent, Member};
 use gossip_core::{MemberState, Node, Setup, Snapshot};
-use played::{Agent, Member};
 use rustix::process::Signal;
 
 fn state(node: &Node<SocketAddr>, of: SocketAddr) -> Option<(MemberState, u32)> {

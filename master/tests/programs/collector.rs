@@ -1,7 +1,5 @@
 //! Tests the collector with peers that violate the protocol, over real TCP.
 
-mod support;
-
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -12,6 +10,8 @@ use event_log::{SCHEMA, Version};
 use master::collector::{Collector, Link, Notice, Roster};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
+
+use crate::support;
 
 const LIMIT: Duration = Duration::from_secs(10);
 

@@ -1,7 +1,5 @@
 //! Tests that an agent with a token obeys only a master that knows the token. The test itself is the master.
 
-mod played;
-
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
@@ -37,7 +35,7 @@ fn an_agent_with_a_token_obeys_only_a_master_that_knows_it() {
     let bind = format!("127.81.{}.1:7400", std::process::id() % 251);
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearsay-node"));
     command.args(["--bind", &bind, "--master", &listener.local_addr().unwrap().to_string(), "--orphan-timeout", "2s"]);
-    let mut agent = played::Agent(command.env(VARIABLE, token.secret()).stdin(Stdio::null()).spawn().unwrap());
+    let mut agent = crate::played::Agent(command.env(VARIABLE, token.secret()).stdin(Stdio::null()).spawn().unwrap());
 
     let mut silent = accept(&listener);
     order(&mut silent, &Order::Welcome);

@@ -1,20 +1,18 @@
 //! Tests an application beside an agent. It is a shell script, and the test itself calls the API.
 
-mod played;
-
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
-use played::Agent;
+use crate::played::Agent;
 use test_support::http::Request;
 use test_support::until;
 
 /// Starts an agent with this script in `folder`, and its output in the file `log` there.
 fn start(number: u8, folder: &Path, script: &str) -> Agent {
-    let ip = Ipv4Addr::new(127, 83, (std::process::id() % 251) as u8, number);
+    let ip = Ipv4Addr::new(127, 84, (std::process::id() % 251) as u8, number);
     Agent::start(SocketAddr::from((ip, 7400)), None, |command| {
         command.env("HEARSAY_LOG", "info").env("TMPDIR", folder).current_dir(folder);
         command.stderr(File::create(folder.join("log")).unwrap()).args(["--", "sh", "-c", script]);
@@ -93,7 +91,7 @@ fn a_node_ends_with_the_reason_if_its_application_fails_and_goes_on_if_that_has_
     assert_eq!(agent.0.try_wait().unwrap(), None);
     drop(agent);
 
-    let mut agent = Agent::start("127.83.0.4:7400".parse().unwrap(), None, |command| {
+    let mut agent = Agent::start("127.84.0.4:7400".parse().unwrap(), None, |command| {
         command.stderr(File::create(folder.path().join("log")).unwrap()).args(["--", "no-such-program"]);
     });
     assert_eq!(agent.0.wait().unwrap().code(), Some(1));
