@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # `hearsay update --apt` on three containers with systemd.
-# If HEARSAY_RELEASED names the program of the release a4a1164, the parts `released` and `own` begin with that agent.
+# If HEARSAY_RELEASED names the program of a release, the parts `released` and `own` begin with that agent.
+# HEARSAY_RELEASED_LACKS_PATCHES=1 says that it is older than 0.1.3.
 # programs: hearsay
 # needs: docker apt:jq apt:strip=binutils apt:busybox=busybox-static apt:apt-ftparchive=apt-utils
 # minutes: 6
