@@ -372,8 +372,8 @@ mod tests {
         assert_eq!(chi_square(&[1.0], &[]), None);
     }
 
-    /// Compares runs of the model with the model itself: p is uniform, so about 10 of 200 are at most 0.05 (four
-    /// standard deviations are 12; for 40 runs, 2 and 6). Runs of another model are detected.
+    /// Compares runs of the model with the model itself: p is uniform, so about one in twenty is at most 0.05. The
+    /// limit on their number is four standard deviations above that. Runs of another model are detected.
     #[test]
     fn runs_of_the_model_fit_it_and_runs_of_another_do_not() {
         let model = Model::plain(100.0, 1);

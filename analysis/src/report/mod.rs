@@ -101,9 +101,9 @@ impl Table {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Options {
-    /// Whether the files of the figures have titles.
+    /// Shows or omits the title in each figure's file.
     pub titles: Titles,
-    /// Whether the CSV files escape names that a spreadsheet would take for formulas.
+    /// Escapes names that a spreadsheet would take for formulas in the CSV files, or writes them as they are.
     pub names: Names,
 }
 

@@ -194,9 +194,8 @@ pub fn growth(fanout: u32, loss: f64, latency: f64) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    use test_support::size;
-
     use netem::spec::{Direction, Span};
+    use test_support::size;
 
     use super::*;
     use crate::stats::{median, rng};

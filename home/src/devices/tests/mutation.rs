@@ -113,7 +113,7 @@ fn mutated_messages_keep_the_invariants() {
             assert_eq!(home.restart().ids(), home.ids());
         }
     }
-    assert!(commands > test_support::size(250, 1000), "{commands}");
+    assert!(commands > test_support::size(500, 1000), "{commands}");
     while let Some(device) = home.points.values().next().map(|seen| seen.description.device.clone()) {
         let mut changes = Vec::new();
         assert!(!home.devices.forget(&device, &mut changes).is_empty());

@@ -161,7 +161,9 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
             year.judge_commands(first);
             (pause > SETTLE).then(|| year.judge_goals());
         }
-        let (missed, Year { home, goals, .. }) = (year.judge_times(days), year);
+
+        let missed = year.judge_times(days);
+        let Year { home, goals, .. } = year;
         let reported = home.notified.iter().filter(|(_, it)| it.text.starts_with("it missed")).count();
         assert!(home.published.len() <= home.commands.len(), "a command was published twice");
         assert!(home.boots > size(120, 500) && goals > size(480, 2000), "{} starts, {goals} goals", home.boots);
