@@ -48,12 +48,11 @@ fn an_application_runs_in_its_image() {
     if !require(&[need::INTERFACES, need::DOCKER_ENGINE, need::CURL]) {
         return;
     }
-    let _turn = turn_at_docker();
     let image = format!("hearsay-application:t{}", std::process::id());
     let place = place("img", &format!("image = \"{image}\""));
+    let _images = ImageGuard::new(&place, &[&image]);
     import_image(&image, "curl");
     let output = place.master("auto").output().unwrap();
-    remove_images(&place, &[&image]);
     assert!(output.status.success() && text(&output).contains("backend: docker"), "{}", text(&output));
     assert_outages(&place.log());
 }

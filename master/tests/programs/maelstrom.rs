@@ -141,7 +141,6 @@ fn a_program_runs_in_its_image_behind_the_reflector_with_a_file_of_edges() {
     if !require(&[need::INTERFACES, need::DOCKER_ENGINE]) {
         return;
     }
-    let _turn = turn_at_docker();
     let image = format!("hearsay-program:t{}", std::process::id());
     let head =
         format!("program = [\"sh\", \"node.sh\"]\ntopology = \"edges.csv\"\nimage = {image:?}\nplace = \"network\"");
@@ -149,9 +148,9 @@ fn a_program_runs_in_its_image_behind_the_reflector_with_a_file_of_edges() {
     let place = place("pim", &head, 2, fault);
     fs::write(place.folder.path().join("node.sh"), SHELL_NODE).unwrap();
     fs::write(place.folder.path().join("edges.csv"), "\u{feff}from;to\r\n1;2\r\n").unwrap();
+    let _images = ImageGuard::new(&place, &[&image]);
     import_image(&image, "tr");
     let output = place.master("auto").output().unwrap();
-    remove_images(&place, &[&image]);
     assert!(output.status.success() && text(&output).contains("backend: docker"), "{}", text(&output));
     assert_complete(&place.log(), &[2], 8);
     assert_eq!(counted(&place.log(), "bandwidth_passed").iter().sum::<u64>(), 8);

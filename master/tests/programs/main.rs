@@ -7,6 +7,7 @@ mod application;
 mod collector;
 mod engines;
 mod experiment;
+mod images;
 mod maelstrom;
 mod network;
 mod standby;
@@ -18,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use event_log::read::Log;
@@ -27,6 +28,8 @@ use gossip_core::recording::Reader;
 use gossip_sim::inputs::recordings;
 use gossip_sim::inputs::replay::{End, play};
 use test_support::{need, require, within};
+
+use crate::images::{ImageGuard, import_image};
 
 const MASTER_PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-master");
 
@@ -51,12 +54,6 @@ const LOSSY_PLAN: &str = "name = \"lossy\"\n[cluster]\nsizes = [8]\n[protocol]\n
                           [[setting]]\nname = \"crash\"\n[[setting.fault]]\nloss = { probability = 0.2 }\n\
                           [[setting.fault]]\ncrash = {}\nnodes = { named = [\"n004\"] }\nat = \"1s\"\n\
                           [[setting]]\nname = \"loss\"\n[[setting.fault]]\nloss = { probability = 0.2 }\n";
-
-/// The images of all instances share their layers, so one test must not remove them while another builds.
-fn turn_at_docker() -> MutexGuard<'static, ()> {
-    static TURN: Mutex<()> = Mutex::new(());
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Returns the agent's program beside the tested master.
 ///
@@ -165,19 +162,6 @@ fn succeed(command: &mut Command) -> String {
 fn refuse(command: &mut Command, words: &str) {
     let output = command.output().expect("it starts");
     assert!(!output.status.success() && text(&output).contains(words), "{words}: {}", text(&output));
-}
-
-/// Makes an image of this machine's shell and one more program.
-fn import_image(image: &str, program: &str) {
-    let import = "set -- /bin/sh $(command -v $1); { echo $@; ldd $@ | grep -o '/[^ :]* '; } | tr ' ' '\\n' | \
-                  sort -u | grep . | tar --create --dereference --files-from - | docker import - \"$0\"";
-    succeed(Command::new("sh").args(["-c", import, image, program]));
-}
-
-/// Removes the images of an instance, and these others.
-fn remove_images(place: &Place, others: &[&str]) {
-    let own = ["node", "master"].map(|kind| format!("hearsay-{kind}:{}", place.instance));
-    succeed(Command::new("docker").args(["image", "rm", "--force"]).args(own).args(others));
 }
 
 fn text(output: &Output) -> String {
@@ -344,8 +328,8 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
     if !require(&[need::INTERFACES, need::DOCKER_ENGINE]) {
         return;
     }
-    let _turn = turn_at_docker();
     let place = Place::new("dk", PLAN);
+    let _images = ImageGuard::new(&place, &[]);
     let output = place.master("docker").arg("--record-inputs").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
     assert_complete(&place.log(), &[3, 5], 3);
@@ -374,5 +358,4 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
     assert!(removed.contains("1 master container, 4 node containers, 1 network"), "{removed}");
     assert_eq!(long.clean(), "removed: nothing\n");
     assert!(!long.log().lines.is_empty());
-    remove_images(&place, &[]);
 }

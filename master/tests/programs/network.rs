@@ -34,8 +34,7 @@ fn counts(log: &Log, prefix: &str) -> Vec<FaultCounts> {
     each.collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
-fn the_network_carries_out_all_faults(backend: &str) -> Place {
-    let place = Place::new(&backend[..2], PLAN);
+fn the_network_carries_out_all_faults(place: &Place, backend: &str) {
     succeed(place.master(backend).args(["--place", "network"]));
     let log = place.log();
     let network = counts(&log, "network/");
@@ -63,7 +62,6 @@ fn the_network_carries_out_all_faults(backend: &str) -> Place {
     assert!(has(MASTER, &|what| *what == RecordBody::NodeKilled { name: "n003".to_owned() }));
     assert!(has("n004", &|what| matches!(what, RecordBody::MemberChanged { state: MemberState::Dead, .. })));
     assert_eq!(place.clean(), "removed: nothing\n");
-    place
 }
 
 #[test]
@@ -71,7 +69,7 @@ fn between_namespaces() {
     if !require(&[need::INTERFACES, need::MOUNTS]) {
         return;
     }
-    the_network_carries_out_all_faults("netns");
+    the_network_carries_out_all_faults(&Place::new("ne", PLAN), "netns");
 }
 
 #[test]
@@ -79,8 +77,9 @@ fn between_containers() {
     if !require(&[need::INTERFACES, need::DOCKER_ENGINE]) {
         return;
     }
-    let _turn = turn_at_docker();
-    remove_images(&the_network_carries_out_all_faults("docker"), &[]);
+    let place = Place::new("do", PLAN);
+    let _images = ImageGuard::new(&place, &[]);
+    the_network_carries_out_all_faults(&place, "docker");
 }
 
 #[test]
