@@ -211,7 +211,14 @@ impl Demo {
                 // A daemon may have overwritten its environment, but is still in the group of its supervisor.
                 let _ = (kill_process_group(pid, Signal::KILL), kill_process(pid, Signal::KILL));
             }
-            sleep(LOOK * 10).await;
+
+            // Most processes end at once. A slow one gets some time before its next signal.
+            for _ in 0..10 {
+                sleep(LOOK).await;
+                if self.running().map_err(Error::failed)?.is_empty() {
+                    break;
+                }
+            }
         }
         // Only delete what is recognisably a demo and its login.
         let has_login = self.owns_login()?;
