@@ -12,6 +12,9 @@ build() (
     mkdir -p "$1/source" "$1/api"
     cd "$1/source"
     tar -xm
+    # With the same profiles, all versions share the builds of their dependencies. The profiles end the manifest.
+    sed -i '/^\[profile/,$d' Cargo.toml
+    sed -n '/^\[profile/,$p' "$repository/Cargo.toml" >>Cargo.toml
     programs=(hearsay)
     [ ! -d home ] || programs+=(hearsay-home)
     cargo build --locked --quiet --workspace "${programs[@]/#/--bin=}"

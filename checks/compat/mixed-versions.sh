@@ -186,6 +186,15 @@ namesakes() {
     prints "$addressed_runs" grep -vx all old.runs new.runs
 }
 
+# unconfirmed_state: starts an old agent, and gives it state after the death of its only peer.
+unconfirmed_state() {
+    agent old old 1
+    agent new new 2 --join "$network.1:7400"
+    sees old old new state alive
+    kill -KILL "${pids[new]}"
+    old --api old.sock state set position 8
+}
+
 # key_change: an old member stops a change of the keys before any file is written.
 key_change() {
     cp "$work/keyring" keyring
@@ -450,6 +459,16 @@ done
 if is_0_1_1; then
     scenario "key change with an old member"
     key_change
+else
+    scenario "an option lets an old agent leave with state that nobody confirms"
+    unconfirmed_state
+    new --api old.sock leave --allow-unconfirmed-state
+    reap old
+fi
+if ! is_before_0_1_3; then
+    scenario "without the option, that leave fails"
+    unconfirmed_state
+    refuses 'no member confirmed its last state' new --api old.sock leave
 fi
 scenario "a query to one of two members with one name"
 namesakes

@@ -18,6 +18,6 @@ is_before() { ! printf '%s\n' "$2" "${release_numbers[$1]}" | sort --version-sor
 
 # All versions are built in one folder, so that they share their dependencies. Cargo tells them apart only by
 # modification times, so each is unpacked with new ones (tar -m) right before its build.
-export CARGO_TARGET_DIR=$target/compat CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0
+export CARGO_TARGET_DIR=$target/compat CARGO_INCREMENTAL=0
 # Only rustdoc's JSON needs this, but each change of it rebuilds all procedural macros and their users.
 export RUSTC_BOOTSTRAP=1
