@@ -3,10 +3,11 @@
 #
 #   experiments/run.sh [PLAN] [--backend auto|docker|netns|local|sim] [--out DIR] [--page [--port N]]
 #                      [--place node|network] [--resume FOLDER] [--part I/N] [--seed N] [--record-inputs]
-#                      [--plain-names]
+#                      [--plain-names] [--bin DIR]
 #
 # PLAN is a file or the name of one in experiments/plans (default: overview). --page shows the run in a browser.
 # --plain-names writes names such as +retries into the CSV files without an apostrophe before them.
+# --bin takes the programs from a folder, instead of building them.
 # Further options are those of `gossip-master run` or `gossip-sim run`. The exit code is 0 if the result is complete.
 set -euo pipefail
 
@@ -20,13 +21,15 @@ options=()
 resume=''
 part=''
 page=''
+# The folder of programs that are built already.
+bin=''
 # Set if the simulator cannot stand for the nodes.
 is_foreign=${HEARSAY_NODE:-}
 page_options=()
 analysis_options=()
 instance=()
 
-usage() { sed -n '2,10s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; }
+usage() { sed -n '2,11s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; }
 # Ignores errors, so that a closed terminal does not end the run.
 say() { printf '%s\n' "$*" >&2 || true; }
 fail() {
@@ -43,11 +46,12 @@ while [ $# -gt 0 ]; do
         --plain-names) analysis_options=("$1") ;;
         --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}"; continue ;;
         --backend | --out | --seed | --threads | --instance | --subnet | --parent | --node-binary | --place | \
-            --resume | --part | --port | --await-timeout | --token-file)
+            --resume | --part | --port | --await-timeout | --token-file | --bin)
             [ $# -ge 2 ] || fail "$1 needs a value"
             case $1 in
                 --backend) backend=$2 ;;
                 --out) out=$2 ;;
+                --bin) bin=$2 ;;
                 --instance) instance=("$1" "$2") ;;
                 --port) page_options=("$1" "$2") ;;
                 --resume) resume=$2; options+=("$1" "$2") ;;
@@ -100,41 +104,75 @@ need() {
     fi
 }
 
-[ -n "${HOME:-}" ] && [ -d "$HOME/.cargo/bin" ] && PATH=$PATH:$HOME/.cargo/bin
-if ! command -v cargo >/dev/null; then
-    # The cargo package of a distribution is often too old. rustup installs a current one.
-    if apt-cache show rustup >/dev/null 2>&1; then
-        need 'Rust (cargo)' rustup
-        rustup default stable >&2
-    else
-        fail 'Rust (cargo) is missing: install it with rustup, https://rustup.rs'
-    fi
-fi
-command -v cc >/dev/null || need 'a C compiler, which Rust links with,' gcc libc6-dev
 case $backend in
     docker | netns) command -v ip >/dev/null || need 'the command ip' iproute2 ;;
 esac
 
 # ---- build ----
 
-bin=${CARGO_TARGET_DIR:-$root/target}/release
-say 'building the programs, which takes some minutes the first time …'
-cargo build --manifest-path "$root/Cargo.toml" --release >&2 || fail 'the build failed: see above'
-# Only an application needs the agent's API. The other programs do not depend on it.
+need_rust() {
+    [ -n "${HOME:-}" ] && [ -d "$HOME/.cargo/bin" ] && PATH=$PATH:$HOME/.cargo/bin
+    if ! command -v cargo >/dev/null; then
+        # The cargo package of a distribution is often too old. rustup installs a current one.
+        if apt-cache show rustup >/dev/null 2>&1; then
+            need 'Rust (cargo)' rustup
+            rustup default stable >&2
+        else
+            fail 'Rust (cargo) is missing: install it with rustup, https://rustup.rs'
+        fi
+    fi
+    command -v cc >/dev/null || need 'a C compiler, which Rust links with,' gcc libc6-dev
+}
+
+build_programs() {
+    say 'building the programs, which takes some minutes the first time …'
+    cargo build --manifest-path "$root/Cargo.toml" --release >&2 || fail 'the build failed: see above'
+
+    # Only an application needs the agent's API. The other programs do not depend on it.
+    if [ -n "$has_application" ]; then
+        cargo build --manifest-path "$root/Cargo.toml" --release -p hearsay-node --features application >&2 ||
+            fail 'the build of the API for applications failed: see above'
+        # The next build without the API replaces the program, perhaps while this run still starts nodes.
+        cp -- "$bin/hearsay-node" "$bin/.hearsay-node-$$"
+        mv -- "$bin/.hearsay-node-$$" "$bin/hearsay-node-application"
+    fi
+
+    if [ -n "$page" ]; then
+        # With the other programs selected, the crates that they share with the page keep their features.
+        cargo build --manifest-path "$root/Cargo.toml" --release -p gossip-page -p gossip-sim -p master -p analysis \
+            -p hearsay-node >&2 ||
+            fail 'the build of the page failed: see above'
+    fi
+}
+
+# Ends before the experiment if a program is missing, since some are needed only for its report.
+check_built_programs() {
+    local name names=(gossip-sim gossip-analysis)
+    [ "$backend" = sim ] || names+=(gossip-master)
+    [ -z "$page" ] || names+=(gossip-page)
+
+    for name in "${names[@]}"; do
+        [ -x "$bin/$name" ] || fail "--bin $bin: the folder has no program $name. Without --bin, it is built"
+    done
+}
+
+has_application=''
 if grep -Eq '^[^#=]*application"?[[:space:]]*=' "$plan"; then
+    has_application=yes
     is_foreign=yes
-    cargo build --manifest-path "$root/Cargo.toml" --release -p hearsay-node --features application >&2 ||
-        fail 'the build of the API for applications failed: see above'
-    # The next build without the API replaces the program, perhaps while this run still starts nodes.
-    cp -- "$bin/hearsay-node" "$bin/.hearsay-node-$$"
-    mv -- "$bin/.hearsay-node-$$" "$bin/hearsay-node-application"
-    export HEARSAY_NODE=${HEARSAY_NODE:-$bin/hearsay-node-application}
 fi
-if [ -n "$page" ]; then
-    # With the other programs selected, the crates that they share with the page keep their features.
-    cargo build --manifest-path "$root/Cargo.toml" --release -p gossip-page -p gossip-sim -p master -p analysis \
-        -p hearsay-node >&2 ||
-        fail 'the build of the page failed: see above'
+
+if [ -n "$bin" ]; then
+    check_built_programs
+    bin=$(readlink -f -- "$bin")
+else
+    bin=${CARGO_TARGET_DIR:-$root/target}/release
+    need_rust
+    build_programs
+fi
+
+if [ -n "$has_application" ] && [ -x "$bin/hearsay-node-application" ]; then
+    export HEARSAY_NODE=${HEARSAY_NODE:-$bin/hearsay-node-application}
 fi
 
 # ---- run ----

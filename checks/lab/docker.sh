@@ -8,4 +8,4 @@
 # shellcheck source=checks/lib/experiment.sh
 . "$repository/checks/lib/experiment.sh"
 
-experiment docker
+experiment docker "$1"

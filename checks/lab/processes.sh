@@ -7,4 +7,4 @@
 # shellcheck source=checks/lib/experiment.sh
 . "$repository/checks/lib/experiment.sh"
 
-experiment local
+experiment local "$1"

@@ -7,5 +7,5 @@
 # shellcheck source=checks/lib/experiment.sh
 . "$repository/checks/lib/experiment.sh"
 
-experiment sim
+experiment sim "$1"
 "$1/gossip-sim" rerun "$work/results/latest" --threads 1
