@@ -81,8 +81,9 @@ fn the_old_files_come_back_if_the_runner_dies_during_the_check() {
 #[test]
 fn a_private_file_that_replaces_a_public_one_draws_a_warning() {
     let demo = SharedDemo::join();
+    let host = demo.host.as_str();
     write(&demo, "new/key", b"2", 0o600);
     write(&demo, "app/key", b"1", 0o644);
-    let put = demo.print(&["put", &path(&demo, "new"), &path(&demo, "app"), "--on", "h1"]);
+    let put = demo.print(&["put", &path(&demo, "new"), &path(&demo, "app"), "--on", host]);
     assert!(put.contains("warning: key is private (mode 600)"), "{put}");
 }

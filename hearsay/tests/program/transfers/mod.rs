@@ -104,14 +104,16 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
 #[test]
 fn a_job_file_copies_a_long_text_and_a_dry_run_compares_it() {
     let demo = SharedDemo::join();
+    let host = demo.host.as_str();
     let text: String = (0..40_000).map(|number| format!("{number}\n")).collect();
     let remote = demo.0.write("old", &text.replace("\n777\n", "\nseven\n"));
     let local = write(&demo, "new", text.as_bytes(), 0o644);
-    assert!(demo.print(&["put", &local, &remote, "--on", "h1", "--dry-run"]).contains("\nh1  -seven\nh1  +777\n"));
+    let change = demo.print(&["put", &local, &remote, "--on", host, "--dry-run"]);
+    assert!(change.contains(&format!("\n{host}  -seven\n{host}  +777\n")), "{change}");
     let owner = fs::metadata(&remote).unwrap().uid();
-    let stage = format!("[[stage]]\non = 'h1'\nfile = {{ from = 'new', to = '{remote}', owner = '{owner}' }}\n");
+    let stage = format!("[[stage]]\non = '{host}'\nfile = {{ from = 'new', to = '{remote}', owner = '{owner}' }}\n");
     let out = demo.print(&["job", "submit", &demo.0.write("job.toml", &stage.repeat(2))]);
-    assert!(out.contains(&format!("stage 2 of 2: put {remote}\nh1  unchanged")), "{out}");
+    assert!(out.contains(&format!("stage 2 of 2: put {remote}\n{host}  unchanged")), "{out}");
     assert_eq!(fs::read_to_string(remote).unwrap(), text);
 }
 

@@ -12,12 +12,13 @@ use crate::jobs::Demo;
 #[test]
 fn a_folder_with_an_absolute_link_goes_there_and_back() {
     let demo = SharedDemo::join();
+    let host = demo.host.as_str();
     let (local, remote, got) = (path(&demo, "nginx"), path(&demo, "etc/nginx"), path(&demo, "got"));
     let outside = write(&demo, "outside/site", b"mine", 0o644);
     let long = format!("nginx/{0}/{0}", "n".repeat(200));
     write(&demo, &long, &binary(2_000_000), 0o600);
     symlink(&outside, format!("{local}/default")).unwrap();
-    let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", "h1"], more].concat());
+    let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", host], more].concat());
     assert!(put(&[]).error.contains("allow that with --outside-links"));
     assert!(put(&["--outside-links"]).out.contains("or add --parents"));
     assert!(put(&["--outside-links", "--parents", "--dry-run"]).out.contains("would change (new folder, 3 new"));
@@ -26,36 +27,40 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
     assert_eq!((put(&["--outside-links", "--parents"]).code, mode(path(&demo, "etc"))), (Some(0), 0o755));
 
     let _socket = UnixListener::bind(format!("{remote}/socket")).unwrap();
-    let get = |more: &[&str]| demo.run(&[&["get", "-r", &format!("{remote}/"), &got, "--on", "h1"], more].concat());
+    let get = |more: &[&str]| demo.run(&[&["get", "-r", &format!("{remote}/"), &got, "--on", host], more].concat());
     let refused = get(&[]);
     assert!(refused.code == Some(1) && refused.out.contains("nginx/default: it is a link to"), "{refused:?}");
-    assert_eq!(names(format!("{got}/h1")), [""; 0]);
+    assert_eq!(names(format!("{got}/{host}")), [""; 0]);
     let ended = get(&["--outside-links"]);
-    assert!(ended.out.contains("/h1/nginx  2 files, ") && ended.error.contains("socket: it is a socket"), "{ended:?}");
-    assert_eq!(fs::read_link(format!("{got}/h1/nginx/default")).unwrap(), Path::new(&outside));
-    assert!(fs::read(format!("{got}/h1/{long}")).unwrap() == binary(2_000_000));
-    assert_eq!(mode(format!("{got}/h1/{long}")), 0o600);
+    assert!(
+        ended.out.contains(&format!("/{host}/nginx  2 files, ")) && ended.error.contains("socket: it is a socket"),
+        "{ended:?}"
+    );
+    assert_eq!(fs::read_link(format!("{got}/{host}/nginx/default")).unwrap(), Path::new(&outside));
+    assert!(fs::read(format!("{got}/{host}/{long}")).unwrap() == binary(2_000_000));
+    assert_eq!(mode(format!("{got}/{host}/{long}")), 0o600);
 
     // The second copy replaces the link of the first, and does not write through it.
     fs::remove_file(format!("{remote}/default")).unwrap();
     write(&demo, "etc/nginx/default", b"theirs", 0o644);
     assert_eq!(get(&["--exclude", "/socket"]).error, "");
-    assert_eq!(fs::read(format!("{got}/h1/nginx/default")).unwrap(), b"theirs");
+    assert_eq!(fs::read(format!("{got}/{host}/nginx/default")).unwrap(), b"theirs");
     assert_eq!(fs::read(outside).unwrap(), b"mine");
 }
 
 #[test]
 fn a_file_keeps_its_name_in_a_folder_that_may_be_new() {
     let demo = SharedDemo::join();
+    let host = demo.host.as_str();
     for (name, content) in [("text", b"text".to_vec()), ("binary", binary(10))] {
         let (local, remote) = (write(&demo, name, &content, 0o644), path(&demo, &format!("new-{name}/a/")));
-        let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", "h1"], more].concat());
+        let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", host], more].concat());
         assert!(put(&["--parents", "--dry-run"]).out.contains(&format!("create  {remote}\n")));
         assert!(put(&[]).out.contains("there is no folder"));
         assert_eq!(put(&["--parents", "--delete"]).code, Some(2));
         assert_eq!((put(&["--parents"]).code, fs::read(format!("{remote}{name}")).unwrap()), (Some(0), content));
     }
-    assert!(demo.run(&["put", "-", &path(&demo, "new-text/"), "--on", "h1"]).error.contains("has no name"));
+    assert!(demo.run(&["put", "-", &path(&demo, "new-text/"), "--on", host]).error.contains("has no name"));
 }
 
 #[test]
@@ -97,18 +102,19 @@ fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
 #[test]
 fn a_pattern_selects_files_on_each_host() {
     let demo = SharedDemo::join();
+    let host = demo.host.as_str();
     for name in ["a.log", ".b.log", "c.txt", "d.log/in", "web/error.log", "db/error.log"] {
         write(&demo, &format!("log/{name}"), name.as_bytes(), 0o644);
     }
     let get = |pattern: &str, to: &str, more: &[&str]| {
-        let ended = demo.run(&[&["get", &path(&demo, pattern), &path(&demo, to), "--on", "h1"], more].concat());
-        (names(path(&demo, &format!("{to}/h1"))).join(" "), ended.out + &ended.error)
+        let ended = demo.run(&[&["get", &path(&demo, pattern), &path(&demo, to), "--on", host], more].concat());
+        (names(path(&demo, &format!("{to}/{host}"))).join(" "), ended.out + &ended.error)
     };
     assert!(get("log/*.log", "0", &[]).1.contains("add --glob"));
     let (saved, printed) = get("log/*.log", "1", &["--glob"]);
     assert!(saved == "a.log" && printed.contains("d.log: a folder needs --recursive"), "{printed}");
     assert_eq!(get("log/*.log", "2", &["--glob", "-r"]).0, "a.log d.log");
     assert_eq!(get("log/*/error.log", "3", &["--glob", "--exclude", "db"]).0, "web");
-    assert_eq!(fs::read(path(&demo, "3/h1/web/error.log")).unwrap(), b"web/error.log");
+    assert_eq!(fs::read(path(&demo, &format!("3/{host}/web/error.log"))).unwrap(), b"web/error.log");
     assert!(get("log/*.none", "4", &["--glob"]).1.contains("no file matches"));
 }

@@ -7,28 +7,40 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use crate::jobs::Demo;
 use crate::support::Place;
 
-/// A test's own folder, with a login to a demo of one host that other tests use at the same time.
+/// A test's own folder and host, with a login to a demo that other tests use at the same time.
 ///
 /// Such a test must not stop or configure the demo, nor depend on the numbers of jobs or on the list of artifacts.
 pub(super) struct SharedDemo {
+    /// The name of the test's host. On a common host, its jobs would wait for those of other tests, and say so.
+    pub(super) host: String,
     own_folder: Demo,
     /// The demo ends with the last test that holds it, because a static value would never be dropped.
     _running: Arc<Demo>,
 }
 
-impl SharedDemo {
-    /// Joins the demo that runs, or starts one.
-    pub(super) fn join() -> Self {
-        static RUNNING: Mutex<Weak<Demo>> = Mutex::new(Weak::new());
+struct RunningDemo {
+    demo: Weak<Demo>,
+    host_count: u32,
+}
 
-        let mut slot = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
-        let running = slot.upgrade().unwrap_or_else(|| Arc::new(Demo::up("1")));
-        *slot = Arc::downgrade(&running);
+impl SharedDemo {
+    /// Adds a host to the demo that runs, or starts a demo.
+    pub(super) fn join() -> Self {
+        static RUNNING: Mutex<RunningDemo> = Mutex::new(RunningDemo { demo: Weak::new(), host_count: 0 });
+        let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+
+        let demo = running.demo.upgrade().unwrap_or_else(|| {
+            running.host_count = 0;
+            Arc::new(Demo(Place::new(0)))
+        });
+        running.demo = Arc::downgrade(&demo);
+        running.host_count += 1;
+        demo.print(&["demo", "up", &running.host_count.to_string()]);
 
         let place = Place::new(0);
-        fs::copy(running.0.path("login.toml"), place.path("login.toml")).unwrap();
+        fs::copy(demo.0.path("login.toml"), place.path("login.toml")).unwrap();
 
-        Self { own_folder: Demo(place), _running: running }
+        Self { host: format!("h{}", running.host_count), own_folder: Demo(place), _running: demo }
     }
 }
 

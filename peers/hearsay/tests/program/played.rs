@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use gossip_core::{Config, Input, Node, Setup};
 use rustix::process::{Pid, Signal, kill_process};
-use test_support::TIMEOUT;
+use test_support::{TIMEOUT, until_seen};
 
 pub(crate) struct Member {
     pub(crate) node: Node<SocketAddr>,
@@ -17,7 +17,8 @@ pub(crate) struct Member {
 
 impl Member {
     pub(crate) fn new(setup: &Setup<'_, SocketAddr>) -> Self {
-        let socket = UdpSocket::bind(setup.local).unwrap();
+        // While another test starts a process, that process has a copy of the socket of an earlier member.
+        let socket = until_seen("a free address", || UdpSocket::bind(setup.local), Result::is_ok).unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(10))).unwrap();
         let node = Node::new(gossip_core::Instant::ZERO, Config::local(), setup).unwrap();
         Self { node, socket, start: Instant::now() }
