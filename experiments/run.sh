@@ -149,8 +149,10 @@ build_programs() {
 check_built_programs() {
     local name names=(gossip-sim gossip-analysis)
     [ "$backend" = sim ] || names+=(gossip-master)
+    [ "$backend" = sim ] || [ -n "$is_foreign" ] || names+=(hearsay-node)
     [ -z "$page" ] || names+=(gossip-page)
 
+    [ -d "$bin" ] || fail "--bin $bin: there is no such folder"
     for name in "${names[@]}"; do
         [ -x "$bin/$name" ] || fail "--bin $bin: the folder has no program $name. Without --bin, it is built"
     done

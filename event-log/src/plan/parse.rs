@@ -135,7 +135,7 @@ impl ExtendedPlan {
 
             let message = format!(
                 "a spreadsheet would take the name {name:?} for a formula, so the report's CSV files put an \
-                 apostrophe before it: rename the setting, or pass --plain-names to gossip-analysis or run.sh"
+                 apostrophe before it, unless gossip-analysis or run.sh gets --plain-names"
             );
             let warning = self.before_sweep(Fail { path: path!["setting", index, "name"], message });
             let line = locate(&text, &warning.path);

@@ -1,9 +1,9 @@
-//! `experiments/answer.sh`, with commands that stand in for the computations.
+//! `experiments/answer.sh`, with commands that stand in for the computations, and `experiments/run.sh`.
 
 use std::path::Path;
 use std::process::Command;
 
-use crate::{Desk, assert_contains, finish};
+use crate::{Desk, PROGRAM, assert_contains, finish};
 
 const EXPERIMENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../experiments");
 
@@ -57,4 +57,22 @@ fn the_findings_are_one_page_and_state_the_numbers_of_the_table() {
     let findings = std::fs::read_to_string(Path::new(EXPERIMENTS).join("FINDINGS.md")).unwrap();
     let words = findings.split([' ', '\n', '|']).filter(|word| word.contains(char::is_alphanumeric)).count();
     assert!(words <= 900, "{words} words");
+}
+
+#[test]
+fn built_programs_take_a_plan_to_its_report_and_a_missing_one_starts_nothing() {
+    let desk = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n");
+    let run = |programs: &Path, code| {
+        let mut script = Command::new(Path::new(EXPERIMENTS).join("run.sh"));
+        script.args(["p.toml", "--backend", "sim", "--out", "results", "--bin"]).arg(programs);
+        finish(script.current_dir(desk.path("")), code)
+    };
+
+    assert_contains(&run(Path::new("nowhere"), 1), "--bin nowhere: there is no such folder");
+    assert_contains(&run(Path::new("."), 1), "the folder has no program gossip-sim");
+    assert!(!desk.path("results").exists());
+
+    // The analysis belongs to another package, so Cargo builds it only for the whole workspace.
+    run(Path::new(PROGRAM).parent().unwrap(), 0);
+    assert_contains(&desk.read("results/latest/report.html"), "<svg");
 }
