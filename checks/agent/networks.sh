@@ -217,7 +217,7 @@ scenario_released() {
     start h5
     # An old agent does not respond to what it cannot decrypt, so its release is only one of the possible causes.
     local cause='runs an older release'
-    [ "${#keys[@]}" = 0 ] || cause='release 0.1.2 or later'
+    [ "${#keys[@]}" = 0 ] || cause='docs/compatibility.md tells'
     refused h4 h1 "$cause"
     refused h5 10.96.0.1 "$cause"
     [[ $(at h1 members; at h5 members) != *10.96.0.1* ]] || fail 'the virtual address became a member'
