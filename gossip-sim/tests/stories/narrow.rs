@@ -11,12 +11,10 @@ const S: fn(u64) -> Duration = Duration::from_secs;
 
 #[test]
 fn long_datagrams_that_get_lost_delay_members_and_events_but_stop_neither() {
-    let nodes = test_support::size(150, 300);
-
     for mtu in [600, 1000] {
         let mut cluster = Cluster::new(1, Journal::default());
         cluster.set_network(Network { mtu, ..Network::default() });
-        cluster.start_and_join(&Config::lan(), 1..nodes + 1);
+        cluster.start_and_join(&Config::lan(), 1..301);
         let joined = cluster.run_until(S(10), Cluster::is_complete);
         assert!(joined.is_some(), "{mtu} bytes: {:?}", cluster.sizes());
         (1..41).for_each(|id| _ = cluster.command(id, Command::event(&[7; 200])).unwrap());

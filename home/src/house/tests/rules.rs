@@ -209,6 +209,21 @@ fn a_time_runs_once_whatever_the_clock_does_and_a_missed_one_is_reported() {
 }
 
 #[test]
+fn a_time_is_missed_as_soon_as_its_command_would_have_expired() {
+    for (clock_step, commands, is_missed) in [(5_000, 1, false), (15_000, 0, true)] {
+        let mut home = Household::new();
+        home.rule("r", json!({"when": {"at": "00:10"}, "then": set("kettle", true)}));
+        home.run(10 * MINUTE - 1_000);
+
+        home.now.wall += clock_step;
+        home.run(MINUTE);
+
+        let results = home.results("r");
+        assert_eq!((home.sent().len(), results.contains("missed")), (commands, is_missed), "{results}");
+    }
+}
+
+#[test]
 fn a_kept_window_begins_again_even_if_it_ended_during_an_outage() {
     let mut home = Household::new();
     home.rule("r", json!({"when": {"after": "sunset", "before": "sunrise"}, "then": set("porch", true), "keep": true}));
