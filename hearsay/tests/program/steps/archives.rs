@@ -40,6 +40,17 @@ fn a_version_that_fails_its_check_is_undone_at_once() {
 }
 
 #[test]
+fn a_rollback_fails_if_the_old_version_is_no_longer_healthy() {
+    let host = Host::up();
+    host.install(&host.update(1, ["", "[ ! -e broken ]", ""]));
+    let second = host.update(2, ["touch broken", "", ""]);
+    host.install(&second);
+
+    let reason = host.fail(&second.restore());
+    assert!(reason.starts_with("the old version fails its health check"), "{reason}");
+}
+
+#[test]
 fn only_the_last_releases_stay_and_an_installed_one_is_only_checked() {
     let host = Host::up();
     let mut updates = [1, 2, 3, 4].map(|version| host.update(version, ["echo $HEARSAY_VERSION >>trace", "", ""]));
