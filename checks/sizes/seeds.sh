@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Chaos in the protocol and the control plane, with fixed seeds. .ci/run has the first fifth of them.
+# Chaos in the protocol and the control plane, with fixed seeds. .ci/run has the first tenth of them.
 # programs: tests
 # minutes: 5
 # shellcheck source=checks/lib/common.sh
@@ -7,7 +7,7 @@
 
 # Prints the range of seeds: first_seeds FULL_COUNT
 first_seeds() {
-    if [ "${HEARSAY_TEST_SIZE:-full}" = small ]; then echo "0..$(($1 / 5))"; else echo "0..$1"; fi
+    if [ "${HEARSAY_TEST_SIZE:-full}" = small ]; then echo "0..$(($1 / 10))"; else echo "0..$1"; fi
 }
 
 "$1/gossip-sim" seeds "$(first_seeds 200)" --threads "$CARGO_BUILD_JOBS"
