@@ -164,7 +164,8 @@ if grep -Eq '^[^#=]*application"?[[:space:]]*=' "$plan"; then
     is_foreign=yes
 fi
 
-if [ -n "$bin" ]; then
+is_prebuilt=${bin:+yes}
+if [ -n "$is_prebuilt" ]; then
     check_built_programs
     bin=$(readlink -f -- "$bin")
 else
@@ -179,8 +180,9 @@ fi
 
 # ---- run ----
 
-# The programs may be outside of the checkout, so they get the commit from the environment.
-if commit=$(git -C "$root" rev-parse HEAD 2>/dev/null); then
+# The programs may be outside of the checkout, so they get the commit from the environment. Those of --bin may
+# have been built from other sources, so the manifest must not get this checkout's commit for them.
+if [ -z "$is_prebuilt" ] && commit=$(git -C "$root" rev-parse HEAD 2>/dev/null); then
     HEARSAY_COMMIT=$commit
     HEARSAY_DIRTY=$([ -z "$(git -C "$root" status --porcelain)" ] && echo false || echo true)
     export HEARSAY_COMMIT HEARSAY_DIRTY
