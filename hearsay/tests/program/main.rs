@@ -9,6 +9,8 @@ mod batches;
 mod browser;
 mod commands;
 #[cfg(all(feature = "server", feature = "tasks"))]
+mod demo_ports;
+#[cfg(all(feature = "server", feature = "tasks"))]
 mod first_hour;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod following;

@@ -1,0 +1,382 @@
+//! A server and some hosts as processes on this machine, to try the control plane.
+//!
+//! All files are in the folder `demo` beside the login, and the processes are found by this folder in their arguments.
+
+mod ports;
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command as Process, Stdio};
+use std::time::Duration;
+
+use base::stored;
+use clap::Subcommand;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::net::UnixDatagram;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::ports::ServerPorts;
+use super::login;
+use crate::client::{Client, Url, parse};
+use crate::error::Error;
+use crate::output;
+use crate::tls::Trust;
+
+/// Longest time until everything runs, or has ended.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+const LOOK: Duration = Duration::from_millis(50);
+
+/// Longest time until the server serves. It may have to migrate its database first.
+const SERVER_START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Most times that a new demo draws other ports because its own were taken.
+const REDRAWS_MAX: u32 = 5;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Start a server and hosts on this machine, and log in to it. Starts again what has died.
+    Up {
+        /// Number of hosts: h1, h2 and so on.
+        #[arg(default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=500))]
+        hosts: u32,
+        /// Flags of `hearsay server`. The demo remembers them, and restarts a server that runs with others.
+        #[arg(last = true, value_name = "SERVER_FLAGS")]
+        flags: Vec<String>,
+    },
+    /// End all of it, with the commands that run there, and remove its files.
+    Down,
+}
+
+#[derive(Debug, Deserialize)]
+struct Host {
+    name: String,
+    connected: bool,
+}
+
+#[derive(Debug, Deserialize)]
+struct Token {
+    token: String,
+}
+
+impl Command {
+    pub(crate) async fn run(self) -> Result<(), Error> {
+        let login = login::file()?;
+        let demo = Demo { folder: login.with_file_name("demo"), login };
+        match self {
+            Self::Up { hosts, flags } => demo.up(hosts, flags).await,
+            Self::Down => demo.down().await,
+        }
+    }
+}
+
+struct Demo {
+    login: PathBuf,
+    folder: PathBuf,
+}
+
+impl Demo {
+    async fn up(&self, hosts: u32, flags: Vec<String>) -> Result<(), Error> {
+        if login::exists(&self.login)? && !self.owns_login()? {
+            let login = self.login.display();
+            return Err(Error::Failed(format!(
+                "{login} is a login to another server, which the demo would replace: set HEARSAY_LOGIN to a new file first"
+            )));
+        }
+        let running = self.running().map_err(Error::failed)?;
+        let is_running = |name: &str| running.iter().any(|(_, arguments)| arguments.contains(&self.argument(name)));
+        fs::create_dir_all(&self.folder).map_err(|error| self.cannot_write(&error))?;
+        let ServerPorts { http, .. } = self.start_server(flags).await?;
+        let client = self.log_in(http).await?;
+        for number in 1..=hosts {
+            let name = format!("h{number}");
+            if is_running(&name) {
+                continue;
+            }
+            let folder = self.folder.join(&name);
+            // Another host of this machine, which the server would otherwise refuse.
+            let written = fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join("machine"), &name));
+            written.map_err(|error| self.cannot_write(&error))?;
+            let token = self.token(&client, &name).await?;
+            let api = folder.join("agent.sock").display().to_string();
+            let flags = ["--name", &name, "--bind", "127.0.0.1:0", "--api", &api].map(str::to_owned);
+            self.start(&name, "agent", &flags, ("HEARSAY_SERVER", token.as_ref()))?;
+        }
+        let until = Instant::now() + PATIENCE;
+        loop {
+            let all: Vec<Host> = client.read("/api/hosts").await?;
+            let Some(host) = all.iter().find(|host| !host.connected) else {
+                if all.len() >= hosts as usize {
+                    let count = all.len();
+                    let password = self.folder.join("server/first-password");
+                    return output::print(format_args!(
+                        "{count} hosts: hearsay exec --on all -- uname -r\npage http://127.0.0.1:{http}/ · account admin, password in {}",
+                        password.display()
+                    ));
+                }
+                if Instant::now() > until {
+                    return Err(Error::Failed(format!(
+                        "only {} of {hosts} hosts are there: start afresh with `hearsay demo down`",
+                        all.len()
+                    )));
+                }
+                sleep(LOOK).await;
+                continue;
+            };
+            if Instant::now() > until {
+                let log = self.folder.join(format!("{}.log", host.name));
+                return Err(Error::Failed(format!("{} does not connect: see {}", host.name, log.display())));
+            }
+            sleep(LOOK).await;
+        }
+    }
+
+    /// Makes the server run with these flags, or without any with those of its last start.
+    async fn start_server(&self, given: Vec<String>) -> Result<ServerPorts, Error> {
+        let saved_ports = ServerPorts::read(&self.folder).map_err(Error::failed)?;
+        let mut ports = saved_ports.map_or_else(|| ServerPorts::draw(&self.folder), Ok).map_err(Error::failed)?;
+
+        let file = self.folder.join("server-flags");
+        let unreadable =
+            |error: io::Error| Error::Failed(format!("cannot read {}: {error}. Move it away", file.display()));
+        let saved = stored::read(&file).map_err(unreadable)?.map(|text| serde_json::from_str(&text));
+        let saved: Vec<String> = saved.transpose().map_err(|error| unreadable(error.into()))?.unwrap_or_default();
+        let is_changed = !given.is_empty() && given != saved;
+
+        let until = Instant::now() + PATIENCE;
+        while let Some(pid) = self.server()? {
+            if !is_changed {
+                return Ok(ports);
+            }
+            if Instant::now() > until {
+                return Err(Error::Failed(format!("the server does not end: pid {pid}")));
+            }
+            let _ = kill_process(pid, Signal::TERM);
+            sleep(LOOK * 4).await;
+        }
+
+        // Another program can take a port between the draw and the server's start. Once the server has run, the login
+        // and the hosts know its ports, so only a new demo can choose others.
+        let flags = if is_changed { given } else { saved };
+        let mut redraws = if saved_ports.is_none() { REDRAWS_MAX } else { 0 };
+        while !self.launch_server(ports, &flags).await? {
+            if redraws == 0 || ports.are_free() {
+                return Err(self.explain_server_exit());
+            }
+            redraws -= 1;
+            ports = ServerPorts::draw(&self.folder).map_err(Error::failed)?;
+        }
+
+        if is_changed {
+            base::atomic::write(&file, json!(flags).to_string().as_bytes())
+                .map_err(|error| self.cannot_write(&error))?;
+        }
+        Ok(ports)
+    }
+
+    /// Starts the server, and waits until it serves. Returns false if it exits instead.
+    ///
+    /// The server reports that as it does to systemd. A response at its port could come from another program, which
+    /// would then be sent the demo's password.
+    async fn launch_server(&self, ports: ServerPorts, flags: &[String]) -> Result<bool, Error> {
+        let socket_path = self.folder.join("ready.sock");
+        let _ = fs::remove_file(&socket_path);
+        let socket = UnixDatagram::bind(&socket_path).map_err(|error| self.cannot_write(&error))?;
+
+        let mut arguments = vec![
+            "--http".to_owned(),
+            format!("127.0.0.1:{}", ports.http),
+            "--listen".to_owned(),
+            format!("127.0.0.1:{}", ports.listen),
+        ];
+        arguments.extend_from_slice(flags);
+        let mut server = self.start("server", "server", &arguments, ("NOTIFY_SOCKET", socket_path.as_ref()))?;
+
+        let until = Instant::now() + SERVER_START_TIMEOUT;
+        let mut message = [0; 64];
+        let is_ready = loop {
+            if let Ok(Ok(length)) = timeout(LOOK, socket.recv(&mut message)).await
+                && message[..length].starts_with(b"READY=1")
+            {
+                break Ok(true);
+            }
+            if server.try_wait().is_ok_and(|status| status.is_some()) {
+                break Ok(false);
+            }
+            if Instant::now() > until {
+                let log = self.folder.join("server.log");
+                break Err(Error::Failed(format!("the server is still starting. Its log is {}", log.display())));
+            }
+        };
+
+        let _ = fs::remove_file(&socket_path);
+        is_ready
+    }
+
+    /// Returns the error about a server that has exited, with the reason from its log.
+    fn explain_server_exit(&self) -> Error {
+        let log = self.folder.join("server.log");
+        let text = fs::read_to_string(&log).unwrap_or_default();
+
+        let line = text.lines().rfind(|line| line.starts_with("error: ") || line.starts_with("hearsay: "));
+        let reason = line.and_then(|line| line.split_once(": ")).map(|(_, text)| format!(": {text}"));
+        let reason = output::escape(&reason.unwrap_or_default());
+
+        Error::Failed(format!("the server has ended{reason}. Its log is {}", log.display()))
+    }
+
+    fn server(&self) -> Result<Option<Pid>, Error> {
+        let mut running = self.running().map_err(Error::failed)?.into_iter();
+        Ok(running.find(|(_, arguments)| arguments.contains(&self.argument("server"))).map(|(pid, _)| pid))
+    }
+
+    async fn down(&self) -> Result<(), Error> {
+        if !self.folder.exists() {
+            return Err(Error::Failed("there is no demo: hearsay demo up 3".to_owned()));
+        }
+        let until = Instant::now() + PATIENCE;
+        loop {
+            let running = self.running().map_err(Error::failed)?;
+            let steps = self.of_steps().map_err(Error::failed)?;
+            if running.is_empty() && steps.is_empty() {
+                break;
+            }
+            if Instant::now() > until {
+                let pids: Vec<_> = running.iter().map(|(pid, _)| pid).chain(&steps).map(Pid::to_string).collect();
+                return Err(Error::Failed(format!("these processes do not end: {}", pids.join(" "))));
+            }
+            for (pid, arguments) in running {
+                match arguments.iter().find(|argument| argument.contains("/orders/")) {
+                    // A runner, which ends its command.
+                    Some(order) => drop(File::create(Path::new(order).join("cancel"))),
+                    None => drop(kill_process(pid, Signal::TERM)),
+                }
+            }
+            for pid in steps {
+                // A daemon may have overwritten its environment, but is still in the group of its supervisor.
+                let _ = (kill_process_group(pid, Signal::KILL), kill_process(pid, Signal::KILL));
+            }
+
+            // Most processes end at once. A slow one gets some time before its next signal.
+            for _ in 0..10 {
+                sleep(LOOK).await;
+                if self.running().map_err(Error::failed)?.is_empty() {
+                    break;
+                }
+            }
+        }
+        // Only delete what is recognisably a demo and its login.
+        let has_login = self.owns_login()?;
+        let remove_login = |()| if has_login { fs::remove_file(&self.login) } else { Ok(()) };
+        let removed = fs::remove_dir_all(&self.folder).and_then(remove_login);
+        removed.map_err(|error| self.cannot_write(&error))
+    }
+
+    /// Returns whether the login is the demo's. The user may have logged in elsewhere since the demo began.
+    fn owns_login(&self) -> Result<bool, Error> {
+        let ports = if self.folder.exists() { ServerPorts::read(&self.folder).map_err(Error::failed)? } else { None };
+        ports.map_or(Ok(false), |ports| login::is_at_port(&self.login, ports.http))
+    }
+
+    /// Returns the join token of a host. One that has died keeps its token: with a new one its commands would end.
+    async fn token(&self, client: &Client, host: &str) -> Result<String, Error> {
+        let file = self.folder.join(host).join("server");
+        let unreadable = |error: io::Error| {
+            Error::Failed(format!("cannot read {}: {error}. Move it away to enrol {host} again", file.display()))
+        };
+        if let Some(saved) = stored::read(&file).map_err(unreadable)? {
+            let Token { token } = serde_json::from_str(&saved).map_err(|error| unreadable(error.into()))?;
+            return Ok(token);
+        }
+        let body = json!({ "host": host, "cluster": "demo" }).to_string();
+        let Token { token } = parse(&client.send("POST", "/api/join-tokens", &body).await?)?;
+        Ok(token)
+    }
+
+    /// Starts a process that goes on after this one, with one more variable in its environment.
+    fn start(&self, name: &str, command: &str, flags: &[String], variable: (&str, &OsStr)) -> Result<Child, Error> {
+        let start = || {
+            let log = File::options().create(true).append(true).open(self.folder.join(format!("{name}.log")))?;
+            let mut process = Process::new(std::env::current_exe()?);
+            process.arg(command).arg(self.argument(name)).args(flags).process_group(0);
+            // The variables of this shell are for other agents.
+            let variables = std::env::vars_os().map(|(name, _)| name);
+            for variable in variables.filter(|name| name.as_encoded_bytes().starts_with(b"HEARSAY_")) {
+                process.env_remove(variable);
+            }
+            // It has no flag, since it is a secret.
+            let key = std::env::var_os("HEARSAY_LLM_KEY").filter(|_| command == "server");
+            process.envs(key.map(|key| ("HEARSAY_LLM_KEY", key)));
+            process.envs([variable]);
+            process.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()
+        };
+        start().map_err(|error: io::Error| Error::Failed(format!("cannot start {name}: {error}")))
+    }
+
+    /// Waits for the server, and logs in unless that was done before.
+    async fn log_in(&self, port: u16) -> Result<Client, Error> {
+        let url: Url = format!("127.0.0.1:{port}").parse().map_err(Error::failed)?;
+        let client = Client::server(url.clone(), Trust::System, String::new());
+        let password = self.folder.join("server/first-password");
+        let until = Instant::now() + PATIENCE;
+        loop {
+            match client.get("/healthz").await {
+                Ok(_) => break,
+                Err(error) if Instant::now() > until => {
+                    let log = self.folder.join("server.log");
+                    return Err(Error::Failed(format!("{error}. Its log is {}", log.display())));
+                }
+                Err(_) => sleep(LOOK).await,
+            }
+        }
+        if !login::exists(&self.login)? {
+            let password = fs::read_to_string(&password).map_err(|error| self.cannot_write(&error))?;
+            login::log_in_here(&self.login, url, "admin", password.trim()).await?;
+        }
+        login::client()
+    }
+
+    /// The argument by which the process of this name is found.
+    fn argument(&self, name: &str) -> String {
+        format!("--data={}", self.folder.join(name).display())
+    }
+
+    /// Returns the processes of the demo, with their arguments.
+    fn running(&self) -> io::Result<Vec<(Pid, Vec<String>)>> {
+        let folder = format!("{}/", self.folder.display());
+        let read = |entry: fs::DirEntry| {
+            let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+            let arguments = fs::read(entry.path().join("cmdline")).ok()?;
+            let arguments = arguments.split(|&byte| byte == 0).map(|it| String::from_utf8_lossy(it).into_owned());
+            let arguments: Vec<String> = arguments.collect();
+            let is_ours = arguments.get(1).is_some_and(|command| ["server", "agent", "runner"].contains(&&**command))
+                && arguments.iter().any(|argument| argument.contains(&folder));
+            is_ours.then_some((pid, arguments))
+        };
+        Ok(fs::read_dir("/proc")?.filter_map(|entry| read(entry.ok()?)).collect())
+    }
+
+    /// Returns the steps of updates, their hooks, and the daemons of those. Cancelling would not end them.
+    fn of_steps(&self) -> io::Result<Vec<Pid>> {
+        let folder = format!("{}/", fs::canonicalize(&self.folder)?.display());
+        let (task, step) = (format!("HEARSAY_TASK={folder}"), format!("HEARSAY_STEP={folder}"));
+        let read = |entry: fs::DirEntry| {
+            let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+            let read = |name| fs::read(entry.path().join(name)).map(|it| String::from_utf8_lossy(&it).into_owned());
+            let (arguments, variables) = (read("cmdline").ok()?, read("environ").ok()?);
+            let has = |words: &str, start: &str| words.split('\0').any(|word| word.starts_with(start));
+            let is_step = arguments.split('\0').nth(1) == Some("step");
+            (has(&variables, &step) || is_step && (has(&variables, &task) || has(&arguments, &folder))).then_some(pid)
+        };
+        Ok(fs::read_dir("/proc")?.filter_map(|entry| read(entry.ok()?)).collect())
+    }
+
+    fn cannot_write(&self, error: &io::Error) -> Error {
+        Error::Failed(format!("cannot use {}: {error}", self.folder.display()))
+    }
+}

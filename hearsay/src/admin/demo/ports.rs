@@ -1,0 +1,148 @@
+//! The two ports of a demo's server. They are drawn for its first start, and kept in the file `ports`.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fs;
+use std::io;
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::ops::Range;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use base::stored;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
+
+/// These are below Linux's ephemeral range, so no other socket gets one by chance before the server starts or while it
+/// is down.
+const CANDIDATES: Range<u16> = 20_000..32_768;
+
+const FILE: &str = "ports";
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ServerPorts {
+    pub(super) http: u16,
+    /// The port for agents, with TCP and UDP.
+    pub(super) listen: u16,
+}
+
+impl ServerPorts {
+    /// Reads the ports. They are the first file of a demo, so a folder that has only other files is not one.
+    pub(super) fn read(folder: &Path) -> io::Result<Option<Self>> {
+        let file = folder.join(FILE);
+        let unreadable = |problem: &str| {
+            io::Error::other(format!(
+                "cannot read {}: {problem}. Move {} away, or set HEARSAY_LOGIN to a file in another folder",
+                file.display(),
+                folder.display()
+            ))
+        };
+
+        if stored::is_missing(&file) && fs::read_dir(folder)?.next().is_some() {
+            return Err(unreadable("it is missing, so this folder is not a demo"));
+        }
+
+        let text = stored::read_unless_blank(&file).map_err(|error| unreadable(&error.to_string()))?;
+        text.map(|text| Self::parse(&text).ok_or_else(|| unreadable("expected two port numbers"))).transpose()
+    }
+
+    /// Draws free ports, and saves them.
+    pub(super) fn draw(folder: &Path) -> io::Result<Self> {
+        let first = SysRng.try_next_u32().map_err(io::Error::other)? as usize % CANDIDATES.len();
+        let candidates = CANDIDATES.cycle().skip(first).take(CANDIDATES.len());
+
+        let ports = Self::choose(candidates, &ports_of_running_demos()?)?;
+        fs::write(folder.join(FILE), format!("{} {}", ports.http, ports.listen))?;
+        Ok(ports)
+    }
+
+    pub(super) fn are_free(self) -> bool {
+        is_free(self.http) && is_free(self.listen)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (http, listen) = text.trim().split_once(' ')?;
+        Some(Self { http: http.parse().ok()?, listen: listen.parse().ok()? })
+    }
+
+    /// Returns the first two candidates that are free and not reserved.
+    fn choose(candidates: impl Iterator<Item = u16>, reserved: &BTreeSet<u16>) -> io::Result<Self> {
+        let mut free = candidates.filter(|port| !reserved.contains(port) && is_free(*port));
+
+        match (free.next(), free.next()) {
+            (Some(http), Some(listen)) => Ok(Self { http, listen }),
+            _ => Err(io::Error::other(format!(
+                "cannot listen at 127.0.0.1 on ports {} to {}: is loopback up?",
+                CANDIDATES.start,
+                CANDIDATES.end - 1
+            ))),
+        }
+    }
+}
+
+fn is_free(port: u16) -> bool {
+    let address = (Ipv4Addr::LOCALHOST, port);
+    TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
+}
+
+/// Returns the ports of all demos that have a process. While a demo's server is down, its ports only look free.
+fn ports_of_running_demos() -> io::Result<BTreeSet<u16>> {
+    let folders: BTreeSet<PathBuf> =
+        fs::read_dir("/proc")?.filter_map(|entry| demo_folder(&entry.ok()?.path())).collect();
+
+    let ports = folders.iter().filter_map(|folder| ServerPorts::parse(&fs::read_to_string(folder.join(FILE)).ok()?));
+    Ok(ports.flat_map(|ports| [ports.http, ports.listen]).collect())
+}
+
+/// Returns the folder of the demo that has started a process, which is given as its folder in `/proc`.
+fn demo_folder(process: &Path) -> Option<PathBuf> {
+    let arguments = fs::read(process.join("cmdline")).ok()?;
+    let data = arguments.split(|&byte| byte == 0).nth(2)?.strip_prefix(b"--data=")?;
+
+    let folder = Path::new(OsStr::from_bytes(data)).parent()?;
+    folder.ends_with("demo").then(|| folder.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn a_port_that_is_taken_for_tcp_or_udp_is_not_drawn() {
+        let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
+        let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let taken = [tcp.local_addr().unwrap().port(), udp.local_addr().unwrap().port()];
+
+        let ports = ServerPorts::choose(taken.into_iter().chain(CANDIDATES), &BTreeSet::new()).unwrap();
+        assert_ne!(ports.http, ports.listen);
+        assert!(CANDIDATES.contains(&ports.http) && CANDIDATES.contains(&ports.listen), "{ports:?}");
+
+        let error = ServerPorts::choose(taken.into_iter(), &BTreeSet::new()).unwrap_err();
+        assert!(error.to_string().contains("cannot listen at 127.0.0.1"));
+    }
+
+    #[test]
+    fn the_ports_of_a_demo_whose_server_is_down_are_not_drawn() {
+        let place = tempfile::tempdir().unwrap();
+        let folder = place.path().join("demo");
+        fs::create_dir(&folder).unwrap();
+        let theirs = ServerPorts::draw(&folder).unwrap();
+
+        // The shell has its arguments where an agent has them, and waits for the end of its input.
+        let data = format!("--data={}/h1", folder.display());
+        fs::write(place.path().join("agent"), "read -r line").unwrap();
+        let mut command = Command::new("sh");
+        let mut agent = command.args(["agent", &data]).current_dir(&place).stdin(Stdio::piped()).spawn().unwrap();
+
+        let reserved = test_support::until_seen(
+            "the ports of the other demo",
+            || ports_of_running_demos().unwrap(),
+            |reserved| reserved.contains(&theirs.http) && reserved.contains(&theirs.listen),
+        );
+        agent.wait().unwrap();
+
+        assert!(ServerPorts::choose([theirs.http, theirs.listen].into_iter(), &reserved).is_err());
+    }
+}
