@@ -25,6 +25,7 @@ const SCRIPTS: [(&str, &str); 5] = [
     (
         "run.sh",
         r#"[ "$WORD" != "fatal on $HEARSAY_HOST" ] || { echo cannot bear it >&2; exit 3; }
+           echo INFO serving
            echo "$WORD$SECRET" >"$at/$HEARSAY_HOST.word"; echo $$ >"$at/$HEARSAY_HOST.pid"; exec env -i sleep 1000"#,
     ),
     (
@@ -156,6 +157,7 @@ fn a_bad_setting_is_rolled_back_and_a_needed_member_stays() {
 
     cluster.kill("h3");
     until("h3 is unhealthy", || cluster.each("state") == json!(["healthy", "healthy", "unhealthy"]));
+    assert_eq!(cluster.each("detail")[2], "run.sh was ended by signal 9");
     assert_eq!(cluster.0.run(&["service", "status", "q"]).code, Some(1));
     assert!(cluster.0.print(&["history", "--host", "h3"]).contains("service.unhealthy"));
     stop(&cluster.0, "h3");

@@ -1,7 +1,10 @@
 //! Finds the line that explains a failure among the last output of a program.
 
-/// Number of the last lines, without those of stack traces, that may explain an exit.
+/// Number of the last lines that may explain an exit. Stack traces, banners and the level INFO do not count.
 const WINDOW: usize = 6;
+
+/// Number of the last lines among which those are sought. A Java daemon logs each part that it shuts down.
+const SHUTDOWN_LINES_MAX: usize = 30;
 
 /// Beginnings or parts of lines that only announce the end.
 const FAREWELLS: [&str; 5] = [
@@ -23,23 +26,38 @@ fn is_exception(line: &str) -> bool {
     !name.contains(' ') && (name.ends_with("Exception") || name.contains('.') && name.ends_with("Error"))
 }
 
+fn has_word(line: &str, words: &[&str]) -> bool {
+    line.split(|it: char| !it.is_alphabetic()).any(|word| words.contains(&word))
+}
+
 fn is_error(line: &str) -> bool {
-    line.split(|it: char| !it.is_alphabetic()).any(|word| matches!(word, "ERROR" | "FATAL" | "fatal" | "panic"))
+    has_word(line, &["ERROR", "FATAL", "fatal", "panic"])
+}
+
+/// Returns whether a line belongs to the frame of asterisks with which Hadoop's daemons end their log.
+fn is_banner(line: &str) -> bool {
+    line.contains("SHUTDOWN_MSG") || !line.contains(char::is_alphanumeric)
 }
 
 /// Returns the cause. The lines have no stack frames.
 pub(super) fn find(lines: &[String]) -> Option<String> {
     let is_telling = |line: &&String| !FAREWELLS.iter().any(|farewell| line.contains(farewell));
-    let mut last: Vec<&String> = lines.iter().rev().take(WINDOW).filter(is_telling).collect();
-    last.extend(lines.last().filter(|_| last.is_empty()));
+    let is_routine = |line: &&String| has_word(line, &["INFO"]) && !is_error(line);
+
+    // These have the newest line first.
+    let recent = lines.iter().rev().take(SHUTDOWN_LINES_MAX).filter(|line| !is_banner(line));
+    let last: Vec<&String> = recent.clone().filter(|line| !is_routine(line)).take(WINDOW).filter(is_telling).collect();
+
     // Redis quotes a wrong line of its configuration, and then says what is wrong with it.
     if let [problem, quoted, ..] = last[..]
         && let Some(quoted) = quoted.strip_prefix(">>> ")
     {
         return Some(format!("{quoted}: {problem}"));
     }
+
     let found = last.iter().find(|line| is_exception(line)).or_else(|| last.iter().find(|line| is_error(line)));
-    found.or(last.first()).map(|line| line.trim_start_matches("Caused by: ").to_owned())
+    let cause = found.copied().or_else(|| recent.take(WINDOW).find(is_telling)).or(lines.last());
+    cause.map(|line| line.trim_start_matches("Caused by: ").to_owned())
 }
 
 #[cfg(test)]
@@ -65,6 +83,18 @@ mod tests {
                 "'maxmemory 2gib': argument must be a memory value",
             ),
             ("[ERROR] the disk is full\nINFO closing\nINFO closed", "[ERROR] the disk is full"),
+            (
+                "ERROR namenode.NameNode: Failed to start namenode.\njava.net.BindException: Port in use\n\
+                 at a.B.c(B.java:1)\nINFO impl.MetricsSystemImpl: Stopping\nINFO impl.MetricsSystemImpl: stopped\n\
+                 INFO util.ExitUtil: Exiting with status 1\nINFO namenode.NameNode: SHUTDOWN_MSG:\n/********\n\
+                 SHUTDOWN_MSG: Shutting down NameNode at h1/127.0.1.1\n********/",
+                "java.net.BindException: Port in use",
+            ),
+            ("ERROR no disk\nINFO 1\nINFO 2\nINFO 3\nINFO 4\nINFO 5\nINFO 6\nINFO 7", "ERROR no disk"),
+            (
+                "WARN slow\nINFO Exiting with status 1\n/********\nSHUTDOWN_MSG:\n********/",
+                "INFO Exiting with status 1",
+            ),
             ("[ERROR] long ago\n1\n2\n3\n4\n5\nbye", "bye"),
             ("Exiting JVM with code 1", "Exiting JVM with code 1"),
         ] {

@@ -96,6 +96,13 @@ pub(super) fn describe(end: Result<i32, i32>) -> String {
     }
 }
 
+/// Returns whether such an explanation is about SIGKILL, which leaves a program no time to write about its end.
+pub(super) fn was_killed(reason: &str) -> bool {
+    // A shell passes the signal of its child on as an exit code.
+    let number = Signal::KILL.as_raw();
+    reason == describe(Err(number)) || reason == describe(Ok(128 + number))
+}
+
 fn signal(processes: &[Process]) {
     processes.iter().for_each(|process| process.signal(Signal::TERM));
 }

@@ -237,7 +237,7 @@ impl member::Site for Site {
             self.say("last output of run.sh:");
             lines[lines.len().saturating_sub(LINES)..].iter().for_each(|line| self.say(&format!("  {line}")));
         }
-        Err(format!("{reason}: {cause}"))
+        Err(if detached::was_killed(&reason) { reason } else { format!("{reason}: {cause}") })
     }
 
     fn check(&mut self, release: &Release) -> Result<String, String> {
